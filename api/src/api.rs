@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use ipnet::IpNet;
+use raftmq_api_types::Code;
 use raftmq_mqtt::budget::{Budget, Part};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use crate::cluster::doctor::Finding;
 use crate::http::bookmarks::Bookmarks;
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::page::Consistency;
 use crate::http::rate::RateLimits;

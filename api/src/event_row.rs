@@ -1,24 +1,16 @@
 //! An event as a row of `GET /api/v1/tail`.
 
+use raftmq_api_types::{EventHead, TracedStep};
+use raftmq_telemetry::event::{Event, EventKind};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::time;
-use raftmq_telemetry::event::{Event, EventKind};
 
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Row<'a> {
-    event: &'static str,
-    node_id: u64,
-    at_ms: u64,
-    at: String,
-    clientid: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    username: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ip_address: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    port: Option<u16>,
+    #[serde(flatten)]
+    head: EventHead<'a>,
     #[serde(flatten)]
     kind: Kind<'a>,
 }
@@ -62,20 +54,7 @@ pub(crate) enum Kind<'a> {
         reason: &'a str,
         count: u64,
     },
-    Traced {
-        /// `received` or `sent` for a packet. For a message: `routed`, `queued`, `delivered`, `acknowledged`, `withheld`
-        /// or `dropped`.
-        step: &'a str,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        topic: Option<&'a str>,
-        /// The publisher, if `clientid` is a subscriber.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        publisher: Option<&'a str>,
-        detail: &'a str,
-        /// The first 256 bytes of the payload. The node replaces bytes that are not UTF-8 with U+FFFD.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        payload: Option<std::borrow::Cow<'a, str>>,
-    },
+    Traced(TracedStep<'a>),
 }
 
 impl<'a> From<&'a EventKind> for Kind<'a> {
@@ -137,20 +116,20 @@ impl<'a> From<&'a EventKind> for Kind<'a> {
                 reason,
                 count: *count,
             },
-            EventKind::Traced(it) => Kind::Traced {
+            EventKind::Traced(it) => Kind::Traced(TracedStep {
                 step: &it.step,
                 topic: it.topic.as_deref(),
                 publisher: it.publisher.as_deref(),
                 detail: &it.detail,
                 payload: it.payload.as_deref().map(String::from_utf8_lossy),
-            },
+            }),
         }
     }
 }
 
 impl<'a> From<&'a Event> for Row<'a> {
     fn from(event: &'a Event) -> Self {
-        Row {
+        let head = EventHead {
             event: event.kind.name().as_str(),
             node_id: event.node_id,
             at_ms: event.at_ms,
@@ -159,7 +138,8 @@ impl<'a> From<&'a Event> for Row<'a> {
             username: event.client.username.as_deref(),
             ip_address: event.client.peer.map(|peer| peer.ip().to_string()),
             port: event.client.peer.map(|peer| peer.port()),
-            kind: Kind::from(&event.kind),
-        }
+        };
+        let kind = Kind::from(&event.kind);
+        Row { head, kind }
     }
 }

@@ -25,18 +25,16 @@ mod time;
 
 pub use api::{Api, ApiConfig, ApiParts, Phase};
 pub use cleanup::{CleanupError, KnownQueued, OfflineChange, QueuePiece};
-pub use cluster::evidence::{NOT_ASKED, NOT_JOINED};
 pub use cluster::watch::watch;
 pub use http::access::without_url_paths;
 pub use http::server::serve;
 pub use node::{Identity, Node, NodeError, PeerNode, query_server};
+pub use raftmq_api_types::{BackupExtent, ImportCounts, ImportReport, SessionExpiry};
 pub use replicated::{
     BackupStream, BanRefusal, DrainOrder, DrainRefusal, KnownDelayed, KnownDrain, KnownNode,
     KnownRetained, KnownSession, KnownSubscription, PIECE_RETAINED, PIECE_ROWS, PIECE_SESSIONS,
     ReplicatedView, ReplicationError, RetainedPiece, SessionPiece, Subscribing, SubscriptionPiece,
     SubscriptionPlace, SubscriptionScope, TokenKnowledge,
 };
-pub use resources::backup::{
-    BackupExtent, BackupFile, ImportCounts, ImportError, ImportReport, SessionExpiry,
-};
+pub use resources::backup::{BackupFile, ImportError};
 pub use resources::{check_account, check_stream};

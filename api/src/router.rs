@@ -9,10 +9,10 @@ use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
 use axum::{Extension, Router};
+use raftmq_api_types::Code;
 
 use crate::api::Api;
 use crate::http::administrator::name_administrator;
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::{Declared, name_ignored};
 use crate::http::{access, auth, cors, foreign_pages, head, metered, rate, server};

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use raftmq_api_types::ReaderKind;
 use raftmq_mqtt::stream_filter::Start;
 use raftmq_proto::v1;
 use raftmq_store::stream_files::DiskSpace;
@@ -217,27 +218,6 @@ impl Backlog {
 
     pub(crate) fn is_at_risk(&self, limits: Limits, now_ms: u64) -> bool {
         self.fill(limits, now_ms) >= AT_RISK
-    }
-}
-
-/// The owner of a durable position.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
-)]
-#[serde(rename_all = "snake_case")]
-pub enum ReaderKind {
-    /// A persistent session.
-    Session,
-    /// A share group.
-    Group,
-}
-
-impl ReaderKind {
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            ReaderKind::Session => "session",
-            ReaderKind::Group => "group",
-        }
     }
 }
 

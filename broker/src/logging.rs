@@ -15,8 +15,8 @@ use tracing_subscriber::registry::Registry;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use escaped::{EscapedFields, JsonLines};
+pub(crate) use live_filter::ask;
 pub use live_filter::reload;
-pub(crate) use live_filter::{ask, checked_override};
 use raftmq_config::{LogConfig, LogFormat};
 
 /// Why the log could not be started.

@@ -1,9 +1,8 @@
 //! Joins the replicated state of the connectors with the reports of the nodes that run them.
 
 use futures::future::join_all;
+use raftmq_api_types::ConnectorState;
 use raftmq_connector_api::Direction;
-use schemars::JsonSchema;
-use serde::Serialize;
 
 use super::evidence::{self, NodeEvidence};
 use crate::api::{Api, Member};
@@ -12,47 +11,19 @@ use crate::http::access::without_url_paths;
 use crate::node::ConnectorRun;
 use crate::time;
 
-/// The activity of a connector.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-#[schemars(rename = "ConnectorState")]
-pub(crate) enum State {
-    /// A node is about to run it, or connects for the first time.
-    Starting,
-    /// The target is connected.
-    Running,
-    /// The target is down or hangs. The connector tries again without end.
-    Retrying,
-    /// A login, permission, table, topic or secret is wrong. The connector keeps trying, and needs an operator.
-    Misconfigured,
-    /// The target refuses nearly all messages, or the dead letters have reached their limit.
-    Held,
-    /// An operator has paused it.
-    Paused,
-    /// Its node does not answer.
-    Unknown,
-}
+/// The states that a node reports, with their names.
+pub(crate) const OF_RUNS: [(ConnectorState, &str); 5] = [
+    (ConnectorState::Starting, "starting"),
+    (ConnectorState::Running, "running"),
+    (ConnectorState::Retrying, "retrying"),
+    (ConnectorState::Misconfigured, "misconfigured"),
+    (ConnectorState::Held, "held"),
+];
 
-impl State {
-    /// The states that a node reports, with their names.
-    pub(crate) const OF_RUNS: [(State, &str); 5] = [
-        (State::Starting, "starting"),
-        (State::Running, "running"),
-        (State::Retrying, "retrying"),
-        (State::Misconfigured, "misconfigured"),
-        (State::Held, "held"),
-    ];
-
-    /// Whether the last attempt has failed.
-    pub(crate) fn is_failing(self) -> bool {
-        matches!(self, State::Retrying | State::Misconfigured | State::Held)
-    }
-
-    /// `None`: the node does not run the connector.
-    pub(crate) fn of(run: &ConnectorRun) -> Option<State> {
-        let found = State::OF_RUNS.iter().find(|(_, name)| *name == run.state);
-        (!run.state.is_empty()).then(|| found.map_or(State::Unknown, |(state, _)| *state))
-    }
+/// `None`: the node does not run the connector.
+pub(crate) fn connector_state(run: &ConnectorRun) -> Option<ConnectorState> {
+    let found = OF_RUNS.iter().find(|(_, name)| *name == run.state);
+    (!run.state.is_empty()).then(|| found.map_or(ConnectorState::Unknown, |(state, _)| *state))
 }
 
 /// All that is known of one connector.
@@ -80,12 +51,12 @@ impl Report {
             .filter(|run| !run.state.is_empty() && !self.known.is_paused)
     }
 
-    pub(crate) fn state(&self) -> State {
-        match self.run().and_then(State::of) {
+    pub(crate) fn state(&self) -> ConnectorState {
+        match self.run().and_then(connector_state) {
             Some(state) => state,
-            None if self.known.is_paused => State::Paused,
-            None if self.is_node_silent => State::Unknown,
-            None => State::Starting,
+            None if self.known.is_paused => ConnectorState::Paused,
+            None if self.is_node_silent => ConnectorState::Unknown,
+            None => ConnectorState::Starting,
         }
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use raftmq_api_types::{NOT_ASKED, NOT_JOINED};
 use raftmq_proto::versions::REMEDY;
 
 use crate::api::{Api, Asked, Member};
@@ -16,11 +17,6 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_millis(100);
 /// Timeout for resolving a host name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
-/// Error text of a running node that is not a member of a cluster.
-pub const NOT_JOINED: &str = "has not joined its cluster yet";
-/// Why a node that is no member of a cluster knows nothing of the others.
-pub const NOT_ASKED: &str = "not asked: the asking node is not part of a cluster";
-
 /// One node of the cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct NodeEvidence {

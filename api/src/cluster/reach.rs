@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use raftmq_api_types::ConnectorState;
 use raftmq_connector_api::Definition;
 use tokio::time::Instant;
 
-use super::connectors::State;
 use super::evidence;
 use crate::api::{Api, Member};
+use crate::cluster::connectors::connector_state;
 use crate::connectors::KnownConnector;
 use crate::node::{ClaimConnector, ConnectorTestReply, NodeError};
 use crate::time;
@@ -72,8 +73,10 @@ pub(super) async fn move_failing_connectors(api: &Api) {
 async fn failing_here(api: &Api) -> Vec<KnownConnector> {
     let runs = api.local().connectors().await.unwrap_or_default();
     let failing = runs.iter().filter(|run| {
-        matches!(State::of(run), Some(State::Retrying | State::Misconfigured))
-            && !run.is_throttled
+        matches!(
+            connector_state(run),
+            Some(ConnectorState::Retrying | ConnectorState::Misconfigured)
+        ) && !run.is_throttled
             && time::now_ms().saturating_sub(run.since_ms) >= FAILING_MS
     });
     let ids = Vec::from_iter(failing.map(|run| run.id));

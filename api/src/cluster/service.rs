@@ -1,102 +1,74 @@
 //! Whether the cluster serves clients now: in numbers for programs, and in one sentence for people.
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use raftmq_api_types::Service;
 
 use super::evidence::{NodeEvidence, leadership, members, outsider};
 use super::reason::parts;
 
-/// Whether the cluster serves clients now, as the asked node sees it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
-#[schemars(rename = "ClusterService")]
-pub(crate) struct Service {
-    /// Whether clients can connect, subscribe and publish.
-    pub(crate) available: bool,
-    /// Members that answer the asked node.
-    pub(crate) running: usize,
-    /// Members that answer and serve clients. A draining member still counts.
-    pub(crate) serving: usize,
-    /// How many members have to serve: a majority.
-    pub(crate) needed: usize,
-    /// Members that vote.
-    pub(crate) members: usize,
-    /// A sentence for people, such as "Out of service: 1 of 3 nodes runs, 2 are needed."
-    pub(crate) text: String,
+pub(crate) fn service(nodes: &[NodeEvidence]) -> Service {
+    let voters = voters(nodes);
+    let answer = |id: &u64| {
+        let node = nodes.iter().find(|node| node.id == *id);
+        node.and_then(|node| node.answer.as_ref().ok())
+    };
+    let answers = voters.iter().filter_map(answer);
+    let serving = answers
+        .clone()
+        .filter(|answer| answer.not_ready.is_empty() || answer.drain.is_some())
+        .count();
+    let (members, running) = (voters.len(), answers.count());
+    let needed = members / 2 + 1;
+    let leader = leadership(nodes).leader;
+    let mut service = Service {
+        available: serving >= needed && leader.is_some(),
+        running,
+        serving,
+        needed,
+        members,
+        text: String::new(),
+    };
+    service.text = match outsider(nodes) {
+        Some((node, answer)) => format!(
+            "Node {} is not part of a cluster, and takes no clients: {}.",
+            node.id,
+            parts(&answer.not_ready).0
+        ),
+        None => sentence(&service, leader),
+    };
+    service
 }
 
-impl Service {
-    pub(crate) fn new(nodes: &[NodeEvidence]) -> Self {
-        let voters = voters(nodes);
-        let answer = |id: &u64| {
-            let node = nodes.iter().find(|node| node.id == *id);
-            node.and_then(|node| node.answer.as_ref().ok())
-        };
-        let answers = voters.iter().filter_map(answer);
-        let serving = answers
-            .clone()
-            .filter(|answer| answer.not_ready.is_empty() || answer.drain.is_some())
-            .count();
-        let (members, running) = (voters.len(), answers.count());
-        let needed = members / 2 + 1;
-        let leader = leadership(nodes).leader;
-        let mut service = Self {
-            available: serving >= needed && leader.is_some(),
-            running,
-            serving,
-            needed,
-            members,
-            text: String::new(),
-        };
-        service.text = match outsider(nodes) {
-            Some((node, answer)) => format!(
-                "Node {} is not part of a cluster, and takes no clients: {}.",
-                node.id,
-                parts(&answer.not_ready).0
-            ),
-            None => service.sentence(leader),
-        };
-        service
-    }
-
-    /// How many more members may fail.
-    pub(crate) fn spare(&self) -> usize {
-        self.serving.saturating_sub(self.needed)
-    }
-
-    fn sentence(&self, leader: Option<u64>) -> String {
-        let Self {
-            running,
-            serving,
-            needed,
-            members,
-            ..
-        } = self;
-        let are_needed = match needed {
-            1 => "1 is needed".to_owned(),
-            needed => format!("{needed} are needed"),
-        };
-        match leader {
-            _ if running < needed => {
-                let run = if *running == 1 { "runs" } else { "run" };
-                format!("Out of service: {running} of {members} nodes {run}, {are_needed}.")
-            }
-            _ if serving < needed => {
-                let serve = if *serving == 1 { "serves" } else { "serve" };
-                format!("Out of service: {serving} of {members} nodes {serve}, {are_needed}.")
-            }
-            None => format!("Out of service: {running} of {members} nodes run, but none leads."),
-            Some(leader) if *members == 1 => {
-                format!("In service: node {leader} serves. It is the only node.")
-            }
-            Some(leader) => {
-                let warning = match self.spare() {
-                    0 => " The next failure stops the service.",
-                    _ => "",
-                };
-                format!(
-                    "In service: {serving} of {members} nodes serve, node {leader} leads.{warning}"
-                )
-            }
+fn sentence(service: &Service, leader: Option<u64>) -> String {
+    let Service {
+        running,
+        serving,
+        needed,
+        members,
+        ..
+    } = service;
+    let are_needed = match needed {
+        1 => "1 is needed".to_owned(),
+        needed => format!("{needed} are needed"),
+    };
+    match leader {
+        _ if running < needed => {
+            let run = if *running == 1 { "runs" } else { "run" };
+            format!("Out of service: {running} of {members} nodes {run}, {are_needed}.")
+        }
+        _ if serving < needed => {
+            let serve = if *serving == 1 { "serves" } else { "serve" };
+            format!("Out of service: {serving} of {members} nodes {serve}, {are_needed}.")
+        }
+        None => format!("Out of service: {running} of {members} nodes run, but none leads."),
+        Some(leader) if *members == 1 => {
+            format!("In service: node {leader} serves. It is the only node.")
+        }
+        Some(leader) => {
+            let warning = match service.spare() {
+                0 => " The next failure stops the service.",
+                _ => "",
+            };
+            format!("In service: {serving} of {members} nodes serve, node {leader} leads.{warning}")
         }
     }
 }
@@ -118,7 +90,7 @@ mod tests {
     use super::*;
 
     fn told(nodes: &[NodeEvidence]) -> (bool, String) {
-        let service = Service::new(nodes);
+        let service = service(nodes);
         (service.available, service.text)
     }
 
@@ -141,7 +113,7 @@ mod tests {
             silent(2),
             silent(3),
         ];
-        let service = Service::new(&nodes);
+        let service = service(&nodes);
         let expected = Service {
             available: false,
             running: 1,

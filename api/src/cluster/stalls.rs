@@ -3,9 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use raftmq_api_types::StallRow;
 use raftmq_proto::v1::Stall;
-use schemars::JsonSchema;
-use serde::Serialize;
 
 use super::evidence::{NodeEvidence, answered};
 
@@ -45,21 +44,6 @@ pub(crate) fn sentence(stall: &Stall) -> String {
         true => format!("{subject} has been falling behind for {time}."),
         false => format!("{subject} has not advanced for {time}."),
     }
-}
-
-/// A consumer that stands still although messages wait, or falls ever further behind.
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "Stall")]
-pub(crate) struct StallRow<'a> {
-    /// `session`, `stream_reader`, `stream_group`, `connector`, `bridge` or `web_hook`.
-    kind: &'a str,
-    name: &'a str,
-    /// The stream or the filter that it reads; may be empty.
-    source: &'a str,
-    /// The messages that wait for it.
-    waiting: u64,
-    /// The state, in one sentence.
-    message: String,
 }
 
 pub(crate) fn rows(nodes: &[NodeEvidence]) -> Vec<StallRow<'_>> {

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
+use raftmq_api_types::Code;
 use tokio::sync::SemaphorePermit;
 
 use super::evidence;
 use crate::api::{Api, Asked, Member};
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::node::Node;
 

@@ -4,10 +4,11 @@
 
 use std::time::Duration;
 
-use super::doctor::{Evidence, Finding, Logins, Streams, diagnose};
+use super::doctor::{Evidence, Logins, Streams, diagnose};
 use super::table_hashes::Comparison;
 use super::{connectors, evidence};
 use crate::api::Api;
+use crate::cluster::doctor::Finding;
 
 /// The pause before the first round. It doubles, so that findings follow a start closely.
 const PAUSE_MIN: Duration = Duration::from_secs(1);

@@ -15,9 +15,9 @@ use axum::http::header::{self, HeaderMap, HeaderName};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
+use raftmq_api_types::Code;
 
 use crate::api::Api;
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 
 /// The path of the page. The page's relative links need a trailing slash after it.

@@ -4,9 +4,9 @@
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use raftmq_api_types::Code;
 
 use super::caller::Caller;
-use super::code::Code;
 use super::error::ApiError;
 use super::reply;
 

@@ -8,12 +8,12 @@ use axum::extract::{FromRequest, Request};
 use axum::http::header;
 use bytes::Bytes;
 use futures::StreamExt;
+use raftmq_api_types::Code;
 use raftmq_mqtt::budget::Part;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use super::code::Code;
 use super::error::ApiError;
 use super::places::Place;
 use crate::api::Api;

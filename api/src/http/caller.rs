@@ -4,11 +4,11 @@ use std::hint::black_box;
 use std::net::IpAddr;
 
 use raftmq_accounts::Author;
+use raftmq_api_types::Code;
 use raftmq_plugin_api::secret::token_hash;
 use raftmq_proto::v1::TokenScope;
 
 use super::access::Access;
-use super::code::Code;
 use super::error::ApiError;
 use crate::api::Api;
 use crate::replicated::TokenKnowledge;

@@ -2,10 +2,8 @@
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use schemars::JsonSchema;
-use serde::Serialize;
+use raftmq_api_types::{Code, ErrorBody};
 
-use super::code::Code;
 use super::reply;
 use crate::node::NodeError;
 
@@ -15,18 +13,6 @@ pub(crate) struct ApiError {
     pub(crate) status: StatusCode,
     pub(crate) code: Code,
     pub(crate) message: String,
-}
-
-/// The body of every error.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "Error")]
-pub(crate) struct ErrorBody<'a> {
-    /// The kind of error: stable, from a closed list.
-    #[schemars(extend("enum" = Code::names()))]
-    code: &'a str,
-    /// The cause and the remedy, for people.
-    #[schemars(length(min = 1))]
-    message: &'a str,
 }
 
 impl ApiError {

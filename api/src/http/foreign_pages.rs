@@ -12,9 +12,9 @@ use axum::extract::{Request, State};
 use axum::http::HeaderMap;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use raftmq_api_types::Code;
 
 use super::caller::is_token_needed;
-use super::code::Code;
 use super::error::ApiError;
 use super::rate::UNLIMITED;
 use crate::api::{Api, ApiConfig};

@@ -4,8 +4,8 @@
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use raftmq_api_types::Code;
 
-use super::code::Code;
 use super::error::ApiError;
 
 /// Maximum size of the request target. A topic name of 65,535 bytes does not fit, but such topics exist only in tests.

@@ -8,9 +8,9 @@ use axum::http::header;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use raftmq_api_types::Code;
 
 use super::access;
-use super::code::Code;
 use super::error::ApiError;
 use crate::api::Api;
 use crate::streams::LoginRefusal;

@@ -9,7 +9,6 @@ pub(crate) mod body;
 pub(crate) mod bookmarks;
 pub(crate) mod caller;
 mod client_address;
-pub(crate) mod code;
 pub(crate) mod connection;
 pub(crate) mod cors;
 pub(crate) mod error;

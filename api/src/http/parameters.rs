@@ -11,9 +11,9 @@ use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::Response;
 use percent_encoding::percent_decode_str;
+use raftmq_api_types::Code;
 use serde::de::DeserializeOwned;
 
-use super::code::Code;
 use super::error::ApiError;
 use super::page::{Consistency, Value, decode_cursor};
 use super::reply;

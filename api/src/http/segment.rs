@@ -3,8 +3,8 @@
 
 use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
+use raftmq_api_types::Code;
 
-use super::code::Code;
 use super::error::ApiError;
 use super::parameters::Parameters;
 use crate::api::Api;

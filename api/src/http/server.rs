@@ -11,20 +11,20 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use raftmq_api_types::Code;
 use raftmq_mqtt::budget::Part;
+use raftmq_tls::Tls;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_rustls::server::TlsStream;
 
-use super::code::Code;
 use super::connection;
 use super::error::ApiError;
 use super::foreign_pages::Port;
 use super::places::{Place, Places};
 use super::proxy_header;
 use crate::api::{Api, ApiConfig};
-use raftmq_tls::Tls;
 
 /// Wait after an accept that failed for want of file descriptors or memory.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::StatusCode;
+use raftmq_api_types::{Code, ErrorBody};
 use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
 use schemars::{Schema, SchemaGenerator};
@@ -10,8 +11,6 @@ use serde_json::{Map, Value, json};
 
 use super::operation::{Answer, Operation, Text};
 use super::parameter;
-use crate::http::code::Code;
-use crate::http::error::ErrorBody;
 use crate::router::Endpoint;
 
 const ABOUT: &str = "Every node answers for the whole cluster. Path segments are split on `/` first and \

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use raftmq_api_types::Code;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
 use super::parameter::{Parameter, query};
 use crate::http::access::Admitted;
-use crate::http::code::Code;
 use crate::node::OrderField;
 
 /// Generates the schema of a type.

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::{BanAs, Banned, Code, Word};
 use raftmq_store::table::{Ban, BanOf};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::api::Api;
 use crate::http::body::JsonBody;
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::page::{Page, Value};
 use crate::http::parameters::Parameters;
@@ -40,7 +40,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .get(
             "/banned",
             list,
-            Operation::json::<Vec<Row>>("get_banned", "Return the bans")
+            Operation::json::<Vec<Banned>>("get_banned", "Return the bans")
                 .paged()
                 .sorted::<BanField>()
                 .consistent()
@@ -49,7 +49,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .post(
             "/banned",
             ban,
-            Operation::json::<Row>("ban", "Ban a client, a user, an address or a network")
+            Operation::json::<Banned>("ban", "Ban a client, a user, an address or a network")
                 .detail(BAN_DETAIL)
                 .body::<BanBody>()
                 .fails([Code::InvalidBan, Code::TooManyBans, Code::NoLeader]),
@@ -81,57 +81,40 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         )
 }
 
-/// The subject of a ban.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-#[schemars(rename = "BanAs")]
-enum As {
-    /// A client identifier.
-    Clientid,
-    /// A user name.
-    Username,
-    /// An IP address.
-    Peerhost,
-    /// A network, such as `10.0.0.0/8`.
-    PeerhostNet,
+fn kind_named(text: &str) -> Option<BanAs> {
+    Some(match text {
+        "clientid" => BanAs::Clientid,
+        "username" => BanAs::Username,
+        "peerhost" => BanAs::Peerhost,
+        "peerhost_net" => BanAs::PeerhostNet,
+        _ => return None,
+    })
 }
 
-impl As {
-    fn named(text: &str) -> Option<As> {
-        Some(match text {
-            "clientid" => As::Clientid,
-            "username" => As::Username,
-            "peerhost" => As::Peerhost,
-            "peerhost_net" => As::PeerhostNet,
-            _ => return None,
-        })
+fn kind_of(ban: &Ban) -> BanAs {
+    match ban.of {
+        BanOf::Client => BanAs::Clientid,
+        BanOf::User => BanAs::Username,
+        BanOf::Address if ban.who.contains('/') => BanAs::PeerhostNet,
+        BanOf::Address => BanAs::Peerhost,
     }
+}
 
-    fn of_ban(ban: &Ban) -> As {
-        match ban.of {
-            BanOf::Client => As::Clientid,
-            BanOf::User => As::Username,
-            BanOf::Address if ban.who.contains('/') => As::PeerhostNet,
-            BanOf::Address => As::Peerhost,
-        }
-    }
-
-    fn of(self) -> BanOf {
-        match self {
-            As::Clientid => BanOf::Client,
-            As::Username => BanOf::User,
-            As::Peerhost | As::PeerhostNet => BanOf::Address,
-        }
+fn ban_of(named_as: BanAs) -> BanOf {
+    match named_as {
+        BanAs::Clientid => BanOf::Client,
+        BanAs::Username => BanOf::User,
+        BanAs::Peerhost | BanAs::PeerhostNet => BanOf::Address,
     }
 }
 
 /// Sorts like the table, which treats addresses and networks as one kind.
 #[derive(Serialize, Deserialize)]
-struct Key(As, String);
+struct Key(BanAs, String);
 
 impl Ord for Key {
     fn cmp(&self, other: &Self) -> Ordering {
-        (self.0.of(), &self.1).cmp(&(other.0.of(), &other.1))
+        (ban_of(self.0), &self.1).cmp(&(ban_of(other.0), &other.1))
     }
 }
 
@@ -167,33 +150,16 @@ impl OrderField for BanField {
     ];
 }
 
-/// A ban.
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "Banned")]
-struct Row {
-    #[serde(rename = "as")]
-    named_as: As,
-    who: String,
-    by: String,
-    reason: String,
-    /// RFC 3339.
-    at: String,
-    /// RFC 3339, or `infinity`.
-    until: String,
-}
-
-impl From<&Ban> for Row {
-    fn from(ban: &Ban) -> Self {
-        Self {
-            named_as: As::of_ban(ban),
-            who: ban.who.to_string(),
-            by: ban.by.to_string(),
-            reason: ban.reason.to_string(),
-            at: time::rfc3339(ban.at_ms),
-            until: ban
-                .until_ms
-                .map_or_else(|| INFINITY.to_owned(), time::rfc3339),
-        }
+fn banned(ban: &Ban) -> Banned {
+    Banned {
+        named_as: Word::Known(kind_of(ban)),
+        who: ban.who.to_string(),
+        by: ban.by.to_string(),
+        reason: ban.reason.to_string(),
+        at: time::rfc3339(ban.at_ms),
+        until: ban
+            .until_ms
+            .map_or_else(|| INFINITY.to_owned(), time::rfc3339),
     }
 }
 
@@ -204,7 +170,7 @@ const TEXT_CHARS_MAX: usize = 256;
 #[schemars(rename = "BanRequest")]
 struct BanBody {
     #[serde(rename = "as")]
-    named_as: As,
+    named_as: BanAs,
     /// Client identifier, user name, IP address or network.
     #[schemars(length(min = 1))]
     who: String,
@@ -240,7 +206,7 @@ impl BanBody {
             return Err(ApiError::new(Code::InvalidBan, message));
         }
         Ok(Ban {
-            of: self.named_as.of(),
+            of: ban_of(self.named_as),
             who: whom(self.named_as, &self.who)?.into(),
             by: self.by.as_deref().unwrap_or(BY_DEFAULT).into(),
             reason: self.reason.as_deref().unwrap_or_default().into(),
@@ -251,10 +217,10 @@ impl BanBody {
 }
 
 /// The target of a ban in canonical form.
-fn whom(named_as: As, who: &str) -> Result<String, ApiError> {
-    let canonical = named_as.of().canonical(who);
+fn whom(named_as: BanAs, who: &str) -> Result<String, ApiError> {
+    let canonical = ban_of(named_as).canonical(who);
     canonical.ok_or_else(|| {
-        let what = match named_as.of() {
+        let what = match ban_of(named_as) {
             BanOf::Client => "client identifier",
             BanOf::User => "user name",
             BanOf::Address => "IP address or network",
@@ -268,7 +234,7 @@ async fn list(State(api): State<Api>, query: Parameters) -> Result<Response, Api
     let page: Page<Key, Arc<Ban>> = Page::new(&query, order)?;
     api.freshen(query.consistency()?).await?;
     let mut page = page.with_total(|| api.replicated().lists().bans);
-    let mut after = page.read_after().map(|key| (key.0.of(), key.1.clone()));
+    let mut after = page.read_after().map(|key| (ban_of(key.0), key.1.clone()));
     let applied_index = Some(api.replicated().applied_index());
     loop {
         let behind = after.as_ref().map(|(of, who)| (*of, who.as_str()));
@@ -284,7 +250,7 @@ async fn list(State(api): State<Api>, query: Parameters) -> Result<Response, Api
                 BanField::At => (ban.at_ms, String::new()),
                 BanField::Until => (ban.until_ms.unwrap_or(u64::MAX), String::new()),
             };
-            let key = Key(As::of_ban(&ban), ban.who.to_string());
+            let key = Key(kind_of(&ban), ban.who.to_string());
             page.offer(value, key, ban, bytes);
         }
         if is_last || page.is_complete() {
@@ -299,7 +265,7 @@ async fn list(State(api): State<Api>, query: Parameters) -> Result<Response, Api
         total: page.total,
         ..Default::default()
     };
-    let write: WriteRow<Arc<Ban>> = |ban, out| serde_json::to_writer(out, &Row::from(&**ban));
+    let write: WriteRow<Arc<Ban>> = |ban, out| serde_json::to_writer(out, &banned(ban));
     Ok(qualifiers.attach(rows(page.rows, write)))
 }
 
@@ -308,7 +274,7 @@ async fn ban(
     JsonBody(body): JsonBody<BanBody>,
 ) -> Result<Response, ApiError> {
     let ban = body.ban(time::now_ms())?;
-    let row = Row::from(&ban);
+    let row = banned(&ban);
     let refused = |refusal: BanRefusal| {
         let code = match refusal {
             BanRefusal::Malformed => Code::InvalidBan,
@@ -347,9 +313,9 @@ async fn lift(
         );
         ApiError::new(Code::InvalidBan, message)
     };
-    let named = As::named(&named_as).ok_or_else(unknown)?;
+    let named = kind_named(&named_as).ok_or_else(unknown)?;
     let who = whom(named, &who)?;
-    let lifted = api.replicated().lift_ban(named.of(), &who).await;
+    let lifted = api.replicated().lift_ban(ban_of(named), &who).await;
     let existed = lifted.map_err(|error| ApiError::new(Code::NoLeader, error.to_string()))?;
     match existed {
         true => Ok(reply::text("ok")),

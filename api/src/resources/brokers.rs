@@ -2,10 +2,12 @@
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::{Row, SilentNode};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{RUNNING, Row, SilentNode};
+use super::RUNNING;
+use super::row_of;
 use crate::api::{Api, Member};
 use crate::http::error::ApiError;
 use crate::http::reply;
@@ -72,7 +74,7 @@ async fn list(State(api): State<Api>) -> Response {
         .await;
     let rows: Vec<_> = answers
         .into_iter()
-        .map(|answer| Row::of(answer, Broker::new))
+        .map(|answer| row_of(answer, Broker::new))
         .collect();
     reply::json(&rows)
 }

@@ -2,8 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use schemars::JsonSchema;
-use serde::Serialize;
+use raftmq_api_types::{ClientJson, DenialJson, WillJson};
 
 use crate::node::{ClientRow, WillRow, shown_username, split_address};
 use crate::time;
@@ -15,96 +14,13 @@ pub(super) struct ShownClient {
     pub(super) node_answers: bool,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "Client")]
-pub(super) struct ClientJson<'a> {
-    clean_start: bool,
-    clientid: &'a str,
-    /// Whether the client is connected now. False while `node_answers` is false.
-    connected: bool,
-    /// Local time of the node that answers, as all times without a zone.
-    connected_at: String,
-    /// Unix milliseconds.
-    connected_at_ms: u64,
-    created_at: String,
-    /// Unix milliseconds.
-    created_at_ms: u64,
-    /// The messages that access rules have denied on its node: one entry for `publish`, and one for `receive`. An entry
-    /// stays for an hour after the last.
-    denied: Vec<DenialJson<'a>>,
-    /// Empty while connected.
-    disconnected_at: String,
-    /// Unix milliseconds; null while connected, and when the time is not known.
-    disconnected_at_ms: Option<u64>,
-    disconnected_reason: &'a str,
-    /// Messages that the client lost in the last five to ten minutes, if it is among the clients of its node that lose
-    /// most; else 0.
-    dropped_recently: u64,
-    expiry_interval: u32,
-    extra_attrs: u64,
-    /// Messages on their way to the client. Has no meaning while `mqueue_known` is false.
-    inflight: u64,
-    ip_address: &'a str,
-    keepalive: u32,
-    last_will: Option<WillJson<'a>>,
-    /// By which it connected last: `mqtt` for the one at `mqtt.addr`; empty when that is not known.
-    listener: &'a str,
-    max_inflight: u64,
-    max_mqueue: u64,
-    max_subscriptions: u64,
-    /// The PUBLISH packets of the present connection, from the client and to it. Null if its node does not tell.
-    messages_in: Option<u64>,
-    messages_out: Option<u64>,
-    /// Memory of the messages of a persistent session, each shared one in full; null for other sessions.
-    mqueue_bytes: Option<u64>,
-    /// Whether only memory limits the queue, so that it can exceed `max_mqueue`.
-    mqueue_grows: bool,
-    /// False if only the node of the session has its queue, and that node does not answer.
-    mqueue_known: bool,
-    /// Messages that wait for the client. Has no meaning while `mqueue_known` is false.
-    mqueue_len: u64,
-    /// Whether the node of the session answers.
-    node_answers: bool,
-    node_id: u64,
-    port: u16,
-    proto_ver: u32,
-    session_present: bool,
-    subscriptions_cnt: u64,
-    superuser: bool,
-    username: &'a str,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "ClientDenial")]
-struct DenialJson<'a> {
-    action: &'a str,
-    count: u64,
-    last_topic: &'a str,
-    /// Unix milliseconds.
-    last_at_ms: u64,
-    /// The rule that has denied the last one.
-    reason: &'a str,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "Will")]
-struct WillJson<'a> {
-    /// Base64.
-    message: String,
-    qos: u32,
-    retain: bool,
-    topic: &'a str,
-}
-
-impl<'a> From<&'a WillRow> for WillJson<'a> {
-    fn from(will: &'a WillRow) -> Self {
-        let message = STANDARD.encode(&will.message);
-        Self {
-            message,
-            qos: will.qos,
-            retain: will.retain,
-            topic: &will.topic,
-        }
+fn will(will: &WillRow) -> WillJson<'_> {
+    let message = STANDARD.encode(&will.message);
+    WillJson {
+        message,
+        qos: will.qos,
+        retain: will.retain,
+        topic: &will.topic,
     }
 }
 
@@ -147,7 +63,7 @@ impl<'a> From<&'a ShownClient> for ClientJson<'a> {
             inflight: row.inflight,
             ip_address,
             keepalive: row.keep_alive_seconds,
-            last_will: row.will.as_ref().map(WillJson::from),
+            last_will: row.will.as_ref().map(will),
             listener: &row.listener,
             max_inflight: row.inflight_max,
             max_mqueue: row.queue_max,

@@ -4,11 +4,11 @@
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::{ClientJson, Code};
 
-use super::client_json::{ClientJson, ShownClient};
+use super::client_json::ShownClient;
 use super::listing;
 use crate::api::{Api, Member};
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::page::{Value, encode_cursor};
 use crate::http::parameters::Parameters;

@@ -8,13 +8,12 @@ use std::time::{Duration, Instant};
 use axum::extract::State;
 use axum::response::Response;
 use futures::future::join_all;
+use raftmq_api_types::{Code, DeletedMessages};
 use raftmq_mqtt::topic;
-use schemars::JsonSchema;
-use serde::Serialize;
+use raftmq_telemetry::event::administrator;
 
 use super::topics::plain_filter;
 use crate::api::Api;
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::page::Consistency;
 use crate::http::parameters::Parameters;
@@ -24,7 +23,6 @@ use crate::openapi::{Operation, TOPIC_FILTER, query};
 use crate::replicated::{PIECE_RETAINED, PIECE_ROWS};
 use crate::router::Endpoints;
 use crate::time;
-use raftmq_telemetry::event::administrator;
 
 /// A request begins no further piece after this time. Many proxies wait 30 s for an answer.
 const DELETING_TIME: Duration = Duration::from_secs(10);
@@ -34,7 +32,7 @@ const DETAIL: &str = "As in a subscription, a filter that begins with a wildcard
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let operation = |id, summary| {
-        Operation::json::<Deleted>(id, summary)
+        Operation::json::<DeletedMessages>(id, summary)
             .detail(DETAIL)
             .query([
                 query::pattern("topic_filter", TOPIC_FILTER, "Topic filter.").required(),
@@ -63,24 +61,11 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         )
 }
 
-#[derive(Debug, Default, Serialize, JsonSchema)]
-#[schemars(rename = "DeletedMessages")]
-struct Deleted {
-    /// The messages that were deleted or, in a dry run, that match.
-    count: u64,
-    /// The size of their payloads.
-    payload_bytes: u64,
-    /// Nothing was deleted.
-    dry_run: bool,
-    /// The time of a request was up: ask again for the rest.
-    has_more: bool,
-}
-
 /// One request, and its progress.
 struct Deletion {
     filter: String,
     until: Instant,
-    done: Deleted,
+    done: DeletedMessages,
 }
 
 impl Deletion {
@@ -92,9 +77,9 @@ impl Deletion {
         Ok(Deletion {
             filter,
             until: Instant::now() + DELETING_TIME.min(api.config().request_timeout),
-            done: Deleted {
+            done: DeletedMessages {
                 dry_run,
-                ..Deleted::default()
+                ..DeletedMessages::default()
             },
         })
     }

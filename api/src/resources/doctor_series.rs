@@ -1,8 +1,9 @@
 //! The doctor's findings for Prometheus, as of this node's latest round.
 
+use raftmq_api_types::Severity;
+
 use super::exposition::Exposition;
 use crate::api::Api;
-use crate::cluster::doctor::Severity;
 
 pub(super) fn tell_findings(exposition: &mut Exposition, api: &Api) {
     let (findings, node) = (api.findings(), ("node", api.own_id().to_string()));

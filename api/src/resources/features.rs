@@ -2,10 +2,11 @@
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::{Row, SilentNode};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{Row, SilentNode};
+use super::row_of;
 use crate::api::{Api, Member};
 use crate::http::error::ApiError;
 use crate::http::reply;
@@ -139,7 +140,7 @@ fn answer(answers: Vec<(Member, Result<FeaturesReply, NodeError>)>) -> Response 
         consistent: conflicts.is_empty(),
         node_count: answers.len(),
         conflicts,
-        nodes: answers.into_iter().map(|a| Row::of(a, node)).collect(),
+        nodes: answers.into_iter().map(|a| row_of(a, node)).collect(),
     })
 }
 

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::Code;
 use raftmq_store::table::{Ban, BanOf};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::api::Api;
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::http::reply::{self, Qualifiers};

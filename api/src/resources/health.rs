@@ -2,9 +2,9 @@
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::Code;
 
 use crate::api::Api;
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::reply;
 use crate::openapi::{Operation, Text};

@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::Row;
+use raftmq_telemetry::counters::{Metrics, Sample, Stats, merge, window_ms};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::Row;
 use crate::api::{Api, Asked, Member};
 use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
@@ -22,7 +23,6 @@ use crate::node::{HistoryQuery, Node, NodeError};
 use crate::openapi::{Header, Operation, Parameter, query};
 use crate::router::Endpoints;
 use crate::time;
-use raftmq_telemetry::counters::{Metrics, Sample, Stats, merge, window_ms};
 
 /// The span if the request names none.
 const REACH_MS_DEFAULT: u64 = 5 * MINUTE_MS;

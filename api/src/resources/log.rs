@@ -2,13 +2,12 @@
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::{Code, LogFilter, MissingNode, Row};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use super::{Missing, Row};
 use crate::api::Api;
 use crate::http::body::JsonBody;
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::reply;
 use crate::http::segment::NodeSegment;
@@ -89,25 +88,12 @@ impl LogFilterBody {
     }
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-struct LogFilter {
-    node_id: u64,
-    /// The filter in effect.
-    filter: String,
-    /// The setting log.filter.
-    configured: String,
-    /// When the configured filter applies again, in Unix milliseconds; null without a time limit.
-    until_ms: Option<u64>,
-}
-
-impl LogFilter {
-    fn new(node_id: u64, reply: LogReply) -> Self {
-        Self {
-            node_id,
-            filter: reply.filter,
-            configured: reply.configured,
-            until_ms: reply.until_ms,
-        }
+fn log_filter(node_id: u64, reply: LogReply) -> LogFilter {
+    LogFilter {
+        node_id,
+        filter: reply.filter,
+        configured: reply.configured,
+        until_ms: reply.until_ms,
     }
 }
 
@@ -121,10 +107,10 @@ async fn ask_all(api: &Api, change: Option<LogChange>) -> Result<Response, ApiEr
     let mut rows: Vec<Row<LogFilter>> = Vec::new();
     for (member, answer) in answers {
         rows.push(match answer {
-            Ok(reply) => Row::Answer(LogFilter::new(member.id, reply)),
+            Ok(reply) => Row::Answer(log_filter(member.id, reply)),
             // All nodes check a filter by the same rules.
             Err(error @ NodeError::Refused(_)) => return Err(error.into()),
-            Err(error) => Row::Missing(Missing {
+            Err(error) => Row::Missing(MissingNode {
                 node_id: member.id,
                 error: error.to_string(),
             }),
@@ -140,7 +126,7 @@ async fn ask_one(api: &Api, id: u64, change: Option<LogChange>) -> Result<Respon
             Box::pin(async move { node.log(change).await })
         })
         .await?;
-    Ok(reply::json(&LogFilter::new(id, answer)))
+    Ok(reply::json(&log_filter(id, answer)))
 }
 
 async fn read_all(State(api): State<Api>) -> Result<Response, ApiError> {

@@ -3,19 +3,19 @@
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::{Code, MemberChange, MembershipChanged, RemovedLoad};
 use raftmq_store::{MembershipChange, MembershipError, Mode};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use super::drain::StayBehind;
 use crate::api::Api;
 use crate::http::body::JsonBody;
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::http::reply;
 use crate::http::segment::NodeSegment;
 use crate::openapi::{Operation, query};
+use crate::resources::drain::stay_behind;
 use crate::router::Endpoints;
 
 /// The longest "host:port": a DNS name has at most 253 characters.
@@ -35,7 +35,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .put(
             "/cluster/nodes/{node}",
             admit,
-            Operation::json::<Changed>("put_cluster_node", ADMIT_SUMMARY)
+            Operation::json::<MembershipChanged>("put_cluster_node", ADMIT_SUMMARY)
                 .detail(
                     "Waits some seconds for the node to catch up and become a voter for the table and the queues, then answers anyway.",
                 )
@@ -57,7 +57,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .delete(
             "/cluster/nodes/{node}",
             remove,
-            Operation::json::<Changed>(
+            Operation::json::<MembershipChanged>(
                 "delete_cluster_node",
                 "Remove a node from the cluster for good",
             )
@@ -80,68 +80,26 @@ struct AdmitBody {
     address: String,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "MembershipChanged")]
-struct Changed {
-    node_id: u64,
-    #[serde(flatten)]
-    change: Change,
-    dry_run: bool,
-    /// Sessions that lose their queued messages, because the node has not imported the data of version 0.1.0.
-    /// Absent: none.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    unimported_sessions: Option<u64>,
-    /// Of a node that leaves.
-    #[serde(flatten)]
-    load: Option<Load>,
+/// Queries the node's clients and sessions before it is removed.
+async fn removed_load(api: &Api, id: u64) -> Option<RemovedLoad> {
+    let member = api.known_member(id).ok()?;
+    let answer = api.ask(&member, |node| Box::pin(async move { node.drain().await }));
+    let answer = answer.await.ok();
+    Some(RemovedLoad {
+        clients: answer.as_ref().map(|load| load.clients),
+        stay_behind: answer.as_ref().map(stay_behind),
+    })
 }
 
-/// The clients and sessions of a removed node.
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "RemovedLoad")]
-struct Load {
-    /// Clients connected to the node, which have to connect to another one; `null`: the node does not answer.
-    clients: Option<u64>,
-    /// Sessions of offline clients on the node. They keep their messages; `null`: the node does not answer.
-    stay_behind: Option<StayBehind>,
-}
-
-impl Load {
-    /// Queries the node's clients and sessions before it is removed.
-    async fn of(api: &Api, id: u64) -> Option<Self> {
-        let member = api.known_member(id).ok()?;
-        let answer = api.ask(&member, |node| Box::pin(async move { node.drain().await }));
-        let answer = answer.await.ok();
-        Some(Self {
-            clients: answer.as_ref().map(|load| load.clients),
-            stay_behind: answer.as_ref().map(StayBehind::from),
-        })
-    }
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "MembershipChange")]
-struct Change {
-    change: String,
-    voters: Vec<u64>,
-    voters_after: Vec<u64>,
-    up_after: Vec<u64>,
-    majority_after: usize,
-    /// How many of those that are up may fail then.
-    spare_after: usize,
-}
-
-impl From<MembershipChange> for Change {
-    fn from(done: MembershipChange) -> Self {
-        let majority_after = done.voters_after.len() / 2 + 1;
-        Self {
-            spare_after: done.up_after.len().saturating_sub(majority_after),
-            majority_after,
-            change: done.change,
-            voters: done.voters,
-            voters_after: done.voters_after,
-            up_after: done.up_after,
-        }
+fn member_change(done: MembershipChange) -> MemberChange {
+    let majority_after = done.voters_after.len() / 2 + 1;
+    MemberChange {
+        spare_after: done.up_after.len().saturating_sub(majority_after),
+        majority_after,
+        change: done.change,
+        voters: done.voters,
+        voters_after: done.voters_after,
+        up_after: done.up_after,
     }
 }
 
@@ -178,7 +136,7 @@ async fn remove(
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let mode = mode(&parameters)?;
-    let load = Load::of(&api, id).await;
+    let load = removed_load(&api, id).await;
     let unimported = api.replicated().unimported_sessions(id).await;
     let changed = api.replicated().remove(id, mode).await;
     told(id, mode, changed, load, unimported)
@@ -188,12 +146,12 @@ fn told(
     node_id: u64,
     mode: Mode,
     changed: Result<MembershipChange, MembershipError>,
-    load: Option<Load>,
+    load: Option<RemovedLoad>,
     unimported: u64,
 ) -> Result<Response, ApiError> {
-    let change: Change = changed.map_err(|error| refused(node_id, error))?.into();
+    let change = member_change(changed.map_err(|error| refused(node_id, error))?);
     let loses_disk = matches!(change.change.as_str(), "leaves" | "replaces");
-    Ok(reply::json(&Changed {
+    Ok(reply::json(&MembershipChanged {
         node_id,
         change,
         dry_run: mode == Mode::Forecast,
@@ -282,7 +240,7 @@ mod tests {
                 voters_after: vec![1, 2, 3],
                 up_after,
             };
-            let change = Change::from(with_moved_node_up(done, 2));
+            let change = member_change(with_moved_node_up(done, 2));
             assert_eq!((change.up_after, change.spare_after), (vec![1, 2, 3], 1));
         }
     }

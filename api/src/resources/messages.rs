@@ -3,7 +3,6 @@
 //! Each node samples its own messages, and sends a batch when this module asks for one. That happens only when the
 //! socket has taken the previous batch. So a slow reader gets fewer messages, and learns how many are missing.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -16,21 +15,21 @@ use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures::StreamExt;
 use futures::stream::{self, AbortHandle, Abortable, BoxStream, SelectAll};
+use raftmq_api_types::{Code, NodeState, Skipped, WatchEnd, WatchRow};
 use raftmq_mqtt::topic;
 use schemars::JsonSchema;
-use serde::Serialize;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
 
-use super::retains::Properties;
 use super::streams::precise_time;
-use super::tail::lines::{COMMENT, NodeState, Skipped, line, node_state};
+use super::tail::lines::{COMMENT, line, node_state};
 use super::tail::sources::{self, Heard, Open};
 use super::tail::{event_stream, listener_place};
 use crate::api::{Api, Phase};
-use crate::http::{code::Code, error::ApiError, parameters::Parameters, places::Place};
+use crate::http::{error::ApiError, parameters::Parameters, places::Place};
 use crate::node::{MessagesReply, WatchedMessage};
 use crate::openapi::{Operation, TOPIC_FILTER, query};
+use crate::resources::retains::message_properties;
 use crate::router::Endpoints;
 
 /// How soon an idle watcher learns that its node drains, or that the members have changed.
@@ -58,46 +57,10 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     reason = "it names the shapes for the description; each is written by itself"
 )]
 enum EventData<'a> {
-    Message(Box<Message<'a>>),
-    Skipped(Skipped),
+    Message(Box<WatchRow<'a>>),
+    Skipped(Skipped<'a>),
     NodeState(NodeState<'a>),
-    Ended(Ended<'a>),
-}
-
-/// Its fields are named as in the body of `POST /mqtt/publish`.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "WatchedMessage")]
-struct Message<'a> {
-    event: &'static str,
-    /// The node of the publisher.
-    node_id: u64,
-    /// When that node received it. RFC 3339, with milliseconds.
-    time: String,
-    topic: &'a str,
-    qos: u32,
-    retain: bool,
-    /// The client identifier of the publisher; empty: none.
-    clientid: &'a str,
-    /// The payload, or its start: at most 256 KiB, and under load 16 KiB.
-    payload: Cow<'a, str>,
-    /// `plain` if the payload is UTF-8, otherwise `base64`.
-    encoding: &'static str,
-    /// The bytes of the whole payload.
-    payload_len: u64,
-    /// Absent if the message has none, or if they exceed the limit of the payload.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    properties: Option<Properties>,
-    /// The messages of this topic that were left out before this one.
-    skipped: u64,
-}
-
-/// Why no further event follows, as in the body of an error.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "WatchEnd")]
-struct Ended<'a> {
-    event: &'static str,
-    code: &'a str,
-    message: &'a str,
+    Ended(WatchEnd<'a>),
 }
 
 async fn watch(
@@ -233,7 +196,7 @@ fn message(node_id: u64, row: WatchedMessage) -> String {
         }
         Err(_) => (BASE64_STANDARD.encode(&row.payload).into(), "base64"),
     };
-    let message = Message {
+    let message = WatchRow {
         event: "message",
         node_id,
         time: precise_time(row.at_ms),
@@ -244,14 +207,14 @@ fn message(node_id: u64, row: WatchedMessage) -> String {
         payload,
         encoding,
         payload_len: row.payload_bytes,
-        properties: row.properties.map(Into::into),
+        properties: row.properties.map(message_properties),
         skipped: row.replaced,
     };
     line(message.event, &message)
 }
 
 fn ended(error: &ApiError) -> String {
-    let ended = Ended {
+    let ended = WatchEnd {
         event: "ended",
         code: error.code.name(),
         message: &error.message,

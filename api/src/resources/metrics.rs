@@ -2,10 +2,9 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use schemars::JsonSchema;
-use serde::Serialize;
+use raftmq_api_types::{MetricsNode, MissingMetrics, NodeMetrics, Row};
+use raftmq_telemetry::counters::Metrics;
 
-use super::Row;
 use crate::api::{Api, Member};
 use crate::http::error::ApiError;
 use crate::http::reply::{self, Qualifiers};
@@ -13,14 +12,13 @@ use crate::http::segment::NodeSegment;
 use crate::node::NodeError;
 use crate::openapi::{Header, Operation};
 use crate::router::Endpoints;
-use raftmq_telemetry::counters::Metrics;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints
         .get(
             "/metrics",
             list,
-            Operation::json::<Vec<Row<NodeMetrics, MissingMetrics>>>(
+            Operation::json::<Vec<Row<NodeMetrics<Metrics>, MissingMetrics>>>(
                 "get_metrics",
                 "Return the statistical metrics of each node",
             ),
@@ -37,50 +35,30 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .get(
             "/metrics/{node}",
             one,
-            Operation::json::<NodeMetrics>(
+            Operation::json::<NodeMetrics<Metrics>>(
                 "get_node_metrics",
                 "Return the statistical metrics of one node",
             ),
         )
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-struct NodeMetrics {
-    metrics: Metrics,
-    node: MetricsNode,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-struct MetricsNode {
-    id: u64,
-    name: String,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-struct MissingMetrics {
-    node: MetricsNode,
-    error: String,
-}
-
-impl MetricsNode {
-    fn new(member: &Member) -> Self {
-        Self {
-            id: member.id,
-            name: member.name.clone(),
-        }
+fn metrics_node(member: &Member) -> MetricsNode {
+    MetricsNode {
+        id: member.id,
+        name: member.name.clone(),
     }
 }
 
-impl NodeMetrics {
-    fn row((member, answer): (Member, Result<Metrics, NodeError>)) -> Row<Self, MissingMetrics> {
-        let node = MetricsNode::new(&member);
-        match answer {
-            Ok(metrics) => Row::Answer(Self { metrics, node }),
-            Err(error) => Row::Missing(MissingMetrics {
-                node,
-                error: error.to_string(),
-            }),
-        }
+fn row(
+    (member, answer): (Member, Result<Metrics, NodeError>),
+) -> Row<NodeMetrics<Metrics>, MissingMetrics> {
+    let node = metrics_node(&member);
+    match answer {
+        Ok(metrics) => Row::Answer(NodeMetrics { metrics, node }),
+        Err(error) => Row::Missing(MissingMetrics {
+            node,
+            error: error.to_string(),
+        }),
     }
 }
 
@@ -90,7 +68,7 @@ async fn ask(api: &Api) -> Vec<(Member, Result<Metrics, NodeError>)> {
 }
 
 async fn list(State(api): State<Api>) -> Response {
-    let rows: Vec<_> = ask(&api).await.into_iter().map(NodeMetrics::row).collect();
+    let rows: Vec<_> = ask(&api).await.into_iter().map(row).collect();
     reply::json(&rows)
 }
 
@@ -103,7 +81,7 @@ async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Res
         .await?;
     Ok(reply::json(&NodeMetrics {
         metrics,
-        node: MetricsNode::new(&member),
+        node: metrics_node(&member),
     }))
 }
 

@@ -50,8 +50,7 @@ mod topics;
 
 use std::sync::Arc;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use raftmq_api_types::{Row, SilentNode};
 
 use crate::api::Member;
 use crate::node::NodeError;
@@ -81,49 +80,18 @@ pub(crate) fn endpoints(endpoints: Endpoints, catalogue: &Arc<Catalogue>) -> End
     tail::endpoints(log::endpoints(plugins::endpoints(endpoints)))
 }
 
-/// The array element for a node that did not answer.
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "MissingNode")]
-struct Missing {
-    node_id: u64,
-    error: String,
-}
-
-/// The same, where rows have the name of their node.
-#[derive(Debug, Serialize, JsonSchema)]
-struct SilentNode {
-    node_id: u64,
-    /// Its identifier, and the address that the members have for it.
-    node_name: String,
-    /// Always false.
-    running: bool,
-    /// Why there is no answer.
-    error: String,
-}
-
-/// A row, or what stands for it.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(untagged)]
-#[schemars(inline)]
-enum Row<T, M = Missing> {
-    Answer(T),
-    Missing(M),
-}
-
-impl<T> Row<T, SilentNode> {
-    fn of<A>(
-        (member, answer): (Member, Result<A, NodeError>),
-        shape: impl FnOnce(&Member, A) -> T,
-    ) -> Self {
-        match answer {
-            Ok(answer) => Row::Answer(shape(&member, answer)),
-            Err(error) => Row::Missing(SilentNode {
-                node_id: member.id,
-                node_name: member.name,
-                running: false,
-                error: error.to_string(),
-            }),
-        }
+fn row_of<T, A>(
+    (member, answer): (Member, Result<A, NodeError>),
+    shape: impl FnOnce(&Member, A) -> T,
+) -> Row<T, SilentNode> {
+    match answer {
+        Ok(answer) => Row::Answer(shape(&member, answer)),
+        Err(error) => Row::Missing(SilentNode {
+            node_id: member.id,
+            node_name: member.name,
+            running: false,
+            error: error.to_string(),
+        }),
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::Code;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -13,7 +14,6 @@ use super::topics::{topic_filter, united};
 use crate::api::{Api, Member};
 use crate::cleanup::OfflineChange;
 use crate::http::body::JsonBody;
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::integer;
 use crate::http::reply;

@@ -2,10 +2,10 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use schemars::JsonSchema;
-use serde::Serialize;
+use raftmq_api_types::{NodeStatus, Row, SilentNode};
 
-use super::{RUNNING, Row, SilentNode};
+use super::RUNNING;
+use super::row_of;
 use crate::api::{Api, Member};
 use crate::http::error::ApiError;
 use crate::http::reply;
@@ -33,61 +33,32 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         )
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-struct NodeStatus {
-    /// Local time of the node that answers, as all times without a zone.
-    boottime: String,
-    /// Unix milliseconds.
-    boottime_ms: u64,
-    connections: u64,
-    disk_free: u64,
-    disk_total: u64,
-    /// Whether an operator has its clients sent to the other nodes.
-    draining: bool,
-    load1: f64,
-    load15: f64,
-    load5: f64,
-    memory_free: u64,
-    memory_total: u64,
-    memory_used: u64,
-    node_id: u64,
-    node_name: String,
-    node_status: &'static str,
-    running: bool,
-    /// Version of the compiler that built the node; empty when the node does not say it.
-    rustc_version: String,
-    uptime: String,
-    version: String,
-}
-
-impl NodeStatus {
-    fn new(member: &Member, reply: NodeReply, known: &[KnownNode]) -> Self {
-        let drains = |node: &KnownNode| node.id == member.id && node.drain.is_some();
-        let machine = reply.machine.unwrap_or_default();
-        let used = machine
-            .memory_total_bytes
-            .saturating_sub(machine.memory_free_bytes);
-        Self {
-            boottime: time::local(machine.boot_time_ms),
-            boottime_ms: machine.boot_time_ms,
-            connections: reply.connections,
-            disk_free: machine.disk_free_bytes,
-            disk_total: machine.disk_total_bytes,
-            draining: known.iter().any(drains),
-            load1: machine.load1,
-            load15: machine.load15,
-            load5: machine.load5,
-            memory_free: machine.memory_free_bytes,
-            memory_total: machine.memory_total_bytes,
-            memory_used: used,
-            node_id: member.id,
-            node_name: member.name.clone(),
-            node_status: RUNNING,
-            running: true,
-            rustc_version: reply.rustc_version,
-            uptime: time::uptime(reply.uptime_seconds),
-            version: reply.version,
-        }
+fn node_status(member: &Member, reply: NodeReply, known: &[KnownNode]) -> NodeStatus<'static> {
+    let drains = |node: &KnownNode| node.id == member.id && node.drain.is_some();
+    let machine = reply.machine.unwrap_or_default();
+    let used = machine
+        .memory_total_bytes
+        .saturating_sub(machine.memory_free_bytes);
+    NodeStatus {
+        boottime: time::local(machine.boot_time_ms),
+        boottime_ms: machine.boot_time_ms,
+        connections: reply.connections,
+        disk_free: machine.disk_free_bytes,
+        disk_total: machine.disk_total_bytes,
+        draining: known.iter().any(drains),
+        load1: machine.load1,
+        load15: machine.load15,
+        load5: machine.load5,
+        memory_free: machine.memory_free_bytes,
+        memory_total: machine.memory_total_bytes,
+        memory_used: used,
+        node_id: member.id,
+        node_name: member.name.clone(),
+        node_status: RUNNING,
+        running: true,
+        rustc_version: reply.rustc_version,
+        uptime: time::uptime(reply.uptime_seconds),
+        version: reply.version,
     }
 }
 
@@ -96,10 +67,10 @@ async fn list(State(api): State<Api>) -> Response {
         .ask_all(|node| Box::pin(async move { node.node().await }))
         .await;
     let known = api.replicated().nodes();
-    let row = |member: &Member, answer| NodeStatus::new(member, answer, &known);
+    let row = |member: &Member, answer| node_status(member, answer, &known);
     let rows: Vec<_> = answers
         .into_iter()
-        .map(|answer| Row::of(answer, row))
+        .map(|answer| row_of(answer, row))
         .collect();
     reply::json(&rows)
 }
@@ -110,5 +81,5 @@ async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Res
         .ask(&member, |node| Box::pin(async move { node.node().await }))
         .await?;
     let known = api.replicated().nodes();
-    Ok(reply::json(&NodeStatus::new(&member, answer, &known)))
+    Ok(reply::json(&node_status(&member, answer, &known)))
 }

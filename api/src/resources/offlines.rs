@@ -7,13 +7,12 @@ use std::time::Instant;
 use axum::extract::State;
 use axum::response::Response;
 use futures::future::join_all;
+use raftmq_api_types::{ClientJson, Code};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::client_json::ClientJson;
 use super::clients::{filter, page, parameters, queue_parameters};
 use crate::api::Api;
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::http::reply::{self, Qualifiers};

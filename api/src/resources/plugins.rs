@@ -2,14 +2,11 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use schemars::JsonSchema;
-use serde::Serialize;
+use raftmq_api_types::{Code, MissingPlugins, NodePlugins, Plugin, Row};
 use serde_json::{Value, value::RawValue};
 
-use super::Row;
 use crate::api::{Api, Member};
 use crate::http::access::visible;
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::reply;
 use crate::http::segment::{NodeAndName, NodeSegment};
@@ -81,61 +78,30 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         )
 }
 
-/// The plugins of one node.
-#[derive(Debug, Serialize, JsonSchema)]
-struct NodePlugins {
-    node: u64,
-    plugins: Vec<Plugin>,
-}
-
-/// The list element for a node that did not answer.
-#[derive(Debug, Serialize, JsonSchema)]
-struct MissingPlugins {
-    node: u64,
-    error: String,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-struct Plugin {
-    name: String,
-    version: String,
-    descr: String,
-    active: bool,
-    inited: bool,
-    immutable: bool,
-    attrs: Value,
-    authors: &'static str,
-    homepage: &'static str,
-    license: &'static str,
-    repository: &'static str,
-}
-
-impl From<PluginRow> for Plugin {
-    fn from(row: PluginRow) -> Self {
-        Self {
-            // Unreadable attributes from a node of another version must not hide the rest of the row.
-            attrs: serde_json::from_str(&visible(&row.attributes_json)).unwrap_or(Value::Null),
-            name: row.name,
-            version: row.version,
-            descr: row.description,
-            active: row.active,
-            inited: row.inited,
-            immutable: row.immutable,
-            authors: "The RaftMQ authors",
-            homepage: "",
-            license: env!("CARGO_PKG_LICENSE"),
-            repository: "",
-        }
+fn plugin(row: PluginRow) -> Plugin<'static> {
+    Plugin {
+        // Unreadable attributes from a node of another version must not hide the rest of the row.
+        attrs: serde_json::from_str(&visible(&row.attributes_json)).unwrap_or(Value::Null),
+        name: row.name,
+        version: row.version,
+        descr: row.description,
+        active: row.active,
+        inited: row.inited,
+        immutable: row.immutable,
+        authors: "The RaftMQ authors",
+        homepage: "",
+        license: env!("CARGO_PKG_LICENSE"),
+        repository: "",
     }
 }
 
-fn plugins(rows: Vec<PluginRow>) -> Vec<Plugin> {
-    rows.into_iter().map(Plugin::from).collect()
+fn plugins(rows: Vec<PluginRow>) -> Vec<Plugin<'static>> {
+    rows.into_iter().map(plugin).collect()
 }
 
 fn row(
     (member, answer): (Member, Result<Vec<PluginRow>, NodeError>),
-) -> Row<NodePlugins, MissingPlugins> {
+) -> Row<NodePlugins<'static>, MissingPlugins> {
     match answer {
         Ok(rows) => Row::Answer(NodePlugins {
             node: member.id,
@@ -177,7 +143,7 @@ async fn one(State(api): State<Api>, path: NodeAndName) -> Result<Response, ApiE
     let rows = ask(&api, path.node).await?;
     let row = rows.into_iter().find(|row| row.name == path.name);
     let row = row.ok_or(NodeError::UnknownPlugin)?;
-    Ok(reply::json(&Plugin::from(row)))
+    Ok(reply::json(&plugin(row)))
 }
 
 async fn config(State(api): State<Api>, path: NodeAndName) -> Result<Response, ApiError> {

@@ -11,6 +11,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::Response;
+use raftmq_api_types::Code;
+use raftmq_telemetry::counters::{Metric, Metrics, Stat, Stats};
 
 use super::account_series::tell_accounts;
 use super::arrival_series::tell_arrivals;
@@ -25,14 +27,12 @@ use super::rmqtt_series::{self, Series};
 use super::stall_series::tell_stalls;
 use super::streams::tell_streams;
 use crate::api::{Api, Asked, Member};
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::reply::{self, Qualifiers};
 use crate::http::segment::NodeSegment;
 use crate::node::{Machine, Node, NodeError, PluginRow, QueuesState, VitalsReply};
 use crate::openapi::{Header, Operation, Text};
 use crate::router::Endpoints;
-use raftmq_telemetry::counters::{Metric, Metrics, Stat, Stats};
 
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 

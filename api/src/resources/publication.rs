@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use raftmq_api_types::Code;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::Deserialize;
 use serde::de::{self, Deserializer, MapAccess, SeqAccess, Visitor};
@@ -12,7 +13,6 @@ use serde_json::{Value, json};
 
 use super::mqtt::qos;
 use super::topics::{topic_name, united};
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::integer;
 use crate::node::{AdminPublication, PublishProperties, UserProperty};

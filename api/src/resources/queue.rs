@@ -3,20 +3,20 @@
 use axum::extract::State;
 use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use raftmq_api_types::{Code, QueuePage, QueuedMessage};
+use raftmq_telemetry::event::administrator;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::clients::session;
 use crate::api::Api;
 use crate::cleanup::{CleanupError, KnownQueued};
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::http::reply;
 use crate::http::segment::Named;
 use crate::openapi::{Operation, query};
 use crate::router::Endpoints;
-use raftmq_telemetry::event::administrator;
 
 const READ_DETAIL: &str = "The oldest message comes first, and none is removed. A page of large messages ends \
     before its limit.";
@@ -24,7 +24,7 @@ const PURGE_DETAIL: &str =
     "The session and its subscriptions stay. So do QoS 2 messages that the client may have seen.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
-    let reading = Operation::json::<Page>(
+    let reading = Operation::json::<QueuePage>(
         "get_client_queue",
         "Return the queued messages of a persistent session",
     )
@@ -60,49 +60,16 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .delete("/client/queue", purge, purging)
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "QueuePage")]
-struct Page {
-    /// All messages of the queue, also those in flight.
-    count: u64,
-    /// Their memory.
-    bytes: u64,
-    items: Vec<Item>,
-    has_more: bool,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "QueuedMessage")]
-struct Item {
-    /// Ascends within the queue.
-    number: u64,
-    topic: String,
-    /// The QoS of this delivery.
-    qos: u8,
-    /// Client identifier of the publisher.
-    client_id: String,
-    /// When it entered the queue, Unix milliseconds.
-    queued_at_ms: u64,
-    /// Whether the client may have been sent it.
-    in_flight: bool,
-    /// Base64.
-    payload: String,
-    /// Bytes.
-    payload_len: usize,
-}
-
-impl From<KnownQueued> for Item {
-    fn from(message: KnownQueued) -> Item {
-        Item {
-            number: message.number,
-            topic: message.topic,
-            qos: message.qos,
-            client_id: message.client_id,
-            queued_at_ms: message.queued_at_ms,
-            in_flight: message.in_flight,
-            payload: BASE64_STANDARD.encode(&message.payload),
-            payload_len: message.payload.len(),
-        }
+fn queued_message(message: KnownQueued) -> QueuedMessage {
+    QueuedMessage {
+        number: message.number,
+        topic: message.topic,
+        qos: message.qos,
+        client_id: message.client_id,
+        queued_at_ms: message.queued_at_ms,
+        in_flight: message.in_flight,
+        payload: BASE64_STANDARD.encode(&message.payload),
+        payload_len: message.payload.len(),
     }
 }
 
@@ -126,10 +93,10 @@ async fn read(
     let piece = api
         .replicated()
         .queue_after(&client_id, after, limit, bytes_max)?;
-    Ok(reply::json(&Page {
+    Ok(reply::json(&QueuePage {
         count: piece.count,
         bytes: piece.bytes,
-        items: piece.found.into_iter().map(Item::from).collect(),
+        items: piece.found.into_iter().map(queued_message).collect(),
         has_more: piece.has_more,
     }))
 }

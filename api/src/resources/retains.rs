@@ -9,14 +9,15 @@ use axum::extract::State;
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use schemars::JsonSchema;
-use serde::Serialize;
+use raftmq_api_types::{
+    Code, MessageProperties, RetainedFrom, RetainedPage, RetainedPublish, RetainedPublisherId,
+    RetainedRow,
+};
 
 use super::topics::{plain_filter, topic_name};
 use crate::api::{Api, ApiConfig};
 use crate::http;
 use crate::http::bookmarks::List;
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::http::reply::{self, Qualifiers};
@@ -51,7 +52,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .get(
             "/retains",
             list,
-            Operation::json::<Page>(
+            Operation::json::<RetainedPage>(
                 "get_retains",
                 "Return the retained messages whose topic matches a filter",
             )
@@ -89,122 +90,47 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         )
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "RetainedPage")]
-struct Page {
-    items: Vec<Item>,
-    has_more: bool,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "RetainedMessage")]
-struct Item {
-    topic: String,
-    /// Retained messages have none here: they are known by their topic.
-    msg_id: Option<u64>,
-    /// The publisher.
-    from: Publisher,
-    publish: Publish,
-    /// Seconds; absent: it never expires.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    remaining_ttl: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    client_id: Option<String>,
-    /// Bytes.
-    payload_len: usize,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "RetainedFrom")]
-#[serde(untagged)]
-enum Publisher {
-    /// Client identifier.
-    Name(String),
-    /// With `node.compatibility = "rmqtt"`.
-    Object { id: PublisherId },
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "RetainedPublisherId")]
-struct PublisherId {
-    client_id: String,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "RetainedPublish")]
-struct Publish {
-    topic: String,
-    qos: u32,
-    retain: bool,
-    dup: bool,
-    /// Base64.
-    payload: String,
-    /// Unix milliseconds.
-    create_time: u64,
-    properties: Properties,
-}
-
-/// Named as in the body of `POST /mqtt/publish`.
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "RetainedProperties")]
-pub(super) struct Properties {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    payload_format_indicator: Option<u8>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    message_expiry_interval: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    content_type: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    response_topic: Option<String>,
-    /// Base64.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    correlation_data: Option<String>,
-    /// Names may repeat, the order is the publisher's.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    user_properties: Vec<(String, String)>,
-}
-
-impl From<PublishProperties> for Properties {
-    fn from(properties: PublishProperties) -> Self {
-        let pair = |UserProperty { name, value }| (name, value);
-        Self {
-            payload_format_indicator: properties.payload_is_utf8.map(u8::from),
-            message_expiry_interval: properties.expiry_seconds,
-            content_type: properties.content_type,
-            response_topic: properties.response_topic,
-            correlation_data: properties.correlation_data.map(|d| STANDARD.encode(d)),
-            user_properties: properties.user_properties.into_iter().map(pair).collect(),
-        }
+pub(crate) fn message_properties(properties: PublishProperties) -> MessageProperties {
+    let pair = |UserProperty { name, value }| (name, value);
+    MessageProperties {
+        payload_format_indicator: properties.payload_is_utf8.map(u8::from),
+        message_expiry_interval: properties.expiry_seconds,
+        content_type: properties.content_type,
+        response_topic: properties.response_topic,
+        correlation_data: properties.correlation_data.map(|d| STANDARD.encode(d)),
+        user_properties: properties.user_properties.into_iter().map(pair).collect(),
     }
 }
 
-impl Item {
-    fn new(message: KnownRetained, remaining_ttl: Option<u64>, rmqtt_answers: bool) -> Self {
-        let client_id = message.client_id;
-        let from = client_id.clone();
-        let from = match rmqtt_answers {
-            true => Publisher::Object {
-                id: PublisherId { client_id: from },
-            },
-            false => Publisher::Name(from),
-        };
-        Self {
-            topic: message.topic.clone(),
-            payload_len: message.payload.len(),
-            msg_id: None,
-            from,
-            publish: Publish {
-                topic: message.topic,
-                qos: message.qos,
-                retain: true,
-                dup: false,
-                payload: STANDARD.encode(&message.payload),
-                create_time: message.received_at_ms,
-                properties: message.properties.into(),
-            },
-            remaining_ttl,
-            client_id: Some(client_id).filter(|id| !id.is_empty()),
-        }
+fn retained_row(
+    message: KnownRetained,
+    remaining_ttl: Option<u64>,
+    rmqtt_answers: bool,
+) -> RetainedRow {
+    let client_id = message.client_id;
+    let from = client_id.clone();
+    let from = match rmqtt_answers {
+        true => RetainedFrom::Object {
+            id: RetainedPublisherId { client_id: from },
+        },
+        false => RetainedFrom::Name(from),
+    };
+    RetainedRow {
+        topic: message.topic.clone(),
+        payload_len: message.payload.len(),
+        msg_id: None,
+        from,
+        publish: RetainedPublish {
+            topic: message.topic,
+            qos: message.qos,
+            retain: true,
+            dup: false,
+            payload: STANDARD.encode(&message.payload),
+            create_time: message.received_at_ms,
+            properties: message_properties(message.properties),
+        },
+        remaining_ttl,
+        client_id: Some(client_id).filter(|id| !id.is_empty()),
     }
 }
 
@@ -221,7 +147,7 @@ struct PageBuilder {
     count_all: bool,
     /// Messages that have been offered and have not expired.
     total: u64,
-    page: Page,
+    page: RetainedPage,
 }
 
 impl PageBuilder {
@@ -234,7 +160,7 @@ impl PageBuilder {
             rmqtt_answers: false,
             count_all: false,
             total: 0,
-            page: Page {
+            page: RetainedPage {
                 items: Vec::new(),
                 has_more: false,
             },
@@ -263,7 +189,7 @@ impl PageBuilder {
         self.bytes += message.bytes();
         self.page
             .items
-            .push(Item::new(message, seconds_left, self.rmqtt_answers));
+            .push(retained_row(message, seconds_left, self.rmqtt_answers));
         ControlFlow::Continue(())
     }
 }

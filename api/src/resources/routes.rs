@@ -2,12 +2,10 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use schemars::JsonSchema;
-use serde::Serialize;
+use raftmq_api_types::{Code, Route};
 
 use super::topics::topic_name;
 use crate::api::Api;
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::page::{Page, Value};
 use crate::http::parameters::Parameters;
@@ -49,18 +47,10 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         )
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-struct Route<'a> {
-    node_id: u64,
-    topic: &'a str,
-}
-
-impl<'a> From<&'a (String, u64)> for Route<'a> {
-    fn from((topic, node_id): &'a (String, u64)) -> Self {
-        Self {
-            node_id: *node_id,
-            topic,
-        }
+fn route_row((topic, node_id): &(String, u64)) -> Route<'_> {
+    Route {
+        node_id: *node_id,
+        topic,
     }
 }
 
@@ -117,8 +107,7 @@ async fn answer(api: &Api, query: &Parameters, topic: Option<&str>) -> Result<Re
         total: page.total,
         ..Default::default()
     };
-    let write: WriteRow<(String, u64)> =
-        |route, out| serde_json::to_writer(out, &Route::from(route));
+    let write: WriteRow<(String, u64)> = |route, out| serde_json::to_writer(out, &route_row(route));
     Ok(qualifiers.attach(rows(page.rows, write)))
 }
 

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::{NodeStats, Row, StatsNode};
+use raftmq_telemetry::counters::Stats;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{RUNNING, Row};
+use super::RUNNING;
 use crate::api::{Api, Member};
 use crate::http::error::ApiError;
 use crate::http::reply::{self, Qualifiers};
@@ -15,14 +17,13 @@ use crate::http::segment::NodeSegment;
 use crate::node::NodeError;
 use crate::openapi::{Header, Operation};
 use crate::router::Endpoints;
-use raftmq_telemetry::counters::Stats;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints
         .get(
             "/stats",
             list,
-            Operation::json::<Vec<Row<NodeStats, MissingStats>>>(
+            Operation::json::<Vec<Row<NodeStats<'static, Stats>, MissingStats>>>(
                 "get_stats",
                 "Return the status data of each node",
             ),
@@ -36,12 +37,15 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .get(
             "/stats/{node}",
             one,
-            Operation::json::<NodeStats>("get_node_stats", "Return the status data of one node"),
+            Operation::json::<NodeStats<'static, Stats>>(
+                "get_node_stats",
+                "Return the status data of one node",
+            ),
         )
         .get(
             "/stats/sys",
             list,
-            Operation::json::<Vec<Row<NodeStats, MissingStats>>>(
+            Operation::json::<Vec<Row<NodeStats<'static, Stats>, MissingStats>>>(
                 "get_sys_stats",
                 "Return the same as /stats, under RMQTT's name for the data of the system",
             ),
@@ -55,22 +59,11 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .get(
             "/stats/sys/{node}",
             one,
-            Operation::json::<NodeStats>("get_node_sys_stats", "Return the same as /stats/{node}"),
+            Operation::json::<NodeStats<'static, Stats>>(
+                "get_node_sys_stats",
+                "Return the same as /stats/{node}",
+            ),
         )
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-struct NodeStats {
-    node: StatsNode,
-    stats: Stats,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-struct StatsNode {
-    id: u64,
-    name: String,
-    running: bool,
-    status: &'static str,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -86,31 +79,31 @@ struct MissingNode {
     name: String,
 }
 
-impl NodeStats {
-    fn new(member: &Member, stats: Stats) -> Self {
-        let (id, name) = (member.id, member.name.clone());
-        Self {
-            node: StatsNode {
-                id,
-                name,
-                running: true,
-                status: RUNNING,
-            },
-            stats,
-        }
+fn new(member: &Member, stats: Stats) -> NodeStats<'static, Stats> {
+    let (id, name) = (member.id, member.name.clone());
+    NodeStats {
+        node: StatsNode {
+            id,
+            name,
+            running: true,
+            status: RUNNING,
+        },
+        stats,
     }
+}
 
-    fn row((member, answer): (Member, Result<Stats, NodeError>)) -> Row<Self, MissingStats> {
-        match answer {
-            Ok(stats) => Row::Answer(Self::new(&member, stats)),
-            Err(error) => Row::Missing(MissingStats {
-                node: MissingNode {
-                    id: member.id,
-                    name: member.name,
-                },
-                error: error.to_string(),
-            }),
-        }
+fn row(
+    (member, answer): (Member, Result<Stats, NodeError>),
+) -> Row<NodeStats<'static, Stats>, MissingStats> {
+    match answer {
+        Ok(stats) => Row::Answer(new(&member, stats)),
+        Err(error) => Row::Missing(MissingStats {
+            node: MissingNode {
+                id: member.id,
+                name: member.name,
+            },
+            error: error.to_string(),
+        }),
     }
 }
 
@@ -144,7 +137,7 @@ async fn ask(api: &Api) -> Vec<(Member, Result<Stats, NodeError>)> {
 }
 
 async fn list(State(api): State<Api>) -> Response {
-    let rows: Vec<_> = ask(&api).await.into_iter().map(NodeStats::row).collect();
+    let rows: Vec<_> = ask(&api).await.into_iter().map(row).collect();
     reply::json(&rows)
 }
 
@@ -153,7 +146,7 @@ async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Res
     let answer = api
         .ask(&member, |node| Box::pin(async move { node.stats().await }))
         .await?;
-    Ok(reply::json(&NodeStats::new(&member, answer)))
+    Ok(reply::json(&new(&member, answer)))
 }
 
 async fn sum(State(api): State<Api>) -> Response {

@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::{Code, SubscriptionOptions, SubscriptionRow};
 use raftmq_mqtt::topic::matches;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::topics::topic_name;
 use crate::api::Api;
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::page::{Consistency, Finished, Offered, Page, Value};
 use crate::http::parameters::Parameters;
@@ -55,38 +54,6 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         )
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "Subscription")]
-struct SubscriptionRow<'a> {
-    client_addr: &'a str,
-    clientid: &'a str,
-    node_id: u64,
-    opts: Options<'a>,
-    qos: u8,
-    share: Option<&'a str>,
-    topic: &'a str,
-}
-
-/// Options that only MQTT 5 has are left out for a client of an earlier version, unless the broker has set them for a bridge.
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "SubscriptionOptions")]
-struct Options<'a> {
-    qos: u8,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    group: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    id: Option<u32>,
-    /// How many sessions may have such a subscription (`$limit/`, `$exclusive/`).
-    #[serde(skip_serializing_if = "Option::is_none")]
-    limit: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    no_local: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    retain_as_published: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    retain_handling: Option<u8>,
-}
-
 impl<'a> From<&'a KnownSubscription> for SubscriptionRow<'a> {
     fn from(subscription: &'a KnownSubscription) -> Self {
         let client = &subscription.client;
@@ -96,13 +63,13 @@ impl<'a> From<&'a KnownSubscription> for SubscriptionRow<'a> {
             node_id: client.node_id,
             qos: qos(subscription),
             share: subscription.share.as_deref(),
-            opts: Options::from(subscription),
+            opts: SubscriptionOptions::from(subscription),
             topic: &subscription.filter,
         }
     }
 }
 
-impl<'a> From<&'a KnownSubscription> for Options<'a> {
+impl<'a> From<&'a KnownSubscription> for SubscriptionOptions<'a> {
     fn from(subscription: &'a KnownSubscription) -> Self {
         let bits = subscription.options;
         let v5 = subscription.client.protocol_version >= 5;

@@ -1,9 +1,9 @@
 //! Topic names and filters in requests, by MQTT's rules.
 
+use raftmq_api_types::Code;
 use raftmq_mqtt::text::{Keep, shortened};
 use raftmq_mqtt::topic::{SharedFilter, TopicError, validate_filter, validate_name};
 
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 
 /// A valid topic name, or 400.

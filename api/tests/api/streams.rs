@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex};
 use futures::future::{BoxFuture, pending, ready};
 use raftmq_api::node::PublishProperties;
 use raftmq_api::streams::{
-    Backlog, KnownReader, KnownStream, LoginRefusal, ReaderKind, StreamChange, StreamFault,
-    StreamRefusal, StreamStorage, StreamsView, UserLogin,
+    Backlog, KnownReader, KnownStream, LoginRefusal, StreamChange, StreamFault, StreamRefusal,
+    StreamStorage, StreamsView, UserLogin,
 };
+use raftmq_api_types::ReaderKind;
 use raftmq_mqtt::codec::QoS;
 use raftmq_mqtt::publication::{Origin, Publication};
 use raftmq_mqtt::stream_filter::Start;

@@ -26,6 +26,31 @@ pub fn check_filter(directives: &str) -> Result<(), String> {
         .map_err(|error| error.to_string())
 }
 
+const OVERRIDE_BYTES_MAX: usize = 1_024;
+
+/// Checks a filter that an operator has typed, and removes its spaces. Directives for spans are refused: they contain
+/// regular expressions, whose compilation has no bound.
+///
+/// # Errors
+/// The mistake, for the user.
+pub fn checked_override(typed: &str) -> Result<String, String> {
+    if typed.len() > OVERRIDE_BYTES_MAX {
+        return Err(format!(
+            "a log filter has at most {OVERRIDE_BYTES_MAX} bytes"
+        ));
+    }
+    let directives: Vec<_> = typed.split(',').map(str::trim).collect();
+    let directives = directives.join(",");
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_:=,".contains(c);
+    if let Some(other) = directives.chars().find(|c| !is_plain(*c)) {
+        return Err(format!(
+            "expected a level or module=level, found the character {other:?}"
+        ));
+    }
+    check_filter(&directives)?;
+    Ok(directives)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

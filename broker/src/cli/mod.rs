@@ -5,10 +5,10 @@
 //! configuration.
 
 mod completions;
-mod ctl;
+#[cfg(test)]
+mod ctl_tests;
 mod flags;
 mod habits;
-mod installed;
 mod manual;
 mod refusal;
 mod scram;
@@ -17,6 +17,9 @@ mod verify;
 #[cfg(test)]
 mod tests;
 
+use raftmq_config::installed;
+use raftmq_tools::ctl;
+pub use raftmq_tools::ctl::Environment;
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -45,7 +48,7 @@ pub enum Job {
     /// Ask the node of this machine whether it is ready.
     Health(health::Question),
     /// Inspect or control a running cluster.
-    Control(Box<raftmq_tools::ctl::Plan>),
+    Control(Box<ctl::Plan>),
     /// Check the guarantees against a running cluster.
     Verify(Box<raftmq_tools::verify::Plan>),
     /// Write a backup from the data directory of a stopped node.
@@ -126,7 +129,8 @@ enum Command {
     )]
     Health(ConfigArgs),
     /// Inspect and control a running cluster
-    Ctl(ctl::CtlArgs),
+    #[command(mut_subcommand("connector", with_connector_settings))]
+    Ctl(Box<ctl::Arguments>),
     /// Check RaftMQ's guarantees against a running cluster
     Verify(verify::VerifyArgs),
     /// Write a backup from the data directory of a stopped node
@@ -256,6 +260,12 @@ pub fn show(text: &str) -> ExitCode {
     }
 }
 
+fn with_connector_settings(connector: clap::Command) -> clap::Command {
+    connector.mut_subcommand("add", |add| {
+        ctl::with_settings(add, &crate::node::targets())
+    })
+}
+
 /// Checks a connector for `raftmq ctl apply`, with the targets of this program.
 ///
 /// # Errors
@@ -263,9 +273,6 @@ pub fn show(text: &str) -> ExitCode {
 pub fn check_connector(definition: Definition) -> Result<Definition, String> {
     raftmq_connector_runner::checked(&crate::node::targets(), definition)
 }
-
-/// The variables of the environment, names and values.
-pub type Environment = Vec<(OsString, OsString)>;
 
 /// Reads the command line and the configuration that it names. Opens no port, starts nothing.
 ///

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use crate::node::StartError;
 use raftmq_config::Problems;
+use raftmq_tools::ctl;
 
 /// The exit status of wrong usage and of a wrong configuration.
 const WRONG: u8 = 2;
@@ -43,6 +44,15 @@ impl Refusal {
                 eprintln!("raftmq: {self}");
                 ExitCode::from(WRONG)
             }
+        }
+    }
+}
+
+impl From<ctl::Mistake> for Refusal {
+    fn from(mistake: ctl::Mistake) -> Refusal {
+        match mistake {
+            ctl::Mistake::Usage(why) => Refusal::Usage(why),
+            ctl::Mistake::Configuration(problems) => problems.into(),
         }
     }
 }

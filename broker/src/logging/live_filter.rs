@@ -3,6 +3,7 @@
 //! `tracing` caches for each call site whether it is enabled, and a change renews that cache. So a disabled line takes
 //! no lock.
 
+use raftmq_config::checked_override;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -16,10 +17,8 @@ use tracing_subscriber::registry::Registry;
 use tracing_subscriber::reload::{Handle, Layer};
 
 use super::{StartError, renamed};
-use raftmq_config::check_filter;
 use raftmq_config::{self as config, Sources};
 
-const OVERRIDE_BYTES_MAX: usize = 1_024;
 /// The client libraries of the connectors log only if a filter names them. Their lines have no rate limit, and can have
 /// payloads and secrets. The runner reports their errors.
 const SILENT_LIBRARIES: &str = "async_nats=off,krafka=off,tokio_postgres=off";
@@ -68,26 +67,6 @@ fn compile(directives: &str) -> Result<EnvFilter, String> {
         renamed::with_present_paths(directives)
     );
     EnvFilter::try_new(directives).map_err(|error| error.to_string())
-}
-
-/// Checks a filter that an operator has typed, and removes its spaces. Directives for spans are refused: they contain
-/// regular expressions, whose compilation has no bound.
-pub(crate) fn checked_override(typed: &str) -> Result<String, String> {
-    if typed.len() > OVERRIDE_BYTES_MAX {
-        return Err(format!(
-            "a log filter has at most {OVERRIDE_BYTES_MAX} bytes"
-        ));
-    }
-    let directives: Vec<_> = typed.split(',').map(str::trim).collect();
-    let directives = directives.join(",");
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_:=,".contains(c);
-    if let Some(other) = directives.chars().find(|c| !is_plain(*c)) {
-        return Err(format!(
-            "expected a level or module=level, found the character {other:?}"
-        ));
-    }
-    check_filter(&directives)?;
-    Ok(directives)
 }
 
 /// Applies the change, if there is one, and describes the filter. An error changes nothing.

@@ -5,10 +5,11 @@ use futures::future::BoxFuture;
 use raftmq_api::{
     node::PublishProperties,
     streams::{
-        Backlog, KnownReader, KnownStream, LoginRefusal, ReaderChoice, ReaderKind, StreamChange,
-        StreamFault, StreamRefusal, StreamStorage, StreamsView, UserLogin, UserRights,
+        Backlog, KnownReader, KnownStream, LoginRefusal, ReaderChoice, StreamChange, StreamFault,
+        StreamRefusal, StreamStorage, StreamsView, UserLogin, UserRights,
     },
 };
+use raftmq_api_types::ReaderKind;
 use raftmq_engine::{Engine, LoginError, StreamLogin, StreamRights, streams::StreamError};
 use raftmq_mqtt::stream_filter::{PREFIX, Start, StreamFilter};
 use raftmq_proto::v1;

@@ -104,8 +104,8 @@ pub fn run(question: &Question) -> Result<(), NotReady> {
 
 /// The error message of the response, or else its status.
 fn reason(status: u16, body: &[u8]) -> String {
-    let answer: Option<serde_json::Value> = serde_json::from_slice(body).ok();
-    let message = answer.as_ref().and_then(|json| json["message"].as_str());
+    let answer = serde_json::from_slice(body).unwrap_or_default();
+    let message = Some(crate::ctl::error_of(&answer).message).filter(|it| !it.is_empty());
     message.map_or_else(|| format!("status {status}"), str::to_owned)
 }
 

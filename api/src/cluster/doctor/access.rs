@@ -4,8 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use raftmq_api_types::Severity;
+
+use super::Evidence;
+use super::Finding;
 use super::naming::nodes;
-use super::{Evidence, Finding, Severity};
 use crate::cluster::evidence::answered;
 
 const TOKENS: [&str; 2] = ["http.bearer_token", "http.read_only_token"];

@@ -1,11 +1,13 @@
 //! Persistent sessions that will soon lose messages: their queue nears its limit, or they are about to expire.
 
+use raftmq_api_types::Severity;
 use raftmq_mqtt::budget::WARNING_PERCENT;
+use raftmq_telemetry::counters::LossReason;
 
-use super::{Evidence, Finding, Severity};
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::answered;
 use crate::node::Backlog;
-use raftmq_telemetry::counters::LossReason;
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     // Every node has every queue.

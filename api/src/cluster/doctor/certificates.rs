@@ -1,6 +1,9 @@
 //! Certificates that expire soon, have expired, or are not valid yet, and changed files that a node cannot use.
 
-use super::{Evidence, Finding, Severity};
+use raftmq_api_types::Severity;
+
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::answered;
 use crate::node::{CertificateRole, CertificateState, TlsCertificate, TlsUsage};
 

@@ -1,6 +1,9 @@
 //! Clocks that differ from the cluster's time, or have jumped.
 
-use super::{Evidence, Finding, Severity};
+use raftmq_api_types::Severity;
+
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::{ClockReading, NodeEvidence, answered};
 use crate::node::InspectReply;
 

@@ -1,6 +1,9 @@
 //! A port for other nodes that accepts connections without TLS.
 
-use super::{Evidence, Finding, Severity, naming};
+use raftmq_api_types::Severity;
+
+use super::Finding;
+use super::{Evidence, naming};
 use crate::cluster::evidence::answered;
 use crate::node::InspectReply;
 

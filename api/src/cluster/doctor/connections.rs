@@ -1,6 +1,9 @@
 //! Nodes that are near their connection limit.
 
-use super::{Evidence, Finding, Severity};
+use raftmq_api_types::Severity;
+
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::answered;
 
 /// Percentage of a node's connection limit.

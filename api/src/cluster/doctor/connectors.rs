@@ -1,9 +1,11 @@
 //! Connectors that fail, fall behind or have dead letters.
 
+use raftmq_api_types::{ConnectorState, Severity};
 use raftmq_connector_api::Direction;
 
-use super::{Evidence, Finding, Severity};
-use crate::cluster::connectors::{Report, State};
+use super::Evidence;
+use super::Finding;
+use crate::cluster::connectors::Report;
 
 /// A target that is down for less than this is not a fault yet: a database restarts in this time.
 const OUTAGE_MS: u64 = 10_000;
@@ -53,13 +55,13 @@ fn of_state(report: &Report) -> Option<Finding> {
         .run()
         .map_or(0, |run| report.now_ms.saturating_sub(run.since_ms));
     let (severity, code, message, fix) = match report.state() {
-        State::Misconfigured => (
+        ConnectorState::Misconfigured => (
             Severity::Critical,
             "connector_misconfigured",
             format!("The connector {name} cannot use its target: {error}. {waiting}"),
             format!("Correct the target, or the connector with 'raftmq ctl connector set {name}'. It then goes on."),
         ),
-        State::Held => (
+        ConnectorState::Held => (
             Severity::Critical,
             "connector_held",
             format!("The connector {name} is held: {error}. {waiting}"),
@@ -70,19 +72,19 @@ fn of_state(report: &Report) -> Option<Finding> {
                 None => format!("'raftmq ctl connector dead-letters {name}' shows the reasons. Correct them, then use 'resend'."),
             },
         ),
-        State::Retrying if lasted_ms >= OUTAGE_MS => (
+        ConnectorState::Retrying if lasted_ms >= OUTAGE_MS => (
             Severity::Warning,
             "connector_retrying",
             format!("The connector {name} has failed for {} s: {error}. {waiting}", lasted_ms / 1_000),
             "Start the target, or repair the network. The connector goes on by itself.".to_owned(),
         ),
-        State::Paused => (
+        ConnectorState::Paused => (
             Severity::Notice,
             "connector_paused",
             format!("The connector {name} is paused. {waiting}"),
             format!("raftmq ctl connector resume {name}"),
         ),
-        State::Running | State::Starting if age >= BEHIND_SECONDS => (
+        ConnectorState::Running | ConnectorState::Starting if age >= BEHIND_SECONDS => (
             Severity::Warning,
             "connector_behind",
             format!("The connector {name} is behind. {waiting}"),
@@ -131,7 +133,7 @@ fn of_dead_letters(report: &Report) -> Option<Finding> {
         "'raftmq ctl connector dead-letters {name}' shows the reasons. Then use 'resend' or 'discard'."
     );
     let finding = Finding::new(Severity::Warning, "connector_dead_letters", message);
-    (count > 0 && report.state() != State::Held)
+    (count > 0 && report.state() != ConnectorState::Held)
         .then(|| finding.shown_by("dead_letters", count).fixed_by(fix))
 }
 

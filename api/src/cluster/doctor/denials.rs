@@ -3,9 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use raftmq_api_types::Severity;
 use raftmq_proto::v1::ClientDenial;
 
-use super::{Evidence, Finding, Severity};
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::answered;
 
 /// Maximum number of clients reported. One wrong role can concern a whole fleet.

@@ -1,6 +1,9 @@
 //! Disks that fill up. A node stops serving with less than 16 MiB free.
 
-use super::{Evidence, Finding, Severity};
+use raftmq_api_types::Severity;
+
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::{NodeEvidence, answered};
 use crate::node::InspectReply;
 

@@ -2,7 +2,10 @@
 
 use std::net::SocketAddr;
 
-use super::{Evidence, Finding, Severity};
+use raftmq_api_types::Severity;
+
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::answered;
 
 const FIX: &str = "Set RAFTMQ_HTTP_BEARER_TOKEN in the environment of every node (or \

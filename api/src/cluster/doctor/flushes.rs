@@ -1,7 +1,10 @@
 //! Disks that are slow to persist a log entry. Each CONNECT and SUBSCRIBE waits for a majority of the disks, and a
 //! round trip with the flush has to fit into `cluster.heartbeat`.
 
-use super::{Evidence, Finding, Severity};
+use raftmq_api_types::Severity;
+
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::{NodeEvidence, answered};
 use crate::node::{FlushState, InspectReply};
 

@@ -1,6 +1,9 @@
 //! Nodes that lag. Every SUBACK in the cluster waits for the slowest serving node.
 
-use super::{Evidence, Finding, Severity};
+use raftmq_api_types::Severity;
+
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::{answered, lag};
 
 /// A healthy node never lags by this many entries for long, even under load.

@@ -1,6 +1,9 @@
 //! Links between nodes that are down, full, or stalled.
 
-use super::{Evidence, Finding, PASSING_MS, Severity};
+use raftmq_api_types::Severity;
+
+use super::Finding;
+use super::{Evidence, PASSING_MS};
 use crate::cluster::evidence::answered;
 use crate::node::LinkState;
 

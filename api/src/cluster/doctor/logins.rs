@@ -1,8 +1,10 @@
 //! A cluster that admits clients without a login, or will soon refuse users that have no new password yet.
 
+use raftmq_api_types::Severity;
 use raftmq_telemetry::clock::steady_ms;
 
-use super::{Evidence, Finding, Severity};
+use super::Evidence;
+use super::Finding;
 use crate::api::Api;
 
 /// The doctor warns this long before an old password ends.

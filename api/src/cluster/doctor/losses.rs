@@ -2,10 +2,13 @@
 
 use std::cmp::Reverse;
 
-use super::{Evidence, Finding, Severity};
+use raftmq_api_types::Severity;
+use raftmq_telemetry::counters::{Gravity, LossReason};
+
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::answered;
 use crate::node::ClientLoss;
-use raftmq_telemetry::counters::{Gravity, LossReason};
 
 /// From this many messages within the last five to ten minutes on, a [`Gravity::Passing`] loss is a warning.
 const PASSING_MESSAGES: u64 = 10;

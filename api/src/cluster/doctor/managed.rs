@@ -1,6 +1,7 @@
 //! Remedies for a cluster with `cluster.manage_members`, which needs no `raftmq ctl join`.
 
-use super::{Evidence, Finding, peers};
+use super::Finding;
+use super::{Evidence, peers};
 use crate::cluster::evidence::answered;
 
 const ADMISSION: &str = "The cluster admits a listed node by itself when it runs with an empty data directory, and all \

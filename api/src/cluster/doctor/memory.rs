@@ -1,8 +1,10 @@
 //! Parts of the memory budget, and the places for delayed messages, that are nearly used up.
 
+use raftmq_api_types::Severity;
 use raftmq_mqtt::budget::{Part, WARNING_PERCENT};
 
-use super::{Evidence, Finding, Severity};
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::answered;
 use crate::node::MemoryPart;
 

@@ -40,19 +40,17 @@ mod takeovers;
 #[cfg(test)]
 pub(crate) mod testing;
 
-use std::collections::BTreeMap;
-
+use raftmq_api_types::Service;
 use raftmq_telemetry::platform::Platform;
-use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+
+use super::connectors::Report;
+use super::evidence::NodeEvidence;
+use super::table_hashes::Comparison;
 
 pub(crate) use self::logins::Logins;
 pub(crate) use self::streams::Streams;
-use super::connectors::Report;
-use super::evidence::NodeEvidence;
-use super::service::Service;
-use super::table_hashes::Comparison;
+
+pub(crate) type Finding = raftmq_api_types::Finding<'static>;
 
 /// The input of the rules.
 #[derive(Debug, Clone)]
@@ -70,76 +68,7 @@ pub(crate) struct Evidence {
 
 impl Evidence {
     fn service(&self) -> Service {
-        Service::new(&self.nodes)
-    }
-}
-
-/// How soon somebody has to act.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Severity {
-    /// Now: service is down, the next failure takes it down, or access control has a hole.
-    Critical,
-    /// Today: something works worse than it should, or soon will.
-    Warning,
-    /// Good to know.
-    Notice,
-}
-
-/// One thing that was found.
-#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
-pub(crate) struct Finding {
-    pub(crate) severity: Severity,
-    /// Stable: scripts may rely on it.
-    pub(crate) code: &'static str,
-    /// The node concerned; absent: the cluster as a whole.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) node_id: Option<u64>,
-    /// The problem, in one sentence.
-    pub(crate) message: String,
-    /// The figures that show it.
-    pub(crate) evidence: BTreeMap<&'static str, Value>,
-    /// The remedy: a command or a setting.
-    pub(crate) fix: String,
-}
-
-impl Finding {
-    fn new(severity: Severity, code: &'static str, message: impl Into<String>) -> Self {
-        Self {
-            severity,
-            code,
-            node_id: None,
-            message: message.into(),
-            evidence: BTreeMap::new(),
-            fix: String::new(),
-        }
-    }
-
-    /// Whether the finding is a hole in logins, access rules or tokens.
-    pub(crate) fn concerns_access(&self) -> bool {
-        const CODES: [&str; 5] = [
-            "access_mistake",
-            "token_differs",
-            "plugin_differs",
-            "plugin_settings_differ",
-            "setting_differs",
-        ];
-        self.severity == Severity::Critical && CODES.contains(&self.code)
-    }
-
-    fn at(mut self, node_id: u64) -> Self {
-        self.node_id = Some(node_id);
-        self
-    }
-
-    fn shown_by(mut self, name: &'static str, value: impl Into<Value>) -> Self {
-        self.evidence.insert(name, value.into());
-        self
-    }
-
-    fn fixed_by(mut self, fix: impl Into<String>) -> Self {
-        self.fix = fix.into();
-        self
+        super::service::service(&self.nodes)
     }
 }
 

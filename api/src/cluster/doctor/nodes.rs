@@ -1,12 +1,14 @@
 //! Single nodes that do not answer, or answer and do not serve. In an outage, `quorum` reports the missing nodes.
 
+use raftmq_api_types::{Service, Severity};
 use raftmq_proto::versions::REMEDY;
 
+use super::Evidence;
+use super::Finding;
 use super::naming::capital;
-use super::{Evidence, Finding, Severity};
 use crate::cluster::evidence::{NodeEvidence, Silence, SilenceCause};
 use crate::cluster::reason::parts;
-use crate::cluster::service::{Service, voters};
+use crate::cluster::service::voters;
 use crate::node::{DrainProgress, InspectReply};
 
 /// A remedy with this command is for the node alone, and not for the whole cluster.

@@ -1,8 +1,11 @@
 //! The asked node is not a member of the cluster: it waits to join, or it was removed. It cannot judge the members, so
 //! this is the one finding about the cluster.
 
+use raftmq_api_types::Severity;
+
+use super::Evidence;
+use super::Finding;
 use super::naming::{list, nodes};
-use super::{Evidence, Finding, Severity};
 use crate::cluster::evidence::{NodeEvidence, answered, leadership, members, outsider};
 use crate::cluster::reason::parts;
 use crate::node::InspectReply;

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use raftmq_api_types::Severity;
+
+use super::Evidence;
+use super::Finding;
 use super::naming::{list, nodes};
-use super::{Evidence, Finding, Severity};
 use crate::cluster::evidence::answered;
 
 /// With so few members the others were probably meant to be members, too.

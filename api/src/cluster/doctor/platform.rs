@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 
 use raftmq_telemetry::platform::Platform;
 
-use super::{Evidence, Finding};
+use super::Evidence;
+use super::Finding;
 
 /// Only a remedy with one of these words differs for a container.
 const OF_MACHINES: [&str; 4] = ["systemctl", "journalctl", "LimitNOFILE", "--set http.addr"];

@@ -1,7 +1,10 @@
 //! Notices of the nodes about their plugins: mistakes in access control, files that RMQTT interprets differently,
 //! and failing plugins.
 
-use super::{Evidence, Finding, Severity};
+use raftmq_api_types::Severity;
+
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::answered;
 use crate::http::access::visible;
 use crate::node::{PluginNotice, PluginNoticeKind};

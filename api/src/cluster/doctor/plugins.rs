@@ -3,10 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use raftmq_api_types::Severity;
 use serde_json::json;
 
+use super::Finding;
 use super::naming::nodes;
-use super::{Evidence, Finding, Severity, access};
+use super::{Evidence, access};
 use crate::cluster::evidence::answered;
 
 /// Hashes of a plugin's settings by node; `None`: it is not loaded there.

@@ -1,11 +1,14 @@
 //! The replicated queues of persistent sessions: their limit, and replicas that lag or differ.
 
+use raftmq_api_types::{QueuesGroup, Severity};
 use raftmq_mqtt::budget::{Part, WARNING_PERCENT};
 use serde_json::json;
 
-use super::{Evidence, Finding, Severity};
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::answered;
-use crate::cluster::queues::{QueuesGroup, lag, replicas};
+use crate::cluster::queues::queues_group;
+use crate::cluster::queues::{lag, replicas};
 
 const MIB: f64 = 1_048_576.0;
 /// With `auto`, a limit of twice a node's own lets the queues take half of its memory.
@@ -28,8 +31,7 @@ const IMPORT_FIX: &str = "Start all nodes with the new version; the log names th
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     // Another rule reports an outage.
-    let Some(group) = QueuesGroup::new(&evidence.nodes).filter(|_| evidence.service().available)
-    else {
+    let Some(group) = queues_group(&evidence.nodes).filter(|_| evidence.service().available) else {
         return Vec::new();
     };
     let mut findings = behind(evidence, &group);

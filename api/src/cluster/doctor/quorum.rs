@@ -1,16 +1,18 @@
 //! Whether the cluster serves, and how many more failures it survives. When it does not serve, the finding here
 //! stands for all nodes that are missing.
 
+use raftmq_api_types::{Service, Severity};
 use raftmq_proto::versions::REMEDY;
 use raftmq_store::LOG_DOUBTED;
 use serde_json::{Value, json};
 
+use super::Evidence;
+use super::Finding;
 use super::naming::{capital, list, nodes};
 use super::non_member::resolving;
 use super::peers;
-use super::{Evidence, Finding, Severity};
 use crate::cluster::evidence::{NodeEvidence, Silence, SilenceCause, answered, leadership};
-use crate::cluster::service::{Service, voters};
+use crate::cluster::service::voters;
 
 const INTERRUPTION_FIX: &str = "Wait a few seconds: after a start or a failure the nodes elect a \
     leader and catch up. If it lasts, the nodes do not reach each other: test each connection with \

@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use raftmq_api_types::Severity;
 use serde_json::json;
 
+use super::Evidence;
+use super::Finding;
 use super::naming::{list, nodes};
-use super::{Evidence, Finding, Severity};
 use crate::cluster::evidence::answered;
 
 const VERSION_FIX: &str = "Finish the upgrade: install the newest of these versions on each node \

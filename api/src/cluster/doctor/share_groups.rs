@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Evidence, Finding, PASSING_MS, Severity};
+use raftmq_api_types::Severity;
+
+use super::Finding;
+use super::{Evidence, PASSING_MS};
 use crate::cluster::evidence::answered;
 use crate::node::ShareMemberState;
 

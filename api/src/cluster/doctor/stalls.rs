@@ -1,8 +1,10 @@
 //! Consumers that stand still or fall behind, and retained messages that can stop one.
 
+use raftmq_api_types::Severity;
 use raftmq_proto::v1::Stall;
 
-use super::{Evidence, Finding, Severity};
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::answered;
 use crate::cluster::stalls::{of_cluster, sentence};
 use crate::time;

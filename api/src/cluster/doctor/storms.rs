@@ -1,6 +1,9 @@
 //! Connect storms: more clients arrive at a node than it can admit at once.
 
-use super::{Evidence, Finding, Severity};
+use raftmq_api_types::Severity;
+
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::answered;
 
 /// Fewer waiting clients are no storm, however slow their logins are.

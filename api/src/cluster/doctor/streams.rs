@@ -1,9 +1,11 @@
 //! Streams that lose or refuse messages, or soon will; nodes that copy them.
 
+use raftmq_api_types::Severity;
 use raftmq_mqtt::budget::WARNING_PERCENT;
 use raftmq_store::streams::GROUPS_MAX;
 
-use super::{Evidence, Finding, Severity};
+use super::Evidence;
+use super::Finding;
 use crate::api::Api;
 use crate::cluster::evidence::answered;
 use crate::streams::{KnownStream, StreamStorage, growth_bytes};

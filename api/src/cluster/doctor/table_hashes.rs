@@ -1,8 +1,10 @@
 //! Tables that differ at the same log entry, which must never happen.
 
+use raftmq_api_types::Severity;
 use serde_json::json;
 
-use super::{Evidence, Finding, Severity};
+use super::Evidence;
+use super::Finding;
 
 const DIFFERS_FIX: &str = "Keep the data directories of all nodes and report this. Restart the \
     node whose hash differs from the others, and run raftmq ctl doctor again.";

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Evidence, Finding, Severity};
+use raftmq_api_types::Severity;
+
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::answered;
 
 /// Takeovers from a connected client within one to two minutes. A device that roams does it once or

@@ -2,11 +2,11 @@
 
 use raftmq_proto::versions::{Speaker, Spoken};
 
+use super::Evidence;
+use super::Finding;
 use crate::cluster::evidence::{ClockReading, NodeEvidence, Silence, SilenceCause};
 use crate::cluster::table_hashes::Comparison;
 use crate::node::{FlushState, InspectReply, LinkState, MemberState};
-
-use super::{Evidence, Finding};
 
 /// A healthy node of a cluster of three that node 1 leads, with `change` applied.
 pub(crate) fn node(id: u64, change: impl FnOnce(&mut InspectReply)) -> NodeEvidence {

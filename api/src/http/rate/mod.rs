@@ -17,13 +17,14 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use raftmq_api_types::Code;
 use raftmq_telemetry::token_bucket::{Bucket, Rate};
 
-use super::code::Code;
 use super::connection::ClientAddress;
 use super::error::ApiError;
 use crate::api::{Api, ApiConfig};
 use addresses::Addresses;
+
 pub(super) use addresses::Network;
 
 /// Capacity of each of the two address tables. Together they take less than 2 MiB.

@@ -2,9 +2,8 @@
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::AuditRow;
 use raftmq_proto::v1::AuditEntry;
-use schemars::JsonSchema;
-use serde::Serialize;
 
 use super::object::read;
 use crate::api::Api;
@@ -14,7 +13,7 @@ use crate::router::Endpoints;
 use crate::time;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
-    let listing = Operation::json::<Vec<Row>>(
+    let listing = Operation::json::<Vec<AuditRow>>(
         "get_account_audit",
         "Return the changes of the accounts, the newest first",
     );
@@ -25,34 +24,14 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     )
 }
 
-/// A change of the accounts.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "AuditEntry")]
-struct Row {
-    /// From 1, without gaps. The oldest entries are dropped.
-    number: u64,
-    /// RFC 3339.
-    at: String,
-    /// Unix milliseconds.
-    at_ms: u64,
-    /// The name of the token, or the MQTT user.
-    by: String,
-    /// Its IP address.
-    from: String,
-    /// The change in words, without secrets.
-    action: String,
-}
-
-impl From<&AuditEntry> for Row {
-    fn from(entry: &AuditEntry) -> Row {
-        Row {
-            number: entry.number,
-            at: time::rfc3339(entry.at_ms),
-            at_ms: entry.at_ms,
-            by: entry.by.clone(),
-            from: entry.from.clone(),
-            action: entry.action.clone(),
-        }
+fn audit_row(entry: &AuditEntry) -> AuditRow {
+    AuditRow {
+        number: entry.number,
+        at: time::rfc3339(entry.at_ms),
+        at_ms: entry.at_ms,
+        by: entry.by.clone(),
+        from: entry.from.clone(),
+        action: entry.action.clone(),
     }
 }
 
@@ -64,7 +43,7 @@ async fn list(State(api): State<Api>, query: Parameters) -> Result<Response, Api
         .audit()
         .rev()
         .filter(|entry| cursor.is_none_or(|cursor| entry.number < cursor));
-    let page: Vec<_> = older.by_ref().take(limit).map(Row::from).collect();
+    let page: Vec<_> = older.by_ref().take(limit).map(audit_row).collect();
     let last = older.next().and(page.last());
     qualifiers.next_cursor = last.and_then(|last| encode_cursor(&last.number));
     Ok(qualifiers.attach(rows(page, |row, out| serde_json::to_writer(out, row))))

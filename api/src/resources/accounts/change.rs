@@ -3,6 +3,7 @@
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use raftmq_accounts::{AccountRefusal, Accounts, ChangeError, update};
+use raftmq_api_types::Code;
 use raftmq_mqtt::text::{Keep, shortened};
 use raftmq_proto::v1::{AccountChange, AuditEntry, ChangeAccounts, account_change::Kind};
 use raftmq_store::table::accounts::check;
@@ -10,7 +11,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::api::Api;
-use crate::http::{caller::Caller, code::Code, error::ApiError};
+use crate::http::{caller::Caller, error::ApiError};
 use crate::time;
 
 /// The audit trail has a fixed size, so one large change must not displace many others.

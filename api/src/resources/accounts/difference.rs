@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use raftmq_accounts::Accounts;
+use raftmq_api_types::AccountDifference;
 use raftmq_proto::v1::{AccountChange, Group, Role, User, account_change::Kind};
-use schemars::JsonSchema;
-use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{object::Object, policy};
@@ -14,42 +13,32 @@ use crate::api::Api;
 /// The fields of rows that no request sets.
 const OF_STATE: [&str; 4] = ["connections", "counts", "has_password", "old_password"];
 
-/// An object that an import with `update` creates or changes.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "AccountDifference")]
-pub struct Difference {
-    #[schemars(extend("enum" = ["role", "group", "user", "policy"]))]
-    kind: &'static str,
-    name: String,
-    is_new: bool,
-    /// The old and the new value of each field that changes. A password is `(hidden)`. Empty for a new object.
-    fields: BTreeMap<String, [Value; 2]>,
-}
-
-impl Difference {
-    /// `None`: the change leaves its object as it was.
-    pub(super) fn of(change: &AccountChange, sides: [&Accounts; 2], api: &Api) -> Option<Self> {
-        let (kind, name, rows) = match change.kind.as_ref()? {
-            Kind::PutRole(it) => (Role::KIND, &*it.name, rows::<Role>(&it.name, sides, api)),
-            Kind::PutGroup(it) => (Group::KIND, &*it.name, rows::<Group>(&it.name, sides, api)),
-            Kind::PutUser(it) => (User::KIND, &*it.name, rows::<User>(&it.name, sides, api)),
-            _ => ("policy", "", sides.map(|it| json!(policy::shown(it, api)))),
-        };
-        let is_new = rows[0].is_null();
-        let mut fields = BTreeMap::new();
-        if !is_new {
-            compare("", &rows, &mut fields);
-        }
-        if let Some(password) = fields.get_mut("password") {
-            *password = ["(hidden)", "(hidden)"].map(Value::from);
-        }
-        (is_new || !fields.is_empty()).then(|| Difference {
-            kind,
-            name: name.to_owned(),
-            is_new,
-            fields,
-        })
+/// `None`: the change leaves its object as it was.
+pub(super) fn account_difference(
+    change: &AccountChange,
+    sides: [&Accounts; 2],
+    api: &Api,
+) -> Option<AccountDifference<'static>> {
+    let (kind, name, rows) = match change.kind.as_ref()? {
+        Kind::PutRole(it) => (Role::KIND, &*it.name, rows::<Role>(&it.name, sides, api)),
+        Kind::PutGroup(it) => (Group::KIND, &*it.name, rows::<Group>(&it.name, sides, api)),
+        Kind::PutUser(it) => (User::KIND, &*it.name, rows::<User>(&it.name, sides, api)),
+        _ => ("policy", "", sides.map(|it| json!(policy::shown(it, api)))),
+    };
+    let is_new = rows[0].is_null();
+    let mut fields = BTreeMap::new();
+    if !is_new {
+        compare("", &rows, &mut fields);
     }
+    if let Some(password) = fields.get_mut("password") {
+        *password = ["(hidden)", "(hidden)"].map(Value::from);
+    }
+    (is_new || !fields.is_empty()).then(|| AccountDifference {
+        kind,
+        name: name.to_owned(),
+        is_new,
+        fields,
+    })
 }
 
 /// The rows, with the hash as their `password`.

@@ -2,14 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use raftmq_api_types::{LINK_PRIORITY, Link};
 use raftmq_proto::v1::AccountLink;
 use schemars::JsonSchema;
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value};
-
-/// The priority of a link that names none, as in mosquitto.
-const LINK_PRIORITY: i32 = -1;
 
 /// Declares the body that creates an object, and the body that changes one. `flatten` cannot do that, because it
 /// accepts unknown fields.
@@ -92,20 +90,6 @@ impl<'de> Deserialize<'de> for Secret {
             _ => Err(D::Error::custom("a password or hash must be a string")),
         }
     }
-}
-
-/// A role or group. Higher priorities are checked first, then the names.
-#[derive(Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(rename = "AccountLink")]
-pub(super) struct Link {
-    name: String,
-    #[serde(default = "link_priority")]
-    priority: i32,
-}
-
-fn link_priority() -> i32 {
-    LINK_PRIORITY
 }
 
 pub(super) fn shown(links: Vec<AccountLink>) -> Vec<Link> {

@@ -2,10 +2,8 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use schemars::JsonSchema;
-use serde::Serialize;
+use raftmq_api_types::{LoginForecast, MissingNode, UncheckedClient};
 
-use super::super::Missing;
 use crate::api::Api;
 use crate::http::reply::{self, Qualifiers};
 use crate::http::{error::ApiError, parameters::Parameters};
@@ -14,42 +12,17 @@ use crate::router::Endpoints;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let summary = "Return the connected clients that required logins would disconnect";
-    let operation = Operation::json::<Forecast>("get_login_forecast", summary)
+    let operation = Operation::json::<LoginForecast>("get_login_forecast", summary)
         .for_accounts_tokens()
         .query([query::limit("_limit")])
         .header(Header::UnreachableNodes);
     endpoints.get("/accounts/forecast", forecast, operation)
 }
 
-/// The effect of requiring logins.
-#[derive(Default, Serialize, JsonSchema)]
-#[schemars(rename = "LoginForecast")]
-struct Forecast {
-    /// All such clients of the nodes that answered.
-    count: u64,
-    /// The first of them, by client identifier.
-    clients: Vec<Client>,
-    /// The clients of these nodes are not counted.
-    missing_nodes: Vec<Missing>,
-}
-
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "UncheckedClient")]
-struct Client {
-    clientid: String,
-    /// Empty for an anonymous client.
-    username: String,
-    ip_address: String,
-    listener: String,
-    node_id: u64,
-    /// A user of this name exists by now, so the client can log in again if it has the password.
-    has_account: bool,
-}
-
 async fn forecast(State(api): State<Api>, query: Parameters) -> Result<Response, ApiError> {
     let limit = query.limit()?;
     let answers = api.ask_all(|node| Box::pin(async move { node.unchecked_clients(limit).await }));
-    let (mut forecast, mut qualifiers) = (Forecast::default(), Qualifiers::default());
+    let (mut forecast, mut qualifiers) = (LoginForecast::default(), Qualifiers::default());
     for (member, answer) in answers.await {
         let node_id = member.id;
         match answer {
@@ -57,7 +30,7 @@ async fn forecast(State(api): State<Api>, query: Parameters) -> Result<Response,
                 forecast.count += answer.count;
                 forecast
                     .clients
-                    .extend(answer.clients.into_iter().map(|client| Client {
+                    .extend(answer.clients.into_iter().map(|client| UncheckedClient {
                         clientid: client.client_id,
                         username: client.username,
                         ip_address: client.ip_address,
@@ -69,7 +42,7 @@ async fn forecast(State(api): State<Api>, query: Parameters) -> Result<Response,
             Err(error) => {
                 qualifiers.unreachable.push(node_id);
                 let error = error.to_string();
-                forecast.missing_nodes.push(Missing { node_id, error });
+                forecast.missing_nodes.push(MissingNode { node_id, error });
             }
         }
     }

@@ -2,15 +2,14 @@
 
 use axum::response::Response;
 use raftmq_accounts::Accounts;
+use raftmq_api_types::{Code, GroupRow};
 use raftmq_proto::v1::{Group, account_change::Kind};
-use schemars::JsonSchema;
-use serde::Serialize;
 
 use super::change::Manager;
-use super::fields::{GivenLink, Link, LinkEdits, assign, bodies, clearable, shown};
+use super::fields::{GivenLink, LinkEdits, assign, bodies, clearable, shown};
 use super::object::{self, Edit, Name, Object, Writing};
 use crate::api::Api;
-use crate::http::{body::JsonBody, code::Code, error::ApiError, reply};
+use crate::http::{body::JsonBody, error::ApiError, reply};
 use crate::openapi::{Operation, Text};
 use crate::router::Endpoints;
 
@@ -21,13 +20,14 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             .names_an_account(Code::UnknownGroup)
     };
     let listing =
-        Operation::json::<Vec<Row>>("get_groups", "Return the groups").for_accounts_tokens();
-    let creating = Operation::json::<Row>("create_group", "Create a group")
+        Operation::json::<Vec<GroupRow>>("get_groups", "Return the groups").for_accounts_tokens();
+    let creating = Operation::json::<GroupRow>("create_group", "Create a group")
         .for_accounts_tokens()
         .body::<NewGroup>()
         .fails([Code::AccountExists]);
-    let showing = Operation::json::<Row>("get_group", "Return one group");
-    let changing = Operation::json::<Row>("change_group", "Change a group").body::<GroupChange>();
+    let showing = Operation::json::<GroupRow>("get_group", "Return one group");
+    let changing =
+        Operation::json::<GroupRow>("change_group", "Change a group").body::<GroupChange>();
     let removing = Operation::text(
         "remove_group",
         "Remove a group, and the links to it",
@@ -57,16 +57,6 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         )
 }
 
-/// A group. `/accounts/users?group=NAME` lists its members.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "UserGroup")]
-pub(super) struct Row {
-    name: String,
-    roles: Vec<Link>,
-    text_name: String,
-    text_description: String,
-}
-
 bodies! {
     NewGroup, GroupChange,
     {
@@ -86,7 +76,7 @@ bodies! {
 impl Object for Group {
     const KIND: &'static str = "group";
     const UNKNOWN: Code = Code::UnknownGroup;
-    type Row = Row;
+    type Row = GroupRow;
 
     fn get(accounts: &Accounts, name: &str) -> Option<Group> {
         accounts.group(name)
@@ -116,8 +106,8 @@ impl Object for Group {
         Kind::RemoveGroup(name)
     }
 
-    fn row(self, _: &Api) -> Row {
-        Row {
+    fn row(self, _: &Api) -> GroupRow {
+        GroupRow {
             name: self.name,
             roles: shown(self.roles),
             text_name: self.text_name,

@@ -1,11 +1,12 @@
 //! `/accounts/import`: many roles, groups and users in one change.
 
-use raftmq_mqtt::text::{Keep, shortened};
 use std::collections::HashSet;
 
 use axum::response::Response;
 use raftmq_accounts::Accounts;
+use raftmq_api_types::{AccountImportReport, ByKind, Code, GeneratedPassword, RefusedAccount};
 use raftmq_mqtt::budget::Part;
+use raftmq_mqtt::text::{Keep, shortened};
 use raftmq_proto::v1::{
     AccountChange, AccountLink, ChangeAccounts, Group, Role, account_change::Kind,
 };
@@ -13,15 +14,15 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::change::{Manager, checked, described, invalid};
-use super::difference::Difference;
 use super::groups::{GroupChange, NewGroup};
 use super::object::{Edit, Object};
 use super::policy::PolicyChange;
 use super::roles::{NewRole, RoleChange};
 use super::users::{NewUser, UserChange};
 use crate::api::Api;
-use crate::http::{body::JsonBody, code::Code, error::ApiError, reply};
+use crate::http::{body::JsonBody, error::ApiError, reply};
 use crate::openapi::Operation;
+use crate::resources::accounts::difference::account_difference;
 use crate::router::Endpoints;
 
 /// Each node applies a request in one step, during which it reads no routes.
@@ -39,7 +40,7 @@ const DETAIL: &str = "Changes everything or nothing. Links may name roles and gr
     real run with one fails.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
-    let importing = Operation::json::<Report>(
+    let importing = Operation::json::<AccountImportReport>(
         "import_accounts",
         "Add many roles, groups and users at once",
     )
@@ -84,65 +85,6 @@ enum Existing {
     Amend,
 }
 
-/// The effect of an import, or the expected one.
-#[derive(Default, Serialize, JsonSchema)]
-#[schemars(rename = "AccountImportReport")]
-struct Report {
-    dry_run: bool,
-    created: ByKind<u64>,
-    replaced: ByKind<u64>,
-    kept: ByKind<u64>,
-    /// The names that the cluster had already.
-    existing: ByKind<Vec<String>>,
-    /// The generated passwords. No later answer shows them. Empty in a dry run.
-    passwords: Vec<Password>,
-    /// Empty except in a dry run.
-    refused: Vec<Refused>,
-    /// Only with `update`, and if nothing is refused. The other objects count as kept.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    differences: Option<Vec<Difference>>,
-    /// About how much the table grows.
-    bytes: u64,
-    /// The room in the table before the import.
-    free_bytes: u64,
-}
-
-#[derive(Default, Serialize, JsonSchema)]
-#[schemars(inline)]
-struct ByKind<T> {
-    roles: T,
-    groups: T,
-    users: T,
-}
-
-impl<T> ByKind<T> {
-    fn of(&mut self, kind: &str) -> &mut T {
-        match kind {
-            Role::KIND => &mut self.roles,
-            Group::KIND => &mut self.groups,
-            _ => &mut self.users,
-        }
-    }
-}
-
-#[derive(Serialize, JsonSchema)]
-#[schemars(inline)]
-struct Password {
-    name: String,
-    password: String,
-}
-
-#[derive(Serialize, JsonSchema)]
-#[schemars(inline)]
-struct Refused {
-    #[schemars(extend("enum" = ["role", "group", "user", "policy"]))]
-    kind: &'static str,
-    /// Its position in its array of the request, from 0.
-    index: u64,
-    name: String,
-    message: String,
-}
-
 /// The objects of a request, with their names.
 struct Import {
     roles: Vec<(String, RoleChange)>,
@@ -161,8 +103,8 @@ struct Plan<'a> {
     linkable: HashSet<(&'static str, String)>,
     changes: Vec<AccountChange>,
     /// The object behind each change, without a message.
-    origins: Vec<Refused>,
-    report: Report,
+    origins: Vec<RefusedAccount<'static>>,
+    report: AccountImportReport<'static>,
 }
 
 impl Import {
@@ -182,7 +124,7 @@ impl Import {
             linkable: roles.chain(groups).collect(),
             changes: Vec::new(),
             origins: Vec::new(),
-            report: Report::default(),
+            report: AccountImportReport::default(),
         };
         plan.add_all(&self.roles);
         plan.add_all(&self.groups);
@@ -196,7 +138,7 @@ impl Import {
     }
 
     /// The description for the audit trail.
-    fn action(&self, report: &Report) -> String {
+    fn action(&self, report: &AccountImportReport) -> String {
         let counts = |ByKind {
                           roles,
                           groups,
@@ -238,7 +180,7 @@ impl Plan<'_> {
         name: &str,
         change: Result<Option<AccountChange>, String>,
     ) {
-        let refused = |message| Refused {
+        let refused = |message| RefusedAccount {
             kind,
             index,
             name: name.to_owned(),
@@ -272,7 +214,7 @@ impl Plan<'_> {
                 let (origin, message) = (self.origins.drain(..).nth(change), refusal.to_string());
                 self.report
                     .refused
-                    .extend(origin.map(|origin| Refused { message, ..origin }));
+                    .extend(origin.map(|origin| RefusedAccount { message, ..origin }));
             }
             Err(_) => {}
         }
@@ -283,7 +225,7 @@ impl Plan<'_> {
         let (report, mut origins) = (&mut self.report, self.origins.iter());
         let differences = report.differences.insert(Vec::new());
         changes.retain(|change| {
-            let difference = Difference::of(change, [self.accounts, after], self.api);
+            let difference = account_difference(change, [self.accounts, after], self.api);
             let kind = origins.next().map(|origin| origin.kind);
             if let (None, Some(kind)) = (&difference, kind.filter(|kind| *kind != "policy")) {
                 *report.replaced.of(kind) -= 1;
@@ -336,10 +278,12 @@ impl Plan<'_> {
             &mut report.created
         };
         *counts.of(kind) += 1;
-        report.passwords.extend(password.map(|password| Password {
-            name: name.to_owned(),
-            password,
-        }));
+        report
+            .passwords
+            .extend(password.map(|password| GeneratedPassword {
+                name: name.to_owned(),
+                password,
+            }));
         Ok(Some(change))
     }
 
@@ -375,7 +319,7 @@ fn named(kind: &str, name: &str, message: &str) -> String {
     )
 }
 
-fn failure(refused: &[Refused]) -> ApiError {
+fn failure(refused: &[RefusedAccount]) -> ApiError {
     let first = refused.iter().take(NAMED_MAX);
     let first: Vec<_> = first
         .map(|one| named(one.kind, &one.name, one.message.trim_end_matches('.')))
@@ -418,7 +362,7 @@ async fn import(manager: Manager, JsonBody(body): JsonBody<Body>) -> Result<Resp
     }
     let table = manager.api.config().budget.of(Part::Table).clone();
     let free_bytes = table.limit_bytes().saturating_sub(table.used_bytes());
-    let (dry_run, mut report) = (body.dry_run, Report::default());
+    let (dry_run, mut report) = (body.dry_run, AccountImportReport::default());
     let (api, updates) = (&manager.api, import.existing == Existing::Update);
     for (name, user) in &mut import.users {
         if user.has_chosen_password() && (updates || !dry_run) {
@@ -444,7 +388,7 @@ async fn import(manager: Manager, JsonBody(body): JsonBody<Body>) -> Result<Resp
         });
         importing.await?;
     }
-    Ok(reply::json(&Report {
+    Ok(reply::json(&AccountImportReport {
         dry_run,
         free_bytes,
         ..report

@@ -19,11 +19,11 @@ mod users;
 
 pub(super) use change::{described, note, note_change};
 
+use raftmq_api_types::Code;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use self::object::{Edit, Object};
-use crate::http::code::Code;
 use crate::openapi::{Header, Operation, query};
 use crate::router::Endpoints;
 

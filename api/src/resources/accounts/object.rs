@@ -4,6 +4,7 @@ use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::response::Response;
 use raftmq_accounts::Accounts;
+use raftmq_api_types::Code;
 use raftmq_proto::v1::account_change::Kind;
 use serde::Serialize;
 
@@ -12,7 +13,7 @@ use crate::api::Api;
 use crate::http::page::encode_cursor;
 use crate::http::reply::{self, Qualifiers};
 use crate::http::rows::rows;
-use crate::http::{code::Code, error::ApiError, parameters::Parameters, segment::Segment};
+use crate::http::{error::ApiError, parameters::Parameters, segment::Segment};
 
 /// The memory of a row beside its texts, in bytes.
 const ROW_BYTES: usize = 256;

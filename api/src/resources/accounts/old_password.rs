@@ -1,9 +1,8 @@
 //! The old password of a user: how a request keeps, extends or ends it, and how an answer shows it.
 
+use raftmq_api_types::OldPasswordRow;
 use raftmq_proto::v1::{OldPassword, User};
 use raftmq_telemetry::clock::{on_calendar, steady_ms};
-use schemars::JsonSchema;
-use serde::Serialize;
 
 use crate::api::Api;
 use crate::resources::streams::precise_time;
@@ -11,31 +10,13 @@ use crate::resources::streams::precise_time;
 /// Ten years.
 pub(super) const SECONDS_MAX: u64 = 3_650 * 86_400;
 
-/// The password before a rotation, while it is valid.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "OldPassword")]
-pub(super) struct Row {
-    /// RFC 3339. Its connections end then.
-    valid_until: String,
-    /// The connections that have logged in with it.
-    connections: u64,
-    /// Whether the user has ever logged in with the new password.
-    is_new_one_used: bool,
-}
-
-impl Row {
-    pub(super) fn of(user: &User, api: &Api) -> Option<Row> {
-        let old = user.old_password.as_ref()?;
-        Some(Row {
-            valid_until: precise_time(on_calendar(old.until_ms)),
-            connections: api.replicated().connections_with_old_password(&user.name) as u64,
-            is_new_one_used: old.is_new_one_used,
-        })
-    }
-
-    pub(super) fn is_in_use(&self) -> bool {
-        self.connections > 0 || !self.is_new_one_used
-    }
+pub(super) fn old_password_row(user: &User, api: &Api) -> Option<OldPasswordRow> {
+    let old = user.old_password.as_ref()?;
+    Some(OldPasswordRow {
+        valid_until: precise_time(on_calendar(old.until_ms)),
+        connections: api.replicated().connections_with_old_password(&user.name) as u64,
+        is_new_one_used: old.is_new_one_used,
+    })
 }
 
 /// Gives the user the hash, if there is one, and keeps its old password for `kept_seconds`.

@@ -3,6 +3,7 @@
 use axum::extract::State;
 use axum::response::Response;
 use raftmq_accounts::Accounts;
+use raftmq_api_types::{AccessDefault, AccountCounts, Defaults, Policy};
 use raftmq_proto::v1::{AccountChange, account_change::Kind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -40,53 +41,6 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         )
 }
 
-/// The settings for all accounts.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "AccountPolicy")]
-pub(super) struct Policy {
-    /// Every client needs a login.
-    require_login: bool,
-    /// Only if true: this node's `mqtt.require_login` requires logins, regardless of `require_login`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    require_login_by_setting: Option<bool>,
-    /// The group whose roles apply to clients without a user name.
-    anonymous_group: Option<String>,
-    defaults: Defaults,
-    counts: Counts,
-}
-
-#[derive(Serialize, JsonSchema)]
-#[schemars(inline)]
-struct Counts {
-    users: u64,
-    groups: u64,
-    roles: u64,
-    tokens: u64,
-}
-
-/// The result if no rule of a role matches. With allow, the rules of rmqtt-acl still apply.
-#[derive(Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(rename = "AccessDefaults")]
-struct Defaults {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    publish: Option<Verdict>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    receive: Option<Verdict>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    subscribe: Option<Verdict>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    unsubscribe: Option<Verdict>,
-}
-
-#[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-#[schemars(rename = "AccessDefault")]
-enum Verdict {
-    Allow,
-    Deny,
-}
-
 /// Fields that are left out keep their values.
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -112,17 +66,25 @@ impl PolicyChange {
         assign(&mut policy.anonymous_group, &self.anonymous_group);
         if let Some(defaults) = &self.defaults {
             for (flag, given, meaning) in [
-                (&mut policy.allows_publish, defaults.publish, Verdict::Allow),
-                (&mut policy.denies_receive, defaults.receive, Verdict::Deny),
+                (
+                    &mut policy.allows_publish,
+                    defaults.publish,
+                    AccessDefault::Allow,
+                ),
+                (
+                    &mut policy.denies_receive,
+                    defaults.receive,
+                    AccessDefault::Deny,
+                ),
                 (
                     &mut policy.allows_subscribe,
                     defaults.subscribe,
-                    Verdict::Allow,
+                    AccessDefault::Allow,
                 ),
                 (
                     &mut policy.denies_unsubscribe,
                     defaults.unsubscribe,
-                    Verdict::Deny,
+                    AccessDefault::Deny,
                 ),
             ] {
                 assign(flag, &given.map(|given| given == meaning));
@@ -136,9 +98,9 @@ pub(super) fn shown(accounts: &Accounts, api: &Api) -> Policy {
     let policy = accounts.policy();
     let verdict = |allows| {
         Some(if allows {
-            Verdict::Allow
+            AccessDefault::Allow
         } else {
-            Verdict::Deny
+            AccessDefault::Deny
         })
     };
     Policy {
@@ -151,7 +113,7 @@ pub(super) fn shown(accounts: &Accounts, api: &Api) -> Policy {
             subscribe: verdict(policy.allows_subscribe),
             unsubscribe: verdict(!policy.denies_unsubscribe),
         },
-        counts: Counts {
+        counts: AccountCounts {
             users: accounts.user_count() as u64,
             groups: accounts.group_count() as u64,
             roles: accounts.role_count() as u64,

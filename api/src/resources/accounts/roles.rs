@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use axum::response::Response;
 use raftmq_accounts::Accounts;
+use raftmq_api_types::{Action, Code, Limits, RoleRow, Rule};
 use raftmq_proto::v1::{Role, RoleLimits, RoleRule, RuleKind, account_change::Kind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ use super::change::Manager;
 use super::fields::{assign, bodies, clearable, if_set, only_object};
 use super::object::{self, Edit, Name, Object, Writing};
 use crate::api::Api;
-use crate::http::{body::JsonBody, code::Code, error::ApiError, reply};
+use crate::http::{body::JsonBody, error::ApiError, reply};
 use crate::openapi::{Operation, Text};
 use crate::router::Endpoints;
 
@@ -23,13 +24,13 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             .names_an_account(Code::UnknownRole)
     };
     let listing =
-        Operation::json::<Vec<Row>>("get_roles", "Return the roles").for_accounts_tokens();
-    let creating = Operation::json::<Row>("create_role", "Create a role")
+        Operation::json::<Vec<RoleRow>>("get_roles", "Return the roles").for_accounts_tokens();
+    let creating = Operation::json::<RoleRow>("create_role", "Create a role")
         .for_accounts_tokens()
         .body::<NewRole>()
         .fails([Code::AccountExists]);
-    let showing = Operation::json::<Row>("get_role", "Return one role");
-    let changing = Operation::json::<Row>(
+    let showing = Operation::json::<RoleRow>("get_role", "Return one role");
+    let changing = Operation::json::<RoleRow>(
         "change_role",
         "Change a role, also for its connected clients",
     )
@@ -63,33 +64,6 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         )
 }
 
-/// A role.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "AccountRole")]
-pub(super) struct Row {
-    name: String,
-    rules: Vec<Rule>,
-    limits: Limits,
-    /// False: a subscription with a wildcard is denied if its check reaches this role.
-    allow_wildcards: bool,
-    text_name: String,
-    text_description: String,
-}
-
-/// The request that a rule decides. A literal rule matches only the same filter; the others match every topic or filter
-/// that theirs covers.
-#[derive(Clone, Copy, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-#[schemars(rename = "RuleAction")]
-enum Action {
-    Publish,
-    Receive,
-    Subscribe,
-    SubscribeLiteral,
-    Unsubscribe,
-    UnsubscribeLiteral,
-}
-
 const ACTIONS: [Action; 6] = [
     Action::Publish,
     Action::Receive,
@@ -99,102 +73,51 @@ const ACTIONS: [Action; 6] = [
     Action::UnsubscribeLiteral,
 ];
 
-impl Action {
-    fn kind(self) -> i32 {
-        let kind = match self {
-            Action::Publish => RuleKind::Publish,
-            Action::Receive => RuleKind::Receive,
-            Action::Subscribe => RuleKind::SubscribePattern,
-            Action::SubscribeLiteral => RuleKind::SubscribeLiteral,
-            Action::Unsubscribe => RuleKind::UnsubscribePattern,
-            Action::UnsubscribeLiteral => RuleKind::UnsubscribeLiteral,
-        };
-        kind.into()
+fn kind_of(action: Action) -> i32 {
+    let kind = match action {
+        Action::Publish => RuleKind::Publish,
+        Action::Receive => RuleKind::Receive,
+        Action::Subscribe => RuleKind::SubscribePattern,
+        Action::SubscribeLiteral => RuleKind::SubscribeLiteral,
+        Action::Unsubscribe => RuleKind::UnsubscribePattern,
+        Action::UnsubscribeLiteral => RuleKind::UnsubscribeLiteral,
+    };
+    kind.into()
+}
+
+fn stored_rule(rule: &Rule) -> RoleRule {
+    RoleRule {
+        kind: kind_of(rule.action),
+        topic: rule.topic.clone(),
+        allow: rule.allow,
+        priority: rule.priority,
     }
 }
 
-/// An access rule. A role has at most one for each action and topic.
-#[derive(Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(rename = "RoleRule")]
-struct Rule {
-    action: Action,
-    /// A topic filter. Except in literal rules, the levels %u and %c stand for user name and client identifier.
-    topic: String,
-    #[serde(default = "allows")]
-    allow: bool,
-    /// Higher priorities are checked first.
-    #[serde(default)]
-    priority: i32,
+/// The table accepts no other kinds than those of [`ACTIONS`].
+fn rule(rule: RoleRule) -> Option<Rule> {
+    Some(Rule {
+        action: ACTIONS
+            .into_iter()
+            .find(|action| kind_of(*action) == rule.kind)?,
+        topic: rule.topic,
+        allow: rule.allow,
+        priority: rule.priority,
+    })
 }
 
-fn allows() -> bool {
-    true
-}
-
-impl Rule {
-    fn stored(&self) -> RoleRule {
-        RoleRule {
-            kind: self.action.kind(),
-            topic: self.topic.clone(),
-            allow: self.allow,
-            priority: self.priority,
-        }
-    }
-
-    /// The table accepts no other kinds than those of [`ACTIONS`].
-    fn shown(rule: RoleRule) -> Option<Rule> {
-        Some(Rule {
-            action: ACTIONS
-                .into_iter()
-                .find(|action| action.kind() == rule.kind)?,
-            topic: rule.topic,
-            allow: rule.allow,
-            priority: rule.priority,
-        })
-    }
-}
-
-/// Limits for each user of a role; null: not set.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "RoleLimits")]
-struct Limits {
-    /// Connections in the whole cluster.
-    connections: Option<u32>,
-    /// PUBLISH packets.
-    messages_per_second: Option<u32>,
-    /// Messages that wait for the user's sessions.
-    queue_bytes: Option<u64>,
-    /// Retained messages that the user has set.
-    retained_bytes: Option<u64>,
-    /// Put before each topic of the user, and removed from each delivery. %u stands for the user name.
-    topic_prefix: Option<String>,
-    /// Subscriptions of each session.
-    subscriptions: Option<u32>,
-    /// With this many sessions offline, the user gets no new persistent session.
-    offline_sessions: Option<u32>,
-    /// Delayed messages that wait.
-    delayed_messages: Option<u32>,
-    /// Groups that the user has added to streams.
-    stream_groups: Option<u32>,
-    /// True: the user only joins the groups that a stream has.
-    adds_no_groups: Option<bool>,
-}
-
-impl Limits {
-    fn shown(limits: RoleLimits) -> Limits {
-        Limits {
-            connections: if_set(limits.connections),
-            messages_per_second: if_set(limits.messages_per_second),
-            queue_bytes: if_set(limits.queue_bytes),
-            retained_bytes: if_set(limits.retained_bytes),
-            topic_prefix: if_set(limits.topic_prefix),
-            subscriptions: if_set(limits.subscriptions),
-            offline_sessions: if_set(limits.offline_sessions),
-            delayed_messages: if_set(limits.delayed_messages),
-            stream_groups: if_set(limits.stream_groups),
-            adds_no_groups: if_set(limits.adds_no_groups),
-        }
+fn limits(limits: RoleLimits) -> Limits {
+    Limits {
+        connections: if_set(limits.connections),
+        messages_per_second: if_set(limits.messages_per_second),
+        queue_bytes: if_set(limits.queue_bytes),
+        retained_bytes: if_set(limits.retained_bytes),
+        topic_prefix: if_set(limits.topic_prefix),
+        subscriptions: if_set(limits.subscriptions),
+        offline_sessions: if_set(limits.offline_sessions),
+        delayed_messages: if_set(limits.delayed_messages),
+        stream_groups: if_set(limits.stream_groups),
+        adds_no_groups: if_set(limits.adds_no_groups),
     }
 }
 
@@ -304,7 +227,7 @@ bodies! {
 impl Object for Role {
     const KIND: &'static str = "role";
     const UNKNOWN: Code = Code::UnknownRole;
-    type Row = Row;
+    type Row = RoleRow;
 
     fn get(accounts: &Accounts, name: &str) -> Option<Role> {
         accounts.role(name)
@@ -334,11 +257,11 @@ impl Object for Role {
         Kind::RemoveRole(name)
     }
 
-    fn row(self, _: &Api) -> Row {
-        Row {
+    fn row(self, _: &Api) -> RoleRow {
+        RoleRow {
             name: self.name,
-            rules: self.rules.into_iter().filter_map(Rule::shown).collect(),
-            limits: Limits::shown(self.limits.unwrap_or_default()),
+            rules: self.rules.into_iter().filter_map(rule).collect(),
+            limits: limits(self.limits.unwrap_or_default()),
             allow_wildcards: !self.denies_wildcards,
             text_name: self.text_name,
             text_description: self.text_description,
@@ -369,7 +292,7 @@ impl Edit for RoleChange {
             limits.apply(role.limits.get_or_insert_default());
         }
         if let Some(rules) = &self.rules {
-            role.rules = rules.iter().map(Rule::stored).collect();
+            role.rules = rules.iter().map(stored_rule).collect();
         }
         let (removed, added) = (
             self.remove_rules.iter().flatten(),
@@ -383,7 +306,7 @@ impl Edit for RoleChange {
         // With a misspelt topic, the caller would believe a right withdrawn.
         if let Some(absent) = removed
             .clone()
-            .find(|rule| !present.contains(&(rule.action.kind(), rule.topic.as_str())))
+            .find(|rule| !present.contains(&(kind_of(rule.action), rule.topic.as_str())))
         {
             return Err(format!(
                 "there is no rule with this action for {:?} to remove",
@@ -392,11 +315,11 @@ impl Edit for RoleChange {
         }
         let leaving = removed.chain(added.clone());
         let leaving: HashSet<_> = leaving
-            .map(|rule| (rule.action.kind(), rule.topic.clone()))
+            .map(|rule| (kind_of(rule.action), rule.topic.clone()))
             .collect();
         role.rules
             .retain(|rule| !leaving.contains(&(rule.kind, rule.topic.clone())));
-        role.rules.extend(added.map(Rule::stored));
+        role.rules.extend(added.map(stored_rule));
         Ok(None)
     }
 }

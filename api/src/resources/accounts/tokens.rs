@@ -5,10 +5,11 @@
 
 use axum::response::Response;
 use raftmq_accounts::Accounts;
+use raftmq_api_types::{Code, Scope, TokenRow, Word};
 use raftmq_plugin_api::secret;
 use raftmq_proto::v1::{ApiToken, TokenScope, account_change::Kind};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::change::{Manager, checked, described, invalid};
 use super::object::{self, Name, Object, absent, existing};
@@ -16,7 +17,7 @@ use crate::api::Api;
 use crate::cluster::evidence::{self, NodeEvidence};
 use crate::http::caller::RESERVED_NAMES;
 use crate::http::reply::{self, Qualifiers};
-use crate::http::{body::JsonBody, code::Code, error::ApiError};
+use crate::http::{body::JsonBody, error::ApiError};
 use crate::openapi::{Header, Operation, Text};
 use crate::router::Endpoints;
 use crate::time;
@@ -27,11 +28,11 @@ const REVOKING: &str = "Returns when no node accepts the token any more. Its ope
     http.bearer_token is set, the last full token stays.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
-    let listing = Operation::json::<Vec<Row>>(
+    let listing = Operation::json::<Vec<TokenRow>>(
         "get_tokens",
         "Return the names and scopes of the API's tokens",
     );
-    let creating = Operation::json::<Row>("create_token", "Create a token for this API")
+    let creating = Operation::json::<TokenRow>("create_token", "Create a token for this API")
         .detail(CREATING)
         .body::<NewToken>()
         .header(Header::UnreachableNodes)
@@ -53,30 +54,6 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         )
 }
 
-/// The rights of a token: everything; reading, but no secrets; or only users, groups, roles and the policy.
-#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-#[schemars(rename = "TokenScope")]
-enum Scope {
-    #[default]
-    Full,
-    ReadOnly,
-    Accounts,
-}
-
-/// A token of this API.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "Token")]
-pub(super) struct Row {
-    name: String,
-    scope: Scope,
-    /// RFC 3339.
-    created_at: String,
-    /// Only in the answer to the request that has created it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    token: Option<String>,
-}
-
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct NewToken {
@@ -90,7 +67,7 @@ struct NewToken {
 impl Object for ApiToken {
     const KIND: &'static str = "token";
     const UNKNOWN: Code = Code::UnknownToken;
-    type Row = Row;
+    type Row = TokenRow;
 
     fn get(accounts: &Accounts, name: &str) -> Option<ApiToken> {
         accounts.tokens().find(|token| token.name == name).cloned()
@@ -123,15 +100,15 @@ impl Object for ApiToken {
         Kind::RemoveToken(name)
     }
 
-    fn row(self, _: &Api) -> Row {
+    fn row(self, _: &Api) -> TokenRow {
         let scope = match self.scope() {
             TokenScope::Full => Scope::Full,
             TokenScope::Accounts => Scope::Accounts,
             TokenScope::ReadOnly | TokenScope::Unspecified => Scope::ReadOnly,
         };
-        Row {
+        TokenRow {
             name: self.name,
-            scope,
+            scope: Word::Known(scope),
             created_at: time::rfc3339(self.created_at_ms),
             token: None,
         }
@@ -191,7 +168,7 @@ async fn create(manager: Manager, JsonBody(new): JsonBody<NewToken>) -> Result<R
             .map(|node| node.id)
             .collect();
     }
-    let row = Row {
+    let row = TokenRow {
         token: Some(text),
         ..token.row(api)
     };

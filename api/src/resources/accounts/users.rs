@@ -3,18 +3,17 @@
 use axum::extract::State;
 use axum::response::Response;
 use raftmq_accounts::{Accounts, hash_chosen, verify_chosen};
+use raftmq_api_types::{Code, UserRow};
 use raftmq_plugin_api::secret;
 use raftmq_plugins::passwords::check_hash;
 use raftmq_proto::v1::{AccountLink, User, account_change::Kind};
-use schemars::JsonSchema;
-use serde::Serialize;
 
 use super::change::{Manager, invalid};
-use super::fields::{GivenLink, Link, LinkEdits, Secret, assign, bodies, clearable, if_set, shown};
+use super::fields::{GivenLink, LinkEdits, Secret, assign, bodies, clearable, if_set, shown};
 use super::object::{self, Edit, Filter, Name, Object, Writing};
 use super::old_password;
 use crate::api::Api;
-use crate::http::{body::JsonBody, code::Code, error::ApiError, parameters::Parameters, reply};
+use crate::http::{body::JsonBody, error::ApiError, parameters::Parameters, reply};
 use crate::openapi::{Operation, Text, query};
 use crate::router::Endpoints;
 
@@ -30,7 +29,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             .for_accounts_tokens()
             .names_an_account(Code::UnknownUser)
     };
-    let listing = Operation::json::<Vec<Row>>("get_users", "Return the users")
+    let listing = Operation::json::<Vec<UserRow>>("get_users", "Return the users")
         .for_accounts_tokens()
         .lists_accounts()
         .query([
@@ -44,13 +43,13 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                 "Only users with a valid old password that a connection has, or who have not used the new one.",
             ),
         ]);
-    let creating = Operation::json::<Row>("create_user", "Create a user")
+    let creating = Operation::json::<UserRow>("create_user", "Create a user")
         .detail(CREATING)
         .for_accounts_tokens()
         .body::<NewUser>()
         .fails([Code::AccountExists]);
-    let showing = Operation::json::<Row>("get_user", "Return one user");
-    let changing = Operation::json::<Row>("change_user", "Change a user")
+    let showing = Operation::json::<UserRow>("get_user", "Return one user");
+    let changing = Operation::json::<UserRow>("change_user", "Change a user")
         .detail(CHANGING)
         .body::<UserChange>();
     let removing = Operation::text(
@@ -76,32 +75,6 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             object::remove::<User>,
             named(removing).changes_accounts(),
         )
-}
-
-/// A user.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "User")]
-pub(super) struct Row {
-    name: String,
-    /// The only client identifier that the user may have; null: any.
-    client_id: Option<String>,
-    disabled: bool,
-    /// A verified client certificate that names the user admits it without a password.
-    by_certificate: bool,
-    /// Exempt from access rules, apart from those for `$CONTROL`.
-    superuser: bool,
-    roles: Vec<Link>,
-    groups: Vec<Link>,
-    text_name: String,
-    text_description: String,
-    has_password: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    old_password: Option<old_password::Row>,
-    /// Its connections in the whole cluster.
-    connections: u64,
-    /// Only in the answer to the request that has generated it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    password: Option<String>,
 }
 
 bodies! {
@@ -145,7 +118,7 @@ bodies! {
 impl Object for User {
     const KIND: &'static str = "user";
     const UNKNOWN: Code = Code::UnknownUser;
-    type Row = Row;
+    type Row = UserRow;
 
     fn get(accounts: &Accounts, name: &str) -> Option<User> {
         accounts.user(name)
@@ -179,9 +152,9 @@ impl Object for User {
         Kind::RemoveUser(name)
     }
 
-    fn row(self, api: &Api) -> Row {
-        Row {
-            old_password: old_password::Row::of(&self, api),
+    fn row(self, api: &Api) -> UserRow {
+        UserRow {
+            old_password: old_password::old_password_row(&self, api),
             connections: api.replicated().connections_of(&self.name) as u64,
             name: self.name,
             client_id: if_set(self.client_id),
@@ -297,7 +270,7 @@ async fn list(State(api): State<Api>, query: Parameters) -> Result<Response, Api
     };
     let is_filtered = group.is_some() || role.is_some() || uses_old.is_some();
     let filter: Filter<User> = Box::new(move |user| {
-        let old = || old_password::Row::of(user, &node);
+        let old = || old_password::old_password_row(user, &node);
         has(&user.groups, &group)
             && has(&user.roles, &role)
             && uses_old.is_none_or(|wanted| wanted == old().is_some_and(|it| it.is_in_use()))
@@ -326,5 +299,5 @@ async fn write(
 ) -> Result<Response, ApiError> {
     edit.hash_password(None).await.map_err(invalid)?;
     let (row, password) = object::write(&manager, writing, &name, &edit).await?;
-    Ok(reply::json(&Row { password, ..row }))
+    Ok(reply::json(&UserRow { password, ..row }))
 }

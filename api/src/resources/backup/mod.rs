@@ -10,22 +10,24 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::Response;
+use raftmq_api_types::{BackupExtent, Code, ImportReport, SessionExpiry};
 use raftmq_mqtt::budget::Part;
 use raftmq_proto::v1::{AuditEntry, ChangeAccounts};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::sync::Semaphore;
 
-pub use self::spool::BackupFile;
 use self::spool::{IN_MEMORY_BYTES, Spool};
 use self::upload::{Upload, not_stored};
 use crate::api::Api;
 use crate::cluster::evidence;
 use crate::http::body::{Arriving, too_large};
-use crate::http::{caller::Caller, code::Code, error::ApiError, parameters::Parameters, reply};
+use crate::http::{caller::Caller, error::ApiError, parameters::Parameters, reply};
 use crate::openapi::{Operation, Text, query};
 use crate::router::Endpoints;
 use crate::time;
+
+pub use self::spool::BackupFile;
 
 /// The file is flushed after this many bytes, because a control group counts unwritten pages as memory.
 const FLUSH_BYTES: usize = 8 << 20;
@@ -34,40 +36,6 @@ static IMPORTING: Semaphore = Semaphore::const_new(1);
 /// The imports that run or wait. The body of a waiting one fills the kernel's buffer.
 static ADMITTED: Semaphore = Semaphore::const_new(16);
 
-/// The effect of an import.
-#[derive(Debug, Default, Serialize, JsonSchema)]
-pub struct ImportReport {
-    /// Retained messages.
-    pub retained_messages: ImportCounts,
-    /// Delayed messages.
-    pub delayed_messages: ImportCounts,
-    /// Bans.
-    pub bans: ImportCounts,
-    /// Sessions, each with its subscriptions and its queue.
-    pub sessions: ImportCounts,
-    /// Users, groups, roles, tokens, names of removed users, and the policy.
-    pub accounts: ImportCounts,
-    /// Streams.
-    pub streams: ImportCounts,
-    /// Positions of persistent sessions and share groups in streams.
-    pub stream_readers: ImportCounts,
-    /// Messages of streams.
-    pub stream_messages: ImportCounts,
-    /// Connectors. An imported one is paused, and lacks the secrets that its cluster had stored.
-    pub connectors: ImportCounts,
-}
-
-/// The items of one kind in a backup.
-#[derive(Debug, Default, Serialize, JsonSchema)]
-pub struct ImportCounts {
-    /// Added to the cluster.
-    pub imported: u64,
-    /// Skipped, because the cluster keeps its own.
-    pub existing: u64,
-    /// Skipped, because their time is over.
-    pub expired: u64,
-}
-
 /// Why an import failed.
 #[derive(Debug)]
 pub enum ImportError {
@@ -75,24 +43,6 @@ pub enum ImportError {
     Invalid(String),
     /// The cluster cannot take all items now.
     Refused(String),
-}
-
-/// Whether a backup has the messages of the streams, beside their definitions and positions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BackupExtent {
-    /// A restored stream is empty, and continues with the next sequence number.
-    WithoutMessages,
-    /// The file is as large as the streams.
-    WithMessages,
-}
-
-/// From when the expiry interval of an imported session runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SessionExpiry {
-    /// From the end of its last connection. A session whose time is over is skipped.
-    Continues,
-    /// From the import.
-    Restarts,
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -1,13 +1,14 @@
 //! `/connectors/{name}/pause`, `resume` and `rewind`.
 
 use axum::response::Response;
+use raftmq_api_types::{Code, ConnectorRow};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::operator::{FAILURES, Operator};
-use super::row::{Row, shown};
+use super::row::shown;
 use crate::connectors::{ConnectorChange, KnownConnector};
-use crate::http::{body::JsonBody, code::Code, error::ApiError, segment::Segment};
+use crate::http::{body::JsonBody, error::ApiError, segment::Segment};
 use crate::openapi::{Header, Operation};
 use crate::resources::streams::place;
 use crate::router::Endpoints;
@@ -19,7 +20,7 @@ const REWINDING: &str = "The target gets the messages from there on, also those 
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let control = |id, summary| {
-        Operation::json::<Row>(id, summary)
+        Operation::json::<ConnectorRow>(id, summary)
             .header(Header::UnreachableNodes)
             .fails(FAILURES)
     };

@@ -1,18 +1,19 @@
 //! `/connectors/{name}/dead-letters`: the messages that their destination has refused.
 
 use axum::response::Response;
+use raftmq_api_types::{Code, DeadLetter, DeadLetterCount, DeadLetterPage};
 use raftmq_store::ReadLimits;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::find;
 use super::operator::{FAILURES, Operator};
 use crate::connectors::{ConnectorChange, ConnectorFault, KnownDeadLetter};
 use crate::http::{
-    body::JsonBody, code::Code, error::ApiError, parameters::Parameters, reply, segment::Segment,
+    body::JsonBody, error::ApiError, parameters::Parameters, reply, segment::Segment,
 };
 use crate::openapi::{Operation, query};
-use crate::resources::streams::{Message, freshen, precise_time};
+use crate::resources::streams::{freshen, precise_time, read_message};
 use crate::router::Endpoints;
 
 /// A page takes no further dead letter once their stored bytes have this size.
@@ -27,7 +28,7 @@ const MOVING: &str =
     "The other dead letters with lower numbers move to the end, and get new numbers.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
-    let paging = Operation::json::<Page<'static>>(
+    let paging = Operation::json::<DeadLetterPage<'static>>(
         "get_dead_letters",
         "Return a page of a connector's dead letters",
     )
@@ -45,7 +46,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             Code::DuplicateParameter,
             Code::InvalidQuery,
         ];
-        Operation::json::<Count>(id, summary)
+        Operation::json::<DeadLetterCount>(id, summary)
             .refuses(NARROWING)
             .fails(FAILURES)
             .fails(of_query)
@@ -60,7 +61,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         "Delete all dead letters of a connector",
     );
     let of_some = |id, summary| {
-        Operation::json::<Count>(id, summary)
+        Operation::json::<DeadLetterCount>(id, summary)
             .body::<Chosen>()
             .fails(FAILURES)
     };
@@ -87,40 +88,6 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .get("/connectors/{name}/dead-letters", read, paging)
         .delete("/connectors/{name}/dead-letters", discard, discarding)
         .post("/connectors/{name}/dead-letters/resend", resend, resending)
-}
-
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "DeadLetterPage")]
-struct Page<'a> {
-    /// The oldest first.
-    items: Vec<Letter<'a>>,
-    /// The `from` of the next page.
-    next: u64,
-    /// Whether the page has reached the newest dead letter.
-    at_end: bool,
-}
-
-/// The fields of a message of a stream, and why it was refused. An inbound message has the `sequence` 0.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "DeadLetter")]
-struct Letter<'a> {
-    /// Its number among the connector's dead letters, from 1.
-    number: u64,
-    /// RFC 3339.
-    failed_at: String,
-    reason: &'a str,
-    /// Inbound: its place in the target.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    source_id: Option<&'a str>,
-    #[serde(flatten)]
-    message: Message<'a>,
-}
-
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "DeadLetterCount")]
-struct Count {
-    /// The number of dead letters concerned.
-    count: u64,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -180,15 +147,15 @@ async fn read(
         message,
     } in &read.letters
     {
-        items.push(Letter {
+        items.push(DeadLetter {
             number: *number,
             failed_at: precise_time(*failed_at_ms),
             reason,
             source_id: Some(source_id.as_str()).filter(|id| !id.is_empty()),
-            message: Message::read(message, api.replicated().streams()).map_err(unreadable)?,
+            message: read_message(message, api.replicated().streams()).map_err(unreadable)?,
         });
     }
-    Ok(reply::json(&Page {
+    Ok(reply::json(&DeadLetterPage {
         items,
         next: read.next,
         at_end: read.at_end,
@@ -260,7 +227,7 @@ async fn order(
     action: String,
 ) -> Result<Response, ApiError> {
     let count = operator.make(name, change, action).await?;
-    Ok(reply::json(&Count { count }))
+    Ok(reply::json(&DeadLetterCount { count }))
 }
 
 /// Ignoring one of these parameters would concern more dead letters than the caller meant.

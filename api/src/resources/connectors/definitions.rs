@@ -1,25 +1,23 @@
 //! `/connectors` and `/connectors/{name}`: the definitions with their state.
 
 use axum::response::Response;
+use raftmq_api_types::{Code, ConnectorList, ConnectorRow};
 use raftmq_connector_api::{Definition, Direction};
 use raftmq_mqtt::stream_filter::Start;
-use schemars::JsonSchema;
-use serde::Serialize;
 use serde_json::Value;
 
 use super::edit::{Edit, differences};
 use super::operator::{FAILURES, Operator};
-use super::row::{Row, shown};
+use super::row::shown;
 use super::{find, invalid, secrets, trial};
 use crate::api::Api;
 use crate::cluster::connectors::collect;
 use crate::connectors::ConnectorChange;
 use crate::http::page::Consistency;
 use crate::http::reply::{self, Qualifiers};
-use crate::http::{
-    body::JsonTree, code::Code, error::ApiError, parameters::Parameters, segment::Segment,
-};
+use crate::http::{body::JsonTree, error::ApiError, parameters::Parameters, segment::Segment};
 use crate::openapi::{Header, Operation, Text, query};
+use crate::resources::connectors::row::connector_row;
 use crate::resources::streams::{freshen, place};
 use crate::router::Endpoints;
 
@@ -40,7 +38,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             .header(Header::UnreachableNodes)
     };
     let defining = |id, summary, detail| {
-        Operation::json::<Row>(id, summary)
+        Operation::json::<ConnectorRow>(id, summary)
             .detail(detail)
             .body::<Definition>()
             .query([query::boolean("test", "false: the target is not tested first.").default(true)])
@@ -48,11 +46,11 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             .fails(FAILURES)
             .fails([Code::TargetFailed])
     };
-    let listing = reading(Operation::json::<List>(
+    let listing = reading(Operation::json::<ConnectorList>(
         "get_connectors",
         "Return the connectors with their state and lag",
     ));
-    let showing = reading(Operation::json::<Row>(
+    let showing = reading(Operation::json::<ConnectorRow>(
         "get_connector",
         "Return one connector",
     ));
@@ -86,13 +84,6 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .delete("/connectors/{name}", remove, removing)
 }
 
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "ConnectorList")]
-struct List {
-    /// By name.
-    items: Vec<Row>,
-}
-
 async fn list(
     Operator { api, .. }: Operator,
     parameters: Parameters,
@@ -104,8 +95,8 @@ async fn list(
         unreachable,
         ..Qualifiers::default()
     };
-    Ok(qualifiers.attach(reply::json(&List {
-        items: reports.iter().map(Row::new).collect(),
+    Ok(qualifiers.attach(reply::json(&ConnectorList {
+        items: reports.iter().map(connector_row).collect(),
     })))
 }
 

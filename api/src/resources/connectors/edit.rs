@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use raftmq_api_types::Code;
 use raftmq_connector_api::{Definition, Secret, SecretSource};
 use serde_json::{Map, Value};
 
 use super::invalid;
 use super::secrets::{HIDDEN, is_same_server, shown_url};
 use crate::api::Api;
-use crate::http::{code::Code, error::ApiError};
+use crate::http::error::ApiError;
 
 /// The fields of a definition that a request gives. Null removes a field, a setting or a secret.
 pub(super) struct Edit {

@@ -22,10 +22,12 @@ mod trial;
 
 pub(super) use series::tell_connectors;
 
+use raftmq_api_types::Code;
+
 use super::streams::serving;
 use crate::api::Api;
 use crate::connectors::KnownConnector;
-use crate::http::{code::Code, error::ApiError};
+use crate::http::error::ApiError;
 use crate::router::Endpoints;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {

@@ -2,10 +2,11 @@
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use raftmq_api_types::Code;
 
 use crate::api::Api;
 use crate::connectors::{ConnectorChange, ConnectorFault, ConnectorRefusal};
-use crate::http::{caller::Caller, code::Code, error::ApiError};
+use crate::http::{caller::Caller, error::ApiError};
 use crate::resources::accounts::{note, note_change};
 
 /// The errors of every change.

@@ -2,8 +2,12 @@
 //!
 //! The asked node reports the replicated state of each connector. The node that runs one reports its state and errors.
 
+use raftmq_api_types::ConnectorState;
+
 use crate::api::{Api, Member};
-use crate::cluster::connectors::{Report, State, collect};
+use crate::cluster::connectors::OF_RUNS;
+use crate::cluster::connectors::connector_state;
+use crate::cluster::connectors::{Report, collect};
 use crate::node::ConnectorRun;
 use crate::resources::exposition::{Exposition, Labels};
 
@@ -29,7 +33,7 @@ pub(in crate::resources) async fn tell_connectors(
         }
         for (node, run) in &report.runs {
             tell_counts(exposition, &labels(*node), run);
-            if let Some(state) = State::of(run) {
+            if let Some(state) = connector_state(run) {
                 tell_state(exposition, &labels(*node), state, run, report);
             }
         }
@@ -168,12 +172,12 @@ fn tell_counts(exposition: &mut Exposition, labels: &Labels, run: &ConnectorRun)
 fn tell_state(
     exposition: &mut Exposition,
     labels: &Labels,
-    state: State,
+    state: ConnectorState,
     run: &ConnectorRun,
     report: &Report,
 ) {
     let with = |name, value: String| labels.iter().cloned().chain([(name, value)]).collect();
-    for (each, name) in State::OF_RUNS {
+    for (each, name) in OF_RUNS {
         let help = "1 for the state of the connector. Only the node that runs it has the series.";
         exposition.gauge(
             "raftmq_connector_state",

@@ -4,6 +4,7 @@ use axum::extract::State;
 use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures::future::join_all;
+use raftmq_api_types::{Code, ConnectorTestResult};
 use raftmq_connector_api::{Definition, Direction, Message, Setting};
 use raftmq_mqtt::topic;
 use schemars::JsonSchema;
@@ -16,7 +17,7 @@ use super::operator::Operator;
 use super::{invalid, secrets};
 use crate::api::Api;
 use crate::cluster::reach;
-use crate::http::{body::JsonTree, code::Code, error::ApiError, reply, segment::Segment};
+use crate::http::{body::JsonTree, error::ApiError, reply, segment::Segment};
 use crate::node::ConnectorTestReply;
 use crate::openapi::Operation;
 use crate::router::Endpoints;
@@ -32,11 +33,11 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         Code::TargetFailed,
         Code::NoLeader,
     ];
-    let testing = Operation::json::<Outcome>(
+    let testing = Operation::json::<ConnectorTestResult>(
         "test_connector",
         "Test the connection and the mapping of a connector",
     );
-    let trying = Operation::json::<Outcome>(
+    let trying = Operation::json::<ConnectorTestResult>(
         "try_connector",
         "Test a definition, and show its output for a message",
     )
@@ -96,19 +97,6 @@ struct Sample {
 enum Encoding {
     Plain,
     Base64,
-}
-
-#[derive(Default, Serialize, JsonSchema)]
-#[schemars(rename = "ConnectorTestResult")]
-struct Outcome {
-    /// Whether the nodes have connected to the target.
-    connected: bool,
-    /// Sentences for the operator, such as about a table that the connector will create.
-    remarks: Vec<String>,
-    /// The rows, records or requests for the sample. Null without a sample, and for a dead letter.
-    output: Option<Vec<Value>>,
-    /// The reason why the sample would become a dead letter.
-    dead_letter: Option<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -225,10 +213,10 @@ fn sentence(remark: &str) -> String {
 
 async fn test(operator: Operator, Segment(name): Segment) -> Result<Response, ApiError> {
     let remarks = probe(&operator, &current(&operator.api, &name).await?).await?;
-    Ok(reply::json(&Outcome {
+    Ok(reply::json(&ConnectorTestResult {
         connected: true,
         remarks,
-        ..Outcome::default()
+        ..ConnectorTestResult::default()
     }))
 }
 
@@ -259,7 +247,7 @@ async fn try_out(
         .map(message_of);
     let mut outcome = match &message {
         Some(message) => preview(&api, &definition, message)?,
-        None => Outcome::default(),
+        None => ConnectorTestResult::default(),
     };
     let mut is_checked = false;
     if trial.connect != Some(false) {
@@ -282,7 +270,7 @@ async fn rehearse(
     api: &Api,
     definition: &Definition,
     message: Message<'_>,
-    outcome: &mut Outcome,
+    outcome: &mut ConnectorTestResult,
 ) -> Result<bool, ApiError> {
     match api
         .replicated()
@@ -303,14 +291,18 @@ async fn rehearse(
     Ok(true)
 }
 
-fn preview(api: &Api, definition: &Definition, message: &Message<'_>) -> Result<Outcome, ApiError> {
+fn preview(
+    api: &Api,
+    definition: &Definition,
+    message: &Message<'_>,
+) -> Result<ConnectorTestResult, ApiError> {
     let mut targets = api.replicated().connectors().targets().into_iter();
     let target = targets.find(|it| {
         it.schemes().contains(&definition.scheme()) && definition.direction == Direction::Out
     });
     let target =
         target.ok_or_else(|| invalid("only an outbound connector takes a sample message"))?;
-    let mut outcome = Outcome::default();
+    let mut outcome = ConnectorTestResult::default();
     let stream = definition
         .stream
         .as_deref()

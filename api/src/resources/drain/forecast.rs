@@ -1,86 +1,41 @@
 //! The forecast of a drain: the affected clients, the duration, the nodes that take the clients, and whether the node
 //! can be stopped afterwards.
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use raftmq_api_types::{DrainForecast, Quorum, Taker};
 
-use super::{StayBehind, seconds};
+use super::seconds;
 use crate::api::Member;
 use crate::cluster::evidence::{self, NodeEvidence};
-use crate::cluster::queues::QueuesGroup;
+use crate::cluster::queues::queues_group;
 use crate::node::DrainReply;
 use crate::replicated::KnownNode;
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "DrainForecast")]
-pub(super) struct Forecast {
-    node_id: u64,
-    node_name: String,
-    /// Whether the order would be taken.
-    possible: bool,
-    clients: u64,
-    /// Clients that find their sessions on every other node.
-    persistent_clients: u64,
+pub(super) fn drain_forecast(
+    member: &Member,
+    load: &DrainReply,
     clients_per_second: u32,
-    /// `null`: clients stay.
-    seconds: Option<u64>,
-    stay_behind: StayBehind,
-    /// Whether leadership is handed over first.
-    leads: bool,
-    taken_by: Vec<Taker>,
-    quorum: Quorum,
-}
-
-/// A node that would take clients.
-#[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
-struct Taker {
-    node_id: u64,
-    node_name: String,
-    connections: u64,
-    /// How many more it may have.
-    free: u64,
-}
-
-/// A draining node goes on voting; the question is what happens when it is stopped.
-#[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
-struct Quorum {
-    voters: usize,
-    up: usize,
-    needed: usize,
-    /// Voters that are up without this node.
-    up_without: usize,
-    /// Whether both the table and the queues keep a majority. A new node gets its vote for the queues separately.
-    safe_to_stop: bool,
-}
-
-impl Forecast {
-    pub(super) fn new(
-        member: &Member,
-        load: &DrainReply,
-        clients_per_second: u32,
-        nodes: &[NodeEvidence],
-        known: &[KnownNode],
-    ) -> Self {
-        let taken_by = takers(member.id, nodes, known);
-        let others = known.iter().filter(|node| node.id != member.id);
-        let is_draining = known
-            .iter()
-            .any(|node| node.id == member.id && node.drain.is_some());
-        let mut others = others.filter(|node| node.is_up && node.drain.is_none());
-        let paced = clients_per_second > 0;
-        Self {
-            node_id: member.id,
-            node_name: member.name.clone(),
-            possible: is_draining || others.next().is_some(),
-            clients: load.clients,
-            persistent_clients: load.persistent_clients,
-            clients_per_second,
-            seconds: paced.then(|| seconds(load.clients, clients_per_second)),
-            stay_behind: load.into(),
-            leads: load.leads,
-            taken_by,
-            quorum: Quorum::without(member.id, nodes),
-        }
+    nodes: &[NodeEvidence],
+    known: &[KnownNode],
+) -> DrainForecast {
+    let taken_by = takers(member.id, nodes, known);
+    let others = known.iter().filter(|node| node.id != member.id);
+    let is_draining = known
+        .iter()
+        .any(|node| node.id == member.id && node.drain.is_some());
+    let mut others = others.filter(|node| node.is_up && node.drain.is_none());
+    let paced = clients_per_second > 0;
+    DrainForecast {
+        node_id: member.id,
+        node_name: member.name.clone(),
+        possible: is_draining || others.next().is_some(),
+        clients: load.clients,
+        persistent_clients: load.persistent_clients,
+        clients_per_second,
+        seconds: paced.then(|| seconds(load.clients, clients_per_second)),
+        stay_behind: super::stay_behind(load),
+        leads: load.leads,
+        taken_by,
+        quorum: quorum_without(member.id, nodes),
     }
 }
 
@@ -102,28 +57,26 @@ fn takers(drained: u64, nodes: &[NodeEvidence], known: &[KnownNode]) -> Vec<Take
         .collect()
 }
 
-impl Quorum {
-    fn without(drained: u64, nodes: &[NodeEvidence]) -> Self {
-        let voters: Vec<_> = evidence::members(nodes)
-            .iter()
-            .filter(|member| member.is_voter)
-            .collect();
-        let up = voters.iter().filter(|member| member.is_up);
-        let up_without = up.clone().filter(|member| member.node_id != drained);
-        let (up, up_without) = (up.count(), up_without.count());
-        let needed = voters.len() / 2 + 1;
-        Self {
-            voters: voters.len(),
-            up,
-            needed,
-            up_without,
-            safe_to_stop: up_without >= needed && queues_keep_majority(drained, nodes),
-        }
+fn quorum_without(drained: u64, nodes: &[NodeEvidence]) -> Quorum {
+    let voters: Vec<_> = evidence::members(nodes)
+        .iter()
+        .filter(|member| member.is_voter)
+        .collect();
+    let up = voters.iter().filter(|member| member.is_up);
+    let up_without = up.clone().filter(|member| member.node_id != drained);
+    let (up, up_without) = (up.count(), up_without.count());
+    let needed = voters.len() / 2 + 1;
+    Quorum {
+        voters: voters.len(),
+        up,
+        needed,
+        up_without,
+        safe_to_stop: up_without >= needed && queues_keep_majority(drained, nodes),
     }
 }
 
 fn queues_keep_majority(drained: u64, nodes: &[NodeEvidence]) -> bool {
-    QueuesGroup::new(nodes).is_none_or(|group| {
+    queues_group(nodes).is_none_or(|group| {
         let members = evidence::members(nodes).iter();
         let left = members.filter(|member| member.is_up && member.node_id != drained);
         left.filter(|member| group.voters.contains(&member.node_id))
@@ -172,12 +125,12 @@ mod tests {
     #[test]
     fn with_one_node_down_no_other_one_may_stop() {
         let down = |id: u64| node(id, |n| n.members[2].is_up = false);
-        let whole = Quorum::without(1, &[node(1, |_| {}), node(2, |_| {})]);
+        let whole = quorum_without(1, &[node(1, |_| {}), node(2, |_| {})]);
         assert!(whole.safe_to_stop, "{whole:?}");
-        let narrow = Quorum::without(1, &[down(1), down(2)]);
+        let narrow = quorum_without(1, &[down(1), down(2)]);
         assert_eq!((narrow.up, narrow.up_without, narrow.needed), (2, 1, 2));
         assert!(!narrow.safe_to_stop);
-        let of_the_dead = Quorum::without(3, &[down(1), down(2)]);
+        let of_the_dead = quorum_without(3, &[down(1), down(2)]);
         assert!(of_the_dead.safe_to_stop, "it is down anyway");
     }
 
@@ -187,7 +140,7 @@ mod tests {
             let leader = node(1, |n| {
                 n.queues.get_or_insert_default().voters = voters.to_vec()
             });
-            Quorum::without(1, &[leader]).safe_to_stop
+            quorum_without(1, &[leader]).safe_to_stop
         };
         assert!(is_safe(&[1, 2, 3]));
         assert!(!is_safe(&[1, 2]));

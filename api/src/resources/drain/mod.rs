@@ -7,12 +7,12 @@ mod forecast;
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::{Code, DrainAnswer, DrainForecast, DrainRow, DrainStatus, StayBehind};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::api::{Api, Member};
 use crate::cluster::evidence;
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::http::reply;
@@ -20,9 +20,9 @@ use crate::http::segment::NodeSegment;
 use crate::node::{DrainProgress, DrainReply};
 use crate::openapi::{Operation, query};
 use crate::replicated::{DrainOrder, DrainRefusal, KnownDrain, KnownNode};
+use crate::resources::drain::forecast::drain_forecast;
 use crate::router::Endpoints;
 use crate::time;
-use forecast::Forecast;
 
 /// Default number of clients disconnected per second.
 const CLIENTS_PER_SECOND: u32 = 100;
@@ -36,7 +36,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .get(
             "/nodes/{node}/drain",
             status,
-            Operation::json::<Status>(
+            Operation::json::<DrainStatus>(
                 "get_node_drain",
                 "Return whether a node is draining, and how far it is",
             ),
@@ -61,8 +61,11 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .delete(
             "/nodes/{node}/drain",
             take_back,
-            Operation::json::<Status>("undrain_node", "Let a draining node take clients again")
-                .fails([Code::NoLeader]),
+            Operation::json::<DrainStatus>(
+                "undrain_node",
+                "Let a draining node take clients again",
+            )
+            .fails([Code::NoLeader]),
         )
 }
 
@@ -71,105 +74,43 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
 #[serde(untagged)]
 #[schemars(rename = "DrainOrdered")]
 enum Ordered {
-    Status(Status),
-    Forecast(Forecast),
+    Status(DrainStatus),
+    Forecast(DrainForecast),
 }
 
-/// How far a drain is.
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "DrainProgress")]
-pub(super) struct Progress<'a> {
-    step: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    reason: &'a str,
-    clients: u64,
-    sent_away: u64,
-    clients_per_second: u32,
-    since: String,
-}
-
-impl<'a> Progress<'a> {
-    pub(super) fn new(order: KnownDrain, progress: &'a DrainProgress) -> Self {
-        Self {
-            step: &progress.step,
-            reason: &progress.reason,
-            clients: progress.clients,
-            sent_away: progress.sent_away,
-            clients_per_second: order.clients_per_second,
-            since: time::local(order.since_ms),
-        }
+pub(super) fn drain_row<'a>(order: KnownDrain, progress: &'a DrainProgress) -> DrainRow<'a> {
+    DrainRow {
+        step: &progress.step,
+        reason: &progress.reason,
+        clients: progress.clients,
+        sent_away: progress.sent_away,
+        clients_per_second: order.clients_per_second,
+        since: time::local(order.since_ms),
     }
 }
 
-/// Offline sessions whose clients last connected to the node. All nodes have their messages.
-#[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
-pub(super) struct StayBehind {
-    sessions: u64,
-    with_messages: u64,
-    messages: u64,
-}
-
-impl From<&DrainReply> for StayBehind {
-    fn from(reply: &DrainReply) -> Self {
-        Self {
-            sessions: reply.offline_sessions,
-            with_messages: reply.offline_with_messages,
-            messages: reply.offline_messages,
-        }
+pub(crate) fn stay_behind(reply: &DrainReply) -> StayBehind {
+    StayBehind {
+        sessions: reply.offline_sessions,
+        with_messages: reply.offline_with_messages,
+        messages: reply.offline_messages,
     }
 }
 
-#[derive(Debug, Default, Serialize, JsonSchema)]
-#[schemars(rename = "DrainStatus")]
-struct Status {
-    node_id: u64,
-    node_name: String,
-    draining: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    since: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    clients_per_second: Option<u32>,
-    #[serde(flatten)]
-    answer: Option<Answer>,
-    /// Why the node does not say more.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
-}
-
-/// The state that only the node itself knows.
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "DrainAnswer")]
-struct Answer {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    step: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    reason: Option<String>,
-    leads: bool,
-    clients: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    sent_away: Option<u64>,
-    /// At the pace of the order; absent: clients stay, or the node is not draining.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    seconds_left: Option<u64>,
-    stay_behind: StayBehind,
-}
-
-impl Answer {
-    fn new(reply: DrainReply, order: Option<KnownDrain>) -> Self {
-        let pace = order.map_or(0, |order| order.clients_per_second);
-        Self {
-            leads: reply.leads,
-            clients: reply.clients,
-            seconds_left: (pace > 0).then(|| seconds(reply.clients, pace)),
-            stay_behind: (&reply).into(),
-            sent_away: reply.progress.as_ref().map(|progress| progress.sent_away),
-            reason: reply
-                .progress
-                .as_ref()
-                .map(|progress| progress.reason.clone())
-                .filter(|reason| !reason.is_empty()),
-            step: reply.progress.map(|progress| progress.step),
-        }
+fn drain_answer(reply: DrainReply, order: Option<KnownDrain>) -> DrainAnswer {
+    let pace = order.map_or(0, |order| order.clients_per_second);
+    DrainAnswer {
+        leads: reply.leads,
+        clients: reply.clients,
+        seconds_left: (pace > 0).then(|| seconds(reply.clients, pace)),
+        stay_behind: stay_behind(&reply),
+        sent_away: reply.progress.as_ref().map(|progress| progress.sent_away),
+        reason: reply
+            .progress
+            .as_ref()
+            .map(|progress| progress.reason.clone())
+            .filter(|reason| !reason.is_empty()),
+        step: reply.progress.map(|progress| progress.step),
     }
 }
 
@@ -183,16 +124,16 @@ fn known(api: &Api, id: u64) -> Option<KnownNode> {
     nodes.into_iter().find(|node| node.id == id)
 }
 
-async fn describe(api: &Api, member: &Member) -> Status {
+async fn describe(api: &Api, member: &Member) -> DrainStatus {
     let drain = known(api, member.id).and_then(|node| node.drain);
     let answer = api
         .ask(member, |node| Box::pin(async move { node.drain().await }))
         .await;
     let (answer, error) = match answer {
-        Ok(reply) => (Some(Answer::new(reply, drain)), None),
+        Ok(reply) => (Some(drain_answer(reply, drain)), None),
         Err(error) => (None, Some(error.to_string())),
     };
-    Status {
+    DrainStatus {
         node_id: member.id,
         node_name: member.name.clone(),
         draining: drain.is_some(),
@@ -257,7 +198,7 @@ async fn foretell(api: &Api, member: &Member, pace: u32) -> Result<Response, Api
         .await?;
     let nodes = evidence::collect(api).await;
     let known = api.replicated().nodes();
-    let forecast = Forecast::new(member, &load, pace, &nodes, &known);
+    let forecast = drain_forecast(member, &load, pace, &nodes, &known);
     Ok(reply::json(&Ordered::Forecast(forecast)))
 }
 

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use raftmq_api_types::ExplainedNode;
 
 use crate::api::Member;
 use crate::node::{ExplainReply, ExplainedSubscriber, NodeError};
@@ -11,42 +10,24 @@ use crate::node::{ExplainReply, ExplainedSubscriber, NodeError};
 /// Differences shown for one node.
 const SHOWN_MAX: usize = 100;
 
-/// One node's answer beside that of the publisher's node.
-#[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
-#[schemars(rename = "ExplainedNode")]
-#[serde(untagged)]
-pub(super) enum NodeView {
-    Answer {
-        node_id: u64,
-        applied_index: u64,
-        agrees: bool,
-        #[serde(skip_serializing_if = "Vec::is_empty")]
-        differences: Vec<String>,
-    },
-    Missing {
-        node_id: u64,
-        error: String,
-    },
-}
-
 /// Compares each node's answer with `reference`.
 pub(super) fn views(
     reference: &ExplainReply,
     answers: &[(Member, Result<ExplainReply, NodeError>)],
-) -> Vec<NodeView> {
+) -> Vec<ExplainedNode> {
     let view = |(member, answer): &(Member, Result<ExplainReply, NodeError>)| match answer {
         Ok(answer) => {
             let mut differences = differences(reference, answer);
             let agrees = differences.is_empty();
             differences.truncate(SHOWN_MAX);
-            NodeView::Answer {
+            ExplainedNode::Answer {
                 node_id: member.id,
                 applied_index: answer.applied_index,
                 agrees,
                 differences,
             }
         }
-        Err(error) => NodeView::Missing {
+        Err(error) => ExplainedNode::Missing {
             node_id: member.id,
             error: error.to_string(),
         },

@@ -15,18 +15,12 @@ use std::net::IpAddr;
 
 use axum::extract::State;
 use axum::response::Response;
-use schemars::JsonSchema;
-use serde::Serialize;
+use raftmq_api_types::{Acl, Code, Explanation, GroupFate, SubscriberFate};
 
-use self::acl::Acl;
-use self::difference::NodeView;
 use self::group::Picking;
-use self::outcomes::Outcomes;
-use self::streams::StreamRow;
-use self::verdict::{Choice, Outcome, Publication, Subscriber, Verdict};
+use self::verdict::{Choice, Publication, Subscriber, Verdict};
 use super::topics::topic_name;
 use crate::api::{Api, Member};
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::http::reply::{self, Qualifiers};
@@ -35,6 +29,8 @@ use crate::node::{
     NodeError,
 };
 use crate::openapi::{Header, Operation, TOPIC_NAME, query};
+use crate::resources::explain::acl::acl;
+use crate::resources::explain::acl::publisher_acl;
 use crate::router::Endpoints;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
@@ -80,75 +76,6 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .header(Header::AppliedIndex)
         .header(Header::UnreachableNodes),
     )
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-struct Explanation<'a> {
-    topic: &'a str,
-    /// The topic that it is published to, if that is another one: rewritten, or without its delay.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    published_to: Option<&'a str>,
-    /// How long it waits before that. The answer says who would get it now.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    delay_seconds: Option<u32>,
-    from_node: u64,
-    qos: u8,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    clientid: Option<&'a str>,
-    applied_index: u64,
-    #[serde(flatten)]
-    acl: Acl<'a>,
-    filters: &'a [String],
-    /// The number of subscribers for each outcome.
-    outcomes: Outcomes,
-    /// The same for the subscribers of each node.
-    outcomes_by_node: BTreeMap<u64, Outcomes>,
-    subscribers: Vec<SubscriberRow<'a>>,
-    share_groups: Vec<GroupRow<'a>>,
-    /// The streams whose filters match the topic; absent if there is none.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    streams: Vec<StreamRow<'a>>,
-    /// Whether there are more subscribers than rows.
-    truncated: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    nodes: Option<Vec<NodeView>>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "ExplainedSubscriber")]
-struct SubscriberRow<'a> {
-    clientid: &'a str,
-    node_id: u64,
-    epoch: u64,
-    filters: &'a [String],
-    /// The QoS of the subscription, and that of the delivery.
-    granted_qos: u8,
-    qos: u8,
-    no_local: bool,
-    retain_as_published: bool,
-    subscription_ids: &'a [u32],
-    /// `null`: its node does not say.
-    online: Option<bool>,
-    inflight: Option<u64>,
-    inflight_max: Option<u64>,
-    queue: Option<u64>,
-    queue_max: Option<u64>,
-    /// Whether it might subscribe now; that it has subscribed counts.
-    #[serde(flatten)]
-    acl: Acl<'a>,
-    outcome: Outcome,
-    reason: &'static str,
-    why: String,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "ExplainedGroup")]
-struct GroupRow<'a> {
-    share: &'a str,
-    filter: &'a str,
-    picked: Option<&'a str>,
-    why: String,
-    members: Vec<SubscriberRow<'a>>,
 }
 
 /// The parsed request.
@@ -352,7 +279,7 @@ impl<'a> Scene<'a> {
                     .map(|l| ((member.id, l.client_id.as_str()), l)),
             )
         });
-        let publish = Acl::of_publisher(view, answers);
+        let publish = publisher_acl(view, answers);
         Self {
             publication: Publication {
                 qos: asked.qos,
@@ -375,7 +302,7 @@ impl<'a> Scene<'a> {
         }
     }
 
-    fn row(&self, subscriber: &'a ExplainedSubscriber, choice: Choice) -> SubscriberRow<'a> {
+    fn row(&self, subscriber: &'a ExplainedSubscriber, choice: Choice) -> SubscriberFate<'a> {
         let client_id = subscriber.client_id.as_str();
         let reported = self.live.get(&(subscriber.node_id, client_id));
         let live = self.stranded.get(client_id).or(reported);
@@ -393,7 +320,7 @@ impl<'a> Scene<'a> {
             why,
             qos,
         } = verdict;
-        SubscriberRow {
+        SubscriberFate {
             clientid: &subscriber.client_id,
             node_id: subscriber.node_id,
             epoch: subscriber.epoch,
@@ -408,18 +335,18 @@ impl<'a> Scene<'a> {
             inflight_max: live.map(|live| live.inflight_max),
             queue: live.map(|live| live.queue),
             queue_max: live.map(|live| live.queue_max),
-            acl: Acl::new(live.and_then(|live| live.subscribe.as_ref())),
+            acl: acl(live.and_then(|live| live.subscribe.as_ref())),
             outcome,
             reason,
             why,
         }
     }
 
-    fn group(&self, group: &'a ExplainedGroup) -> GroupRow<'a> {
+    fn group(&self, group: &'a ExplainedGroup) -> GroupFate<'a> {
         let picking = Picking::new(group, self.strategy);
         let members = group.members.iter();
         let members = members.map(|member| self.row(member, picking.choice(member)));
-        GroupRow {
+        GroupFate {
             share: &group.share,
             filter: &group.filter,
             picked: group.picked.as_deref(),

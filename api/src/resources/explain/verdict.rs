@@ -1,8 +1,7 @@
 //! Predicts the outcome of a publication for one subscriber. Applies the session's own rules
 //! (`broker/mqtt/src/session/outbound`) to the session's reported state.
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use raftmq_api_types::Outcome;
 
 use crate::node::{ExplainedSubscriber, LinkState, LiveSubscriber};
 
@@ -14,20 +13,6 @@ pub(super) const RETAIN_AS_PUBLISHED: u32 = 1 << 3;
 /// The QoS that the subscription was granted.
 pub(super) fn granted_qos(options: u32) -> u8 {
     u8::try_from(options & QOS_BITS).unwrap_or(0)
-}
-
-/// The predicted outcome.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Outcome {
-    /// It would be sent at once.
-    Sent,
-    /// It would wait in the session's queue.
-    Queued,
-    /// The subscriber would not get it.
-    NotDelivered,
-    /// The subscriber's node does not answer.
-    Unknown,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

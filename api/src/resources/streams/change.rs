@@ -1,7 +1,9 @@
 //! Changes a stream in the name of the caller, and notes the change in the log and in the audit trail.
 
+use raftmq_api_types::Code;
+
 use crate::api::Api;
-use crate::http::{caller::Caller, code::Code, error::ApiError};
+use crate::http::{caller::Caller, error::ApiError};
 use crate::resources::accounts::note_change;
 use crate::streams::{StreamChange, StreamFault, StreamRefusal};
 

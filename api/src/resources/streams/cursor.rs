@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::Extension;
+use raftmq_api_types::Code;
 use raftmq_mqtt::publication::Publication;
 use raftmq_mqtt::stream_filter::Start;
 use raftmq_mqtt::topic;
@@ -10,10 +11,11 @@ use raftmq_store::streams::StreamId;
 use raftmq_store::{Batch, ReadLimits, StoredEntry, StreamReadError};
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::{find, message::Message, place};
+use super::{find, place};
 use crate::api::Api;
-use crate::http::{code::Code, error::ApiError, parameters::Parameters};
+use crate::http::{error::ApiError, parameters::Parameters};
 use crate::openapi::{Operation, TOPIC_FILTER, query};
+use crate::resources::streams::message::stream_message;
 use crate::resources::topics::plain_filter;
 use crate::streams::{StreamsView, UserLogin, UserRights};
 
@@ -149,7 +151,7 @@ impl Cursor {
             None => return Ok(None),
         }
         let properties = self.streams().properties(publication.properties);
-        let json = to_raw_value(&Message::new(entry, publication, properties));
+        let json = to_raw_value(&stream_message(entry, publication, properties));
         json.map(Some)
             .map_err(|error| ApiError::internal(error.to_string()))
     }

@@ -3,19 +3,21 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::{Code, ReaderKind, StreamDeadLetters};
 use raftmq_store::ReadLimits;
 use raftmq_store::streams::{DELIVERIES_MIN, LetterOrder};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use serde_json::value::{RawValue, to_raw_value};
+use serde::Deserialize;
+use serde_json::value::to_raw_value;
 
-use super::{change, find, freshen, message::Message, readers::title};
+use super::{change, find, freshen, readers::title};
 use crate::api::Api;
-use crate::http::{body::JsonBody, caller::Caller, code::Code, error::ApiError};
+use crate::http::{body::JsonBody, caller::Caller, error::ApiError};
 use crate::http::{parameters::Parameters, reply, segment::Segment};
 use crate::openapi::{Operation, Text, query};
+use crate::resources::streams::message::read_message;
 use crate::router::Endpoints;
-use crate::streams::{ReaderChoice, ReaderKind, StreamChange};
+use crate::streams::{ReaderChoice, StreamChange};
 
 /// A page ends at this many letters, each of which can cost a read of 128 KiB, or at this size.
 const PAGE_LETTERS_MAX: usize = 100;
@@ -52,7 +54,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     .fails(change::FAILURES)
     .fails(failures)
     .fails([Code::InvalidParameter]);
-    let listing = Operation::json::<Page>(
+    let listing = Operation::json::<StreamDeadLetters>(
         "get_stream_dead_letters",
         "Return a page of the dead letters of a group",
     )
@@ -94,18 +96,6 @@ struct Limit {
     filter: Option<String>,
     /// At least 2; 0: no limit.
     max_deliveries: u32,
-}
-
-#[derive(Default, Serialize, JsonSchema)]
-#[schemars(rename = "StreamDeadLetters")]
-struct Page {
-    /// All dead letters of the group.
-    count: u64,
-    /// By ascending sequence number.
-    #[schemars(with = "Vec<Message<'static>>")]
-    items: Vec<Box<RawValue>>,
-    /// The `from` of the next page; null: this is the last.
-    next: Option<u64>,
 }
 
 fn group(name: String, filter: Option<String>) -> ReaderChoice {
@@ -164,7 +154,7 @@ async fn list(
         )
     };
     let numbers = streams.dead_letters(stream, &group).ok_or_else(unknown)?;
-    let (mut page, mut bytes) = (Page::default(), 0);
+    let (mut page, mut bytes) = (StreamDeadLetters::default(), 0);
     page.count = numbers.len() as u64;
     for number in numbers.into_iter().filter(|number| *number >= from) {
         if page.items.len() >= PAGE_LETTERS_MAX || bytes >= PAGE_BYTES_MAX {
@@ -187,7 +177,7 @@ async fn list(
             .iter()
             .filter(|entry| entry.sequence == number)
         {
-            let message = Message::read(entry, streams).map_err(ApiError::internal)?;
+            let message = read_message(entry, streams).map_err(ApiError::internal)?;
             let item =
                 to_raw_value(&message).map_err(|error| ApiError::internal(error.to_string()))?;
             bytes += item.get().len();

@@ -3,6 +3,7 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::{Code, StreamCopy, StreamList, StreamRow, WhenFull, Word};
 use raftmq_proto::v1;
 use raftmq_store::streams::{
     DEFAULT_MAX_AGE_SECONDS, DEFAULT_MAX_BYTES, FILTERS_MAX, MAX_BYTES_MIN,
@@ -12,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{change, find, freshen, message::precise_time, warnings::Surroundings};
 use crate::api::Api;
-use crate::http::{body::JsonBody, caller::Caller, code::Code, error::ApiError};
+use crate::http::{body::JsonBody, caller::Caller, error::ApiError};
 use crate::http::{integer, parameters::Parameters, reply, segment::Segment};
 use crate::openapi::{Operation, Text};
 use crate::resources::accounts::described;
@@ -30,18 +31,18 @@ const NARROWING: [&str; 4] = ["dry_run", "from", "until", "topic"];
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let listing =
-        Operation::json::<List>("get_streams", "Return the streams with their size and age")
+        Operation::json::<StreamList>("get_streams", "Return the streams with their size and age")
             .consistent();
-    let adding = Operation::json::<Row>("create_stream", "Add a stream")
+    let adding = Operation::json::<StreamRow>("create_stream", "Add a stream")
         .detail(ADDING)
         .body::<NewStream>()
         .fails(change::FAILURES)
         .fails([Code::InvalidStream, Code::StreamExists, Code::UnknownStream]);
-    let showing = Operation::json::<Row>("get_stream", "Return one stream")
+    let showing = Operation::json::<StreamRow>("get_stream", "Return one stream")
         .consistent()
         .fails([Code::UnknownStream]);
     let changing =
-        Operation::json::<Row>("change_stream", "Change the filters or limits of a stream")
+        Operation::json::<StreamRow>("change_stream", "Change the filters or limits of a stream")
             .detail(CHANGING)
             .body::<Settings>()
             .fails(change::FAILURES)
@@ -74,15 +75,6 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .put("/streams/{name}", edit, changing)
         .delete("/streams/{name}", delete, deleting)
         .delete("/streams/{name}/messages", empty, emptying)
-}
-
-/// At `max_bytes`, a stream drops its oldest messages. Or it drops only those that all durable readers have read, and
-/// otherwise refuses the publishers.
-#[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-enum WhenFull {
-    DropOldest,
-    Refuse,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -146,86 +138,35 @@ struct Settings {
     when_full: Option<WhenFull>,
 }
 
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "StreamList")]
-struct List {
-    /// By name.
-    items: Vec<Row>,
-}
-
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "Stream")]
-struct Row {
-    name: String,
-    topics: Vec<String>,
-    /// 0: no limit.
-    max_age_seconds: u64,
-    max_bytes: u64,
-    when_full: WhenFull,
-    /// RFC 3339.
-    created_at: String,
-    /// The number of the oldest message. Above `last_sequence` in an empty stream.
-    first_sequence: u64,
-    /// The number of the newest message, even if it was dropped; 0: there never was one.
-    last_sequence: u64,
-    messages: u64,
-    /// The size on the disk of each node.
-    bytes: u64,
-    /// RFC 3339; null in an empty stream.
-    oldest_at: Option<String>,
-    /// RFC 3339; null in an empty stream.
-    newest_at: Option<String>,
-    /// The messages that were dropped before a durable reader had read them.
-    lost_unread: u64,
-    /// The number of durable readers.
-    readers: u64,
-    /// The unread messages of the slowest durable reader.
-    lag_max: u64,
-    /// The nodes that fetch streams from other nodes. Each copy covers all streams.
-    copying: Vec<Copying>,
-    /// Sentences for the operator.
-    warnings: Vec<String>,
-}
-
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "StreamCopy")]
-struct Copying {
-    node_id: u64,
-    done_bytes: u64,
-    total_bytes: u64,
-}
-
-impl Row {
-    fn new(stream: KnownStream, surroundings: &Surroundings) -> Row {
-        let warnings = surroundings.warnings(&stream);
-        let copies = surroundings.storage.copies.iter().map(|copy| Copying {
-            node_id: copy.node_id,
-            done_bytes: copy.done_bytes,
-            total_bytes: copy.total_bytes,
-        });
-        let definition = stream.definition;
-        Row {
-            name: definition.name,
-            topics: definition.filters,
-            max_age_seconds: definition.max_age_seconds,
-            max_bytes: definition.max_bytes,
-            when_full: match definition.refuses {
-                true => WhenFull::Refuse,
-                false => WhenFull::DropOldest,
-            },
-            created_at: precise_time(definition.created_at_ms),
-            first_sequence: stream.first,
-            last_sequence: stream.next.saturating_sub(1),
-            messages: stream.next.saturating_sub(stream.first),
-            bytes: stream.bytes,
-            oldest_at: stream.period_ms.map(|(oldest, _)| precise_time(oldest)),
-            newest_at: stream.period_ms.map(|(_, newest)| precise_time(newest)),
-            lost_unread: stream.lost_unread,
-            readers: stream.readers,
-            lag_max: stream.backlog.messages,
-            copying: copies.collect(),
-            warnings,
-        }
+fn stream_row(stream: KnownStream, surroundings: &Surroundings) -> StreamRow {
+    let warnings = surroundings.warnings(&stream);
+    let copies = surroundings.storage.copies.iter().map(|copy| StreamCopy {
+        node_id: copy.node_id,
+        done_bytes: copy.done_bytes,
+        total_bytes: copy.total_bytes,
+    });
+    let definition = stream.definition;
+    StreamRow {
+        name: definition.name,
+        topics: definition.filters,
+        max_age_seconds: definition.max_age_seconds,
+        max_bytes: definition.max_bytes,
+        when_full: Word::Known(match definition.refuses {
+            true => WhenFull::Refuse,
+            false => WhenFull::DropOldest,
+        }),
+        created_at: precise_time(definition.created_at_ms),
+        first_sequence: stream.first,
+        last_sequence: stream.next.saturating_sub(1),
+        messages: stream.next.saturating_sub(stream.first),
+        bytes: stream.bytes,
+        oldest_at: stream.period_ms.map(|(oldest, _)| precise_time(oldest)),
+        newest_at: stream.period_ms.map(|(_, newest)| precise_time(newest)),
+        lost_unread: stream.lost_unread,
+        readers: stream.readers,
+        lag_max: stream.backlog.messages,
+        copying: copies.collect(),
+        warnings,
     }
 }
 
@@ -236,8 +177,8 @@ async fn list(State(api): State<Api>, parameters: Parameters) -> Result<Response
     let surroundings = Surroundings::new(&api, &streams);
     let rows = streams
         .into_iter()
-        .map(|stream| Row::new(stream, &surroundings));
-    Ok(reply::json(&List {
+        .map(|stream| stream_row(stream, &surroundings));
+    Ok(reply::json(&StreamList {
         items: rows.collect(),
     }))
 }
@@ -254,7 +195,7 @@ async fn show(
 fn shown(api: &Api, name: &str) -> Result<Response, ApiError> {
     let stream = find(api, name)?;
     let surroundings = Surroundings::new(api, &api.replicated().streams().all());
-    Ok(reply::json(&Row::new(stream, &surroundings)))
+    Ok(reply::json(&stream_row(stream, &surroundings)))
 }
 
 async fn add(

@@ -13,6 +13,7 @@ use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use futures::stream;
+use raftmq_api_types::{Code, StreamEnd, StreamGap, StreamMessage};
 use raftmq_mqtt::stream_filter::Start;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -20,11 +21,10 @@ use tokio::time::{Instant, timeout};
 
 use super::cursor::{self, Cursor, Login, Selection};
 use super::followers::Follower;
-use super::{find, freshen, message::Message, serving};
+use super::{find, freshen, serving};
 use crate::api::{Api, Phase};
 use crate::http::{
-    code::Code, error::ApiError, page::Consistency, parameters::Parameters, places::Place,
-    segment::Segment,
+    error::ApiError, page::Consistency, parameters::Parameters, places::Place, segment::Segment,
 };
 use crate::openapi::Operation;
 use crate::resources::tail::event_stream;
@@ -58,24 +58,9 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     reason = "it names the shapes for the description; each is written by itself"
 )]
 enum EventData<'a> {
-    Message(Box<Message<'a>>),
-    Gap(Gap),
-    Ended(Ended<'a>),
-}
-
-/// Messages that the stream dropped before they were sent.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "StreamGap")]
-struct Gap {
-    count: u64,
-}
-
-/// Why no further event follows, as in the body of an error.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "StreamEnd")]
-struct Ended<'a> {
-    code: &'a str,
-    message: &'a str,
+    Message(Box<StreamMessage<'a>>),
+    Gap(StreamGap),
+    Ended(StreamEnd<'a>),
 }
 
 async fn follow(
@@ -109,7 +94,7 @@ async fn follow(
             write_event(
                 &mut text,
                 "ended",
-                &Ended {
+                &StreamEnd {
                     code: code.name(),
                     message,
                 },
@@ -211,7 +196,7 @@ impl Listener {
         let rights = self.cursor.selection.rights()?;
         if batch.gap > 0 {
             let _ = writeln!(text, "id: {}", self.cursor.next + batch.gap - 1);
-            write_event(text, "gap", &Gap { count: batch.gap });
+            write_event(text, "gap", &StreamGap { count: batch.gap });
         }
         for entry in &batch.entries {
             if let Some(json) = self.cursor.select(entry, rights.as_deref())? {

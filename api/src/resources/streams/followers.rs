@@ -3,10 +3,11 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use raftmq_api_types::Code;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::api::Api;
-use crate::http::{code::Code, error::ApiError};
+use crate::http::error::ApiError;
 use crate::resources::tail::listener_place;
 
 /// A user leaves one in so many places to others.

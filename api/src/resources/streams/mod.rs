@@ -23,14 +23,16 @@ mod series;
 mod warnings;
 
 pub use definitions::check_stream;
-pub(super) use message::{Message, precise_time};
+pub(super) use message::precise_time;
+pub(super) use message::read_message;
 pub(super) use series::tell_streams;
 
+use raftmq_api_types::Code;
 use raftmq_mqtt::stream_filter::Start;
 use raftmq_store::StreamReadError;
 
 use crate::api::Api;
-use crate::http::{code::Code, error::ApiError, page::Consistency};
+use crate::http::{error::ApiError, page::Consistency};
 use crate::router::Endpoints;
 use crate::streams::KnownStream;
 

@@ -2,13 +2,12 @@
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::StreamPage;
 use raftmq_mqtt::stream_filter::Start;
-use schemars::JsonSchema;
-use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::cursor::{self, Cursor, Login, Selection};
-use super::{freshen, message::Message, place};
+use super::{freshen, place};
 use crate::api::Api;
 use crate::http::{error::ApiError, parameters::Parameters, reply, segment::Segment};
 use crate::openapi::{Operation, query};
@@ -27,7 +26,7 @@ const DETAIL: &str = "Pass `next` as `from` until `at_end` is true. A page ends 
 const UNTIL: &str = "The last message, in the forms of `from`. The end of the stream if left out.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
-    let paging = Operation::json::<Page>(
+    let paging = Operation::json::<StreamPage>(
         "get_stream_messages",
         "Return a page of the messages of a stream",
     );
@@ -35,20 +34,6 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .query([query::text("until", UNTIL), query::limit("limit")])
         .consistent();
     endpoints.get("/streams/{name}/messages", read, paging)
-}
-
-#[derive(Default, Serialize, JsonSchema)]
-#[schemars(rename = "StreamPage")]
-struct Page {
-    /// By ascending sequence number.
-    #[schemars(with = "Vec<Message<'static>>")]
-    items: Vec<Box<RawValue>>,
-    /// The `from` of the next page.
-    next: u64,
-    /// The number of messages from `from` on that the stream has dropped. They lie before the items.
-    gap: u64,
-    /// Whether the page has reached `until`, or the newest message of this node.
-    at_end: bool,
 }
 
 /// The amounts that a page may still take.
@@ -121,8 +106,8 @@ async fn behind(cursor: &Cursor, until: Start) -> Result<u64, ApiError> {
     Ok(resolve(Start::UnixMs(last_ms.saturating_add(1))).await?)
 }
 
-async fn fill(mut cursor: Cursor, end: u64, mut room: Room) -> Result<Page, ApiError> {
-    let mut page = Page::default();
+async fn fill(mut cursor: Cursor, end: u64, mut room: Room) -> Result<StreamPage, ApiError> {
+    let mut page = StreamPage::default();
     while !page.at_end && cursor.next < end && !room.is_used_up() {
         let batch = match cursor.read().await {
             Ok(batch) if batch.gap == 0 || page.items.is_empty() => batch,

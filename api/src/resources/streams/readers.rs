@@ -5,21 +5,22 @@ use std::time::Duration;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::{Code, ReaderKind, StreamReader, StreamReaderList, Word};
 use raftmq_mqtt::topic::validate_share_name;
 use raftmq_store::ReadLimits;
 use raftmq_store::streams::StreamId;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 
 use super::{change, find, freshen, place};
 use crate::api::Api;
-use crate::http::{body::JsonBody, caller::Caller, code::Code, error::ApiError};
+use crate::http::{body::JsonBody, caller::Caller, error::ApiError};
 use crate::http::{parameters::Parameters, reply, segment::Segment};
 use crate::openapi::{Operation, Text, query};
 use crate::resources::topics::plain_filter;
 use crate::router::Endpoints;
-use crate::streams::{Backlog, ReaderChoice, ReaderKind, StreamChange};
+use crate::streams::{Backlog, ReaderChoice, StreamChange};
 use crate::time;
 
 /// One request looks up at most this many times of messages. Each may cost a read of 128 KiB.
@@ -35,7 +36,7 @@ const FILTER: &str = "As in the list of readers. A session needs it only if it h
     empty if left out.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
-    let listing = Operation::json::<List>(
+    let listing = Operation::json::<StreamReaderList>(
         "get_stream_readers",
         "Return the readers of a stream, the slowest first",
     )
@@ -73,45 +74,6 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .get("/streams/{name}/readers", list, listing)
         .put("/streams/{name}/readers", seek, seeking)
         .delete("/streams/{name}/readers", forget, forgetting)
-}
-
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "StreamReaderList")]
-struct List {
-    /// All durable readers of the stream.
-    count: u64,
-    items: Vec<Row>,
-    has_more: bool,
-}
-
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "StreamReader")]
-struct Row {
-    kind: ReaderKind,
-    /// The client identifier, or the name of the group.
-    name: String,
-    /// The subscribed filter of a session. For a group, the part behind the stream's name; may be empty.
-    filter: String,
-    /// The user of a group's first member; empty: none.
-    username: String,
-    /// The lowest sequence number that it has not finished.
-    position: u64,
-    /// The messages from there on, whether they match its filter or not.
-    lag: u64,
-    /// The age of the message at its position. Beyond the 256 slowest readers, it can be too low.
-    lag_seconds: u64,
-    /// The messages that were dropped before it had read them.
-    missed: u64,
-    /// The messages that were handed out and are not acknowledged.
-    in_flight: u64,
-    /// Whether the client, or a member of the group, is connected.
-    connected: bool,
-    /// Whether its unread messages have reached 80 % of the limit for the size or for the age.
-    at_risk: bool,
-    /// A group's limit on the deliveries of one job; 0: none.
-    max_deliveries: u32,
-    /// The jobs that have reached it.
-    dead_letters: u64,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -178,8 +140,8 @@ async fn list(
     let readers = api.replicated().streams().slowest_readers(stream.id, limit);
     let (mut items, mut ages, now_ms) = (Vec::new(), Ages::new(&api), time::now_ms());
     for reader in readers {
-        items.push(Row {
-            kind: reader.kind,
+        items.push(StreamReader {
+            kind: Word::Known(reader.kind),
             name: reader.name,
             filter: reader.filter,
             username: reader.user,
@@ -196,7 +158,7 @@ async fn list(
     }
     let count = stream.readers.max(items.len() as u64);
     let has_more = count > items.len() as u64;
-    Ok(reply::json(&List {
+    Ok(reply::json(&StreamReaderList {
         count,
         items,
         has_more,

@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream, Stream};
+use raftmq_api_types::{NodeState, Skipped};
+use raftmq_telemetry::event::{Budget, Told};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::sources::Heard;
 use crate::event_row::Row;
-use raftmq_telemetry::event::{Budget, Told};
 
 /// Events per second of one listener, from all nodes together.
 const EVENTS_PER_SECOND: u32 = 1_000;
@@ -29,28 +30,12 @@ pub(crate) const COMMENT: &str = ": nothing happened\n\n";
 )]
 pub(super) enum TailData<'a> {
     Event(Row<'a>),
-    Skipped(Skipped),
+    Skipped(Skipped<'a>),
     NodeState(NodeState<'a>),
     /// The end of a trace.
     Ended {
         event: &'static str,
     },
-}
-
-/// Events that were left out.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct Skipped {
-    pub(crate) event: &'static str,
-    pub(crate) count: u64,
-}
-
-/// Whether a node's events come: `listening` or `unreachable`.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct NodeState<'a> {
-    event: &'static str,
-    node_id: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<&'a str>,
 }
 
 /// Formats the merged events of the nodes.

@@ -15,17 +15,17 @@ use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use futures::{FutureExt, StreamExt};
+use raftmq_api_types::Code;
 use raftmq_mqtt::topic;
+use raftmq_telemetry::event::{EventFilter, EventName, Told};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::api::{Api, Member};
-use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::openapi::{Operation, TOPIC_FILTER, query};
 use crate::router::Endpoints;
 use lines::{Lines, TailData};
-use raftmq_telemetry::event::{EventFilter, EventName, Told};
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     trace::endpoints(endpoints).get(

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::Code;
 use raftmq_telemetry::event::{EventFilter, EventName};
 use serde_json::json;
 
 use super::lines::{TailData, line};
 use crate::api::Api;
-use crate::http::{code::Code, error::ApiError, parameters::Parameters};
+use crate::http::{error::ApiError, parameters::Parameters};
 use crate::openapi::{Operation, TOPIC_FILTER, query};
 use crate::router::Endpoints;
 

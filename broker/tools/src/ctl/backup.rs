@@ -3,19 +3,19 @@
 use super::{
     Failure,
     output::{note, warn},
-    request::{Server, json},
+    request::{Server, json, typed},
 };
 use crate::backup::{
     Contents, Partial,
     file::{Decoder, Encoder, is_token},
 };
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use raftmq_api::{BackupExtent, SessionExpiry};
+use raftmq_api_types::{ImportCounts, ImportReport};
 use std::{
     collections::BTreeMap,
     fs::File,
     io::{self, BufReader, IsTerminal, Write},
-    path::Path,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -24,15 +24,6 @@ const PIECE_BYTES: usize = 128 << 10;
 const SILENCE_MAX: Duration = Duration::from_secs(45);
 /// The file name that stands for standard output or input.
 const PIPE: &str = "-";
-const KINDS: [&str; 5] = [
-    "sessions",
-    "retained_messages",
-    "delayed_messages",
-    "bans",
-    "accounts",
-];
-/// The report names these only if the backup has a stream.
-const KINDS_OF_STREAMS: [&str; 3] = ["streams", "stream_readers", "stream_messages"];
 const EXPIRED_ADVICE: &str =
     "To get the expired sessions, too, import again with --restart-expiry.\n";
 const PAUSED_ADVICE: &str = "Imported connectors are paused. Set their stored secrets again, and start each with: \
@@ -45,10 +36,44 @@ fn about(path: &Path) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::refused(&format!("{}: {error}", path.display()))
 }
 
-pub async fn export(server: &Server, path: &Path, extent: BackupExtent) -> Result<(), Failure> {
-    let route = match extent {
-        BackupExtent::WithoutMessages => "/backup",
-        BackupExtent::WithMessages => "/backup?with_messages=true",
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct Export {
+    /// The file to write. An existing one is replaced when the backup is complete. - is standard output
+    file: PathBuf,
+    /// Add the messages of the streams to their definitions and positions
+    #[arg(long)]
+    with_messages: bool,
+}
+
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct Import {
+    /// A file that 'raftmq ctl export' or 'raftmq export' wrote. - is standard input
+    file: PathBuf,
+    /// Start the expiry interval of each session again, so that none is skipped as expired
+    #[arg(long)]
+    restart_expiry: bool,
+}
+
+/// The counts of a report, in the order in which they are shown. The last four concern streams and connectors.
+fn by_kind(report: &ImportReport) -> [(&'static str, &ImportCounts); 9] {
+    [
+        ("sessions", &report.sessions),
+        ("retained_messages", &report.retained_messages),
+        ("delayed_messages", &report.delayed_messages),
+        ("bans", &report.bans),
+        ("accounts", &report.accounts),
+        ("streams", &report.streams),
+        ("stream_readers", &report.stream_readers),
+        ("stream_messages", &report.stream_messages),
+        ("connectors", &report.connectors),
+    ]
+}
+
+pub async fn export(server: &Server, wish: Export) -> Result<(), Failure> {
+    let path = &*wish.file;
+    let route = match wish.with_messages {
+        false => "/backup",
+        true => "/backup?with_messages=true",
     };
     if path == Path::new(PIPE) {
         return export_to_pipe(server, route).await;
@@ -124,16 +149,19 @@ async fn gap_warning(server: &Server) -> Option<String> {
     })
 }
 
-pub async fn import(server: &Server, path: &Path, expiry: SessionExpiry) -> Result<(), Failure> {
+pub async fn import(server: &Server, wish: Import) -> Result<(), Failure> {
+    let path = &*wish.file;
     let input = open(path).map_err(about(path))?;
     let contents = Contents::of(&input).map_err(about(path))?;
-    let (queued, mut kinds) = (contents.queued_messages, KINDS.to_vec());
-    if contents.streams + contents.connectors > 0 {
-        kinds.extend(KINDS_OF_STREAMS);
-    }
-    kinds.extend((contents.connectors > 0).then_some("connectors"));
+    let queued = contents.queued_messages;
+    let shown = match (contents.connectors, contents.streams) {
+        (1.., _) => 9,
+        (0, 1..) => 8,
+        (0, 0) => 5,
+    };
+    let kinds = &by_kind(&ImportReport::default()).map(|(kind, _)| kind)[..shown];
     let mut reader = Decoder::open(BufReader::new(input)).map_err(about(path))?;
-    let mut totals: BTreeMap<&str, BTreeMap<&str, u64>> = BTreeMap::new();
+    let mut totals: BTreeMap<&str, ImportCounts> = BTreeMap::new();
     let mut has_more = true;
     while has_more {
         let mut piece = Encoder::begin(reader.format());
@@ -149,31 +177,31 @@ pub async fn import(server: &Server, path: &Path, expiry: SessionExpiry) -> Resu
             }
         }
         let mut body = serde_json::json!({"file": BASE64_STANDARD.encode(piece.finish())});
-        if expiry == SessionExpiry::Restarts {
+        if wish.restart_expiry {
             body["restart_expiry"] = true.into();
         }
         let reply = server.post_patiently("/backup", &body).await;
         let report = json(&reply.inspect_err(|_| {
             note("The import is not complete. The same command continues it.")
         })?)?;
-        for &kind in &kinds {
-            for effect in ["imported", "existing", "expired"] {
-                let total = totals.entry(kind).or_default().entry(effect).or_default();
-                *total += report[kind][effect].as_u64().unwrap_or(0);
-            }
+        for (kind, counts) in &by_kind(&typed(&report)?)[..shown] {
+            let total = totals.entry(kind).or_default();
+            total.imported += counts.imported;
+            total.existing += counts.existing;
+            total.expired += counts.expired;
         }
     }
-    let is_new = |kind: &&str| totals.get(kind).is_some_and(|it| it["imported"] > 0);
+    let is_new = |kind: &&str| totals.get(kind).is_some_and(|it| it.imported > 0);
     let has_receivers = ["sessions", "streams", "connectors"].iter().any(is_new);
     if has_receivers && let Some(gap) = gap_warning(server).await {
         warn(&gap);
     }
-    server.show(&serde_json::json!(totals), |totals| {
+    server.show(&serde_json::json!(totals), |_| {
         let lines = kinds.iter().map(|&kind| {
             let (name, of) = (kind.replace('_', " "), &totals[kind]);
             format!(
                 "{name}: {} imported, {} existing and kept, {} expired\n",
-                of["imported"], of["existing"], of["expired"]
+                of.imported, of.existing, of.expired
             )
         });
         let mut text = format!(
@@ -183,10 +211,10 @@ pub async fn import(server: &Server, path: &Path, expiry: SessionExpiry) -> Resu
         if has_receivers {
             text += REPEATS;
         }
-        if totals["connectors"]["imported"].as_u64() > Some(0) {
+        if is_new(&"connectors") {
             text += PAUSED_ADVICE;
         }
-        match expiry == SessionExpiry::Continues && totals["sessions"]["expired"] != 0 {
+        match !wish.restart_expiry && totals["sessions"].expired != 0 {
             true => text + EXPIRED_ADVICE,
             false => text,
         }

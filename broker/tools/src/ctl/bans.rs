@@ -1,18 +1,69 @@
 //! `bans`, `ban` and `unban`.
 
 use super::{
-    Ban, Banned, Consent, Extent, Failure, Parameters,
-    confirmation::{self, Forecast},
+    Failure,
+    confirmation::{self, Forecast, Yes},
     encoding::{query, segment},
-    output::{count, generic::cell, name, shown_rfc3339, table::Table},
+    output::{cells, count, name, shown_time, table::Table},
+    plan::{self, Listing},
     request::{Server, json},
 };
-use serde_json::{Value, json as object};
+use raftmq_api_types::Banned;
+use serde_json::json as object;
 use std::time::{Duration, SystemTime};
 
-pub async fn list(server: &Server, parameters: &Parameters, extent: Extent) -> Result<(), Failure> {
-    let rows = server.rows("/banned", parameters, extent).await?;
-    server.show_rows(rows, table)
+/// The author that listings show for bans made with this command.
+const BY: &str = "raftmq ctl";
+
+/// The kind of a target. The API's own names are taken, too.
+#[derive(Clone, Copy, Debug, PartialEq, clap::ValueEnum)]
+enum As {
+    #[value(alias = "client")]
+    Clientid,
+    #[value(alias = "user")]
+    Username,
+    #[value(aliases = ["peerhost", "peerhost_net"])]
+    Ip,
+}
+
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct Target {
+    /// Kind of the target
+    #[arg(value_name = "KIND")]
+    kind: As,
+    /// Client identifier, user name, IP address, or network such as 10.0.0.0/8
+    #[arg(value_name = "TARGET")]
+    who: String,
+}
+
+impl Target {
+    /// The API's name for the kind.
+    fn named_as(&self) -> &'static str {
+        match self.kind {
+            As::Clientid => "clientid",
+            As::Username => "username",
+            As::Ip if self.who.contains('/') => "peerhost_net",
+            As::Ip => "peerhost",
+        }
+    }
+}
+
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct Ban {
+    #[command(flatten)]
+    banned: Target,
+    /// Length of the ban, such as 10m, 2h or 7d [default: for good]
+    #[arg(long = "for", value_name = "TIME", value_parser = plan::length)]
+    time: Option<Duration>,
+    /// Reason, shown in the list of bans
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+    #[command(flatten)]
+    consent: Yes,
+}
+
+pub async fn list(server: &Server, listing: Listing) -> Result<(), Failure> {
+    server.show_rows(&listing.rows(server, "/banned", Vec::new()).await?, table)
 }
 
 /// The command line's name for a kind of ban: the API's `peerhost` and `peerhost_net` are both `ip`.
@@ -23,34 +74,29 @@ fn word(named_as: &str) -> &str {
     }
 }
 
-fn time(value: &Value) -> String {
-    let text = cell(value);
-    shown_rfc3339(&text).unwrap_or(text)
-}
-
-fn table(rows: &[Value]) -> String {
+fn table(rows: &[Banned]) -> String {
     let mut table = Table::new(["as", "who", "until", "by", "at", "reason"]);
     for row in rows {
-        table.row(vec![
-            word(&cell(&row["as"])).to_owned(),
-            cell(&row["who"]),
-            time(&row["until"]),
-            cell(&row["by"]),
-            time(&row["at"]),
-            cell(&row["reason"]),
+        table.row(cells![
+            word(&row.named_as.to_string()),
+            row.who,
+            shown_time(&row.until),
+            row.by,
+            shown_time(&row.at),
+            row.reason,
         ]);
     }
     table.render()
 }
 
-pub async fn ban(server: &Server, ban: &Ban, consent: Consent) -> Result<(), Failure> {
-    if confirmation::is_sought(consent) {
+pub async fn ban(server: &Server, ban: &Ban) -> Result<(), Failure> {
+    if ban.consent.asks() {
         confirmation::ask(&forecast(ban, connected(server, &ban.banned).await?))?;
     }
     let mut body = object!({
-        "as": ban.banned.named_as,
+        "as": ban.banned.named_as(),
         "who": ban.banned.who,
-        "by": ban.by,
+        "by": BY,
         "reason": ban.reason,
     });
     if let Some(time) = ban.time {
@@ -59,29 +105,29 @@ pub async fn ban(server: &Server, ban: &Ban, consent: Consent) -> Result<(), Fai
         body["until"] = until.to_string().into();
     }
     let reply = server.post("/banned", &body).await?;
-    server.show(&json(&reply)?, |row| {
-        let target = target(word(&cell(&row["as"])), &cell(&row["who"]));
-        match &*time(&row["until"]) {
+    server.show_as(&json(&reply)?, |row: &Banned| {
+        let target = target(word(&row.named_as.to_string()), &row.who);
+        match &*shown_time(&row.until) {
             "infinity" => format!("Banned {target} for good.\n"),
             until => format!("Banned {target} until {until}.\n"),
         }
     })
 }
 
-pub async fn unban(server: &Server, banned: &Banned) -> Result<(), Failure> {
+pub async fn unban(server: &Server, banned: &Target) -> Result<(), Failure> {
     let path = format!(
         "/banned{}",
-        query([("as", banned.named_as), ("who", &*banned.who)])
+        query([("as", banned.named_as()), ("who", &*banned.who)])
     );
-    let older_path = format!("/banned/{}/{}", banned.named_as, segment(&banned.who));
+    let older_path = format!("/banned/{}/{}", banned.named_as(), segment(&banned.who));
     let reply = server.delete_either(&path, &older_path).await?;
     server.show_text(&reply, "ok")
 }
 
 /// Counts the clients that a ban would disconnect. `None` if unknown: the API cannot search by network.
-async fn connected(server: &Server, banned: &Banned) -> Result<Option<u64>, Failure> {
-    let condition = match banned.named_as {
-        "clientid" | "username" => banned.named_as,
+async fn connected(server: &Server, banned: &Target) -> Result<Option<u64>, Failure> {
+    let condition = match banned.named_as() {
+        "clientid" | "username" => banned.named_as(),
         "peerhost" => "ip_address",
         _ => return Ok(None),
     };
@@ -103,7 +149,7 @@ fn target(word: &str, who: &str) -> String {
 }
 
 fn forecast(ban: &Ban, connected: Option<u64>) -> Forecast {
-    let target = target(word(ban.banned.named_as), &ban.banned.who);
+    let target = target(word(ban.banned.named_as()), &ban.banned.who);
     let length = match ban.time {
         None => "for good".to_owned(),
         Some(time) => format!("for {}", length(time)),
@@ -142,6 +188,7 @@ fn length(time: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::request::sample;
 
     #[test]
     fn a_ban_is_listed_with_the_words_of_the_command_line() {
@@ -152,7 +199,7 @@ mod tests {
             row("peerhost", "10.0.0.1"),
             row("peerhost_net", "10.0.0.0/8"),
         ];
-        let text = table(&rows);
+        let text = table(&rows.map(|it| sample(&it)));
         let words: Vec<Vec<_>> = text
             .lines()
             .skip(1)
@@ -166,13 +213,13 @@ mod tests {
     #[test]
     fn the_prompt_names_the_duration_and_the_clients() {
         let ban = |seconds: Option<u64>| Ban {
-            banned: Banned {
-                named_as: "username",
+            banned: Target {
+                kind: As::Username,
                 who: "mallory".into(),
             },
             time: seconds.map(Duration::from_secs),
             reason: None,
-            by: "test".into(),
+            consent: Yes::GIVEN,
         };
         let forecast = |seconds, connected| forecast(&ban(seconds), connected).sentences.join(" ");
         assert_eq!(

@@ -1,81 +1,141 @@
 //! `queue`, `purge`, `subscribe` and `unsubscribe`: look at stored messages, and clean up.
 
 use super::{
-    Failure, Format, MemberWish, Parameters, Stored,
-    confirmation::{self, Forecast},
-    encoding::{pairs, query},
-    output::{count, generic::cell, name, note, print, shown_ms, table::Table},
-    request::{Server, Verb, json},
+    Failure, Format,
+    confirmation::{self, Forecast, Yes},
+    encoding::query,
+    output::{cells, count, name, note, or_empty, print, shown_ms, table::Table},
+    request::{Server, Verb, json, typed},
 };
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use raftmq_api_types::{DeletedMessages, QueuePage};
 use raftmq_mqtt::text::{Keep, shortened};
-use serde_json::{Value, json};
+use serde_json::json;
 
 /// The characters of a payload that a row shows. `--json` has all.
 const PREVIEW_CHARS: usize = 32;
 
-fn number(value: &Value) -> Result<u64, Failure> {
-    value
-        .as_u64()
-        .ok_or_else(|| Failure::Unreadable("a number is missing".to_owned()))
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct Queue {
+    /// Client identifier of a persistent session
+    #[arg(value_name = "CLIENTID")]
+    client_id: String,
+    /// Print at most this many messages
+    #[arg(long, value_name = "MESSAGES", default_value_t = 20)]
+    limit: u32,
+    /// Begin behind the message with this number
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    after: u64,
 }
 
-pub async fn queue(server: &Server, parameters: &Parameters) -> Result<(), Failure> {
+/// The messages to delete.
+#[derive(Debug, PartialEq, clap::Subcommand)]
+pub enum Purge {
+    /// Delete the queued messages of a persistent session; its subscriptions stay
+    Queue {
+        /// Client identifier
+        #[arg(value_name = "CLIENTID")]
+        client_id: String,
+        #[command(flatten)]
+        wish: WishArgs,
+    },
+    /// Delete the retained messages that match a topic filter
+    Retained(FilterArgs),
+    /// Delete the delayed messages that match a topic filter
+    Delayed(FilterArgs),
+}
+
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct FilterArgs {
+    /// Topic filter, such as 'cam/#'
+    filter: String,
+    #[command(flatten)]
+    wish: WishArgs,
+}
+
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct WishArgs {
+    /// Only count the messages
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    consent: Yes,
+}
+
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct Subscription {
+    /// Client identifier
+    #[arg(value_name = "CLIENTID")]
+    client_id: String,
+    /// Topic filter, which may begin with $share/GROUP/
+    filter: String,
+}
+
+pub async fn queue(server: &Server, wish: Queue) -> Result<(), Failure> {
+    let (limit, after) = (wish.limit.to_string(), wish.after.to_string());
+    let given = [
+        ("clientid", &*wish.client_id),
+        ("limit", &limit),
+        ("after", &after),
+    ];
     let page = server
-        .get(&format!("/client/queue{}", query(pairs(parameters))))
+        .get(&format!("/client/queue{}", query(given)))
         .await?;
-    let items = page["items"].as_array().map_or(&[][..], Vec::as_slice);
-    let all = count(number(&page["count"])?, "message", "messages");
-    let mut table = Table::new(["number", "queued", "qos", "topic", "bytes", "payload"]);
-    for item in items {
-        table.row(vec![
-            cell(&item["number"]),
-            shown_ms(number(&item["queued_at_ms"])?).unwrap_or_default(),
-            cell(&item["qos"]),
-            cell(&item["topic"]),
-            cell(&item["payload_len"]),
-            cell(&preview(&item["payload"]).into()),
-        ]);
-    }
-    let rest = match items.last().filter(|_| page["has_more"] == true) {
-        Some(last) => format!(" The next ones: --after {}", last["number"]),
-        None => String::new(),
-    };
-    server.show(&page, |page| {
+    server.show_as(&page, |page: &QueuePage| {
+        let mut table = Table::new(["number", "queued", "qos", "topic", "bytes", "payload"]);
+        for it in &page.items {
+            let (at, payload) = (or_empty(shown_ms(it.queued_at_ms)), preview(&it.payload));
+            table.row(cells![
+                it.number,
+                at,
+                it.qos,
+                it.topic,
+                it.payload_len,
+                payload
+            ]);
+        }
+        let last = page.items.last().filter(|_| page.has_more);
+        let rest = or_empty(last.map(|it| format!(" The next ones: --after {}", it.number)));
+        let (all, bytes) = (count(page.count, "message", "messages"), page.bytes);
         format!(
-            "{}The queue has {all} in {} bytes.{rest}\n",
-            table.render(),
-            page["bytes"]
+            "{}The queue has {all} in {bytes} bytes.{rest}\n",
+            table.render()
         )
     })
 }
 
-fn preview(encoded: &Value) -> String {
-    let payload = BASE64_STANDARD.decode(encoded.as_str().unwrap_or_default());
+fn preview(encoded: &str) -> String {
+    let payload = BASE64_STANDARD.decode(encoded);
     match String::from_utf8(payload.unwrap_or_default()) {
         Ok(text) => shortened(&text, Keep::Chars(PREVIEW_CHARS), "…"),
         Err(_) => "(binary)".to_owned(),
     }
 }
 
-pub async fn purge(server: &Server, stored: &Stored, wish: MemberWish) -> Result<(), Failure> {
+pub async fn purge(server: &Server, stored: &Purge) -> Result<(), Failure> {
     let by_filter =
         |list: &str, filter: &str| format!("/{list}/matching{}", query([("topic_filter", filter)]));
-    let (kind, path, place) = match stored {
-        Stored::Queue(id) => (
+    let (kind, path, place, wish) = match stored {
+        Purge::Queue {
+            client_id: id,
+            wish,
+        } => (
             "queued",
             format!("/client/queue{}", query([("clientid", &**id)])),
             format!("for {}", name(id)),
+            wish,
         ),
-        Stored::Retained(filter) => (
+        Purge::Retained(FilterArgs { filter, wish }) => (
             "retained",
             by_filter("retains", filter),
             format!("on {}", name(filter)),
+            wish,
         ),
-        Stored::Delayed(filter) => (
+        Purge::Delayed(FilterArgs { filter, wish }) => (
             "delayed",
             by_filter("delayed_publishs", filter),
             format!("on {}", name(filter)),
+            wish,
         ),
     };
     let messages = |number| {
@@ -86,8 +146,9 @@ pub async fn purge(server: &Server, stored: &Stored, wish: MemberWish) -> Result
         )
     };
     let found = match stored {
-        Stored::Queue(_) => {
-            json!({"count": server.get(&format!("{path}&limit=1")).await?["count"]})
+        Purge::Queue { .. } => {
+            let page = server.get(&format!("{path}&limit=1")).await?;
+            json!({"count": typed::<QueuePage>(&page)?.count})
         }
         _ => json(
             &server
@@ -95,24 +156,24 @@ pub async fn purge(server: &Server, stored: &Stored, wish: MemberWish) -> Result
                 .await?,
         )?,
     };
-    let matching = number(&found["count"])?;
+    let matching = typed::<DeletedMessages>(&found)?.count;
     let forecast = Forecast {
         sentences: vec![format!("The cluster has {} {place}.", messages(matching))],
         question: format!("Delete {}?", messages(matching)),
     };
-    let (MemberWish::Change(consent), 1..) = (wish, matching) else {
+    if wish.dry_run || matching == 0 {
         return server.show(&found, |_| format!("{}\n", forecast.sentences[0]));
-    };
-    if confirmation::is_sought(consent) {
+    }
+    if wish.consent.asks() {
         confirmation::ask(&forecast)?;
     } else if server.format() == Format::Text {
         print(&format!("{}\n", forecast.sentences[0]))?;
     }
     let mut deleted = 0;
     loop {
-        let answer = json(&server.ask(Verb::Delete, &path).await?)?;
-        deleted += number(&answer["count"])?;
-        if answer["has_more"] != true {
+        let answer: DeletedMessages = typed(&json(&server.ask(Verb::Delete, &path).await?)?)?;
+        deleted += answer.count;
+        if !answer.has_more {
             return server.show(&json!({"count": deleted}), |_| {
                 format!("Deleted {}.\n", messages(deleted))
             });
@@ -124,8 +185,7 @@ pub async fn purge(server: &Server, stored: &Stored, wish: MemberWish) -> Result
 /// Subscribes with a QoS, and unsubscribes without one.
 pub async fn subscription(
     server: &Server,
-    client_id: &str,
-    filter: &str,
+    Subscription { client_id, filter }: &Subscription,
     qos: Option<u8>,
 ) -> Result<(), Failure> {
     let body = json!({"clientid": client_id, "topic": filter, "qos": qos, "offline": true});

@@ -1,58 +1,138 @@
 //! `clients`: connected clients and the sessions of offline clients.
 
 use super::{
-    Extent, Failure, Format, Parameters,
-    output::{generic::cell, name, note, printable, shown_ms, table::Table},
+    Failure, Format,
+    output::{cells, name, note, printable, shown_ms, table::Table},
+    plan::{Listing, parameters, shown},
     request::Server,
 };
-use serde_json::Value;
+use raftmq_api_types::ClientJson;
 
 /// Printed for a value that is not available.
 pub const UNKNOWN: &str = "unknown";
 
-pub async fn list(server: &Server, parameters: &Parameters, extent: Extent) -> Result<(), Failure> {
-    let rows = server.rows("/clients", parameters, extent).await?;
-    let mut asked = parameters.iter();
-    let one = asked.find(|(name, _)| *name == "clientid");
-    if let (Some((_, client_id)), true, Format::Text) = (one, rows.is_empty(), server.format()) {
+/// Orders of a list of clients, named as the columns of the table.
+#[derive(Clone, Copy, Debug, PartialEq, clap::ValueEnum)]
+enum Sort {
+    Clientid,
+    Since,
+    Subs,
+    Inflight,
+    Queue,
+}
+
+impl Sort {
+    /// The API's name; a minus sign puts the largest value first.
+    fn field(self) -> &'static str {
+        match self {
+            Sort::Clientid => "clientid",
+            Sort::Since => "-connected_at",
+            Sort::Subs => "-subscriptions_cnt",
+            Sort::Inflight => "-inflight",
+            Sort::Queue => "-mqueue_len",
+        }
+    }
+}
+
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct Clients {
+    /// Print only the client with this identifier
+    #[arg(value_name = "CLIENTID", conflicts_with = "client")]
+    client_id: Option<String>,
+    /// The same as CLIENTID
+    #[arg(long, value_name = "CLIENTID")]
+    client: Option<String>,
+    /// Only identifiers that contain this text
+    #[arg(long, value_name = "TEXT")]
+    like: Option<String>,
+    /// Only clients of this user
+    #[arg(long, value_name = "NAME")]
+    username: Option<String>,
+    /// Only user names that contain this text
+    #[arg(long, value_name = "TEXT")]
+    like_username: Option<String>,
+    /// Only clients with this IP address
+    #[arg(long, value_name = "IP")]
+    ip: Option<String>,
+    /// Only clients of this listener
+    #[arg(long, value_name = "NAME")]
+    listener: Option<String>,
+    /// true: only connected clients. false: only sessions of offline clients
+    #[arg(long, value_name = "true|false", hide_possible_values = true)]
+    connected: Option<bool>,
+    /// Only clients with at least this many queued messages
+    #[arg(long, value_name = "MESSAGES")]
+    min_queue: Option<u64>,
+    /// Sort by this column. The largest numbers and latest times come first
+    #[arg(long, value_name = "COLUMN")]
+    sort: Option<Sort>,
+    #[command(flatten)]
+    list: Listing,
+}
+
+pub async fn list(server: &Server, wish: Clients) -> Result<(), Failure> {
+    let one = wish.client_id.or(wish.client);
+    let conditions = parameters([
+        ("clientid", one.clone()),
+        ("_like_clientid", wish.like),
+        ("username", wish.username),
+        ("_like_username", wish.like_username),
+        ("ip_address", wish.ip),
+        ("listener", wish.listener),
+        ("connected", shown(wish.connected)),
+        ("_gte_mqueue_len", shown(wish.min_queue)),
+        ("_sort", shown(wish.sort.map(Sort::field))),
+    ]);
+    let rows = wish.list.rows(server, "/clients", conditions).await?;
+    if let (Some(client_id), true, Format::Text) = (&one, rows.is_empty(), server.format()) {
         let client_id = name(client_id);
         note(&format!(
             "no client has the identifier {client_id}; --like finds parts of identifiers"
         ));
     }
-    server.show_rows(rows, |rows| match (one, rows) {
+    server.show_rows(&rows, |rows| match (one, rows) {
         (Some(_), [row]) => format!("{}\n{}", table(rows), details(row)),
         _ => table(rows),
     })
 }
 
 /// The traffic, the limits, the expiry and the losses of one client.
-fn details(row: &Value) -> String {
+fn details(row: &ClientJson<'_>) -> String {
+    let reason = Some(row.disconnected_reason).filter(|it| !it.is_empty());
     let fields = [
-        ("messages in", "messages_in", " on this connection"),
-        ("messages out", "messages_out", " on this connection"),
-        ("queue size", "mqueue_bytes", " bytes"),
-        ("in-flight limit", "max_inflight", " messages"),
-        ("lost recently", "dropped_recently", " messages"),
-        ("session expiry", "expiry_interval", " s"),
-        ("keep alive", "keepalive", " s"),
-        ("disconnected by", "disconnected_reason", ""),
+        ("messages in", shown(row.messages_in), " on this connection"),
+        (
+            "messages out",
+            shown(row.messages_out),
+            " on this connection",
+        ),
+        ("queue size", shown(row.mqueue_bytes), " bytes"),
+        (
+            "in-flight limit",
+            shown(Some(row.max_inflight)),
+            " messages",
+        ),
+        (
+            "lost recently",
+            shown(Some(row.dropped_recently)),
+            " messages",
+        ),
+        ("session expiry", shown(Some(row.expiry_interval)), " s"),
+        ("keep alive", shown(Some(row.keepalive)), " s"),
+        ("disconnected by", shown(reason), ""),
     ];
-    let given = fields
-        .iter()
-        .filter(|(_, field, _)| !row[field].is_null() && row[field] != "");
-    let lines =
-        given.map(|(label, field, unit)| format!("{label:<17}{}{unit}\n", cell(&row[field])));
-    let limit = match row["mqueue_grows"] == true {
+    let lines = (fields.into_iter()).filter_map(|(label, value, unit)| {
+        Some(format!("{label:<17}{}{unit}\n", printable(&value?)))
+    });
+    let limit = match row.mqueue_grows {
         true => "none but the memory of all queues".to_owned(),
-        false => format!("{} messages", cell(&row["max_mqueue"])),
+        false => format!("{} messages", row.max_mqueue),
     };
-    let denied = row["denied"].as_array().into_iter().flatten().map(|it| {
-        let [action, count, topic, reason] =
-            ["action", "count", "last_topic", "reason"].map(|name| cell(&it[name]));
-        let (label, at) = (format!("denied {action}"), time(it, "last_at"));
+    let denied = row.denied.iter().map(|it| {
+        let (label, at) = (format!("denied {}", it.action), time(it.last_at_ms, ""));
         printable(&format!(
-            "{label:<17}{count}, the last at {at} on {topic}: {reason}"
+            "{label:<17}{}, the last at {at} on {}: {}",
+            it.count, it.last_topic, it.reason
         )) + "\n"
     });
     denied
@@ -70,12 +150,11 @@ pub enum State {
 }
 
 impl State {
-    pub fn of(row: &Value) -> State {
-        match (&row["node_answers"], &row["connected"]) {
-            (Value::Bool(false), _) => State::Unknown,
-            (_, Value::Bool(true)) => State::Connected,
-            (_, Value::Bool(false)) => State::Offline,
-            _ => State::Unknown,
+    pub fn of(row: &ClientJson<'_>) -> State {
+        match (row.node_answers, row.connected) {
+            (false, _) => State::Unknown,
+            (true, true) => State::Connected,
+            (true, false) => State::Offline,
         }
     }
 
@@ -89,18 +168,21 @@ impl State {
 }
 
 /// Whether a row's message counts have a meaning. Every node has the queue of a persistent session.
-pub fn is_queue_known(row: &Value) -> bool {
-    State::of(row) != State::Unknown || row["mqueue_known"] == true
+pub fn is_queue_known(row: &ClientJson<'_>) -> bool {
+    State::of(row) != State::Unknown || row.mqueue_known
 }
 
-/// Formats a timestamp of a row, in the local time zone if the node reports it in milliseconds.
-pub fn time(row: &Value, field: &str) -> String {
-    let unix_ms = row[format!("{field}_ms")].as_u64();
-    let time = unix_ms.and_then(shown_ms);
-    time.unwrap_or_else(|| cell(&row[field]))
+/// A time in the local zone. A node of version 0.1 has only the text.
+pub fn time(unix_ms: u64, text: &str) -> String {
+    let time = Some(unix_ms).filter(|it| *it > 0).and_then(shown_ms);
+    time.unwrap_or_else(|| text.to_owned())
 }
 
-fn table(rows: &[Value]) -> String {
+pub fn offline_since(row: &ClientJson<'_>) -> String {
+    time(row.disconnected_at_ms.unwrap_or(0), &row.disconnected_at)
+}
+
+fn table(rows: &[ClientJson<'_>]) -> String {
     let mut table = Table::new([
         "clientid", "node", "state", "since", "username", "address", "listener", "mqtt", "subs",
         "inflight", "queue",
@@ -108,31 +190,31 @@ fn table(rows: &[Value]) -> String {
     .of_names();
     for row in rows {
         let state = State::of(row);
-        let figure = |field: &str| match (is_queue_known(row), &row[field]) {
-            (false, _) | (_, Value::Null) => UNKNOWN.to_owned(),
-            (_, figure) => cell(figure),
+        let figure = |figure: u64| match is_queue_known(row) {
+            true => figure.to_string(),
+            false => UNKNOWN.to_owned(),
         };
         let since = match state {
-            State::Connected => time(row, "connected_at"),
-            State::Offline => time(row, "disconnected_at"),
+            State::Connected => time(row.connected_at_ms, &row.connected_at),
+            State::Offline => offline_since(row),
             State::Unknown => UNKNOWN.to_owned(),
         };
-        table.row(vec![
-            cell(&row["clientid"]),
-            cell(&row["node_id"]),
-            state.word().to_owned(),
+        table.row(cells![
+            row.clientid,
+            row.node_id,
+            state.word(),
             since,
-            match row["username"].as_str() {
+            match row.username {
                 // RMQTT's word for a client without a user name.
-                Some("undefined") => "-".to_owned(),
-                _ => cell(&row["username"]),
+                "undefined" => "-",
+                name => name,
             },
-            format!("{}:{}", cell(&row["ip_address"]), cell(&row["port"])),
-            cell(&row["listener"]),
-            cell(&row["proto_ver"]),
-            cell(&row["subscriptions_cnt"]),
-            figure("inflight"),
-            figure("mqueue_len"),
+            format!("{}:{}", row.ip_address, row.port),
+            row.listener,
+            row.proto_ver,
+            row.subscriptions_cnt,
+            figure(row.inflight),
+            figure(row.mqueue_len),
         ]);
     }
     table.render()
@@ -141,6 +223,8 @@ fn table(rows: &[Value]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::request::sample;
+    use serde_json::Value;
     use serde_json::json;
 
     fn row(connected: bool, node_answers: bool) -> Value {
@@ -152,7 +236,7 @@ mod tests {
     }
 
     fn words(row: Value) -> Vec<String> {
-        let text = table(&[row]);
+        let text = table(&[sample(&row)]);
         let line = text.lines().nth(1).expect("a row");
         line.split_whitespace().map(str::to_owned).collect()
     }
@@ -169,10 +253,11 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_number_is_shown_as_unknown() {
-        let mut row = row(false, true);
-        row["mqueue_len"] = Value::Null;
-        assert_eq!(words(row).last().map(String::as_str), Some("unknown"));
+    fn the_node_of_a_row_of_version_0_1_has_answered() {
+        assert_eq!(
+            State::of(&sample(&json!({"connected": true}))),
+            State::Connected
+        );
     }
 
     #[test]

@@ -3,31 +3,28 @@
 use super::{
     Detail, Failure, Server,
     missing_nodes::reason,
-    output::{
-        Colour, Page,
-        generic::{self, cell},
-        shown_ms,
-        table::Table,
-    },
+    nodes::gib,
+    output::{Colour, Page, cells, shown_ms, table::Table},
     request::{Verb, json},
     service,
 };
-use serde_json::Value;
+use raftmq_api_types::{ClusterNode, Overview, QueuesGroup, Row, SilentClusterNode};
+use raftmq_mqtt::text::{Keep, shortened};
 use std::collections::BTreeMap;
+
+type Node<'a> = Row<ClusterNode<'a>, SilentClusterNode<'a>>;
 
 /// The first four bytes tell certificates apart.
 const FINGERPRINT_CHARS: usize = 11;
 const MIB: f64 = (1_u64 << 20) as f64;
-const GIB: f64 = (1_u64 << 30) as f64;
-
 pub async fn cluster(server: &Server, detail: Detail) -> Result<(), Failure> {
-    let cluster = json(&server.ask(Verb::Get, "/cluster").await?)?;
-    server.show(&cluster, |cluster| {
-        text(cluster, detail, Page::of_terminal())
+    let answer = json(&server.ask(Verb::Get, "/cluster").await?)?;
+    server.show_as(&answer, |cluster| {
+        text(cluster, Page::of_terminal()) + &detail.figures(&answer)
     })
 }
 
-fn text(cluster: &Value, detail: Detail, page: Page) -> String {
+fn text(cluster: &Overview<'_>, page: Page) -> String {
     let (is_available, state) = service::state(cluster);
     let mut text = page.paragraph("", &state);
     if let Some((word, _)) = state.split_once(':') {
@@ -38,72 +35,71 @@ fn text(cluster: &Value, detail: Detail, page: Page) -> String {
         };
         text = text.replacen(word, &page.paint(colour, word), 1);
     }
-    let nodes = cluster["nodes"].as_array();
-    let nodes = nodes.map_or(&[][..], Vec::as_slice);
-    let leader = cluster["leader_id"].as_u64().filter(|_| is_available);
+    let nodes = &cluster.nodes;
+    let leader = cluster.leader_id.filter(|_| is_available);
     text += &format!("\n{}", table(nodes, leader, page));
-    if let Some(queues) = queues(&cluster["queues"]).filter(|_| is_available) {
+    if let Some(queues) = cluster.queues.as_ref().map(queues).filter(|_| is_available) {
         text += &format!("\n{}", page.paragraph("", &queues));
     }
-    if let Some(certificates) = certificates(nodes, page) {
+    if let Some(certificates) = certificates(cluster, page) {
         text += &format!("\n{certificates}");
     }
     let problems: Vec<_> = nodes.iter().filter_map(problem).collect();
     let problems = problems
         .into_iter()
-        .chain(links_down(nodes))
+        .chain(links_down(cluster))
         .collect::<Vec<_>>();
     if !problems.is_empty() {
         text += &format!("\n{}", page.sentences(&problems));
-    }
-    if detail == Detail::Full {
-        text += &format!("\n{}", generic::render(cluster));
     }
     text
 }
 
 /// A leader without a majority is not shown as leader, so during an outage no node has that role.
-fn table(nodes: &[Value], leader: Option<u64>, page: Page) -> String {
+fn table(nodes: &[Node<'_>], leader: Option<u64>, page: Page) -> String {
     let heading = [
         "node", "state", "role", "behind", "flush ms", "free GiB", "name",
     ];
     let mut table = Table::new(heading).within(page.columns());
     for node in nodes {
-        let flush = node["flush"]["average_us"].as_f64();
-        let free = node["disk"]["free"].as_f64();
-        table.row(vec![
-            cell(&node["node_id"]),
-            state(node).to_owned(),
-            match (cell(&node["role"]), node["node_id"].as_u64()) {
-                (role, id) if role == "leader" && id != leader => "-".to_owned(),
-                (role, _) => role,
-            },
-            cell(&node["lag"]),
-            flush.map_or_else(String::new, |us| format!("{:.1}", us / 1_000.0)),
-            free.map_or_else(String::new, |bytes| format!("{:.1}", bytes / GIB)),
-            cell(&node["node_name"]),
-        ]);
+        table.row(match node {
+            Row::Missing(it) => cells![it.node_id, "no answer", "", "", "", "", it.node_name],
+            Row::Answer(it) => {
+                let is_deposed = it.role == "leader" && Some(it.node_id) != leader;
+                let role = if is_deposed { "-" } else { it.role };
+                let flush = format!("{:.1}", it.flush.average_us as f64 / 1_000.0);
+                let free = gib(it.disk.free);
+                cells![
+                    it.node_id,
+                    state(it),
+                    role,
+                    it.lag,
+                    flush,
+                    free,
+                    it.node_name
+                ]
+            }
+        });
     }
     table.render()
 }
 
 /// One row for each certificate, with the nodes that use it. A node that has missed a renewal gets a row of its own.
-fn certificates(nodes: &[Value], page: Page) -> Option<String> {
+fn certificates(cluster: &Overview<'_>, page: Page) -> Option<String> {
     let mut users: BTreeMap<[String; 4], Vec<String>> = BTreeMap::new();
-    for node in nodes {
-        for certificate in node["certificates"].as_array().into_iter().flatten() {
-            let expiry = certificate["not_after_ms"].as_u64().and_then(shown_ms);
+    for node in cluster.answers() {
+        for certificate in node.certificates.iter().flatten() {
+            let expiry = shown_ms(certificate.not_after_ms);
             let day = expiry
                 .as_deref()
                 .and_then(|expiry| expiry.split(' ').next());
-            let fingerprint = cell(&certificate["fingerprint"]);
             let row = [
-                cell(&certificate["setting"]),
+                certificate.setting.to_owned(),
                 day.unwrap_or_default().to_owned(),
-                fingerprint.chars().take(FINGERPRINT_CHARS).collect(),
-                cell(&certificate["owner"]),
+                shortened(certificate.fingerprint, Keep::Chars(FINGERPRINT_CHARS), ""),
+                certificate.owner.to_owned(),
             ];
-            users.entry(row).or_default().push(cell(&node["node_id"]));
+            users.entry(row).or_default().push(node.node_id.to_string());
         }
     }
     let mut table = Table::new(["certificate", "nodes", "expires", "sha-256", "used by"])
@@ -114,51 +110,44 @@ fn certificates(nodes: &[Value], page: Page) -> Option<String> {
     (!table.is_empty()).then(|| table.render())
 }
 
-fn queues(group: &Value) -> Option<String> {
-    let (used, limit) = (
-        group["bytes"].as_f64()? / MIB,
-        group["max_bytes"].as_f64()? / MIB,
-    );
-    let leader = group["leader_id"].as_u64();
+fn queues(group: &QueuesGroup) -> String {
+    let (used, limit) = (group.bytes as f64 / MIB, group.max_bytes as f64 / MIB);
+    let leader = group.leader_id;
     let leader = leader.map_or_else(|| "no node".to_owned(), |id| format!("node {id}"));
-    Some(format!(
-        "Queues of persistent sessions: {used:.1} of {limit:.1} MiB, led by {leader}."
-    ))
+    format!("Queues of persistent sessions: {used:.1} of {limit:.1} MiB, led by {leader}.")
 }
 
-fn state(node: &Value) -> &'static str {
-    match (node["error"].is_null(), node["drain"].is_object()) {
-        (false, _) => "no answer",
-        (true, true) => "draining",
-        (true, false) if node["ready"] == true => "serves",
-        (true, false) => "not ready",
+fn state(node: &ClusterNode<'_>) -> &'static str {
+    match (&node.drain, node.ready) {
+        (Some(_), _) => "draining",
+        (None, true) => "serves",
+        (None, false) => "not ready",
     }
 }
 
-fn problem(node: &Value) -> Option<String> {
-    let id = cell(&node["node_id"]);
-    let why = |field: &str| reason(cell(&node[field]).trim_end_matches('.')).to_owned();
-    match state(node) {
-        "no answer" => Some(format!("Node {id} does not answer: {}.", why("error"))),
-        "not ready" => Some(format!("Node {id} takes no clients: {}.", why("reason"))),
-        _ if node["queues"]["behind"] == true => Some(format!(
-            "Node {id} is behind with the queues, and refuses persistent sessions."
-        )),
-        _ => None,
-    }
+fn problem(node: &Node<'_>) -> Option<String> {
+    let why = |text: &str| reason(text.trim_end_matches('.')).to_owned();
+    let (id, problem) = match node {
+        Row::Missing(it) => (it.node_id, format!("does not answer: {}", why(it.error))),
+        Row::Answer(it) if !it.ready && it.drain.is_none() => {
+            (it.node_id, format!("takes no clients: {}", why(it.reason)))
+        }
+        Row::Answer(it) => {
+            it.queues.as_ref().filter(|replica| replica.behind)?;
+            let problem = "is behind with the queues, and refuses persistent sessions";
+            (it.node_id, problem.to_owned())
+        }
+    };
+    Some(format!("Node {id} {problem}."))
 }
 
 /// Reports broken links between reachable nodes. Links to unreachable nodes are expected to be down.
-fn links_down(nodes: &[Value]) -> Vec<String> {
-    let answers = |id: &Value| {
-        let mut nodes = nodes.iter();
-        nodes.any(|node| node["node_id"] == *id && node["error"].is_null())
-    };
+fn links_down(cluster: &Overview<'_>) -> Vec<String> {
+    let answers = |id| cluster.answers().any(|node| node.node_id == id);
     let mut problems = Vec::new();
-    for node in nodes {
-        let links = node["links"].as_array().into_iter().flatten();
-        for link in links.filter(|link| link["up"] == false && answers(&link["peer"])) {
-            let (from, to) = (cell(&node["node_id"]), cell(&link["peer"]));
+    for node in cluster.answers() {
+        for link in node.links.iter().filter(|it| !it.up && answers(it.peer)) {
+            let (from, to) = (node.node_id, link.peer);
             problems.push(format!("The link from node {from} to node {to} is down."));
         }
     }
@@ -168,6 +157,8 @@ fn links_down(nodes: &[Value]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::request::sample;
+    use serde_json::Value;
     use serde_json::json;
 
     fn overview() -> Value {
@@ -189,7 +180,7 @@ mod tests {
 
     #[test]
     fn the_state_of_the_cluster_comes_first_and_problems_last() {
-        let text = text(&overview(), Detail::Short, Page::plain(80));
+        let text = text(&sample(&overview()), Page::plain(80));
         let expected = "\
 In service: 2 of 3 nodes serve, node 1 leads.
 
@@ -210,14 +201,14 @@ Node 3 does not answer: tcp connect error.
         overview["nodes"][1]["ready"] = false.into();
         overview["nodes"][1]["reason"] = "it catches up ".repeat(9).into();
         overview["nodes"][1]["links"] = json!([{"peer": 1, "up": false}]);
-        let short = text(&overview, Detail::Short, Page::plain(80));
+        let short = text(&sample(&overview), Page::plain(80));
         let widest = short.lines().map(|line| line.chars().count()).max();
         assert_eq!(widest, Some(80), "{short}");
         assert!(
             short.contains("The link from node 2 to node 1 is down."),
             "{short}"
         );
-        let full = text(&overview, Detail::Full, Page::plain(80));
+        let full = Detail { verbose: true }.figures(&overview);
         assert!(
             full.contains("slowest_us") || full.contains("SLOWEST_US"),
             "{full}"
@@ -230,7 +221,7 @@ Node 3 does not answer: tcp connect error.
         let of = |setting: &str, fingerprint: &str| json!({"setting": setting, "owner": "x", "fingerprint": fingerprint, "not_after_ms": 1_800_000_000_000_u64});
         overview["nodes"][0]["certificates"] = json!([of("ca", "01:02:03:04:05"), of("own", "AA")]);
         overview["nodes"][1]["certificates"] = json!([of("ca", "01:02:03:04:05"), of("own", "BB")]);
-        let text = text(&overview, Detail::Short, Page::plain(80));
+        let text = text(&sample(&overview), Page::plain(80));
         let rows = text.lines().filter(|line| line.contains("2027-01-"));
         let rows = rows.map(|line| line.split_whitespace().collect::<Vec<_>>());
         let rows: Vec<_> = rows.map(|cells| [cells[0], cells[1], cells[3]]).collect();
@@ -250,7 +241,7 @@ Node 3 does not answer: tcp connect error.
         let mut overview = overview();
         overview["queues"] = json!({"leader_id": 1, "bytes": 3 << 19, "max_bytes": 1 << 29});
         overview["nodes"][1]["queues"] = json!({"behind": true});
-        let text = text(&overview, Detail::Short, Page::plain(80));
+        let text = text(&sample(&overview), Page::plain(80));
         assert!(
             text.contains(": 1.5 of 512.0 MiB, led by node 1."),
             "{text}"

@@ -2,7 +2,7 @@
 //! confirmation.
 
 use super::{
-    Consent, Failure, Format,
+    Failure, Format,
     output::{Page, print, terminal},
     request::Server,
 };
@@ -18,11 +18,12 @@ pub struct Yes {
 }
 
 impl Yes {
+    /// For a change without effect.
+    pub(super) const GIVEN: Yes = Yes { yes: true };
+
+    /// Whether the command will prompt. It never does without a terminal.
     pub(super) fn asks(&self) -> bool {
-        is_sought(match self.yes {
-            true => Consent::Given,
-            false => Consent::Asked,
-        })
+        !self.yes && terminal::is_interactive()
     }
 }
 
@@ -40,22 +41,17 @@ pub fn seek(
     server: &Server,
     answer: &Value,
     forecast: &Forecast,
-    consent: Consent,
+    consent: &Yes,
 ) -> Result<(), Failure> {
     let text = Page::of_terminal().sentences(&forecast.sentences);
     server.show(answer, |_| text.clone())?;
-    if !is_sought(consent) {
+    if !consent.asks() {
         return Ok(());
     }
     if server.format() == Format::Json {
         print(&text)?;
     }
     terminal::confirm(&forecast.question)
-}
-
-/// Whether the command will prompt. It never does without a terminal.
-pub fn is_sought(consent: Consent) -> bool {
-    consent == Consent::Asked && terminal::is_interactive()
 }
 
 /// Prints a locally computed forecast, and asks for confirmation.

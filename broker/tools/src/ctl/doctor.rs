@@ -3,9 +3,10 @@
 use super::{
     Detail, Failure, Format, Server,
     output::{Colour, Page, count, generic::cell, json_line, nodes, print},
-    request::{Verb, json},
+    request::{Verb, json, typed},
     service,
 };
+use raftmq_api_types::{Diagnosis, Finding, Overview, Severity};
 use serde_json::Value;
 
 /// Width of the longest label plus two spaces.
@@ -16,30 +17,35 @@ const LABEL_COLUMNS: usize = "CRITICAL".len() + 2;
 /// # Errors
 /// [`Failure::Critical`], after the findings have been printed: at least one of them is critical.
 pub async fn doctor(server: &Server, detail: Detail) -> Result<(), Failure> {
-    let diagnosis = json(&server.ask(Verb::Get, "/cluster/doctor").await?)?;
+    let answer = json(&server.ask(Verb::Get, "/cluster/doctor").await?)?;
+    let diagnosis: Diagnosis<'_> = typed(&answer)?;
     if server.format() == Format::Json {
-        print(&json_line(&diagnosis))?;
+        print(&json_line(&answer))?;
     } else {
-        let state = match diagnosis["healthy"] == true {
+        let state = match diagnosis.healthy {
             true => json(&server.ask(Verb::Get, "/cluster").await?)?,
-            false => Value::Null,
+            false => serde_json::json!({}),
         };
-        print(&text(&diagnosis, &state, detail, Page::of_terminal()))?;
+        print(&text(
+            &diagnosis,
+            &typed(&state)?,
+            detail,
+            Page::of_terminal(),
+        ))?;
     }
-    match diagnosis["critical"].as_u64() {
-        None | Some(0) => Ok(()),
-        Some(number) => {
+    match diagnosis.critical as u64 {
+        0 => Ok(()),
+        number => {
             let findings = count(number, "critical finding", "critical findings");
             Err(Failure::Critical(findings))
         }
     }
 }
 
-fn text(diagnosis: &Value, cluster: &Value, detail: Detail, page: Page) -> String {
-    let findings = diagnosis["findings"].as_array();
-    let findings = findings.map_or(&[][..], Vec::as_slice);
+fn text(diagnosis: &Diagnosis<'_>, cluster: &Overview<'_>, detail: Detail, page: Page) -> String {
+    let findings = &diagnosis.findings;
     let mut text = String::new();
-    if diagnosis["healthy"] == true {
+    if diagnosis.healthy {
         let (_, state) = service::state(cluster);
         let state = state.trim_start_matches("In service: ");
         text += &page.paragraph("", &format!("Nothing is wrong: {state}"));
@@ -49,10 +55,10 @@ fn text(diagnosis: &Value, cluster: &Value, detail: Detail, page: Page) -> Strin
     }
     for (finding, ids) in merged(findings) {
         let mut finding = finding.clone();
-        let message = cell(&finding["message"]);
+        let message = &finding.message;
         let is_named = |id| message.to_lowercase().contains(&format!("node {id}"));
         if !ids.is_empty() && !ids.iter().all(is_named) {
-            finding["message"] = format!("On {}: {message}", nodes(&ids)).into();
+            finding.message = format!("On {}: {message}", nodes(&ids));
         }
         text += &shown(&finding, detail, page);
     }
@@ -60,13 +66,15 @@ fn text(diagnosis: &Value, cluster: &Value, detail: Detail, page: Page) -> Strin
 }
 
 /// Each finding once, with the nodes that have it.
-fn merged(findings: &[Value]) -> Vec<(&Value, Vec<u64>)> {
-    let mut merged: Vec<(&Value, Vec<u64>)> = Vec::new();
+fn merged<'a>(findings: &'a [Finding<'a>]) -> Vec<(&'a Finding<'a>, Vec<u64>)> {
+    let mut merged: Vec<(&Finding<'_>, Vec<u64>)> = Vec::new();
     for finding in findings {
-        let fields = ["severity", "message", "fix", "evidence"];
-        let is_same = |other: &Value| fields.iter().all(|field| other[field] == finding[field]);
-        let id = finding["node_id"].as_u64();
-        match merged.iter_mut().find(|(other, _)| is_same(other)) {
+        let said = |it: &'a Finding<'a>| (it.severity, &it.message, &it.fix, &it.evidence);
+        let id = finding.node_id;
+        match merged
+            .iter_mut()
+            .find(|(other, _)| said(other) == said(finding))
+        {
             Some((_, ids)) => ids.extend(id),
             None => merged.push((finding, Vec::from_iter(id))),
         }
@@ -75,26 +83,25 @@ fn merged(findings: &[Value]) -> Vec<(&Value, Vec<u64>)> {
 }
 
 /// Formats a finding: severity, message and remedy.
-fn shown(finding: &Value, detail: Detail, page: Page) -> String {
-    let severity = cell(&finding["severity"]).to_uppercase();
+fn shown(finding: &Finding<'_>, detail: Detail, page: Page) -> String {
+    let (severity, colour) = match finding.severity {
+        Severity::Critical => ("CRITICAL", Some(Colour::Red)),
+        Severity::Warning => ("WARNING", Some(Colour::Yellow)),
+        Severity::Notice => ("NOTICE", None),
+    };
     let indent = " ".repeat(LABEL_COLUMNS);
     let lead = format!("{severity:LABEL_COLUMNS$}");
     let mut text = page.paragraph(&lead, &message(finding));
-    let colour = match &*severity {
-        "CRITICAL" => Some(Colour::Red),
-        "WARNING" => Some(Colour::Yellow),
-        _ => None,
-    };
     if let Some(colour) = colour {
-        text = text.replacen(&severity, &page.paint(colour, &severity), 1);
+        text = text.replacen(severity, &page.paint(colour, severity), 1);
     }
-    if let Some(fix) = finding["fix"].as_str().filter(|fix| !fix.is_empty()) {
-        text += &page.paragraph(&format!("{indent}→ "), fix);
+    if !finding.fix.is_empty() {
+        text += &page.paragraph(&format!("{indent}→ "), &finding.fix);
     }
-    if detail == Detail::Full {
-        let evidence = finding["evidence"].as_object().into_iter().flatten();
+    if detail.verbose {
+        let evidence = finding.evidence.iter();
         let evidence = evidence.map(|(name, value)| format!("{name}={}", cell(value)));
-        let code = format!("code={}", cell(&finding["code"]));
+        let code = format!("code={}", finding.code);
         let all: Vec<_> = std::iter::once(code).chain(evidence).collect();
         text += &page.paragraph(&indent, &all.join("  "));
     }
@@ -102,9 +109,9 @@ fn shown(finding: &Value, detail: Detail, page: Page) -> String {
 }
 
 /// The message, followed by the reason from the evidence unless the message already contains it.
-fn message(finding: &Value) -> String {
-    let message = cell(&finding["message"]);
-    match finding["evidence"]["reason"].as_str() {
+fn message(finding: &Finding<'_>) -> String {
+    let message = finding.message.clone();
+    match finding.evidence.get("reason").and_then(Value::as_str) {
         Some(reason) if !reason.is_empty() && !message.contains(reason.trim_end_matches('.')) => {
             format!("{} ({reason}).", message.trim_end_matches('.'))
         }
@@ -115,19 +122,28 @@ fn message(finding: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::request::sample;
     use serde_json::json;
+
+    const SHORT: Detail = Detail { verbose: false };
+    const FULL: Detail = Detail { verbose: true };
 
     fn rendered(diagnosis: &Value, detail: Detail) -> String {
         let state = "In service: 3 of 3 nodes serve, node 1 leads.";
         let cluster = json!({"service": {"available": true, "text": state}});
-        text(diagnosis, &cluster, detail, Page::plain(80))
+        text(
+            &sample(diagnosis),
+            &sample(&cluster),
+            detail,
+            Page::plain(80),
+        )
     }
 
     #[test]
     fn a_healthy_cluster_is_one_line() {
         let diagnosis = json!({"healthy": true, "critical": 0, "findings": []});
         assert_eq!(
-            rendered(&diagnosis, Detail::Short),
+            rendered(&diagnosis, SHORT),
             "Nothing is wrong: 3 of 3 nodes serve, node 1 leads.\n"
         );
     }
@@ -144,12 +160,12 @@ mod tests {
         let expected = "CRITICAL  Node 3 does not answer (tcp connect error).\n\
              \u{20}         → On its machine: systemctl status raftmq says whether it runs,\n\
              \u{20}           journalctl -u raftmq why it ended.\n";
-        assert_eq!(rendered(&diagnosis, Detail::Short), expected);
-        let full = rendered(&diagnosis, Detail::Full);
+        assert_eq!(rendered(&diagnosis, SHORT), expected);
+        let full = rendered(&diagnosis, FULL);
         let evidence = "          code=node_unreachable  reason=tcp connect error\n";
         assert_eq!(full, format!("{expected}{evidence}"));
         diagnosis["findings"][0]["message"] = "Node 3: tcp connect error.".into();
-        let text = rendered(&diagnosis, Detail::Short);
+        let text = rendered(&diagnosis, SHORT);
         assert!(
             text.starts_with("CRITICAL  Node 3: tcp connect error.\n"),
             "{text}"
@@ -160,10 +176,7 @@ mod tests {
     fn a_finding_of_several_nodes_is_shown_once_with_their_numbers() {
         let finding = |node: u64, message: &str| json!({"severity": "notice", "node_id": node, "message": message});
         let findings = [finding(1, "x."), finding(2, "y."), finding(3, "x.")];
-        let text = rendered(
-            &json!({"healthy": false, "findings": findings}),
-            Detail::Short,
-        );
+        let text = rendered(&json!({"healthy": false, "findings": findings}), SHORT);
         assert_eq!(
             text,
             "NOTICE    On nodes 1 and 3: x.\nNOTICE    On node 2: y.\n"
@@ -174,7 +187,7 @@ mod tests {
     fn notices_follow_the_healthy_summary() {
         let notice = json!({"severity": "notice", "message": "One node.", "fix": "Run three."});
         let diagnosis = json!({"healthy": true, "critical": 0, "findings": [notice]});
-        let text = rendered(&diagnosis, Detail::Short);
+        let text = rendered(&diagnosis, SHORT);
         let expected = "leads.\n\nNOTICE    One node.\n          → Run three.\n";
         assert!(text.ends_with(expected), "{text}");
     }
@@ -184,7 +197,7 @@ mod tests {
         let long = "words ".repeat(90);
         let finding = json!({"severity": "warning", "message": long, "fix": long});
         let diagnosis = json!({"healthy": false, "findings": [finding]});
-        let text = rendered(&diagnosis, Detail::Full);
+        let text = rendered(&diagnosis, FULL);
         assert!(
             text.lines().all(|line| line.chars().count() <= 80),
             "{text}"

@@ -1,59 +1,77 @@
 //! `drain` and `undrain`: moves a node's clients to the other nodes, and lets it take clients again.
 
 use super::{
-    DrainWish, Failure, Parameters,
-    confirmation::{self, Forecast},
+    Failure,
+    confirmation::{self, Forecast, Yes},
     encoding::{pairs, query},
     missing_nodes::reason,
-    output::{Page, count, generic::cell, nodes},
-    request::{Server, Verb, json},
+    output::{Page, count, nodes},
+    plan::{node, parameters, shown},
+    request::{Server, Verb, json, typed},
 };
+use raftmq_api_types::{DrainAnswer, DrainForecast, DrainStatus, StayBehind};
 use serde_json::Value;
 
-pub async fn drain(
-    server: &Server,
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct Drain {
+    /// Number of the node
+    #[arg(value_parser = node)]
     node: u64,
-    parameters: &Parameters,
-    wish: DrainWish,
-) -> Result<(), Failure> {
-    let path = format!("/nodes/{node}/drain");
-    if wish == DrainWish::Progress {
-        return show_progress(server, &server.get(&path).await?);
-    }
-    let ordered: Vec<_> = pairs(parameters).collect();
-    let mut dry = ordered.clone();
-    dry.push(("dry_run", "true"));
-    let reply = server
-        .ask(Verb::Put, &format!("{path}{}", query(dry)))
-        .await?;
-    let answer = json(&reply)?;
-    let forecast = Forecast {
-        sentences: forecast(&answer),
-        question: format!("Drain node {node}?"),
-    };
-    let DrainWish::Order(consent) = wish else {
-        let text = Page::of_terminal().sentences(&forecast.sentences);
-        return server.show(&answer, |_| text);
-    };
-    confirmation::seek(server, &answer, &forecast, consent)?;
-    let path = format!("{path}{}", query(ordered));
-    show_progress(server, &json(&server.ask(Verb::Put, &path).await?)?)
+    /// Clients to disconnect per second. 0: connected clients stay, and the node takes no new ones [default: 100]
+    #[arg(long, value_name = "CLIENTS", value_parser = clap::value_parser!(u32).range(0..=100_000))]
+    clients_per_second: Option<u32>,
+    /// Print only what would happen
+    #[arg(long)]
+    dry_run: bool,
+    /// Print only the progress of the drain
+    #[arg(long, conflicts_with_all = ["dry_run", "clients_per_second"])]
+    status: bool,
+    #[command(flatten)]
+    consent: Yes,
 }
 
-pub async fn undrain(server: &Server, node: u64) -> Result<(), Failure> {
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct Undrain {
+    /// Number of the node
+    #[arg(value_parser = node)]
+    node: u64,
+}
+
+pub async fn drain(server: &Server, wish: Drain) -> Result<(), Failure> {
+    let path = format!("/nodes/{}/drain", wish.node);
+    if wish.status {
+        return show_progress(server, &server.get(&path).await?);
+    }
+    let order = async |dry_run: Option<String>| {
+        let rate = shown(wish.clients_per_second);
+        let given = parameters([("clients_per_second", rate), ("dry_run", dry_run)]);
+        let path = format!("{path}{}", query(pairs(&given)));
+        json(&server.ask(Verb::Put, &path).await?)
+    };
+    let answer = order(shown(Some(true))).await?;
+    let forecast = Forecast {
+        sentences: forecast(&typed(&answer)?),
+        question: format!("Drain node {}?", wish.node),
+    };
+    if wish.dry_run {
+        return server.show(&answer, |_| {
+            Page::of_terminal().sentences(&forecast.sentences)
+        });
+    }
+    confirmation::seek(server, &answer, &forecast, &wish.consent)?;
+    show_progress(server, &order(None).await?)
+}
+
+pub async fn undrain(server: &Server, Undrain { node }: Undrain) -> Result<(), Failure> {
     let path = format!("/nodes/{node}/drain");
     let reply = server.ask(Verb::Delete, &path).await?;
     show_progress(server, &json(&reply)?)
 }
 
 fn show_progress(server: &Server, status: &Value) -> Result<(), Failure> {
-    server.show(status, |status| {
+    server.show_as(status, |status| {
         Page::of_terminal().sentences(&progress(status))
     })
-}
-
-fn number(value: &Value) -> u64 {
-    value.as_u64().unwrap_or_default()
 }
 
 fn clients(number: u64) -> String {
@@ -61,16 +79,12 @@ fn clients(number: u64) -> String {
 }
 
 /// Describes the sessions of offline clients, which do not depend on the node.
-fn stay_behind(node: &str, stay: &Value) -> Option<String> {
-    let sessions = number(&stay["sessions"]);
+fn stay_behind(node: u64, stay: &StayBehind) -> Option<String> {
+    let sessions = stay.sessions;
     if sessions == 0 {
         return None;
     }
-    let messages = count(
-        number(&stay["messages"]),
-        "queued message",
-        "queued messages",
-    );
+    let messages = count(stay.messages, "queued message", "queued messages");
     Some(match sessions {
         1 => format!(
             "1 offline session with {messages} was last on node {node}. Every node can serve it."
@@ -81,19 +95,18 @@ fn stay_behind(node: &str, stay: &Value) -> Option<String> {
     })
 }
 
-fn forecast(answer: &Value) -> Vec<String> {
-    let node = cell(&answer["node_id"]);
-    let takers = answer["taken_by"].as_array().into_iter().flatten();
-    let takers: Vec<_> = takers.map(|taker| cell(&taker["node_id"])).collect();
+fn forecast(answer: &DrainForecast) -> Vec<String> {
+    let node = answer.node_id;
+    let takers = Vec::from_iter(answer.taken_by.iter().map(|taker| taker.node_id));
     let mut sentences = Vec::new();
-    if answer["possible"] == false {
+    if !answer.possible {
         sentences.push(format!(
             "Node {node} cannot be drained now: no other node takes clients."
         ));
     }
-    let connected = number(&answer["clients"]);
+    let connected = answer.clients;
     let all = clients(connected);
-    let seconds = answer["seconds"].as_u64();
+    let seconds = answer.seconds;
     sentences.push(match (seconds, takers.is_empty()) {
         _ if connected == 0 => format!("Node {node} has no clients and takes no new ones."),
         (None, _) => format!("Node {node} keeps its {all} and takes no new ones."),
@@ -102,24 +115,24 @@ fn forecast(answer: &Value) -> Vec<String> {
             format!("Node {node} disconnects its 1 client, which can connect to {}.", nodes(&takers))
         }
         (Some(seconds), false) => {
-            let (pace, takers) = (number(&answer["clients_per_second"]), nodes(&takers));
+            let (pace, takers) = (answer.clients_per_second, nodes(&takers));
             let seconds = count(seconds, "second", "seconds");
             format!(
                 "Node {node} disconnects its {all} within {seconds}, {pace} a second. They can connect to {takers}."
             )
         }
     });
-    sentences.extend(stay_behind(&node, &answer["stay_behind"]));
-    if answer["leads"] == true {
+    sentences.extend(stay_behind(node, &answer.stay_behind));
+    if answer.leads {
         sentences.push(format!(
             "Node {node} leads the cluster and hands leadership over first."
         ));
     }
-    let quorum = &answer["quorum"];
-    let (left, needed) = (number(&quorum["up_without"]), number(&quorum["needed"]));
-    let left = count(left, "node is", "nodes are");
-    let table_keeps_majority = number(&quorum["up_without"]) >= needed;
-    sentences.push(match quorum["safe_to_stop"] == true {
+    let quorum = &answer.quorum;
+    let (left, needed) = (quorum.up_without, quorum.needed);
+    let left = count(left as u64, "node is", "nodes are");
+    let table_keeps_majority = quorum.up_without >= needed;
+    sentences.push(match quorum.safe_to_stop {
         true => format!("Node {node} can be stopped afterwards: {left} left then, {needed} needed."),
         false if table_keeps_majority => format!(
             "Do not stop node {node} yet: the queues of persistent sessions would lose their majority."
@@ -132,19 +145,21 @@ fn forecast(answer: &Value) -> Vec<String> {
 }
 
 /// Describes the progress of a drain.
-fn progress(status: &Value) -> Vec<String> {
-    let node = cell(&status["node_id"]);
-    if status["draining"] == false {
+fn progress(status: &DrainStatus) -> Vec<String> {
+    let node = status.node_id;
+    if !status.draining {
         return vec![format!("Node {node} is not draining: it takes clients.")];
     }
-    if let Some(error) = status["error"].as_str() {
+    if let Some(error) = &status.error {
         return vec![format!(
             "Node {node} has the order to drain and does not answer: {}.",
             reason(error)
         )];
     }
-    let left = clients(number(&status["clients"]));
-    let mut sentences = vec![match status["step"].as_str() {
+    let none = DrainAnswer::default();
+    let answer = status.answer.as_ref().unwrap_or(&none);
+    let left = clients(answer.clients);
+    let mut sentences = vec![match answer.step.as_deref() {
         Some("drained") => format!(
             "Node {node} is drained. It takes no clients until 'raftmq ctl undrain {node}'."
         ),
@@ -155,7 +170,7 @@ fn progress(status: &Value) -> Vec<String> {
             format!("Node {node} takes no new clients. {left} left, which may stay.")
         }
         _ => {
-            let time = status["seconds_left"].as_u64();
+            let time = answer.seconds_left;
             let time = time.map(|seconds| count(seconds, "second", "seconds"));
             let time = time.map_or_else(String::new, |time| format!(", about {time}"));
             format!(
@@ -163,19 +178,17 @@ fn progress(status: &Value) -> Vec<String> {
             )
         }
     }];
-    if let Some(reason) = status["reason"]
-        .as_str()
-        .filter(|reason| !reason.is_empty())
-    {
+    if let Some(reason) = answer.reason.as_ref().filter(|reason| !reason.is_empty()) {
         sentences.push(format!("It waits: {reason}"));
     }
-    sentences.extend(stay_behind(&node, &status["stay_behind"]));
+    sentences.extend(stay_behind(node, &answer.stay_behind));
     sentences
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::request::sample;
     use serde_json::json;
 
     fn answer() -> Value {
@@ -195,7 +208,7 @@ mod tests {
             "Node 2 leads the cluster and hands leadership over first.",
             "Node 2 can be stopped afterwards: 2 nodes are left then, 2 needed.",
         ];
-        assert_eq!(forecast(&answer()), expected);
+        assert_eq!(forecast(&sample(&answer())), expected);
     }
 
     #[test]
@@ -204,7 +217,7 @@ mod tests {
         answer["quorum"] = json!({"needed": 2, "up_without": 1, "safe_to_stop": false});
         answer["possible"] = false.into();
         answer["taken_by"] = json!([]);
-        let text = forecast(&answer).join("\n");
+        let text = forecast(&sample(&answer)).join("\n");
         assert!(text.starts_with("Node 2 cannot be drained now"), "{text}");
         assert!(
             text.contains("Do not stop node 2 afterwards: 1 node is left then"),
@@ -215,17 +228,17 @@ mod tests {
     #[test]
     fn progress_is_a_sentence() {
         let status = |step: &str| json!({"node_id": 2, "draining": true, "step": step, "clients": 7, "seconds_left": 1});
-        let text = |step: &str| progress(&status(step)).join(" ");
+        let text = |step: &str| progress(&sample(&status(step))).join(" ");
         assert!(
             text("sending_away").starts_with("Node 2 is draining: 7 clients left, about 1 second.")
         );
         assert!(text("drained").starts_with("Node 2 is drained."));
         let ended = json!({"node_id": 2, "draining": false});
         assert_eq!(
-            progress(&ended),
+            progress(&sample(&ended)),
             ["Node 2 is not draining: it takes clients."]
         );
         let silent = json!({"node_id": 2, "draining": true, "error": "gone"});
-        assert!(progress(&silent)[0].ends_with("does not answer: gone."));
+        assert!(progress(&sample(&silent))[0].ends_with("does not answer: gone."));
     }
 }

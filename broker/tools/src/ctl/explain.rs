@@ -1,88 +1,96 @@
 //! `explain`: prints one line per subscriber of a topic, which says whether it would get a message, and if not, why.
 
 use super::{
-    Detail, Failure, Parameters,
+    Detail, Failure,
     encoding::{pairs, query},
-    output::{
-        Page,
-        generic::{self, cell},
-        name,
-    },
-    request::Server,
+    output::{Page, name},
+    plan::{node, parameters, shown},
+    request::{Server, typed},
 };
-use serde_json::Value;
+use raftmq_api_types::{Explanation, Outcome, ReaderFate, StreamOutcome, SubscriberFate};
+use std::net::IpAddr;
 
-pub async fn explain(
-    server: &Server,
-    parameters: &Parameters,
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct Explain {
+    /// Topic name
+    topic: String,
+    /// Assume that the message is published at this node
+    #[arg(long, value_name = "NODE", value_parser = node)]
+    from_node: Option<u64>,
+    /// Assume this QoS
+    #[arg(long, value_name = "QOS", value_parser = clap::value_parser!(u8).range(0..=2))]
+    qos: Option<u8>,
+    /// Assume that this client publishes
+    #[arg(long, value_name = "CLIENTID")]
+    client: Option<String>,
+    /// Assume this user name, if the client is not connected
+    #[arg(long, value_name = "NAME")]
+    username: Option<String>,
+    /// Assume this IP address, if the client is not connected
+    #[arg(long, value_name = "IP")]
+    ip: Option<IpAddr>,
+    /// Print at most this many subscribers
+    #[arg(long, value_name = "ROWS")]
+    limit: Option<u32>,
+    #[command(flatten)]
     detail: Detail,
-) -> Result<(), Failure> {
-    let path = format!("/routes/explain{}", query(pairs(parameters)));
-    let explanation = server.get(&path).await?;
-    server.show(&explanation, |explanation| {
-        text(explanation, detail, Page::of_terminal())
+}
+
+pub async fn explain(server: &Server, wish: Explain) -> Result<(), Failure> {
+    let given = parameters([
+        ("topic", Some(wish.topic)),
+        ("from_node", shown(wish.from_node)),
+        ("qos", shown(wish.qos)),
+        ("clientid", wish.client),
+        ("username", wish.username),
+        ("ip", shown(wish.ip)),
+        ("_limit", shown(wish.limit)),
+    ]);
+    let path = format!("/routes/explain{}", query(pairs(&given)));
+    let answer = server.get(&path).await?;
+    server.show_as(&answer, |explanation| {
+        text(explanation, Page::of_terminal()) + &wish.detail.figures(&answer)
     })
 }
 
-/// Width of the longest word of [`outcome`] plus two spaces.
+/// Width of the longest word of [`verdict`] plus two spaces.
 const LABEL_COLUMNS: usize = "unknown".len() + 2;
 
-fn list<'a>(value: &'a Value, field: &str) -> &'a [Value] {
-    value[field].as_array().map_or(&[], Vec::as_slice)
-}
-
-fn text(explanation: &Value, detail: Detail, page: Page) -> String {
-    let (subscribers, groups) = (
-        list(explanation, "subscribers"),
-        list(explanation, "share_groups"),
-    );
+fn text(explanation: &Explanation<'_>, page: Page) -> String {
     let mut text = page.sentences(&conclusions(explanation));
-    if !subscribers.is_empty() {
+    if !explanation.subscribers.is_empty() {
         text.push('\n');
     }
-    for subscriber in subscribers {
-        text += &line(subscriber, page);
-    }
-    for group in groups {
-        let (share, filter) = (cell(&group["share"]), cell(&group["filter"]));
-        let (share, filter) = (name(&share), name(&filter));
-        let why = cell(&group["why"]);
-        let picked = match group["picked"].as_str() {
-            Some(picked) => format!("{} gets the message: {why}", name(picked)),
-            None => why,
+    text.extend(explanation.subscribers.iter().map(|it| line(it, page)));
+    for group in &explanation.share_groups {
+        let (share, filter) = (name(group.share), name(group.filter));
+        let picked = match group.picked {
+            Some(picked) => format!("{} gets the message: {}", name(picked), group.why),
+            None => group.why.clone(),
         };
         text += "\n";
         text += &page.paragraph("", &format!("Share group {share} of {filter}: {picked}."));
-        for member in list(group, "members") {
-            text += &line(member, page);
-        }
+        text.extend(group.members.iter().map(|it| line(it, page)));
     }
-    for stream in list(explanation, "streams") {
-        let readers = list(stream, "readers");
-        if !readers.is_empty() {
-            text += &format!("\nReaders of stream {}:\n", name(&cell(&stream["name"])));
+    for stream in &explanation.streams {
+        if !stream.readers.is_empty() {
+            text += &format!("\nReaders of stream {}:\n", name(stream.name));
         }
-        text.extend(readers.iter().map(|reader| reader_line(reader, page)));
-    }
-    if detail == Detail::Full {
-        text += &format!("\n{}", generic::render(explanation));
+        text.extend(stream.readers.iter().map(|it| reader_line(it, page)));
     }
     text
 }
 
 /// The summary: whether any subscriber gets the message, and the facts that apply to all subscribers.
-fn conclusions(explanation: &Value) -> Vec<String> {
-    let topic = name(&cell(&explanation["topic"]));
-    let (qos, node) = (cell(&explanation["qos"]), cell(&explanation["from_node"]));
-    let members = list(explanation, "share_groups").iter();
-    let members = members.flat_map(|group| list(group, "members"));
-    let all: Vec<_> = list(explanation, "subscribers")
-        .iter()
-        .chain(members)
-        .collect();
-    let gets = |row: &&&Value| matches!(row["outcome"].as_str(), Some("sent" | "queued"));
+fn conclusions(explanation: &Explanation<'_>) -> Vec<String> {
+    let topic = name(explanation.topic);
+    let (qos, node) = (explanation.qos, explanation.from_node);
+    let members = explanation.share_groups.iter();
+    let members = members.flat_map(|group| &group.members);
+    let all: Vec<_> = explanation.subscribers.iter().chain(members).collect();
+    let gets = |row: &&&SubscriberFate<'_>| matches!(row.outcome, Outcome::Sent | Outcome::Queued);
     let getting = all.iter().filter(gets).count();
-    let or_more = match explanation["truncated"] == true {
+    let or_more = match explanation.truncated {
         true => " or more",
         false => "",
     };
@@ -90,9 +98,7 @@ fn conclusions(explanation: &Value) -> Vec<String> {
         1 => "1 subscriber".to_owned(),
         number => format!("{number}{or_more} subscribers"),
     };
-    let has_readers = list(explanation, "streams")
-        .iter()
-        .any(|it| !list(it, "readers").is_empty());
+    let has_readers = explanation.streams.iter().any(|it| !it.readers.is_empty());
     let verb = if getting == 1 { "gets" } else { "get" };
     let mut sentences = vec![match all.is_empty() {
         true if has_readers => format!("No client subscribes to {topic}, except through a stream."),
@@ -101,76 +107,67 @@ fn conclusions(explanation: &Value) -> Vec<String> {
             "{getting} of {subscribers} {verb} a message on {topic} (QoS {qos}, published at node {node})."
         ),
     }];
-    for stream in list(explanation, "streams") {
-        let (title, why) = (name(&cell(&stream["name"])), cell(&stream["why"]));
-        sentences.push(match stream["outcome"].as_str() {
-            Some("captured") => format!("Stream {title} keeps the message."),
-            Some("refused") => format!("Stream {title} refuses the message: {why}."),
+    for stream in &explanation.streams {
+        let (title, why) = (name(stream.name), stream.why);
+        sentences.push(match stream.outcome {
+            StreamOutcome::Captured => format!("Stream {title} keeps the message."),
+            StreamOutcome::Refused => format!("Stream {title} refuses the message: {why}."),
             _ => format!("Stream {title} does not keep the message: {why}."),
         });
     }
-    if explanation["acl"] == "denied" {
-        let why = cell(&explanation["acl_why"]);
+    let why = explanation.acl.acl_why;
+    if explanation.acl.denies() {
         sentences.push(format!("The publisher may not publish there: {why}."));
-    } else if explanation["acl_role"].is_string() {
-        let why = cell(&explanation["acl_why"]);
+    } else if explanation.acl.acl_role.is_some() {
         sentences.push(format!("The publisher may publish there: {why}."));
     }
-    if let Some(other) = explanation["published_to"].as_str() {
+    if let Some(other) = explanation.published_to {
         sentences.push(format!("The broker changes the topic to {}.", name(other)));
     }
-    if let Some(seconds) = explanation["delay_seconds"].as_u64() {
+    if let Some(seconds) = explanation.delay_seconds {
         sentences.push(format!("The message is delayed by {seconds} s."));
     }
-    if explanation["truncated"] == true {
+    if explanation.truncated {
         sentences.push("There are more subscribers than are shown: see --limit.".to_owned());
     }
     sentences
 }
 
 /// `no       reader on node 3: the client is offline, and QoS 0 is not queued`
-fn line(subscriber: &Value, page: Page) -> String {
-    let outcome = outcome(subscriber);
-    let client = name(&cell(&subscriber["clientid"]));
-    let who = format!("{client} on node {}", cell(&subscriber["node_id"]));
-    let why = match outcome {
-        "yes" => String::new(),
-        _ => format!(": {}", cell(&subscriber["why"])),
-    };
-    let lead = format!("{outcome:LABEL_COLUMNS$}");
-    page.paragraph(&lead, &format!("{who}{why}"))
+fn line(subscriber: &SubscriberFate<'_>, page: Page) -> String {
+    let who = format!(
+        "{} on node {}",
+        name(subscriber.clientid),
+        subscriber.node_id
+    );
+    verdict(subscriber.outcome, &who, &subscriber.why, page)
 }
 
 /// `no       worker w1 of group billing: its roles do not allow the topic`
-fn reader_line(reader: &Value, page: Page) -> String {
-    let (kind, who) = (cell(&reader["kind"]), name(&cell(&reader["name"])));
-    let group = reader["group"]
-        .as_str()
-        .map(|it| format!(" of group {}", name(it)));
-    let why = (outcome(reader) != "yes").then(|| format!(": {}", cell(&reader["why"])));
-    let lead = format!("{:LABEL_COLUMNS$}", outcome(reader));
-    page.paragraph(
-        &lead,
-        &format!(
-            "{kind} {who}{}{}",
-            group.unwrap_or_default(),
-            why.unwrap_or_default()
-        ),
-    )
+fn reader_line(reader: &ReaderFate<'_>, page: Page) -> String {
+    let mut who = format!("{} {}", reader.kind, name(reader.name));
+    if !reader.group.is_empty() {
+        who += &format!(" of group {}", name(reader.group));
+    }
+    let outcome = typed(&reader.outcome.into()).unwrap_or_default();
+    verdict(outcome, &who, reader.why, page)
 }
 
-fn outcome(subscriber: &Value) -> &'static str {
-    match subscriber["outcome"].as_str() {
-        Some("sent") => "yes",
-        Some("queued") => "later",
-        Some("not_delivered") => "no",
-        _ => "unknown",
-    }
+fn verdict(outcome: Outcome, who: &str, why: &str, page: Page) -> String {
+    let (word, text) = match outcome {
+        Outcome::Sent => ("yes", who.to_owned()),
+        Outcome::Queued => ("later", format!("{who}: {why}")),
+        Outcome::NotDelivered => ("no", format!("{who}: {why}")),
+        Outcome::Unknown => ("unknown", format!("{who}: {why}")),
+    };
+    page.paragraph(&format!("{word:LABEL_COLUMNS$}"), &text)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::request::sample;
+    use serde_json::Value;
     use serde_json::json;
 
     fn row(client_id: &str, outcome: &str, why: &str) -> Value {
@@ -187,7 +184,7 @@ mod tests {
             "Stream kept keeps the message.",
             "Stream small refuses the message: it is full.",
         ];
-        assert_eq!(conclusions(&explanation)[1..], expected);
+        assert_eq!(conclusions(&sample(&explanation))[1..], expected);
     }
 
     #[test]
@@ -215,16 +212,14 @@ Share group g of a/+: w1 gets the message: it is its turn among 2 members.
 yes      w1 on node 2
 no       w2 on node 2: another member is picked
 ";
-        let short = text(&explanation, Detail::Short, Page::plain(80));
+        let short = text(&sample(&explanation), Page::plain(80));
         assert_eq!(short, expected);
-        let full = text(&explanation, Detail::Full, Page::plain(80));
-        assert!(full.starts_with(expected) && full.len() > expected.len());
     }
 
     #[test]
     fn a_topic_without_subscribers_and_a_denied_publisher_are_reported_first() {
         let mut explanation = json!({"topic": "a b", "qos": 1, "from_node": 1, "subscribers": []});
-        let text = |explanation: &Value| text(explanation, Detail::Short, Page::plain(80));
+        let text = |explanation: &Value| text(&sample(explanation), Page::plain(80));
         assert_eq!(text(&explanation), "No client subscribes to 'a b'.\n");
         explanation["acl"] = "denied".into();
         explanation["acl_why"] = "rule 3 of rmqtt-acl.toml".into();
@@ -234,7 +229,7 @@ no       w2 on node 2: another member is picked
 
     #[test]
     fn identifiers_do_not_control_the_terminal() {
-        let shown = line(&row("a\x1b[2J\nb", "sent", ""), Page::plain(80));
+        let shown = line(&sample(&row("a\x1b[2J\nb", "sent", "")), Page::plain(80));
         assert_eq!(shown, "yes      a\\u{1b}[2J\\nb on node 2\n");
     }
 }

@@ -1,22 +1,32 @@
 //! `kick`: disconnects a client and ends its session.
 
 use super::{
-    Consent, Extent, Failure,
-    clients::{State, is_queue_known, time},
-    confirmation::{self, Forecast},
+    Extent, Failure,
+    clients::{State, is_queue_known, offline_since},
+    confirmation::{self, Forecast, Yes},
     encoding::{query, segment},
-    output::{count, generic::cell, name},
-    request::Server,
+    output::{count, name},
+    request::{Server, typed},
 };
-use serde_json::Value;
+use raftmq_api_types::ClientJson;
 
-pub async fn kick(server: &Server, client_id: &str, consent: Consent) -> Result<(), Failure> {
-    if confirmation::is_sought(consent) {
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct Kick {
+    /// Client identifier
+    #[arg(value_name = "CLIENTID")]
+    client_id: String,
+    #[command(flatten)]
+    consent: Yes,
+}
+
+pub async fn kick(server: &Server, wish: Kick) -> Result<(), Failure> {
+    let client_id = &*wish.client_id;
+    if wish.consent.asks() {
         let one = vec![("clientid", client_id.to_owned())];
         let rows = server.rows("/clients", &one, Extent::OnePage).await?;
         // For an unknown client, the request below fails with the server's message.
         if let Some(row) = rows.first() {
-            confirmation::ask(&forecast(row))?;
+            confirmation::ask(&forecast(&typed(row)?))?;
         }
     }
     let path = format!("/client{}", query([("clientid", client_id)]));
@@ -26,30 +36,29 @@ pub async fn kick(server: &Server, client_id: &str, consent: Consent) -> Result<
     server.show_text(&reply, &told(client_id, &connection))
 }
 
-fn forecast(row: &Value) -> Forecast {
-    let (client, node) = (name(&cell(&row["clientid"])), cell(&row["node_id"]));
-    let subscriptions = row["subscriptions_cnt"].as_u64().unwrap_or_default();
-    let subscriptions = count(subscriptions, "subscription", "subscriptions");
+fn forecast(row: &ClientJson<'_>) -> Forecast {
+    let (client, node) = (name(row.clientid), row.node_id);
+    let subscriptions = count(row.subscriptions_cnt, "subscription", "subscriptions");
     let state = State::of(row);
     let first = match state {
         State::Connected => {
-            let address = format!("{}:{}", cell(&row["ip_address"]), cell(&row["port"]));
+            let address = format!("{}:{}", row.ip_address, row.port);
             format!("Client {client} is connected to node {node} from {address}.")
         }
         State::Offline => {
-            let since = time(row, "disconnected_at");
+            let since = offline_since(row);
             format!("Client {client} is offline since {since}. Node {node} has its session.")
         }
         State::Unknown => {
             format!("Node {node} has the session of client {client} and does not answer.")
         }
     };
-    let lost = match (is_queue_known(row), row["mqueue_len"].as_u64()) {
-        (false, _) | (_, None) => {
+    let lost = match is_queue_known(row) {
+        false => {
             format!("{subscriptions} and all queued messages, whose number is unknown, are lost.")
         }
-        (_, Some(queued)) => {
-            let queued = count(queued, "queued message", "queued messages");
+        true => {
+            let queued = count(row.mqueue_len, "queued message", "queued messages");
             format!("{subscriptions} and {queued} are lost.")
         }
     };
@@ -78,6 +87,7 @@ fn told(client_id: &str, connection: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::request::sample;
     use serde_json::json;
 
     #[test]
@@ -98,7 +108,7 @@ mod tests {
             "clientid": "dev", "node_id": 2, "connected": false, "node_answers": true, "mqueue_len": 200,
             "subscriptions_cnt": 1, "disconnected_at": "2026-11-25 04:55:10",
         });
-        let offline = forecast(&row);
+        let offline = forecast(&sample(&row));
         let expected = [
             "Client dev is offline since 2026-11-25 04:55:10. Node 2 has its session.",
             "Its session ends: 1 subscription and 200 queued messages are lost.",
@@ -106,12 +116,12 @@ mod tests {
         assert_eq!(offline.sentences, expected);
         assert_eq!(offline.question, "End the session of dev?");
         row["node_answers"] = false.into();
-        let unknown = forecast(&row).sentences.join(" ");
+        let unknown = forecast(&sample(&row)).sentences.join(" ");
         assert!(unknown.contains("whose number is unknown"), "{unknown}");
         row["node_answers"] = true.into();
         row["connected"] = true.into();
         assert_eq!(
-            forecast(&row).question,
+            forecast(&sample(&row)).question,
             "Disconnect dev and end its session?"
         );
     }

@@ -1,15 +1,16 @@
 //! Incomplete responses: warnings on standard error name the nodes that did not answer.
 
-use super::output::nodes;
+use super::{output::nodes, request::typed};
+use raftmq_api_types::{MissingMetrics, MissingNode, MissingPlugins};
 use serde_json::Value;
 
 /// Splits an array into data rows and warnings. A warning replaces each placeholder for a missing node:
 /// `{"node_id": 2, "error": "..."}`, or `{"node": {"id": 2}, "error": "..."}`, or `{"node": 2, ...}`.
-pub fn split_missing(rows: Vec<Value>) -> (Vec<Value>, Vec<String>) {
+pub fn split_missing(rows: &[Value]) -> (Vec<&Value>, Vec<String>) {
     let mut warnings = Vec::new();
     let mut answers = Vec::new();
     for row in rows {
-        match missing(&row) {
+        match missing(row) {
             Some(warning) => warnings.push(warning),
             None => answers.push(row),
         }
@@ -18,13 +19,11 @@ pub fn split_missing(rows: Vec<Value>) -> (Vec<Value>, Vec<String>) {
 }
 
 fn missing(row: &Value) -> Option<String> {
-    let error = row.get("error")?.as_str()?;
-    let id = row
-        .get("node_id")
-        .or_else(|| row.pointer("/node/id"))
-        .or_else(|| row.get("node"))?
-        .as_u64()?;
-    Some(format!("node {id} does not answer: {}", reason(error)))
+    let (id, error) = (typed(row).map(|it: MissingNode| (it.node_id, it.error)))
+        .or_else(|_| typed(row).map(|it: MissingMetrics| (it.node.id, it.error)))
+        .or_else(|_| typed(row).map(|it: MissingPlugins| (it.node, it.error)))
+        .ok()?;
+    Some(format!("node {id} does not answer: {}", reason(&error)))
 }
 
 /// The cause in an error such as `node 3 at mq3:5363: Unavailable: tcp connect error`.
@@ -57,11 +56,11 @@ mod tests {
         let rows = vec![
             json!({"node_id": 1, "version": "x"}),
             json!({"node_id": 2, "error": "gone"}),
-            json!({"node": {"id": 3}, "error": "slow"}),
+            json!({"node": {"id": 3, "name": "3@c:1"}, "error": "slow"}),
             json!({"node": 4, "error": "old"}),
         ];
-        let (answers, warnings) = split_missing(rows);
-        assert_eq!(answers, [json!({"node_id": 1, "version": "x"})]);
+        let (answers, warnings) = split_missing(&rows);
+        assert_eq!(answers, [&json!({"node_id": 1, "version": "x"})]);
         let expected = [
             "node 2 does not answer: gone",
             "node 3 does not answer: slow",
@@ -91,6 +90,9 @@ mod tests {
     #[test]
     fn an_error_that_names_no_node_stays_a_row() {
         let row = json!({"plugin": "a", "error": "cannot be loaded"});
-        assert_eq!(split_missing(vec![row.clone()]), (vec![row], vec![]));
+        assert_eq!(
+            split_missing(std::slice::from_ref(&row)),
+            (vec![&row], vec![])
+        );
     }
 }

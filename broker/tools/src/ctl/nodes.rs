@@ -2,20 +2,22 @@
 
 use super::{
     Failure, Server,
-    output::{generic::cell, table::Table},
+    missing_nodes::split_missing,
+    output::{cells, table::Table, warn},
     request::array,
 };
-use serde_json::Value;
+use raftmq_api_types::{NodeStatus, Row, SilentNode};
 
 const GIB: f64 = (1_u64 << 30) as f64;
 
 pub async fn nodes(server: &Server) -> Result<(), Failure> {
     let rows = array(server.get("/nodes").await?)?;
-    server.show_rows_with_gaps(rows, table)
+    split_missing(&rows).1.iter().for_each(|it| warn(it));
+    server.show_as(&rows.into(), |rows: &Vec<_>| table(rows))
 }
 
 /// A node that does not answer has a row, too: in an outage it is the one that matters.
-fn table(rows: &[Value]) -> String {
+fn table(rows: &[Row<NodeStatus<'_>, SilentNode>]) -> String {
     let mut table = Table::new([
         "node",
         "name",
@@ -28,31 +30,34 @@ fn table(rows: &[Value]) -> String {
         "uptime",
     ]);
     for row in rows {
-        let answers = row["error"].is_null();
-        let memory = match answers {
-            true => format!(
-                "{} of {}",
-                gib(&row["memory_used"]),
-                gib(&row["memory_total"])
-            ),
-            false => String::new(),
-        };
-        let state = match (answers, &row["draining"]) {
-            (false, _) => "No answer".to_owned(),
-            (true, Value::Bool(true)) => "Draining".to_owned(),
-            (true, _) => cell(&row["node_status"]),
-        };
-        table.row(vec![
-            cell(&row["node_id"]),
-            cell(&row["node_name"]),
-            state,
-            cell(&row["connections"]),
-            cell(&row["load1"]),
-            memory,
-            gib(&row["disk_free"]),
-            cell(&row["version"]),
-            short(&cell(&row["uptime"])),
-        ]);
+        table.row(match row {
+            Row::Missing(it) => cells![
+                it.node_id,
+                it.node_name,
+                "No answer",
+                "",
+                "",
+                "",
+                "",
+                "",
+                ""
+            ],
+            Row::Answer(it) => cells![
+                it.node_id,
+                it.node_name,
+                if it.draining {
+                    "Draining"
+                } else {
+                    it.node_status
+                },
+                it.connections,
+                format!("{:?}", it.load1),
+                format!("{} of {}", gib(it.memory_used), gib(it.memory_total)),
+                gib(it.disk_free),
+                it.version,
+                short(&it.uptime),
+            ],
+        });
     }
     table.render()
 }
@@ -64,14 +69,14 @@ fn short(uptime: &str) -> String {
     units.flatten().copied().collect::<Vec<_>>().join(" ")
 }
 
-fn gib(bytes: &Value) -> String {
-    let bytes = bytes.as_f64();
-    bytes.map_or_else(String::new, |bytes| format!("{:.1}", bytes / GIB))
+pub fn gib(bytes: u64) -> String {
+    format!("{:.1}", bytes as f64 / GIB)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::request::sample;
     use serde_json::json;
 
     #[test]
@@ -95,7 +100,7 @@ mod tests {
             json!({"node_id": 1, "node_status": "Running", "memory_used": 0, "memory_total": 1}),
             json!({"node_id": 2, "error": "gone"}),
         ];
-        let text = table(&rows);
+        let text = table(&rows.each_ref().map(sample));
         let second = text.lines().nth(2).expect("a second row");
         assert!(
             second.trim_start().starts_with("2 ") && second.contains("No answer"),

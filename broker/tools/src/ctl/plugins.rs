@@ -1,37 +1,62 @@
 //! `plugins` lists the plugins of all nodes; `plugin` loads, unloads and reloads one, and shows its settings.
 
 use super::{
-    Failure, Format, PluginAction, PluginOrder,
+    Failure, Format,
     encoding::segment,
     missing_nodes::reason,
-    output::{
-        Page,
-        generic::{self, cell},
-        json_line, nodes, print,
-        table::Table,
-        terminal,
-    },
-    request::{Server, Verb, array, json},
+    output::{Page, cells, generic, json_line, nodes, print, table::Table, terminal},
+    plan::node,
+    request::{Server, Verb, array, json, typed},
 };
+use raftmq_api_types::{MissingPlugins, NodePlugins, Plugin, Row};
 use serde_json::{Value, json as object};
 use std::collections::BTreeMap;
+
+#[derive(Debug, PartialEq, clap::Subcommand)]
+pub enum PluginCommand {
+    /// Activate a plugin. It stays active after a restart
+    Load(PluginArgs),
+    /// Deactivate a plugin. It stays inactive after a restart
+    Unload(PluginArgs),
+    /// Read the configuration file of a plugin again
+    Reload(PluginArgs),
+    /// Print the settings of a plugin that are in effect, without secrets
+    Config(PluginArgs),
+}
+
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct PluginArgs {
+    /// Name of the plugin; 'raftmq ctl plugins' lists all
+    name: String,
+    /// Only on this node, not on all
+    #[arg(long, value_name = "NODE", value_parser = node)]
+    node: Option<u64>,
+}
+
+type NodeRow<'a> = Row<NodePlugins<'a>, MissingPlugins>;
+
+fn id_of(row: &NodeRow<'_>) -> u64 {
+    match row {
+        Row::Answer(answer) => answer.node,
+        Row::Missing(missing) => missing.node,
+    }
+}
 
 pub async fn list(server: &Server) -> Result<(), Failure> {
     let nodes = array(server.get("/plugins").await?)?;
     let columns = terminal::columns().unwrap_or(usize::MAX);
-    server.show_rows(nodes, |nodes| table(nodes, columns))
+    server.show_rows(&nodes, |nodes| table(nodes, columns))
 }
 
 /// A row for each plugin, which says on which nodes it is loaded.
-fn table(rows: &[Value], columns: usize) -> String {
-    let mut plugins: BTreeMap<String, (Vec<u64>, &Value)> = BTreeMap::new();
+fn table(rows: &[NodePlugins<'_>], columns: usize) -> String {
+    let mut plugins: BTreeMap<String, (Vec<u64>, &Plugin<'_>)> = BTreeMap::new();
     for node in rows {
-        let id = node["node"].as_u64().unwrap_or_default();
-        for plugin in node["plugins"].as_array().into_iter().flatten() {
-            let known = plugins.entry(cell(&plugin["name"]));
+        for plugin in &node.plugins {
+            let known = plugins.entry(plugin.name.clone());
             let (loaded, _) = known.or_insert_with(|| (Vec::new(), plugin));
-            if plugin["active"] == true {
-                loaded.push(id);
+            if plugin.active {
+                loaded.push(node.node);
             }
         }
     }
@@ -42,12 +67,7 @@ fn table(rows: &[Value], columns: usize) -> String {
             all if all == rows.len() => "yes".to_owned(),
             _ => format!("on {}", nodes(&loaded)),
         };
-        table.row(vec![
-            name,
-            loaded,
-            cell(&plugin["version"]),
-            cell(&plugin["descr"]),
-        ]);
+        table.row(cells![name, loaded, plugin.version, plugin.descr,]);
     }
     table.render()
 }
@@ -62,17 +82,19 @@ struct Outcome {
 ///
 /// # Errors
 /// The command is invalid, or it failed on at least one node.
-pub async fn order(server: &Server, order: &PluginOrder) -> Result<(), Failure> {
-    let rows = array(json(&server.ask(Verb::Get, "/plugins").await?)?)?;
-    let rows = chosen(rows, order.node)?;
+pub async fn order(server: &Server, command: &PluginCommand) -> Result<(), Failure> {
+    use PluginCommand::{Config, Load, Reload, Unload};
+    let (Load(order) | Unload(order) | Reload(order) | Config(order)) = command;
+    let answer = json(&server.ask(Verb::Get, "/plugins").await?)?;
+    let rows = chosen(typed(&answer)?, order.node)?;
     let name = known_name(&rows, &order.name)?;
     let mut outcomes = Vec::new();
     for row in &rows {
-        let node = row["node"].as_u64().unwrap_or_default();
-        let result = match row["error"].as_str() {
-            Some(error) => Err(format!("the node does not answer: {}", reason(error))),
-            None => {
-                let done = carry_out(server, order.action, node, &name).await;
+        let node = id_of(row);
+        let result = match row {
+            Row::Missing(it) => Err(format!("the node does not answer: {}", reason(&it.error))),
+            Row::Answer(_) => {
+                let done = carry_out(server, command, node, &name).await;
                 done.map_err(|failure| failure.to_string())
             }
         };
@@ -90,12 +112,12 @@ pub async fn order(server: &Server, order: &PluginOrder) -> Result<(), Failure> 
     }
 }
 
-fn chosen(rows: Vec<Value>, node: Option<u64>) -> Result<Vec<Value>, Failure> {
+fn chosen(rows: Vec<NodeRow<'_>>, node: Option<u64>) -> Result<Vec<NodeRow<'_>>, Failure> {
     let Some(id) = node else {
         return Ok(rows);
     };
-    let ids: Vec<_> = rows.iter().map(|row| cell(&row["node"])).collect();
-    let rows: Vec<_> = rows.into_iter().filter(|row| row["node"] == id).collect();
+    let ids: Vec<_> = rows.iter().map(id_of).collect();
+    let rows: Vec<_> = rows.into_iter().filter(|row| id_of(row) == id).collect();
     match rows.is_empty() {
         false => Ok(rows),
         true => {
@@ -108,12 +130,12 @@ fn chosen(rows: Vec<Value>, node: Option<u64>) -> Result<Vec<Value>, Failure> {
 }
 
 /// The full name. `auth-file` stands for `rmqtt-auth-file`.
-fn known_name(rows: &[Value], asked: &str) -> Result<String, Failure> {
-    let plugins = rows.iter().filter_map(|row| row["plugins"].as_array());
-    let names: Vec<_> = plugins
-        .flatten()
-        .filter_map(|plugin| plugin["name"].as_str())
-        .collect();
+fn known_name(rows: &[NodeRow<'_>], asked: &str) -> Result<String, Failure> {
+    let plugins = rows
+        .iter()
+        .filter_map(Row::answer)
+        .flat_map(|it| &it.plugins);
+    let names = Vec::from_iter(plugins.map(|plugin| &*plugin.name));
     let asked = asked.trim();
     let full = ["", "rmqtt-", "raftmq-"].map(|prefix| format!("{prefix}{asked}"));
     if let Some(name) = full.iter().find(|name| names.contains(&name.as_str())) {
@@ -133,28 +155,28 @@ fn known_name(rows: &[Value], asked: &str) -> Result<String, Failure> {
 
 async fn carry_out(
     server: &Server,
-    action: PluginAction,
+    action: &PluginCommand,
     node: u64,
     name: &str,
 ) -> Result<Value, Failure> {
     let (verb, path) = match action {
-        PluginAction::Load => (Verb::Put, "load"),
-        PluginAction::Unload => (Verb::Put, "unload"),
-        PluginAction::Reload => (Verb::Put, "config/reload"),
-        PluginAction::Config => (Verb::Get, "config"),
+        PluginCommand::Load(_) => (Verb::Put, "load"),
+        PluginCommand::Unload(_) => (Verb::Put, "unload"),
+        PluginCommand::Reload(_) => (Verb::Put, "config/reload"),
+        PluginCommand::Config(_) => (Verb::Get, "config"),
     };
     let path = format!("/plugins/{node}/{}/{path}", segment(name));
     let reply = server.ask(verb, &path).await?;
     Ok(match action {
-        PluginAction::Load => "loaded".into(),
-        PluginAction::Reload if reply.body.starts_with(b"inactive") => format!(
+        PluginCommand::Load(_) => "loaded".into(),
+        PluginCommand::Reload(_) if reply.body.starts_with(b"inactive") => format!(
             "is inactive, so its file has no effect. To activate it: raftmq ctl plugin load {name}"
         )
         .into(),
-        PluginAction::Reload => "reloaded".into(),
-        PluginAction::Unload if json(&reply)? == false => "was not loaded".into(),
-        PluginAction::Unload => "unloaded".into(),
-        PluginAction::Config => json(&reply)?,
+        PluginCommand::Reload(_) => "reloaded".into(),
+        PluginCommand::Unload(_) if json(&reply)? == false => "was not loaded".into(),
+        PluginCommand::Unload(_) => "unloaded".into(),
+        PluginCommand::Config(_) => json(&reply)?,
     })
 }
 
@@ -193,13 +215,14 @@ fn shown_text(outcomes: &[Outcome], page: Page) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::request::sample;
 
-    fn rows() -> Vec<Value> {
+    fn rows() -> Value {
         let plugin = |name: &str, active: bool| object!({"name": name, "version": "1", "active": active, "descr": "Does it"});
-        vec![
+        Value::from([
             object!({"node": 1, "plugins": [plugin("rmqtt-acl", true), plugin("rmqtt-auth-file", true)]}),
             object!({"node": 2, "plugins": [plugin("rmqtt-acl", true), plugin("rmqtt-auth-file", false)]}),
-        ]
+        ])
     }
 
     #[test]
@@ -209,12 +232,14 @@ NAME             LOADED     VERSION  DESCRIPTION
 rmqtt-acl        yes              1  Does it
 rmqtt-auth-file  on node 1        1  Does it
 ";
-        assert_eq!(table(&rows(), 80), expected);
+        assert_eq!(table(&sample::<Vec<_>>(&rows()), 80), expected);
     }
 
     #[test]
     fn names_are_accepted_without_their_prefix_and_typos_get_a_hint() {
-        let name = |asked: &str| known_name(&rows(), asked).map_err(|failure| failure.to_string());
+        let name = |asked: &str| {
+            known_name(&sample::<Vec<_>>(&rows()), asked).map_err(|failure| failure.to_string())
+        };
         assert_eq!(name("rmqtt-acl").as_deref(), Ok("rmqtt-acl"));
         assert_eq!(name("auth-file ").as_deref(), Ok("rmqtt-auth-file"));
         let error = name("auth-fiel").expect_err("a mistake");
@@ -223,8 +248,12 @@ rmqtt-auth-file  on node 1        1  Does it
 
     #[test]
     fn an_unknown_node_is_refused_with_the_list_of_nodes() {
-        assert_eq!(chosen(rows(), Some(2)).map(|rows| rows.len()).ok(), Some(1));
-        let error = chosen(rows(), Some(9)).expect_err("no such node");
+        let rows = rows();
+        assert_eq!(
+            chosen(sample(&rows), Some(2)).map(|rows| rows.len()).ok(),
+            Some(1)
+        );
+        let error = chosen(sample(&rows), Some(9)).expect_err("no such node");
         assert!(error.to_string().contains("nodes 1 and 2"), "{error}");
     }
 

@@ -7,6 +7,8 @@ use super::{
     output::{json_line, print, printable, warn},
 };
 use raftmq_api::client::{Client, Incoming, Reply};
+use raftmq_api_types::{Code, ErrorBody};
+use serde::Deserialize;
 use serde_json::Value;
 
 const BASE: &str = "/api/v1";
@@ -84,7 +86,8 @@ impl Server {
             .client
             .send(method, &format!("{BASE}{path}"), None)
             .await?;
-        let lacks_path = || json(&reply).is_ok_and(|error| error["code"] == "unknown_path");
+        let lacks_path =
+            || json(&reply).is_ok_and(|error| error_of(&error).code == Code::UnknownPath.name());
         match reply.status {
             200..=299 => Ok(reply),
             status if status == 405 || lacks_path() => self.ask(Verb::Delete, older_path).await,
@@ -233,26 +236,30 @@ impl Server {
         })
     }
 
-    /// Prints rows as JSON or as a table. In a table, warnings replace the rows of nodes that did not answer.
-    pub fn show_rows(
+    /// As [`Server::show`]. Only text needs the type, so `--json` passes on the answers of every version.
+    pub fn show_as<'a, T: Deserialize<'a>>(
         &self,
-        rows: Vec<Value>,
-        text: impl FnOnce(&[Value]) -> String,
+        value: &'a Value,
+        text: impl FnOnce(&T) -> String,
     ) -> Result<(), Failure> {
-        let (answers, warnings) = missing_nodes::split_missing(rows.clone());
-        warnings.iter().for_each(|warning| warn(warning));
-        self.show(&Value::Array(rows), |_| text(&answers))
+        print(&match self.format {
+            Format::Json => json_line(value),
+            Format::Text => text(&typed(value)?),
+        })
     }
 
-    /// As [`Server::show_rows`], but nodes that did not answer have rows, too.
-    pub fn show_rows_with_gaps(
+    /// Prints rows as JSON or as a table. In a table, warnings replace the rows of nodes that did not answer.
+    pub fn show_rows<'a, T: Deserialize<'a>>(
         &self,
-        rows: Vec<Value>,
-        text: impl FnOnce(&[Value]) -> String,
+        rows: &'a [Value],
+        text: impl FnOnce(&[T]) -> String,
     ) -> Result<(), Failure> {
-        let (_, warnings) = missing_nodes::split_missing(rows.clone());
+        let (answers, warnings) = missing_nodes::split_missing(rows);
         warnings.iter().for_each(|warning| warn(warning));
-        self.show(&Value::Array(rows.clone()), |_| text(&rows))
+        print(&match self.format {
+            Format::Json => json_line(&rows.into()),
+            Format::Text => text(&all_typed(answers)?),
+        })
     }
 
     /// Prints an answer that is plain text: as a JSON string, or as `text`.
@@ -286,8 +293,8 @@ fn more_than(rows: usize, total: Option<&str>) -> String {
 /// The message of the error body. A proxy may answer without one.
 fn refused(status: u16, location: Option<&str>, body: &[u8]) -> Failure {
     let text = String::from_utf8_lossy(body);
-    let json: Option<Value> = serde_json::from_str(&text).ok();
-    let message = json.as_ref().and_then(|json| json.get("message")?.as_str());
+    let json = serde_json::from_str(&text).unwrap_or_default();
+    let message = Some(error_of(&json).message).filter(|it| !it.is_empty());
     Failure::Refused(match (message, location) {
         (Some(message), _) => printable(message),
         (None, Some(location)) => {
@@ -314,11 +321,31 @@ pub fn json(reply: &Reply) -> Result<Value, Failure> {
     serde_json::from_slice(&reply.body).map_err(|error| Failure::Unreadable(error.to_string()))
 }
 
+pub fn typed<'a, T: Deserialize<'a>>(answer: &'a Value) -> Result<T, Failure> {
+    T::deserialize(answer).map_err(|error| Failure::Unreadable(error.to_string()))
+}
+
+pub fn all_typed<'a, T: Deserialize<'a>>(
+    rows: impl IntoIterator<Item = &'a Value>,
+) -> Result<Vec<T>, Failure> {
+    rows.into_iter().map(typed).collect()
+}
+
+/// The code and the message of an error. Both are empty if the body is not the API's.
+pub fn error_of(body: &Value) -> ErrorBody<'_> {
+    typed(body).unwrap_or_default()
+}
+
 pub fn array(value: Value) -> Result<Vec<Value>, Failure> {
     match value {
         Value::Array(rows) => Ok(rows),
         _ => Err(unreadable("it is not an array")),
     }
+}
+
+#[cfg(test)]
+pub fn sample<'a, T: Deserialize<'a>>(answer: &'a Value) -> T {
+    typed(answer).expect("an answer of this type")
 }
 
 #[cfg(test)]

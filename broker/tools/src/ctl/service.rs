@@ -3,11 +3,10 @@
 use super::{
     Command, Failure, Format,
     output::{nodes, note},
-    request::{Server, Verb, json},
+    request::{Server, Verb, error_of, json, typed},
 };
-use raftmq_api::{NOT_ASKED, NOT_JOINED};
+use raftmq_api_types::{NOT_ASKED, NOT_JOINED, Overview};
 use raftmq_telemetry::platform::Platform;
-use serde_json::Value;
 use std::time::Duration;
 
 const MORE: &str = "'raftmq ctl doctor' says more.";
@@ -46,39 +45,38 @@ pub async fn outage(server: &Server) -> Result<Option<String>, Failure> {
     }
     let overview = async { json(&server.ask(Verb::Get, "/cluster").await?) };
     Ok(match tokio::time::timeout(PATIENCE, overview).await {
-        Ok(Ok(cluster)) => told(&cluster),
+        Ok(Ok(cluster)) => typed(&cluster).ok().and_then(|it| told(&it)),
         // The command fails as well, and says why.
         Ok(Err(_)) => None,
         Err(_) => {
             let answer = json(&ready).unwrap_or_default();
-            let reason = answer["message"].as_str().unwrap_or("no reason is given");
+            let reason = Some(error_of(&answer).message).filter(|it| !it.is_empty());
+            let reason = reason.unwrap_or("no reason is given");
             Some(format!("The asked node does not serve clients: {reason}"))
         }
     })
 }
 
-fn told(cluster: &Value) -> Option<String> {
+fn told(cluster: &Overview<'_>) -> Option<String> {
     let (is_available, text) = state(cluster);
     if is_available {
         return None;
     }
-    let rows = cluster["nodes"].as_array().into_iter().flatten();
-    if rows.clone().any(|row| row["error"] == NOT_ASKED) {
+    let (answers, silent) = (cluster.answers(), cluster.silent());
+    if silent.clone().any(|row| row.error == NOT_ASKED) {
         // Only the asked node has answered. `text` ends with the first sentence of its reason.
-        let reason = rows.clone().find_map(|row| row["reason"].as_str());
+        let reason = answers.map(|row| row.reason).find(|it| !it.is_empty());
         let remedy = match reason.and_then(|reason| reason.split_once(". ")) {
             Some((_, remedy)) => format!(" {}.", remedy.trim_end_matches('.')),
             None => String::new(),
         };
         return Some(format!("{text}{remedy} {MORE}"));
     }
-    let is_local = rows.clone().all(|row| {
-        let name = row["node_name"].as_str();
-        name.is_some_and(|name| name.contains("@127.0.0.1:"))
-    });
-    let is_down = |error: &str| !error.contains(NOT_JOINED);
-    let silent = rows.filter(|row| row["error"].as_str().is_some_and(is_down));
-    let silent: Vec<_> = silent.filter_map(|row| row["node_id"].as_u64()).collect();
+    let mut names =
+        (answers.map(|row| row.node_name)).chain(silent.clone().map(|row| row.node_name));
+    let is_local = names.all(|name| name.contains("@127.0.0.1:"));
+    let down = silent.filter(|row| !row.error.contains(NOT_JOINED));
+    let silent = Vec::from_iter(down.map(|row| row.node_id));
     let remedy = match Platform::of_this_process() {
         _ if silent.is_empty() => String::new(),
         // The command cannot see who has started the nodes of this machine.
@@ -94,19 +92,17 @@ fn told(cluster: &Value) -> Option<String> {
 }
 
 /// Whether the cluster serves, and a sentence about it, from the answer of `/cluster`.
-pub fn state(cluster: &Value) -> (bool, String) {
-    let service = &cluster["service"];
-    if let (Some(is_available), Some(text)) =
-        (service["available"].as_bool(), service["text"].as_str())
-    {
-        return (is_available, text.to_owned());
-    }
+pub fn state(cluster: &Overview<'_>) -> (bool, String) {
     // Nodes of version 0.1 do not send the `service` field.
-    let rows = cluster["nodes"].as_array().map_or(&[][..], Vec::as_slice);
-    let serves = |row: &&Value| row["ready"] == true || row["drain"].is_object();
-    let (serving, all) = (rows.iter().filter(serves).count(), rows.len());
+    if !cluster.service.text.is_empty() {
+        return (cluster.service.available, cluster.service.text.clone());
+    }
+    let serving = cluster
+        .answers()
+        .filter(|it| it.ready || it.drain.is_some());
+    let (serving, all) = (serving.count(), cluster.nodes.len());
     let needed = all / 2 + 1;
-    match cluster["leader_id"].as_u64() {
+    match cluster.leader_id {
         Some(leader) if serving >= needed => {
             let text = format!("In service: {serving} of {all} nodes serve, node {leader} leads.");
             (true, text)
@@ -121,6 +117,7 @@ pub fn state(cluster: &Value) -> (bool, String) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::request::sample;
     use serde_json::json;
 
     #[test]
@@ -132,9 +129,9 @@ mod tests {
         });
         let expected = "Out of service: 1 of 3 nodes runs, 2 are needed. Start nodes 2 and 3: systemctl start raftmq. \
                         'raftmq ctl doctor' says more.";
-        assert_eq!(told(&cluster).as_deref(), Some(expected));
+        assert_eq!(told(&sample(&cluster)).as_deref(), Some(expected));
         cluster["service"]["available"] = true.into();
-        assert_eq!(told(&cluster), None);
+        assert_eq!(told(&sample(&cluster)), None);
     }
 
     #[test]
@@ -143,14 +140,14 @@ mod tests {
         let mut cluster =
             json!({"leader_id": 2, "nodes": [row(1, true), row(2, true), row(3, false)]});
         assert_eq!(
-            state(&cluster),
+            state(&sample(&cluster)),
             (
                 true,
                 "In service: 2 of 3 nodes serve, node 2 leads.".to_owned()
             )
         );
         cluster["nodes"][0]["ready"] = false.into();
-        assert!(!state(&cluster).0);
+        assert!(!state(&sample(&cluster)).0);
     }
 
     #[test]
@@ -163,7 +160,7 @@ mod tests {
             ],
         });
         let expected = format!("No member: it is empty. Run raftmq ctl join 2 b:7. {MORE}");
-        assert_eq!(told(&cluster), Some(expected));
+        assert_eq!(told(&sample(&cluster)), Some(expected));
     }
 
     #[test]
@@ -172,7 +169,7 @@ mod tests {
             "service": {"available": false, "text": "Out of service."},
             "nodes": [{"node_id": 2, "error": NOT_JOINED}, {"node_id": 3, "error": "x"}],
         });
-        let text = told(&cluster).expect("an outage");
+        let text = told(&sample(&cluster)).expect("an outage");
         assert!(text.contains("Start node 3:"), "{text}");
     }
 }

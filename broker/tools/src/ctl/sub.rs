@@ -6,12 +6,12 @@ use super::{
     event_source::EventSource,
     missing_nodes::reason,
     output::{count, json, json_line, name, note, print, printable, shown_rfc3339, terminal, warn},
-    request::Server,
+    request::{Server, typed},
 };
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
 use raftmq_api::client::Incoming;
-use serde::Deserialize;
+use raftmq_api_types::{NodeState, RetainedPage, RetainedRow, Skipped, WatchEnd, WatchRow};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,
@@ -42,27 +42,6 @@ pub struct Sub {
     /// Print publisher, QoS and properties, too, and lay JSON out on several lines
     #[arg(short, long)]
     verbose: bool,
-}
-
-/// The data of any event of `/messages`.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Event {
-    event: String,
-    node_id: u64,
-    time: String,
-    topic: String,
-    qos: u8,
-    retain: bool,
-    clientid: String,
-    payload: String,
-    encoding: String,
-    payload_len: usize,
-    properties: serde_json::Map<String, Value>,
-    skipped: u64,
-    count: u64,
-    error: String,
-    message: String,
 }
 
 /// The progress of the command.
@@ -150,14 +129,14 @@ impl Watching {
                 ("limit", RETAINED_PAGE_MESSAGES),
             ]);
             let page = self.server.get(&format!("/retains{parameters}")).await?;
-            let items = page["items"].as_array().map_or(&[][..], Vec::as_slice);
-            for item in items {
+            let RetainedPage { items, has_more } = typed(&page)?;
+            for item in &items {
                 self.take(&as_event(item).to_string())?;
                 if self.remaining == 0 {
                     return Ok(());
                 }
             }
-            if page["has_more"] != true || items.is_empty() {
+            if !has_more || items.is_empty() {
                 return Ok(());
             }
             offset += items.len();
@@ -195,27 +174,29 @@ impl Watching {
 
     /// Returns the reason if the node ends the watch.
     fn take(&mut self, data: &str) -> Result<Option<String>, Failure> {
-        let event: Event =
+        let event: Value =
             serde_json::from_str(data).map_err(|error| Failure::Unreadable(error.to_string()))?;
-        let node = event.node_id;
-        match &*event.event {
+        let state: NodeState<'_> = typed(&event)?;
+        let node = state.node_id;
+        match state.event {
             "message" | "retained" => {
+                let event: WatchRow<'_> = typed(&event)?;
                 self.skipped += event.skipped;
                 self.remaining -= 1;
                 print(&match self.server.format() {
                     Format::Json => json(data) + "\n",
-                    Format::Text if self.wish.verbose => event.in_full(),
-                    Format::Text => event.in_one_line(),
+                    Format::Text if self.wish.verbose => in_full(&event),
+                    Format::Text => in_one_line(&event),
                 })?;
             }
-            "skipped" => self.skipped += event.count,
+            "skipped" => self.skipped += typed::<Skipped<'_>>(&event)?.count,
             "unreachable" => {
                 self.silent.insert(node);
-                let why = reason(&event.error);
+                let why = reason(state.error.unwrap_or_default());
                 warn(&format!("the messages of node {node} are missing: {why}"));
             }
             "listening" if self.silent.remove(&node) => note(&format!("node {node} is back")),
-            "ended" => return Ok(Some(event.message)),
+            "ended" => return Ok(Some(typed::<WatchEnd<'_>>(&event)?.message.to_owned())),
             _ => {}
         }
         Ok(None)
@@ -233,75 +214,73 @@ impl Watching {
 }
 
 /// A row of `/retains` in the form of the event `message`.
-fn as_event(item: &Value) -> Value {
-    let publish = &item["publish"];
-    let encoded = publish["payload"].as_str().unwrap_or_default();
+fn as_event(item: &RetainedRow) -> Value {
+    let publish = &item.publish;
+    let encoded = &*publish.payload;
     let bytes = BASE64_STANDARD.decode(encoded).unwrap_or_default();
     let (payload, encoding) =
         std::str::from_utf8(&bytes).map_or((encoded, "base64"), |text| (text, "plain"));
-    let at = jiff::Timestamp::from_millisecond(publish["create_time"].as_i64().unwrap_or(0));
+    let at = jiff::Timestamp::from_millisecond(publish.create_time as i64);
     json!({
-        "event": "retained", "time": format!("{:.3}", at.unwrap_or_default()), "topic": item["topic"],
-        "qos": publish["qos"], "retain": true, "clientid": item["client_id"].as_str().unwrap_or_default(),
-        "payload": payload, "encoding": encoding, "payload_len": bytes.len(), "properties": publish["properties"],
+        "event": "retained", "time": format!("{:.3}", at.unwrap_or_default()), "topic": item.topic,
+        "qos": publish.qos, "retain": true, "clientid": item.client_id.as_deref().unwrap_or_default(),
+        "payload": payload, "encoding": encoding, "payload_len": bytes.len(), "properties": publish.properties,
     })
 }
 
-impl Event {
-    /// `2026-11-25 04:00:00+00:00  house/door  [retained]  open`
-    fn in_one_line(&self) -> String {
-        format!("{}  {}\n", self.head(), self.shown_payload())
-    }
+/// `2026-11-25 04:00:00+00:00  house/door  [retained]  open`
+fn in_one_line(event: &WatchRow<'_>) -> String {
+    format!("{}  {}\n", head(event), shown_payload(event))
+}
 
-    fn in_full(&self) -> String {
-        let mut text = format!(
-            "{}  QoS {}  from {}",
-            self.head(),
-            self.qos,
-            name(&self.clientid)
-        );
-        if self.node_id > 0 {
-            text += &format!(" on node {}", self.node_id);
-        }
-        text.push('\n');
-        if !self.properties.is_empty() {
-            text += &format!("  properties: {}", json_line(&json!(self.properties)));
-        }
-        let is_json = self.encoding == "plain"
-            && serde_json::from_str::<serde::de::IgnoredAny>(&self.payload).is_ok();
-        match is_json {
-            true => laid_out(&self.payload)
-                .lines()
-                .for_each(|line| text += &format!("  {}\n", printable(line))),
-            false => text += &format!("  {}\n", self.shown_payload()),
-        }
-        text
+fn in_full(event: &WatchRow<'_>) -> String {
+    let mut text = format!(
+        "{}  QoS {}  from {}",
+        head(event),
+        event.qos,
+        name(event.clientid)
+    );
+    if event.node_id > 0 {
+        text += &format!(" on node {}", event.node_id);
     }
-
-    fn head(&self) -> String {
-        let at = shown_rfc3339(&self.time).unwrap_or_default();
-        let mark = if self.retain { "  [retained]" } else { "" };
-        format!("{at}  {}{mark}", printable(&self.topic))
+    text.push('\n');
+    let properties = event.properties.as_ref().map(|it| json!(it));
+    if let Some(properties) = properties.filter(|it| *it != json!({})) {
+        text += &format!("  properties: {}", json_line(&properties));
     }
+    let is_json = event.encoding == "plain"
+        && serde_json::from_str::<serde::de::IgnoredAny>(&event.payload).is_ok();
+    match is_json {
+        true => laid_out(&event.payload)
+            .lines()
+            .for_each(|line| text += &format!("  {}\n", printable(line))),
+        false => text += &format!("  {}\n", shown_payload(event)),
+    }
+    text
+}
 
-    /// Text with escapes, and other bytes in hexadecimal.
-    fn shown_payload(&self) -> String {
-        let bytes = match &*self.encoding {
-            "base64" => BASE64_STANDARD.decode(&self.payload).unwrap_or_default(),
-            _ => self.payload.clone().into_bytes(),
-        };
-        let is_text =
-            self.encoding == "plain" && !self.payload.trim_end_matches('\0').contains('\0');
-        let shown = match is_text {
-            true => printable(&self.payload),
-            false => bytes.iter().fold("[hex]".to_owned(), |text, byte| {
-                text + &format!(" {byte:02x}")
-            }),
-        };
-        match bytes.len() < self.payload_len {
-            true => format!("{shown}… [{} bytes in all]", self.payload_len),
-            false => shown,
-        }
+fn head(event: &WatchRow<'_>) -> String {
+    let at = shown_rfc3339(&event.time).unwrap_or_default();
+    let mark = if event.retain { "  [retained]" } else { "" };
+    format!("{at}  {}{mark}", printable(event.topic))
+}
+
+/// Text with escapes, and other bytes in hexadecimal.
+fn shown_payload(event: &WatchRow<'_>) -> String {
+    let bytes = match event.encoding {
+        "base64" => BASE64_STANDARD.decode(&*event.payload).unwrap_or_default(),
+        _ => event.payload.as_bytes().to_vec(),
+    };
+    let is_text = event.encoding == "plain" && !event.payload.trim_end_matches('\0').contains('\0');
+    let shown = match is_text {
+        true => printable(&event.payload),
+        false => bytes.iter().fold("[hex]".to_owned(), |text, byte| {
+            text + &format!(" {byte:02x}")
+        }),
+    };
+    match (bytes.len() as u64) < event.payload_len {
+        true => format!("{shown}… [{} bytes in all]", event.payload_len),
+        false => shown,
     }
 }
 

@@ -1,14 +1,18 @@
 //! `top`: per-second rates of the nodes, from two samples of their counters.
 
 use super::{
-    Failure, Format, Frames, Watch,
+    Failure, Format,
     missing_nodes::split_missing,
     output::{Page, generic::cell, json_line, print, screen::Screen, table::Table},
-    request::{Server, array},
+    request::{Server, all_typed, array},
     service,
 };
+use raftmq_api_types::{NodeMetrics, NodeStats};
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, time::Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Counters whose rates are shown, with their columns.
@@ -41,10 +45,22 @@ struct Numbers {
     gauges: [u64; GAUGES.len()],
 }
 
-pub async fn watch(server: &Server, watch: Watch) -> Result<(), Failure> {
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct Top {
+    /// Print the rates once and end
+    #[arg(long)]
+    once: bool,
+    /// Seconds over which rates are measured, 1 to 3600
+    #[arg(long, value_name = "SECONDS", default_value_t = 2,
+          value_parser = clap::value_parser!(u64).range(1..=3600))]
+    interval: u64,
+}
+
+pub async fn watch(server: &Server, top: Top) -> Result<(), Failure> {
+    let interval = Duration::from_secs(top.interval);
     let mut before = look(server).await?;
-    if watch.frames == Frames::One {
-        tokio::time::sleep(watch.interval).await;
+    if top.once {
+        tokio::time::sleep(interval).await;
         let now = look(server).await?;
         return show_once(server, &before, &now);
     }
@@ -55,7 +71,7 @@ pub async fn watch(server: &Server, watch: Watch) -> Result<(), Failure> {
     tokio::pin!(quit);
     loop {
         tokio::select! {
-            () = tokio::time::sleep(watch.interval) => {}
+            () = tokio::time::sleep(interval) => {}
             () = &mut quit => return Ok(()),
             _ = interrupt.recv() => return Ok(()),
             _ = terminate.recv() => return Ok(()),
@@ -83,16 +99,16 @@ async fn look(server: &Server) -> Result<Look, Failure> {
         service::outage(server)
     );
     let at = Instant::now();
-    let (metrics, missing) = split_missing(array(metrics?)?);
-    let (stats, _) = split_missing(array(stats?)?);
+    let (metrics, stats) = (array(metrics?)?, array(stats?)?);
+    let (metrics, missing) = split_missing(&metrics);
     let mut nodes: BTreeMap<u64, Numbers> = BTreeMap::new();
-    for row in &metrics {
-        let numbers = nodes.entry(id_of(row)).or_default();
-        numbers.counters = RATES.map(|(_, name)| number(&row["metrics"][name]));
+    for row in all_typed::<NodeMetrics<Value>>(metrics)? {
+        let numbers = nodes.entry(row.node.id).or_default();
+        numbers.counters = RATES.map(|(_, name)| number(&row.metrics[name]));
     }
-    for row in &stats {
-        let numbers = nodes.entry(id_of(row)).or_default();
-        numbers.gauges = GAUGES.map(|(_, name)| number(&row["stats"][name]));
+    for row in all_typed::<NodeStats<'_, Value>>(split_missing(&stats).0)? {
+        let numbers = nodes.entry(row.node.id).or_default();
+        numbers.gauges = GAUGES.map(|(_, name)| number(&row.stats[name]));
     }
     Ok(Look {
         at,
@@ -100,10 +116,6 @@ async fn look(server: &Server) -> Result<Look, Failure> {
         missing,
         outage: outage?,
     })
-}
-
-fn id_of(row: &Value) -> u64 {
-    number(&row["node"]["id"])
 }
 
 fn number(value: &Value) -> u64 {

@@ -1,12 +1,11 @@
 //! The temporary users and roles of a run, which it manages through the HTTP API.
 
-use std::cell::RefCell;
-
-use raftmq_api::client::{Client, ClientError};
-use serde_json::{Value, json};
-
 use super::plan::Login;
-use crate::ctl::output::printable;
+use crate::ctl::{error_of, output::printable, typed};
+use raftmq_api::client::{Client, ClientError};
+use raftmq_api_types::{Policy, UserRow};
+use serde_json::{Value, json};
+use std::cell::RefCell;
 
 /// A request that has failed.
 pub(super) struct ApiFailure {
@@ -39,7 +38,8 @@ impl Directory {
 
     pub async fn requires_login(&self) -> Result<bool, ApiFailure> {
         let policy = self.ask("GET", "", None).await?;
-        Ok(policy["require_login"] == true || policy["require_login_by_setting"] == true)
+        let policy: Policy = typed(&policy).unwrap_or_default();
+        Ok(policy.require_login || policy.require_login_by_setting == Some(true))
     }
 
     /// Adds a role that allows everything below `topic_root`.
@@ -55,8 +55,9 @@ impl Directory {
     pub async fn add_user(&self, name: &str) -> Result<Login, String> {
         let user = json!({"name": name, "roles": [name], "generate_password": true});
         let answer = self.add("users", name, user).await?;
-        let password = answer["password"]
-            .as_str()
+        let password = typed(&answer)
+            .ok()
+            .and_then(|user: UserRow| user.password)
             .ok_or("the HTTP API has not answered with a password")?;
         Ok(Login {
             user_name: Some(name.to_owned()),
@@ -141,8 +142,8 @@ impl Directory {
             let why = match reply.status {
                 401 => "set RAFTMQ_TOKEN to a token that may manage accounts".to_owned(),
                 _ => printable(
-                    answer["message"]
-                        .as_str()
+                    Some(error_of(&answer).message)
+                        .filter(|it| !it.is_empty())
                         .unwrap_or("this is not the API of a node"),
                 ),
             };

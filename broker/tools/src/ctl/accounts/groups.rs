@@ -3,11 +3,12 @@
 use super::{Listing, One, Removal, changes, facts, given, linked, links, path};
 use crate::ctl::{
     Failure,
-    output::{generic::cell, name, table::Table},
+    output::{cells, name, table::Table},
     request::{Server, json},
 };
 use clap::{Args, Subcommand};
-use serde_json::{Value, json as object};
+use raftmq_api_types::GroupRow;
+use serde_json::json as object;
 
 const GROUPS: &str = "/accounts/groups";
 
@@ -68,9 +69,11 @@ pub async fn perform(server: &Server, command: GroupCommand) -> Result<(), Failu
             let group = json(&server.post(GROUPS, &body).await?)?;
             server.show(&group, |_| format!("Added group {}.\n", name(&add.name)))
         }
-        GroupCommand::List(listing) => listing.print(server, GROUPS, Vec::new(), table).await,
+        GroupCommand::List(listing) => {
+            server.show_rows(&listing.rows(server, GROUPS, Vec::new()).await?, table)
+        }
         GroupCommand::Show(one) => {
-            server.show(&server.get(&path("group", &one.name)).await?, details)
+            server.show_as(&server.get(&path("group", &one.name)).await?, details)
         }
         GroupCommand::Set(set) => {
             let body = changes(object!({
@@ -91,23 +94,23 @@ pub async fn perform(server: &Server, command: GroupCommand) -> Result<(), Failu
     }
 }
 
-fn table(groups: &[Value]) -> String {
+fn table(groups: &[GroupRow]) -> String {
     let mut table = Table::new(["name", "roles", "description"]).of_names();
     for group in groups {
-        table.row(vec![
-            cell(&group["name"]),
-            links(&group["roles"]),
-            cell(&group["text_description"]),
+        table.row(cells![
+            group.name,
+            links(&group.roles),
+            group.text_description,
         ]);
     }
     table.render()
 }
 
-fn details(group: &Value) -> String {
+fn details(group: &GroupRow) -> String {
     facts(&[
-        ("Group", cell(&group["name"])),
-        ("Full name", cell(&group["text_name"])),
-        ("Description", cell(&group["text_description"])),
-        ("Roles", links(&group["roles"])),
+        ("Group", group.name.clone()),
+        ("Full name", group.text_name.clone()),
+        ("Description", group.text_description.clone()),
+        ("Roles", links(&group.roles)),
     ])
 }

@@ -7,17 +7,18 @@ mod roles;
 mod tokens;
 mod users;
 
-pub(super) use import::rotation::kept_seconds;
-pub(super) use roles::filter as rule_filter;
-
 use super::{
-    Extent, Failure, Format, Parameters,
+    Failure, Format,
     confirmation::{self, Forecast, Yes},
     encoding::segment,
-    output::{facts, generic::cell, json_line, name, note, print},
+    output::{facts, json_line, name, note, print},
+    plan::Listing,
     request::{Server, Verb},
 };
 use clap::{Args, Subcommand};
+pub(super) use import::rotation::kept_seconds;
+use raftmq_api_types::{LINK_PRIORITY, Link};
+pub(super) use roles::filter as rule_filter;
 use serde_json::{Value, json};
 
 /// The commands for accounts.
@@ -47,35 +48,6 @@ pub async fn perform(server: &Server, order: AccountOrder) -> Result<(), Failure
         AccountOrder::Role(command) => roles::perform(server, command).await,
         AccountOrder::Token(command) => tokens::perform(server, command).await,
         AccountOrder::Accounts(command) => policy::perform(server, command).await,
-    }
-}
-
-/// The length of a list.
-#[derive(Debug, PartialEq, Args)]
-pub struct Listing {
-    /// Print at most this many rows
-    #[arg(long, value_name = "ROWS", conflicts_with = "all")]
-    limit: Option<u32>,
-    /// Print all rows, not only the first page
-    #[arg(long)]
-    all: bool,
-}
-
-impl Listing {
-    async fn print(
-        &self,
-        server: &Server,
-        path: &str,
-        mut conditions: Parameters,
-        table: fn(&[Value]) -> String,
-    ) -> Result<(), Failure> {
-        conditions.extend(self.limit.map(|limit| ("_limit", limit.to_string())));
-        let extent = match self.all {
-            true => Extent::All,
-            false => Extent::OnePage,
-        };
-        let rows = server.rows(path, &conditions, extent).await?;
-        server.show_rows(rows, table)
     }
 }
 
@@ -204,18 +176,11 @@ fn path(kind: &str, name: &str) -> String {
     format!("/accounts/{kind}s/{}", segment(name))
 }
 
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[][..], Vec::as_slice)
-}
-
 /// The names in a list of links, with each priority other than the default.
-fn links(list: &Value) -> String {
-    let shown = items(list).iter().map(|link| {
-        let name = cell(&link["name"]);
-        match link["priority"].as_i64() {
-            None | Some(-1) => name,
-            Some(priority) => format!("{name} ({priority})"),
-        }
+fn links(list: &[Link]) -> String {
+    let shown = list.iter().map(|link| match link.priority {
+        LINK_PRIORITY => link.name.clone(),
+        priority => format!("{} ({priority})", link.name),
     });
     shown.collect::<Vec<_>>().join(", ")
 }
@@ -256,13 +221,14 @@ fn changes(object: Value) -> Result<Value, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::request::sample;
 
     #[test]
     fn a_link_may_have_a_priority() {
         assert_eq!(link("staff=5"), json!({"name": "staff", "priority": 5}));
         assert_eq!(link("ou=staff"), json!("ou=staff"));
         let list = json!([{"name": "a", "priority": 5}, {"name": "b", "priority": -1}]);
-        assert_eq!(links(&list), "a (5), b");
+        assert_eq!(links(&sample::<Vec<_>>(&list)), "a (5), b");
     }
 
     #[test]

@@ -1,18 +1,17 @@
 //! `accounts`: the settings for all accounts, the forecast for required logins, and the audit trail.
 
-use super::{Listing, Yes, changes, facts, given, import, items};
+use super::{Listing, Yes, changes, facts, given, import};
 use crate::ctl::{
     Failure, Format,
-    output::{Page, count, generic::cell, nodes, print, shown_rfc3339, table::Table, terminal},
-    request::{Server, json},
+    output::{Page, cells, count, nodes, or_empty, print, shown_time, table::Table, terminal},
+    request::{Server, json, typed},
 };
 use clap::{Args, Subcommand};
-use serde_json::{Value, json as object};
+use raftmq_api_types::{AuditRow, Defaults, LoginForecast, Policy, Word};
+use serde_json::json as object;
 
 pub const POLICY: &str = "/accounts";
 const FORECAST: &str = "/accounts/forecast";
-/// The actions that have a default.
-const ACTIONS: [&str; 4] = ["publish", "subscribe", "receive", "unsubscribe"];
 const PERMISSIONS: [&str; 2] = ["allow", "deny"];
 
 /// The commands for all accounts.
@@ -67,13 +66,13 @@ pub struct Set {
 
 pub async fn perform(server: &Server, command: AccountsCommand) -> Result<(), Failure> {
     match command {
-        AccountsCommand::Status => server.show(&server.get(POLICY).await?, status),
-        AccountsCommand::Forecast => server.show(&server.get(FORECAST).await?, forecast),
+        AccountsCommand::Status => server.show_as(&server.get(POLICY).await?, status),
+        AccountsCommand::Forecast => server.show_as(&server.get(FORECAST).await?, forecast),
         AccountsCommand::Require(consent) => require(server, &consent).await,
         AccountsCommand::Unrequire => {
             let body = object!({"require_login": false});
             let policy = json(&server.patch(POLICY, &body).await?)?;
-            server.show(&policy, logins)
+            server.show_as(&policy, logins)
         }
         AccountsCommand::Set(set) => {
             let body = changes(object!({
@@ -85,20 +84,20 @@ pub async fn perform(server: &Server, command: AccountsCommand) -> Result<(), Fa
                     "unsubscribe": set.default_unsubscribe,
                 })),
             }))?;
-            server.show(&json(&server.patch(POLICY, &body).await?)?, status)
+            server.show_as(&json(&server.patch(POLICY, &body).await?)?, status)
         }
-        AccountsCommand::Audit(listing) => {
-            listing
-                .print(server, "/accounts/audit", Vec::new(), audit)
-                .await
-        }
+        AccountsCommand::Audit(listing) => server.show_rows(
+            &listing.rows(server, "/accounts/audit", Vec::new()).await?,
+            audit,
+        ),
         AccountsCommand::Import(import) => import::run(server, &import).await,
     }
 }
 
 async fn require(server: &Server, consent: &Yes) -> Result<(), Failure> {
-    let expected = server.get(FORECAST).await?;
-    let is_harmless = expected["count"] == 0 && silent_nodes(&expected).is_empty();
+    let answer = server.get(FORECAST).await?;
+    let expected: LoginForecast = typed(&answer)?;
+    let is_harmless = expected.count == 0 && expected.missing_nodes.is_empty();
     let asks = !is_harmless && consent.asks();
     if asks || server.format() == Format::Text {
         print(&forecast(&expected))?;
@@ -112,31 +111,26 @@ async fn require(server: &Server, consent: &Yes) -> Result<(), Failure> {
             .await?,
     )?;
     if let Some(fields) = policy.as_object_mut() {
-        fields.insert("forecast".to_owned(), expected);
+        fields.insert("forecast".to_owned(), answer);
     }
-    server.show(&policy, logins)
+    server.show_as(&policy, logins)
 }
 
-fn silent_nodes(forecast: &Value) -> Vec<String> {
-    items(&forecast["missing_nodes"])
-        .iter()
-        .map(|node| cell(&node["node_id"]))
-        .collect()
-}
-
-fn forecast(answer: &Value) -> String {
-    let (refused, clients) = (
-        answer["count"].as_u64().unwrap_or_default(),
-        items(&answer["clients"]),
-    );
+fn forecast(answer: &LoginForecast) -> String {
+    let (refused, clients) = (answer.count, &answer.clients);
     let mut text = match refused {
         0 => "No connected client would be refused.\n".to_owned(),
         _ => {
             let mut table =
                 Table::new(["clientid", "node", "username", "address", "listener"]).of_names();
-            for client in clients {
-                let fields = ["clientid", "node_id", "username", "ip_address", "listener"];
-                table.row(fields.map(|field| cell(&client[field])).into());
+            for it in clients {
+                table.row(cells![
+                    it.clientid,
+                    it.node_id,
+                    it.username,
+                    it.ip_address,
+                    it.listener
+                ]);
             }
             let who = count(refused, "connected client has", "connected clients have");
             format!(
@@ -148,7 +142,7 @@ fn forecast(answer: &Value) -> String {
     if let more @ 1.. = refused.saturating_sub(clients.len() as u64) {
         text += &format!("{more} of them are not listed.\n");
     }
-    let silent = silent_nodes(answer);
+    let silent = Vec::from_iter(answer.missing_nodes.iter().map(|it| it.node_id));
     if !silent.is_empty() {
         text += &format!(
             "The clients of {} are unknown: there was no answer.\n",
@@ -158,10 +152,10 @@ fn forecast(answer: &Value) -> String {
     text
 }
 
-fn logins(policy: &Value) -> String {
-    let text = match policy["require_login"] == true {
+fn logins(policy: &Policy) -> String {
+    let text = match policy.require_login {
         true => "Every client needs a login.",
-        false if policy["require_login_by_setting"] == true => {
+        false if policy.require_login_by_setting == Some(true) => {
             "Every client needs a login, because the node has the setting mqtt.require_login."
         }
         false => {
@@ -172,34 +166,36 @@ fn logins(policy: &Value) -> String {
 }
 
 /// The defaults of a policy, as `publish deny, subscribe deny, ...`.
-pub fn defaults(defaults: &Value) -> String {
-    ACTIONS
-        .map(|action| format!("{action} {}", cell(&defaults[action])))
-        .join(", ")
+pub fn defaults(it: &Defaults) -> String {
+    let [publish, subscribe, receive, unsubscribe] =
+        [it.publish, it.subscribe, it.receive, it.unsubscribe]
+            .map(|it| or_empty(it.map(Word::Known)));
+    format!(
+        "publish {publish}, subscribe {subscribe}, receive {receive}, unsubscribe {unsubscribe}"
+    )
 }
 
-fn status(policy: &Value) -> String {
+fn status(policy: &Policy) -> String {
     let facts = facts(&[
-        ("Users", cell(&policy["counts"]["users"])),
-        ("Groups", cell(&policy["counts"]["groups"])),
-        ("Roles", cell(&policy["counts"]["roles"])),
-        ("Tokens", cell(&policy["counts"]["tokens"])),
-        ("Defaults", defaults(&policy["defaults"])),
-        ("Anonymous group", cell(&policy["anonymous_group"])),
+        ("Users", policy.counts.users.to_string()),
+        ("Groups", policy.counts.groups.to_string()),
+        ("Roles", policy.counts.roles.to_string()),
+        ("Tokens", policy.counts.tokens.to_string()),
+        ("Defaults", defaults(&policy.defaults)),
+        ("Anonymous group", or_empty(policy.anonymous_group.as_ref())),
     ]);
     format!("{}\n{facts}", logins(policy))
 }
 
-fn audit(entries: &[Value]) -> String {
+fn audit(entries: &[AuditRow]) -> String {
     let mut table = Table::new(["number", "at", "by", "from", "action"]).of_names();
-    for entry in entries {
-        let at = cell(&entry["at"]);
-        table.row(vec![
-            cell(&entry["number"]),
-            shown_rfc3339(&at).unwrap_or(at),
-            cell(&entry["by"]),
-            cell(&entry["from"]),
-            cell(&entry["action"]),
+    for it in entries {
+        table.row(cells![
+            it.number,
+            shown_time(&it.at),
+            it.by,
+            it.from,
+            it.action
         ]);
     }
     table.render()

@@ -1,21 +1,22 @@
 //! `role`: access rules and limits.
 
-use super::{Listing, One, Removal, changes, facts, given, items, path};
+use super::{Listing, One, Removal, changes, facts, given, path};
 use crate::ctl::{
     Failure, habits,
-    output::{generic::cell, name, table::Table},
-    request::{Server, json},
+    output::{cells, name, table::Table},
+    request::{Server, json, typed},
     streams::measures::size,
 };
 use clap::{Args, Subcommand};
+use raftmq_api_types::{Action, RoleRow, Rule, Word};
 use raftmq_config::ByteCount;
 use raftmq_mqtt::topic;
 use serde_json::{Value, json as object};
 
 const ROLES: &str = "/accounts/roles";
 /// The first matching rule decides, so a denial has a higher priority than a grant.
-const ALLOW_PRIORITY: i64 = 0;
-const DENY_PRIORITY: i64 = 1;
+const ALLOW_PRIORITY: i32 = 0;
+const DENY_PRIORITY: i32 = 1;
 
 /// The commands for roles.
 #[derive(Debug, PartialEq, Subcommand)]
@@ -127,15 +128,15 @@ pub(in crate::ctl) fn filter(text: &str) -> Result<String, String> {
     }
 }
 
-fn is_same_rule(one: &Value, other: &Value) -> bool {
-    one["action"] == other["action"] && one["topic"] == other["topic"]
+fn is_same_rule(one: &Rule, other: &Rule) -> bool {
+    one.action == other.action && one.topic == other.topic
 }
 
 impl Role {
     /// A role has one rule for an action and a filter. Denials have at least `deny_priority`.
-    fn rules(&self, deny_priority: i64) -> Vec<Value> {
-        const ALL: &[&str] = &["publish", "subscribe", "receive"];
-        let mut rules: Vec<Value> = Vec::new();
+    fn rules(&self, deny_priority: i32) -> Vec<Rule> {
+        const ALL: &[Action] = &[Action::Publish, Action::Subscribe, Action::Receive];
+        let mut rules: Vec<Rule> = Vec::new();
         for (filters, actions, allow) in [
             (&self.deny, ALL, false),
             (&self.deny_publish, &ALL[..1], false),
@@ -149,7 +150,12 @@ impl Role {
                 .flat_map(|f| actions.iter().map(move |a| (f, *a)))
             {
                 let priority = if allow { ALLOW_PRIORITY } else { deny_priority };
-                let rule = object!({"action": action, "topic": filter, "allow": allow, "priority": priority});
+                let rule = Rule {
+                    action,
+                    topic: filter.clone(),
+                    allow,
+                    priority,
+                };
                 if !rules.iter().any(|other| is_same_rule(other, &rule)) {
                     rules.push(rule);
                 }
@@ -181,8 +187,8 @@ impl Role {
 
 impl Set {
     /// The body of the PATCH for a role that has the rules `present`.
-    fn changes(&self, present: &[Value]) -> Result<Value, Failure> {
-        let has = |rule: &Value, filter: &String| rule["topic"] == filter.as_str();
+    fn changes(&self, present: &[Rule]) -> Result<Value, Failure> {
+        let has = |rule: &Rule, filter: &String| rule.topic == *filter;
         let mut absent = self.remove_rule.iter();
         if let Some(filter) = absent.find(|filter| !present.iter().any(|rule| has(rule, filter))) {
             let role = name(&self.role.name);
@@ -191,18 +197,18 @@ impl Set {
             return Err(Failure::refused(&text));
         }
         // Imported grants can have any priority.
-        let grants = present.iter().filter(|rule| rule["allow"] == true);
-        let above = grants.filter_map(|rule| Some(rule["priority"].as_i64()? + 1));
-        let added = self.role.rules(above.fold(DENY_PRIORITY, i64::max));
+        let grants = present.iter().filter(|rule| rule.allow);
+        let above = grants.map(|rule| rule.priority.saturating_add(1));
+        let added = self.role.rules(above.fold(DENY_PRIORITY, i32::max));
         let removed = present.iter().filter(|rule| {
             self.remove_rule.iter().any(|filter| has(rule, filter))
                 && !added.iter().any(|new| is_same_rule(new, rule))
         });
         let mut body = self.role.fields();
         body["remove_rules"] = removed
-            .map(|rule| object!({"action": rule["action"], "topic": rule["topic"]}))
+            .map(|rule| object!({"action": rule.action, "topic": rule.topic}))
             .collect();
-        body["add_rules"] = added.into();
+        body["add_rules"] = object!(added);
         changes(body)
     }
 }
@@ -212,17 +218,19 @@ pub async fn perform(server: &Server, command: RoleCommand) -> Result<(), Failur
         RoleCommand::Add(role) => {
             let mut body = role.fields();
             body["name"] = role.name.as_str().into();
-            body["rules"] = role.rules(DENY_PRIORITY).into();
+            body["rules"] = object!(role.rules(DENY_PRIORITY));
             let answer = json(&server.post(ROLES, &given(body)).await?)?;
             server.show(&answer, |_| format!("Added role {}.\n", name(&role.name)))
         }
-        RoleCommand::List(listing) => listing.print(server, ROLES, Vec::new(), table).await,
+        RoleCommand::List(listing) => {
+            server.show_rows(&listing.rows(server, ROLES, Vec::new()).await?, table)
+        }
         RoleCommand::Show(one) => {
-            server.show(&server.get(&path("role", &one.name)).await?, details)
+            server.show_as(&server.get(&path("role", &one.name)).await?, details)
         }
         RoleCommand::Set(set) => {
             let path = path("role", &set.role.name);
-            let body = set.changes(items(&server.get(&path).await?["rules"]))?;
+            let body = set.changes(&typed::<RoleRow>(&server.get(&path).await?)?.rules)?;
             let answer = json(&server.patch(&path, &body).await?)?;
             server.show(&answer, |_| {
                 format!("Changed role {}.\n", name(&set.role.name))
@@ -238,66 +246,62 @@ pub async fn perform(server: &Server, command: RoleCommand) -> Result<(), Failur
 }
 
 /// The limits that are set, with the names of their options.
-fn limits(role: &Value) -> String {
-    let number = |field: &str| role["limits"][field].as_u64().filter(|number| *number > 0);
-    let bytes = |field: &str| Some(ByteCount(usize::try_from(number(field)?).ok()?));
-    let prefix = role["limits"]["topic_prefix"]
-        .as_str()
-        .filter(|text| !text.is_empty());
-    let count = |field: &str| Some(format!("{} {}", field.replace('_', "-"), number(field)?));
-    let set = [
-        count("connections"),
-        count("messages_per_second"),
-        bytes("queue_bytes").map(|size| format!("queue-bytes {size}")),
-        bytes("retained_bytes").map(|size| format!("retained-bytes {size}")),
-        prefix.map(|prefix| format!("topic-prefix {prefix}")),
-        count("subscriptions"),
-        count("offline_sessions"),
-        count("delayed_messages"),
-        count("stream_groups"),
-        (role["limits"]["adds_no_groups"] == true).then(|| "adds-no-groups".to_owned()),
+fn limits(role: &RoleRow) -> String {
+    let limits = &role.limits;
+    let count = |number: Option<u32>| number.filter(|it| *it > 0).map(|it| it.to_string());
+    let size =
+        |bytes: Option<u64>| Some(ByteCount(bytes.filter(|it| *it > 0)? as usize).to_string());
+    let all = [
+        ("connections", count(limits.connections)),
+        ("messages-per-second", count(limits.messages_per_second)),
+        ("queue-bytes", size(limits.queue_bytes)),
+        ("retained-bytes", size(limits.retained_bytes)),
+        (
+            "topic-prefix",
+            limits.topic_prefix.clone().filter(|it| !it.is_empty()),
+        ),
+        ("subscriptions", count(limits.subscriptions)),
+        ("offline-sessions", count(limits.offline_sessions)),
+        ("delayed-messages", count(limits.delayed_messages)),
+        ("stream-groups", count(limits.stream_groups)),
     ];
-    set.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    let set = all
+        .into_iter()
+        .filter_map(|(name, value)| Some(format!("{name} {}", value?)));
+    let adds_none = (limits.adds_no_groups == Some(true)).then(|| "adds-no-groups".to_owned());
+    Vec::from_iter(set.chain(adds_none)).join(", ")
 }
 
-fn table(roles: &[Value]) -> String {
+fn table(roles: &[RoleRow]) -> String {
     let mut table = Table::new(["name", "rules", "limits", "description"]).of_names();
     for role in roles {
-        table.row(vec![
-            cell(&role["name"]),
-            items(&role["rules"]).len().to_string(),
+        table.row(cells![
+            role.name,
+            role.rules.len(),
             limits(role),
-            cell(&role["text_description"]),
+            role.text_description,
         ]);
     }
     table.render()
 }
 
-fn details(role: &Value) -> String {
-    let wildcards = if role["allow_wildcards"] == false {
-        "denied"
-    } else {
-        ""
-    };
+fn details(role: &RoleRow) -> String {
+    let wildcards = if !role.allow_wildcards { "denied" } else { "" };
     let head = facts(&[
-        ("Role", cell(&role["name"])),
-        ("Full name", cell(&role["text_name"])),
-        ("Description", cell(&role["text_description"])),
+        ("Role", role.name.clone()),
+        ("Full name", role.text_name.clone()),
+        ("Description", role.text_description.clone()),
         ("Limits", limits(role)),
         ("Wildcards", wildcards.to_owned()),
     ]);
     let mut rules = Table::new(["priority", "rule", "action", "filter"]);
-    for rule in items(&role["rules"]) {
-        let permission = if rule["allow"] == true {
-            "allow"
-        } else {
-            "deny"
-        };
-        rules.row(vec![
-            cell(&rule["priority"]),
-            permission.to_owned(),
-            cell(&rule["action"]),
-            cell(&rule["topic"]),
+    for rule in &role.rules {
+        let permission = if rule.allow { "allow" } else { "deny" };
+        rules.row(cells![
+            rule.priority,
+            permission,
+            Word::Known(rule.action),
+            rule.topic,
         ]);
     }
     format!("{head}\n{}", rules.render())
@@ -306,6 +310,7 @@ fn details(role: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::request::sample;
     use clap::Parser;
 
     #[derive(Parser)]
@@ -320,12 +325,16 @@ mod tests {
     }
 
     fn shown(rules: &Value) -> Vec<String> {
-        let words = |rule: &Value| {
-            ["priority", "allow", "action", "topic"]
-                .map(|field| cell(&rule[field]))
-                .join(" ")
+        let words = |it: &Rule| {
+            format!(
+                "{} {} {} {}",
+                it.priority,
+                it.allow,
+                Word::Known(it.action),
+                it.topic
+            )
         };
-        items(rules).iter().map(words).collect()
+        sample::<Vec<Rule>>(rules).iter().map(words).collect()
     }
 
     #[test]
@@ -345,7 +354,7 @@ mod tests {
     #[test]
     fn a_new_denial_outranks_imported_grants() {
         let grant = |topic: &str| object!({"action": "publish", "topic": topic, "allow": true, "priority": 7});
-        let present = [grant("a"), grant("#")];
+        let present = [grant("a"), grant("#")].map(|it| sample(&it));
         let body = parsed("--deny-publish a")
             .expect("options")
             .changes(&present)

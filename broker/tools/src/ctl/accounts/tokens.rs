@@ -3,11 +3,12 @@
 use super::{Listing, Removal, for_each};
 use crate::ctl::{
     Failure,
-    output::{generic::cell, name, printable, shown_rfc3339, table::Table},
-    request::{Server, json},
+    output::{cells, name, or_empty, printable, shown_time, table::Table},
+    request::{Server, json, typed},
 };
 use clap::{Args, Subcommand, ValueEnum};
-use serde_json::{Value, json as object};
+use raftmq_api_types::TokenRow;
+use serde_json::json as object;
 
 const TOKENS: &str = "/accounts/tokens";
 
@@ -58,7 +59,7 @@ pub async fn perform(server: &Server, command: TokenCommand) -> Result<(), Failu
             for_each(server, &[add.name], async |one: &str| {
                 let body = object!({"name": one, "scope": scope});
                 let answer = json(&server.post(TOKENS, &body).await?)?;
-                let token = printable(&cell(&answer["token"]));
+                let token = printable(&or_empty(typed::<TokenRow>(&answer)?.token));
                 let text = format!(
                     "Added token {}. Its value, shown only once: {token}\n",
                     name(one)
@@ -67,7 +68,9 @@ pub async fn perform(server: &Server, command: TokenCommand) -> Result<(), Failu
             })
             .await
         }
-        TokenCommand::List(listing) => listing.print(server, TOKENS, Vec::new(), table).await,
+        TokenCommand::List(listing) => {
+            server.show_rows(&listing.rows(server, TOKENS, Vec::new()).await?, table)
+        }
         TokenCommand::Remove(removal) => {
             removal.confirm("token", "All nodes refuse a removed token at once.")?;
             removal.run(server, "token").await
@@ -75,15 +78,11 @@ pub async fn perform(server: &Server, command: TokenCommand) -> Result<(), Failu
     }
 }
 
-fn table(tokens: &[Value]) -> String {
+fn table(tokens: &[TokenRow]) -> String {
     let mut table = Table::new(["name", "scope", "created"]).of_names();
     for token in tokens {
-        let created = cell(&token["created_at"]);
-        table.row(vec![
-            cell(&token["name"]),
-            cell(&token["scope"]).replace('_', "-"),
-            shown_rfc3339(&created).unwrap_or(created),
-        ]);
+        let scope = token.scope.to_string().replace('_', "-");
+        table.row(cells![token.name, scope, shown_time(&token.created_at)]);
     }
     table.render()
 }

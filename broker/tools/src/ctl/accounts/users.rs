@@ -1,13 +1,17 @@
 //! `user`: the users that log in with MQTT.
 
-use super::import::rotation::{Passwd, kept_seconds};
-use super::{Listing, One, Removal, changes, facts, for_each, given, items, linked, links, path};
+use super::{
+    Listing, One, Removal, changes, facts, for_each, given,
+    import::rotation::{Passwd, kept_seconds},
+    linked, links, path,
+};
 use crate::ctl::{
     Failure, habits,
-    output::{count, generic::cell, name, shown_rfc3339, table::Table, warn},
-    request::{Server, json},
+    output::{cells, count, name, or_empty, shown_rfc3339, table::Table, warn},
+    request::{Server, json, typed},
 };
 use clap::{Args, Subcommand};
+use raftmq_api_types::{GroupRow, UserRow};
 use serde_json::{Value, json as object};
 
 const USERS: &str = "/accounts/users";
@@ -162,12 +166,16 @@ pub async fn perform(server: &Server, command: UserCommand) -> Result<(), Failur
             let conditions = conditions
                 .into_iter()
                 .filter_map(|(name, value)| Some((name, value?)));
-            list.listing
-                .print(server, USERS, conditions.collect(), table)
-                .await
+            server.show_rows(
+                &list
+                    .listing
+                    .rows(server, USERS, conditions.collect())
+                    .await?,
+                table,
+            )
         }
         UserCommand::Show(one) => {
-            server.show(&server.get(&path("user", &one.name)).await?, details)
+            server.show_as(&server.get(&path("user", &one.name)).await?, details)
         }
         UserCommand::Set(set) => {
             let body = changes(object!({
@@ -220,7 +228,8 @@ async fn add(server: &Server, users: &Add) -> Result<(), Failure> {
     for_each(server, &users.names, async |one: &str| {
         let mut body = body.clone();
         body["name"] = one.into();
-        let user = json(&server.post(USERS, &body).await?)?;
+        let answer = json(&server.post(USERS, &body).await?)?;
+        let user = typed(&answer)?;
         if !is_warned.replace(true) && lacks_roles(server, &user).await {
             warn(&format!(
                 "without a role, only the defaults of 'raftmq ctl accounts status' apply, which at first deny \
@@ -232,19 +241,19 @@ async fn add(server: &Server, users: &Add) -> Result<(), Failure> {
             warn(&format!("{} has /, + or # in it, so a rule with %u allows it nothing", name(one)));
         }
         let text = told("Added", &user);
-        Ok((user, text))
+        Ok((answer, text))
     })
     .await
 }
 
 /// A group that cannot be read counts as having roles: a failed warning must not cost the password.
-async fn lacks_roles(server: &Server, user: &Value) -> bool {
-    if user["superuser"] == true || !items(&user["roles"]).is_empty() {
+async fn lacks_roles(server: &Server, user: &UserRow) -> bool {
+    if user.superuser || !user.roles.is_empty() {
         return false;
     }
-    for link in items(&user["groups"]) {
-        let group = server.get(&path("group", &cell(&link["name"]))).await;
-        if !group.is_ok_and(|group| items(&group["roles"]).is_empty()) {
+    for link in &user.groups {
+        let group = server.get(&path("group", &link.name)).await;
+        if !group.is_ok_and(|group| typed(&group).is_ok_and(|it: GroupRow| it.roles.is_empty())) {
             return false;
         }
     }
@@ -259,7 +268,7 @@ pub(super) async fn patch(
 ) -> Result<(), Failure> {
     for_each(server, names, async |one: &str| {
         let user = json(&server.patch(&path("user", one), body).await?)?;
-        let text = told(verb, &user);
+        let text = told(verb, &typed(&user)?);
         Ok((user, text))
     })
     .await
@@ -282,32 +291,34 @@ async fn remove(server: &Server, removal: &Removal) -> Result<(), Failure> {
 }
 
 /// A generated password is the last word of the line.
-fn told(verb: &str, user: &Value) -> String {
-    let mut sentence = format!("{verb} user {}.", name(&cell(&user["name"])));
+fn told(verb: &str, user: &UserRow) -> String {
+    let mut sentence = format!("{verb} user {}.", name(&user.name));
     sentence
         .extend(old_until(user).map(|time| format!(" The old password is valid until {time}.")));
-    match user["password"].as_str() {
+    match &user.password {
         Some(password) => format!("{sentence} Password, shown only once: {}\n", name(password)),
         None => sentence + "\n",
     }
 }
 
-fn old_until(user: &Value) -> Option<String> {
-    shown_rfc3339(user["old_password"]["valid_until"].as_str()?)
+fn old_until(user: &UserRow) -> Option<String> {
+    shown_rfc3339(&user.old_password.as_ref()?.valid_until)
 }
 
-fn old_password(user: &Value) -> String {
-    let old = &user["old_password"];
-    let used = match (old["connections"].as_u64(), old["is_new_one_used"] == true) {
-        (Some(number @ 1..), _) => count(number, "connection has it", "connections have it"),
+fn old_password(user: &UserRow) -> String {
+    let Some(old) = &user.old_password else {
+        return String::new();
+    };
+    let used = match (old.connections, old.is_new_one_used) {
+        (number @ 1.., _) => count(number, "connection has it", "connections have it"),
         (_, false) => "the new one was never used".to_owned(),
         (_, true) => "not in use".to_owned(),
     };
     old_until(user).map_or(String::new(), |time| format!("until {time}, {used}"))
 }
 
-fn login(user: &Value) -> String {
-    let ways = match (user["has_password"] == true, user["by_certificate"] == true) {
+fn login(user: &UserRow) -> String {
+    let ways = match (user.has_password, user.by_certificate) {
         (true, true) => "password or certificate",
         (true, false) => "password",
         (false, true) => "certificate",
@@ -316,8 +327,8 @@ fn login(user: &Value) -> String {
     ways.to_owned()
 }
 
-fn state(user: &Value) -> String {
-    let state = match (user["disabled"] == true, user["superuser"] == true) {
+fn state(user: &UserRow) -> String {
+    let state = match (user.disabled, user.superuser) {
         (true, _) => "disabled",
         (false, true) => "superuser",
         (false, false) => "enabled",
@@ -325,7 +336,7 @@ fn state(user: &Value) -> String {
     state.to_owned()
 }
 
-fn table(users: &[Value]) -> String {
+fn table(users: &[UserRow]) -> String {
     let heading = [
         "name",
         "state",
@@ -335,18 +346,18 @@ fn table(users: &[Value]) -> String {
         "roles",
         "groups",
     ];
-    let has_old = users.iter().any(|user| !user["old_password"].is_null());
+    let has_old = users.iter().any(|user| user.old_password.is_some());
     let mut table =
         Table::new(heading.into_iter().chain(has_old.then_some("old password"))).of_names();
     for user in users {
-        let mut cells = vec![
-            cell(&user["name"]),
+        let mut cells = cells![
+            user.name,
             state(user),
             login(user),
-            cell(&user["connections"]),
-            cell(&user["client_id"]),
-            links(&user["roles"]),
-            links(&user["groups"]),
+            user.connections,
+            or_empty(user.client_id.as_ref()),
+            links(&user.roles),
+            links(&user.groups),
         ];
         cells.extend(has_old.then(|| old_password(user)));
         table.row(cells);
@@ -354,17 +365,17 @@ fn table(users: &[Value]) -> String {
     table.render()
 }
 
-fn details(user: &Value) -> String {
+fn details(user: &UserRow) -> String {
     facts(&[
-        ("User", cell(&user["name"])),
-        ("Full name", cell(&user["text_name"])),
-        ("Description", cell(&user["text_description"])),
+        ("User", user.name.clone()),
+        ("Full name", user.text_name.clone()),
+        ("Description", user.text_description.clone()),
         ("State", state(user)),
         ("Login", login(user)),
         ("Old password", old_password(user)),
-        ("Client identifier", cell(&user["client_id"])),
-        ("Roles", links(&user["roles"])),
-        ("Groups", links(&user["groups"])),
-        ("Connections", cell(&user["connections"])),
+        ("Client identifier", or_empty(user.client_id.as_ref())),
+        ("Roles", links(&user.roles)),
+        ("Groups", links(&user.groups)),
+        ("Connections", user.connections.to_string()),
     ])
 }

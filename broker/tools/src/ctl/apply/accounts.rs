@@ -2,11 +2,11 @@
 
 use super::{
     cluster::{Setback, call},
-    plan::{Action, Fields, Step, links},
+    plan::{Action, Step, links},
     wanted::{Kind, Wanted},
 };
-use crate::ctl::{request::Server, streams::typed};
-use serde::Deserialize;
+use crate::ctl::request::{Server, typed};
+use raftmq_api_types::AccountImportReport;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -20,27 +20,6 @@ pub enum Mode<'a> {
     /// With the steps before, which have not been made.
     Compare(&'a [Step]),
     Change,
-}
-
-#[derive(Deserialize)]
-struct Answer {
-    #[serde(default)]
-    differences: Vec<Difference>,
-    refused: Vec<Refused>,
-}
-
-#[derive(Deserialize)]
-struct Difference {
-    kind: String,
-    name: String,
-    is_new: bool,
-    fields: Fields,
-}
-
-#[derive(Deserialize)]
-struct Refused {
-    name: String,
-    message: String,
 }
 
 /// The additions and changes of all accounts, and the mistakes.
@@ -111,10 +90,11 @@ pub async fn send(
         _ => json!(objects),
     };
     let answer: Value = call(server, "POST", "/accounts/import", Some(&body)).await?;
-    let answer: Answer = typed(&answer)?;
+    let answer: AccountImportReport<'_> = typed(&answer)?;
     let own = answer
         .differences
         .into_iter()
+        .flatten()
         .filter(|it| it.kind == kind.word());
     let steps = own.map(|it| {
         let action = if it.is_new {

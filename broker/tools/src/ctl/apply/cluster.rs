@@ -11,9 +11,10 @@ use crate::ctl::{
     Extent, Failure,
     encoding::{query, segment},
     output::{generic::cell, warn},
-    request::{Server, json},
+    request::{Server, error_of, json},
     streams::FRESH,
 };
+use raftmq_api_types::{Code, ErrorBody};
 use serde_json::{Value, json as object};
 
 /// Why an attempt has ended.
@@ -46,17 +47,17 @@ pub async fn call(
     let reply = server.try_patiently(method, path, body.as_deref()).await;
     let reply = reply.map_err(Setback::Passing)?;
     let answer = json(&reply).unwrap_or_default();
-    let (code, message) = (cell(&answer["code"]), cell(&answer["message"]));
+    let ErrorBody { code, message } = error_of(&answer);
     match reply.status {
         200..=299 => Ok(answer),
-        _ if code == "unknown_path" || message.contains("unknown variant `update`") => {
+        _ if code == Code::UnknownPath.name() || message.contains("unknown variant `update`") => {
             Err(Setback::Passing(Failure::refused(
                 "the node has an older version: apply needs 0.3.0",
             )))
         }
         404 if method == "DELETE" => Ok(Value::Null),
         404 | 429 | 502..=504 => Err(Setback::Passing(server.refusal(&reply))),
-        _ if code == "change_refused" || code.ends_with("_exists") => {
+        _ if code == Code::ChangeRefused.name() || code.ends_with("_exists") => {
             Err(Setback::Passing(server.refusal(&reply)))
         }
         _ => Err(server.refusal(&reply).into()),

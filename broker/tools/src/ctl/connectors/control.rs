@@ -5,10 +5,11 @@ use crate::ctl::{
     Failure,
     confirmation::{self, Forecast, Yes},
     output::{Page, count, list, name},
-    request::{Server, Verb, json},
-    streams::{place, typed},
+    request::{Server, Verb, json, typed},
+    streams::place,
 };
 use clap::Args;
+use raftmq_api_types::ConnectorRow;
 use serde_json::{Value, json as object};
 
 pub async fn pause(server: &Server, connector: &str) -> Result<(), Failure> {
@@ -30,7 +31,7 @@ async fn order(
             .post(&format!("{}/{verb}", path(connector)), &body)
             .await?,
     )?;
-    let Connector { lag, remarks, .. } = typed(&answer)?;
+    let ConnectorRow { lag, remarks, .. } = typed(&answer)?;
     let mut sentences = vec![format!("{done} connector {}.", name(connector))];
     sentences.extend(remarks);
     sentences.extend((lag > 0).then(|| count(lag, "message waits.", "messages wait.")));

@@ -5,13 +5,12 @@ use crate::ctl::{
     Failure, Format,
     confirmation::Yes,
     output::{count, facts, json_line, note, print, shown_rfc3339},
-    request::{Server, Verb, json},
-    streams::typed,
+    request::{Server, Verb, json, typed},
 };
 use clap::Args;
+use raftmq_api_types::{DeadLetter, DeadLetterCount, DeadLetterPage};
 use raftmq_mqtt::text::{Keep, shortened};
-use serde::Deserialize;
-use serde_json::{Value, json as object};
+use serde_json::json as object;
 
 /// The text shows this much of a payload.
 const PAYLOAD_CHARS_MAX: usize = 200;
@@ -33,13 +32,6 @@ pub struct Read {
     all: bool,
 }
 
-#[derive(Deserialize)]
-struct Page {
-    items: Vec<Value>,
-    next: u64,
-    at_end: bool,
-}
-
 impl Read {
     pub(super) async fn run(self, server: &Server) -> Result<(), Failure> {
         let limit = if self.all { u64::MAX } else { self.limit };
@@ -50,10 +42,11 @@ impl Read {
                 path(&self.name),
                 limit - printed
             );
-            let page: Page = typed(&server.get(&path).await?)?;
-            for letter in &page.items {
+            let answer = server.get(&path).await?;
+            let page: DeadLetterPage<'_> = typed(&answer)?;
+            for (index, letter) in page.items.iter().enumerate() {
                 print(&match server.format() {
-                    Format::Json => json_line(letter),
+                    Format::Json => json_line(&answer["items"][index]),
                     Format::Text => text(letter) + "\n",
                 })?;
             }
@@ -76,23 +69,23 @@ impl Read {
     }
 }
 
-fn text(letter: &Value) -> String {
-    let field = |name: &str| letter[name].as_str().unwrap_or_default();
-    let payload = shortened(field("payload"), Keep::Chars(PAYLOAD_CHARS_MAX), "…");
+fn text(letter: &DeadLetter<'_>) -> String {
+    let message = &letter.message;
+    let form = if message.encoding == "base64" {
+        "base64"
+    } else {
+        "payload"
+    };
     facts(&[
-        ("number", letter["number"].to_string()),
-        ("reason", field("reason").to_owned()),
-        ("received", shown_rfc3339(field("time")).unwrap_or_default()),
-        ("source", field("source_id").to_owned()),
-        ("topic", field("topic").to_owned()),
-        ("client", field("clientid").to_owned()),
+        ("number", letter.number.to_string()),
+        ("reason", letter.reason.to_owned()),
+        ("received", shown_rfc3339(&message.time).unwrap_or_default()),
+        ("source", letter.source_id.unwrap_or_default().to_owned()),
+        ("topic", message.topic.to_owned()),
+        ("client", message.clientid.to_owned()),
         (
-            if field("encoding") == "base64" {
-                "base64"
-            } else {
-                "payload"
-            },
-            payload,
+            form,
+            shortened(&message.payload, Keep::Chars(PAYLOAD_CHARS_MAX), "…"),
         ),
     ])
 }
@@ -128,7 +121,7 @@ impl Chosen {
         };
         let path = format!("{}/dead-letters/{order}", path(&self.name));
         let answer = json(&server.post(&path, &body).await?)?;
-        let letters = letters(answer["count"].as_u64().unwrap_or(0));
+        let letters = letters(typed::<DeadLetterCount>(&answer)?.count);
         let moved = match self.numbers.is_empty() {
             true => "",
             false => " Others with lower numbers get new numbers.",
@@ -163,7 +156,7 @@ impl Discard {
             }
         };
         let answer = json(&reply)?;
-        let letters = letters(answer["count"].as_u64().unwrap_or(0));
+        let letters = letters(typed::<DeadLetterCount>(&answer)?.count);
         server.show(&answer, |_| format!("Discarded {letters}.\n"))
     }
 }

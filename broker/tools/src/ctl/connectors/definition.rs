@@ -5,8 +5,8 @@ use crate::ctl::{
     Failure,
     encoding::query,
     output::{Page, name},
-    request::{Server, json},
-    streams::{place, typed},
+    request::{Server, json, typed},
+    streams::place,
 };
 use clap::{ArgGroup, Args};
 use raftmq_api::client::Reply;
@@ -91,7 +91,7 @@ impl Set {
         }
         let mut changes = self.settings.fields()?;
         if !self.unset.is_empty() {
-            let old = Connector::get(server, &self.name).await?.definition;
+            let old = object!(Connector::get(server, &self.name).await?.definition);
             for key in &self.unset {
                 *place_of(&old, key, &mut changes)? = Value::Null;
             }

@@ -3,9 +3,12 @@
 mod control;
 mod dead_letters;
 mod definition;
+mod help;
 mod settings;
 mod status;
 mod trial;
+
+pub use help::with_settings;
 
 pub(super) use settings::mapping;
 

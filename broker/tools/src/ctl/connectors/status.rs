@@ -3,43 +3,27 @@
 use super::{CONNECTORS, path};
 use crate::ctl::{
     Failure,
-    output::{Page, count, facts, list as listed, shown_rfc3339, table::Table},
-    request::Server,
+    output::{Page, count, facts, list as listed, or_empty, shown_rfc3339, table::Table},
+    request::{Server, typed},
     streams::{
-        FRESH, Items,
+        FRESH,
         measures::{percent, shown_age, shown_size},
-        typed,
     },
 };
+use raftmq_api_types::{ConnectorList, ConnectorRow, Word};
+use raftmq_connector_api::{Direction, SecretSource, WhenFull};
 use serde::Deserialize;
-use serde_json::Value;
 
 /// A connector, as the API shows it.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub struct Connector {
-    pub name: String,
-    pub state: String,
-    state_since: Option<String>,
-    node: Option<u64>,
-    pub lag: u64,
-    lag_seconds: u64,
-    lag_bytes: u64,
-    max_bytes: u64,
-    is_full: bool,
-    sent: u64,
-    #[serde(default)]
-    skipped: u64,
-    last_sent_at: Option<String>,
-    missed: u64,
-    pub dead_letters: u64,
-    dead_letters_to_resend: u64,
-    last_error: Option<String>,
-    last_error_at: Option<String>,
-    created_at: String,
-    defined_by: Option<String>,
-    pub definition: Value,
-    pub remarks: Vec<String>,
+#[derive(Deserialize)]
+pub struct Connector(pub ConnectorRow);
+
+impl std::ops::Deref for Connector {
+    type Target = ConnectorRow;
+
+    fn deref(&self) -> &ConnectorRow {
+        &self.0
+    }
 }
 
 impl Connector {
@@ -47,32 +31,22 @@ impl Connector {
         typed(&server.get(&(path(name) + FRESH)).await?)
     }
 
-    fn text(&self, field: &str) -> &str {
-        self.definition[field].as_str().unwrap_or_default()
-    }
-
     fn is_inbound(&self) -> bool {
-        self.text("direction") == "in"
+        self.definition.direction == Direction::In
     }
 
     /// Whether its unsent messages end with it.
     pub fn has_own_stream(&self) -> bool {
-        !self.is_inbound() && self.text("stream").is_empty()
-    }
-
-    fn topics(&self) -> Vec<&str> {
-        self.definition["topics"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_str)
-            .collect()
+        !self.is_inbound() && self.definition.stream.is_none()
     }
 
     /// A sentence about its source and its destination.
     pub fn purpose(&self) -> String {
-        let (url, topics) = (self.text("url"), listed(&self.topics()));
-        match (self.text("stream"), &*topics) {
+        let (url, topics) = (&self.definition.url, listed(&self.definition.topics));
+        match (
+            self.definition.stream.as_deref().unwrap_or_default(),
+            &*topics,
+        ) {
             _ if self.is_inbound() => format!("It publishes the messages of {url}."),
             ("", topics) => format!("It sends {topics} to {url}."),
             (stream, "") => format!("It sends the stream {stream} to {url}."),
@@ -82,9 +56,9 @@ impl Connector {
 
     /// A sentence about the limit of its own stream.
     pub fn buffer(&self) -> Option<String> {
-        let then = match self.text("when_full") {
-            "drop" => "the oldest ones are dropped",
-            _ => "publishers are refused",
+        let then = match self.definition.when_full {
+            WhenFull::Drop => "the oldest ones are dropped",
+            WhenFull::Refuse => "publishers are refused",
         };
         let size = shown_size(self.max_bytes);
         self.has_own_stream()
@@ -124,7 +98,7 @@ impl Connector {
         let error = time(&self.last_error_at).zip(self.last_error.as_ref());
         vec![
             ("name", self.name.clone()),
-            ("state", format!("{}{node}{since}", self.state)),
+            ("state", format!("{}{node}{since}", Word::Known(self.state))),
             ("lag", count(self.lag, "message", "messages") + &oldest),
             ("unsent size", unless_0(self.max_bytes, size)),
             ("sent", self.sent.to_string()),
@@ -152,65 +126,36 @@ impl Connector {
     }
 
     fn definition_facts(&self) -> Vec<(&'static str, String)> {
-        let given = |field: &str| {
-            Some(&self.definition[field])
-                .filter(|it| !it.is_null())
-                .map(Value::to_string)
-        };
-        let entries = |field: &str| self.definition[field].as_object().into_iter().flatten();
+        let it = &self.definition;
+        let when_full = self.has_own_stream().then_some(Word::Known(it.when_full));
+        let timeout = it.timeout_seconds.map(|seconds| shown_age(seconds.into()));
         let mut lines = vec![
             (
                 if self.is_inbound() { "from" } else { "to" },
-                self.text("url").to_owned(),
+                it.url.clone(),
             ),
-            ("topics", self.topics().join(", ")),
-            ("stream", self.text("stream").to_owned()),
-            (
-                "when full",
-                if self.has_own_stream() {
-                    self.text("when_full")
-                } else {
-                    ""
-                }
-                .to_owned(),
-            ),
-            (
-                "batch messages",
-                given("batch_messages").unwrap_or_default(),
-            ),
-            (
-                "timeout",
-                self.definition["timeout_seconds"]
-                    .as_u64()
-                    .map(shown_age)
-                    .unwrap_or_default(),
-            ),
+            ("topics", it.topics.join(", ")),
+            ("stream", or_empty(it.stream.as_ref())),
+            ("when full", or_empty(when_full)),
+            ("batch messages", or_empty(it.batch_messages)),
+            ("timeout", or_empty(timeout)),
         ];
-        let setting = |(name, value): (&String, &Value)| {
-            format!("{name}={}", value.as_str().unwrap_or_default())
-        };
-        lines.extend(entries("settings").map(|entry| ("setting", setting(entry))));
-        lines.extend(entries("secrets").map(|(name, source)| {
-            let place = ["file", "variable"]
-                .into_iter()
-                .find_map(|kind| Some((kind, source[kind].as_str()?)));
-            let stored = if source["value"] == "" {
-                "without a value: set it"
-            } else {
-                "stored in the cluster"
+        lines.extend(
+            (it.settings.iter()).map(|(name, value)| ("setting", format!("{name}={value}"))),
+        );
+        lines.extend(it.secrets.iter().map(|(name, source)| {
+            let place = match source {
+                SecretSource::File(path) => &format!("from the file {path}"),
+                SecretSource::Variable(name) => &format!("from the variable {name}"),
+                SecretSource::Value(it) if it.expose().is_empty() => "without a value: set it",
+                SecretSource::Value(_) => "stored in the cluster",
             };
-            let place = place.map_or(stored.to_owned(), |(kind, at)| {
-                format!("from the {kind} {at}")
-            });
             ("secret", format!("{name}, {place}"))
         }));
         lines.extend([
-            ("mapping", given("mapping").unwrap_or_default()),
-            ("defined by", self.defined_by.clone().unwrap_or_default()),
-            (
-                "created",
-                shown_rfc3339(&self.created_at).unwrap_or_default(),
-            ),
+            ("mapping", or_empty(it.mapping.as_ref())),
+            ("defined by", or_empty(self.defined_by.as_ref())),
+            ("created", or_empty(shown_rfc3339(&self.created_at))),
         ]);
         lines
     }
@@ -218,7 +163,12 @@ impl Connector {
 
 pub async fn list(server: &Server) -> Result<(), Failure> {
     let answer = server.get(CONNECTORS).await?;
-    let connectors = typed::<Items<Connector>>(&answer)?.items;
+    let connectors = Vec::from_iter(
+        typed::<ConnectorList>(&answer)?
+            .items
+            .into_iter()
+            .map(Connector),
+    );
     server.show(&answer, |_| table(&connectors) + &errors(&connectors))
 }
 
@@ -237,7 +187,7 @@ fn table(connectors: &[Connector]) -> String {
     for connector in connectors {
         table.row(vec![
             connector.name.clone(),
-            connector.state.clone(),
+            Word::Known(connector.state).to_string(),
             connector
                 .node
                 .map_or("-".to_owned(), |node| node.to_string()),
@@ -248,7 +198,7 @@ fn table(connectors: &[Connector]) -> String {
             format!(
                 "{} {}",
                 if connector.is_inbound() { "from" } else { "to" },
-                connector.text("url")
+                connector.definition.url
             ),
         ]);
     }
@@ -257,9 +207,7 @@ fn table(connectors: &[Connector]) -> String {
 
 /// A paragraph for each connector that fails now, or has skipped messages.
 fn errors(connectors: &[Connector]) -> String {
-    let failing = connectors
-        .iter()
-        .filter(|it| ["retrying", "misconfigured", "held"].contains(&&*it.state));
+    let failing = connectors.iter().filter(|it| it.state.is_failing());
     let paragraph = |it: &Connector| {
         Some(
             Page::of_terminal().paragraph("", &format!("{}: {}", it.name, it.last_error.as_ref()?)),
@@ -293,12 +241,12 @@ mod tests {
 
     #[test]
     fn an_error_of_the_target_cannot_control_the_terminal() {
-        let connector = Connector {
-            state: "held".into(),
+        let connector = Connector(ConnectorRow {
+            state: raftmq_api_types::ConnectorState::Held,
             last_error: Some("bad value \u{1b}[2J".into()),
             last_error_at: Some("2026-12-24T18:00:00Z".into()),
-            ..Connector::default()
-        };
+            ..ConnectorRow::default()
+        });
         for text in [facts(&connector.state_facts()), errors(&[connector])] {
             assert!(text.contains("\\u{1b}[2J"), "{text}");
         }

@@ -3,13 +3,12 @@
 use crate::ctl::{
     Failure,
     output::{Page, json_line},
-    request::{Server, json},
-    streams::typed,
+    request::{Server, json, typed},
     text_file,
 };
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
-use serde::Deserialize;
+use raftmq_api_types::ConnectorTestResult;
 use serde_json::{Value, json as object};
 use std::path::Path;
 
@@ -41,15 +40,6 @@ impl Test {
     }
 }
 
-/// The API's result of a test.
-#[derive(Deserialize)]
-struct Outcome {
-    connected: bool,
-    remarks: Vec<String>,
-    output: Option<Vec<Value>>,
-    dead_letter: Option<String>,
-}
-
 /// Sends a request to `/connector-test`, and prints the result. `sample` is empty, or a topic and a payload.
 pub(super) async fn run(
     server: &Server,
@@ -73,7 +63,7 @@ pub(super) async fn run(
         }
     };
     let answer = json(&server.post("/connector-test", &request).await?)?;
-    let outcome: Outcome = typed(&answer)?;
+    let outcome: ConnectorTestResult = typed(&answer)?;
     server.show(&answer, |_| text(&outcome))?;
     outcome.dead_letter.map_or(Ok(()), |reason| {
         Err(Failure::refused(&format!(
@@ -82,7 +72,7 @@ pub(super) async fn run(
     })
 }
 
-fn text(outcome: &Outcome) -> String {
+fn text(outcome: &ConnectorTestResult) -> String {
     let verdict = match outcome.connected {
         true => "The definition and the connection are good. Nothing was changed.",
         false => "The definition is good; the connection was not tested. Nothing was changed.",

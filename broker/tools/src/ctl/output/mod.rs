@@ -11,7 +11,7 @@ mod time;
 
 pub use page::{Colour, Page};
 pub use printable::{json, json_line, name, printable};
-pub use time::{shown_ms, shown_rfc3339};
+pub use time::{shown_ms, shown_rfc3339, shown_time};
 
 use super::Failure;
 use std::io::Write;
@@ -40,6 +40,17 @@ pub fn facts(lines: &[(&str, String)]) -> String {
     lines
         .map(|(name, value)| format!("{name:width$}  {}\n", printable(value)))
         .collect()
+}
+
+/// The cells of a table's row.
+macro_rules! cells {
+    ($($cell:expr),* $(,)?) => { vec![$($cell.to_string()),*] };
+}
+pub(crate) use cells;
+
+/// A value that may be absent, as text.
+pub fn or_empty(value: Option<impl ToString>) -> String {
+    value.map(|it| it.to_string()).unwrap_or_default()
 }
 
 /// `1 client`, `2 clients`.

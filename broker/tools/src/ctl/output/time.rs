@@ -19,6 +19,11 @@ fn shown(time: Timestamp, zone: TimeZone) -> String {
     time.to_zoned_datetime(zone).strftime(FORMAT).to_string()
 }
 
+/// A time of the API in the local zone, or else as it is.
+pub fn shown_time(text: &str) -> String {
+    shown_rfc3339(text).unwrap_or_else(|| text.to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,10 +6,11 @@ use crate::ctl::{
     confirmation::{self, Forecast, Yes},
     encoding::query,
     output::{count, json, name, print},
-    request::{Server, Verb},
+    request::{Server, Verb, typed},
 };
 use clap::Args;
-use serde_json::{Value, json as object};
+use raftmq_api_types::StreamDeadLetters;
+use serde_json::json as object;
 
 /// One group of one stream.
 #[derive(Debug, PartialEq, Args)]
@@ -32,20 +33,20 @@ impl Group {
         format!("{}/dead-letters{order}{query}", path(&self.stream))
     }
 
-    async fn page(&self, server: &Server, from: u64) -> Result<Value, Failure> {
-        server
-            .get(&format!(
-                "{}&from={from}&_consistency=leader",
-                self.address("")
-            ))
-            .await
+    async fn page(&self, server: &Server, from: u64) -> Result<StreamDeadLetters, Failure> {
+        typed(
+            &server
+                .get(&format!(
+                    "{}&from={from}&_consistency=leader",
+                    self.address("")
+                ))
+                .await?,
+        )
     }
 
     /// `3 dead letters of group billing`.
     async fn letters(&self, server: &Server) -> Result<String, Failure> {
-        let number = self.page(server, u64::MAX).await?["count"]
-            .as_u64()
-            .unwrap_or(0);
+        let number = self.page(server, u64::MAX).await?.count;
         Ok(format!(
             "{} of group {}",
             count(number, "dead letter", "dead letters"),
@@ -57,10 +58,10 @@ impl Group {
         let mut next = Some(0);
         while let Some(from) = next {
             let page = self.page(server, from).await?;
-            for letter in page["items"].as_array().into_iter().flatten() {
-                print(&(json(&letter.to_string()) + "\n"))?;
+            for letter in &page.items {
+                print(&(json(letter.get()) + "\n"))?;
             }
-            next = page["next"].as_u64();
+            next = page.next;
         }
         Ok(())
     }

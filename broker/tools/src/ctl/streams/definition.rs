@@ -3,18 +3,17 @@
 use super::{
     STREAMS, filter,
     measures::{age, shown_age, shown_size, size},
-    path,
-    status::Stream,
-    typed,
+    path, status,
 };
 use crate::ctl::{
     Failure,
     confirmation::{self, Forecast, Yes},
     output::{Page, count, list, name, warn},
-    request::{Server, Verb, json},
+    request::{Server, Verb, json, typed},
 };
 use clap::{ArgGroup, Args, ValueEnum};
 use raftmq_api::client::Reply;
+use raftmq_api_types::StreamRow;
 use serde::Serialize;
 use serde_json::{Value, json as object};
 
@@ -84,7 +83,7 @@ pub struct Change {
 impl Change {
     pub(super) async fn run(self, server: &Server) -> Result<(), Failure> {
         if self.consent.asks() {
-            let sentences = self.losses(&Stream::get(server, &self.name).await?);
+            let sentences = self.losses(&status::get(server, &self.name).await?);
             let question = format!("Change stream {}?", name(&self.name));
             if !sentences.is_empty() {
                 confirmation::ask(&Forecast {
@@ -100,7 +99,7 @@ impl Change {
     }
 
     /// A sentence for each change that costs messages.
-    fn losses(&self, stream: &Stream) -> Vec<String> {
+    fn losses(&self, stream: &StreamRow) -> Vec<String> {
         let Settings {
             topics,
             max_age_seconds,
@@ -109,12 +108,12 @@ impl Change {
         } = &self.settings;
         let mut sentences = Vec::new();
         if let Some(limit) = max_bytes.filter(|limit| *limit < stream.bytes) {
-            let (content, limit) = (stream.content(), shown_size(limit));
+            let (content, limit) = (status::content(stream), shown_size(limit));
             sentences.push(format!(
                 "The stream holds {content}. It can lose the oldest ones, down to {limit}."
             ));
         }
-        let oldest = stream.age_seconds().unwrap_or(0);
+        let oldest = status::age_seconds(stream).unwrap_or(0);
         if let Some(limit) = max_age_seconds.filter(|limit| (1..oldest).contains(limit)) {
             let (oldest, limit) = (shown_age(oldest), shown_age(limit));
             sentences.push(format!(
@@ -132,7 +131,7 @@ impl Change {
 
 fn show_definition(server: &Server, verb: &str, reply: &Reply) -> Result<(), Failure> {
     let answer = json(reply)?;
-    let stream: Stream = typed(&answer)?;
+    let stream: StreamRow = typed(&answer)?;
     for warning in &stream.warnings {
         warn(warning);
     }
@@ -145,7 +144,7 @@ fn show_definition(server: &Server, verb: &str, reply: &Reply) -> Result<(), Fai
         format!("{verb} stream {}.", name(&stream.name)),
         format!(
             "It keeps {topics} {age}. At {size} it {}.",
-            stream.when_full()
+            status::when_full(&stream)
         ),
     ];
     server.show(&answer, |_| Page::of_terminal().sentences(&sentences))
@@ -190,8 +189,11 @@ impl Removal {
         if !self.consent.asks() {
             return Ok(());
         }
-        let stream = Stream::get(server, &self.name).await?;
-        let mut sentences = vec![format!("All nodes delete {} for good.", stream.content())];
+        let stream = status::get(server, &self.name).await?;
+        let mut sentences = vec![format!(
+            "All nodes delete {} for good.",
+            status::content(&stream)
+        )];
         if stream.readers > 0 {
             let readers = count(stream.readers, "reader", "readers");
             sentences.push(format!(

@@ -13,8 +13,6 @@ pub(super) use copying::with_copy_progress;
 use super::{Failure, encoding::segment, habits, request::Server};
 use clap::{Args, Subcommand};
 use raftmq_mqtt::{stream_filter::Start, topic};
-use serde::Deserialize;
-use serde_json::Value;
 
 const STREAMS: &str = "/streams";
 /// Asks for an answer that includes every acknowledged change. It needs a leader.
@@ -111,18 +109,8 @@ pub(super) async fn perform(server: &Server, command: StreamCommand) -> Result<(
     }
 }
 
-/// A list of the API.
-#[derive(Deserialize)]
-pub(super) struct Items<T> {
-    pub items: Vec<T>,
-}
-
 fn path(name: &str) -> String {
     format!("{STREAMS}/{}", segment(name))
-}
-
-pub(super) fn typed<'a, T: Deserialize<'a>>(answer: &'a Value) -> Result<T, Failure> {
-    T::deserialize(answer).map_err(|error| Failure::Unreadable(error.to_string()))
 }
 
 pub(super) fn filter(text: &str) -> Result<String, String> {

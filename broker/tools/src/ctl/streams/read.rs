@@ -3,18 +3,19 @@
 //! The command reads pages up to the end of the stream. With `--follow` it then takes server-sent events. After any
 //! failure it reads pages again, from the number behind the last message that it has printed.
 
-use super::{FRESH, filter, path, place, status::Stream};
+use super::{FRESH, filter, path, place, status};
 use crate::ctl::{
     Failure,
     encoding::query,
     event_source::{Event, EventSource},
     output::{count, json, name, note, print, terminal, warn},
-    request::Server,
+    request::{Server, typed},
 };
 use clap::Args;
 use raftmq_api::client::Reply;
+use raftmq_api_types::StreamRow;
+use raftmq_api_types::{StreamEnd, StreamGap, StreamMessage, StreamPage};
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -50,33 +51,6 @@ pub struct Read {
     follow: bool,
 }
 
-#[derive(Deserialize)]
-struct Page<'a> {
-    #[serde(borrow)]
-    items: Vec<&'a RawValue>,
-    next: u64,
-    gap: u64,
-    at_end: bool,
-}
-
-/// The data of the event `message`.
-#[derive(Deserialize)]
-struct Numbered {
-    sequence: u64,
-}
-
-/// The data of the event `gap`.
-#[derive(Deserialize)]
-struct Gap {
-    count: u64,
-}
-
-/// The data of the event `ended`.
-#[derive(Deserialize)]
-struct Ended {
-    message: String,
-}
-
 /// The reason why reading has stopped early.
 enum Stop {
     /// A later attempt, or another node, can succeed.
@@ -98,7 +72,7 @@ struct Reading {
     wish: Read,
     server: Server,
     /// The stream when the command began.
-    stream: Stream,
+    stream: StreamRow,
     /// The number of the next message. `None` until a node has resolved `--from`.
     next: Option<u64>,
     remaining: u64,
@@ -109,7 +83,7 @@ struct Reading {
 impl Read {
     pub(super) async fn run(self, server: &Server) -> Result<(), Failure> {
         let mut reading = Reading {
-            stream: Stream::get(server, &self.name).await?,
+            stream: status::get(server, &self.name).await?,
             server: server.clone(),
             next: None,
             remaining: self.limit.unwrap_or(u64::MAX),
@@ -161,7 +135,7 @@ impl Reading {
 
     /// Follows the stream on one node, up to the limit.
     async fn attempt(&mut self) -> Result<(), Stop> {
-        let stream: Stream = parsed(&self.get(&(path(&self.wish.name) + FRESH)).await?.body)?;
+        let stream: StreamRow = parsed(&self.get(&(path(&self.wish.name) + FRESH)).await?.body)?;
         // The numbers of the new stream begin at 1 again.
         if stream.created_at != self.stream.created_at {
             let why = format!("stream {} was deleted and added again", name(&stream.name));
@@ -179,7 +153,7 @@ impl Reading {
         loop {
             let limit = self.remaining.min(PAGE_MESSAGES).to_string();
             let reply = self.get(&self.address("messages", Some(&limit))).await?;
-            let page: Page = parsed(&reply.body)?;
+            let page: StreamPage = parsed(&reply.body)?;
             report_gap(page.gap);
             let lines: String = page
                 .items
@@ -225,19 +199,21 @@ impl Reading {
     fn take(&mut self, event: &Event) -> Result<(), Stop> {
         match &*event.name {
             "message" => {
-                let message: Numbered = parsed(event.data.as_bytes())?;
+                let message = parsed(event.data.as_bytes())?;
+                let message: StreamMessage<'_> = typed(&message)?;
                 print(&(json(&event.data) + "\n"))?;
                 self.next = Some(message.sequence.saturating_add(1));
                 self.remaining -= 1;
             }
             "gap" => {
-                let gap: Gap = parsed(event.data.as_bytes())?;
+                let gap: StreamGap = parsed(event.data.as_bytes())?;
                 report_gap(gap.count);
                 self.next = self.next.map(|next| next.saturating_add(gap.count));
             }
             "ended" => {
-                let ended: Ended = parsed(event.data.as_bytes())?;
-                return Err(Stop::ForNow(Failure::refused(&ended.message)));
+                let ended = parsed(event.data.as_bytes())?;
+                let ended: StreamEnd<'_> = typed(&ended)?;
+                return Err(Stop::ForNow(Failure::refused(ended.message)));
             }
             _ => {}
         }

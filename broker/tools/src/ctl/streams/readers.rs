@@ -1,43 +1,20 @@
 //! `stream readers`, `seek` and `forget`: the readers whose positions the cluster keeps.
 
-use super::{FRESH, Items, measures::shown_age, path, place, typed};
+use super::{FRESH, measures::shown_age, path, place};
 use crate::ctl::{
     Failure,
     confirmation::{self, Forecast, Yes},
     encoding::query,
     output::{count, list as listed, name, table::Table, warn},
-    request::{Server, Verb},
+    request::{Server, Verb, typed},
 };
 use clap::Args;
-use serde::Deserialize;
+use raftmq_api_types::{StreamReader, StreamReaderList};
 use serde_json::{Value, json as object};
 
-/// A reader, as the API shows it.
-#[derive(Deserialize)]
-pub struct ReaderRow {
-    kind: String,
-    name: String,
-    filter: String,
-    position: u64,
-    lag: u64,
-    lag_seconds: u64,
-    missed: u64,
-    in_flight: u64,
-    connected: bool,
-    at_risk: bool,
-    #[serde(default)]
-    max_deliveries: u32,
-    #[serde(default)]
-    dead_letters: u64,
-    #[serde(default)]
-    username: String,
-}
-
-impl ReaderRow {
-    fn state(&self) -> String {
-        let lag = count(self.lag, "message", "messages");
-        format!("It is at number {}, {lag} behind the end.", self.position)
-    }
+fn state(reader: &StreamReader) -> String {
+    let lag = count(reader.lag, "message", "messages");
+    format!("It is at number {}, {lag} behind the end.", reader.position)
 }
 
 fn readers_path(stream: &str) -> String {
@@ -49,17 +26,21 @@ pub async fn slowest(
     server: &Server,
     stream: &str,
     limit: Option<u32>,
-) -> Result<(Value, Vec<ReaderRow>), Failure> {
+) -> Result<(Value, Vec<StreamReader>), Failure> {
     let limit = limit
         .map(|limit| format!("?limit={limit}"))
         .unwrap_or_default();
     let answer = server.get(&(readers_path(stream) + &limit)).await?;
-    let readers = typed::<Items<ReaderRow>>(&answer)?.items;
-    if answer["has_more"] == true {
+    let StreamReaderList {
+        count,
+        items: readers,
+        has_more,
+    } = typed(&answer)?;
+    if has_more {
         warn(&format!(
             "these are the {} slowest of {} readers",
             readers.len(),
-            answer["count"]
+            count
         ));
     }
     Ok((answer, readers))
@@ -70,7 +51,7 @@ pub async fn list(server: &Server, stream: &str) -> Result<(), Failure> {
     server.show(&answer, |_| table(&readers))
 }
 
-pub fn table(readers: &[ReaderRow]) -> String {
+pub fn table(readers: &[StreamReader]) -> String {
     let heading = [
         "kind",
         "name",
@@ -91,7 +72,7 @@ pub fn table(readers: &[ReaderRow]) -> String {
         };
         let risk = if reader.at_risk { ", at risk" } else { "" };
         table.row(vec![
-            reader.kind.clone(),
+            reader.kind.to_string(),
             reader.name.clone(),
             format!("{state}{risk}"),
             reader.position.to_string(),
@@ -169,15 +150,15 @@ impl Choice {
     }
 
     /// The reader, and whether the node has listed all readers.
-    async fn find(&self, server: &Server) -> Result<(Option<ReaderRow>, bool), Failure> {
+    async fn find(&self, server: &Server) -> Result<(Option<StreamReader>, bool), Failure> {
         let answer = server.get(&(readers_path(&self.stream) + FRESH)).await?;
-        let found = self.among(typed::<Items<ReaderRow>>(&answer)?.items)?;
-        Ok((found, answer["has_more"] != true))
+        let list: StreamReaderList = typed(&answer)?;
+        Ok((self.among(list.items)?, !list.has_more))
     }
 
     /// The reader that the command line means, if there is one.
-    fn among(&self, mut readers: Vec<ReaderRow>) -> Result<Option<ReaderRow>, Failure> {
-        readers.retain(|reader| (&*reader.kind, &*reader.name) == self.key());
+    fn among(&self, mut readers: Vec<StreamReader>) -> Result<Option<StreamReader>, Failure> {
+        readers.retain(|reader| (&*reader.kind.to_string(), &*reader.name) == self.key());
         readers.retain(|reader| {
             self.filter
                 .as_ref()
@@ -197,7 +178,7 @@ impl Choice {
     }
 
     /// The filter that names the reader in a request.
-    fn filter<'a>(&'a self, found: Option<&'a ReaderRow>) -> Option<&'a str> {
+    fn filter<'a>(&'a self, found: Option<&'a StreamReader>) -> Option<&'a str> {
         found
             .map(|reader| &*reader.filter)
             .or(self.filter.as_deref())
@@ -229,7 +210,7 @@ impl Seek {
             confirmation::ask(&Forecast {
                 sentences: [effect]
                     .into_iter()
-                    .chain(found.as_ref().map(ReaderRow::state))
+                    .chain(found.as_ref().map(state))
                     .collect(),
                 question: format!("Move {title}?"),
             })?;
@@ -263,7 +244,7 @@ impl Forget {
             confirmation::ask(&Forecast {
                 sentences: [effect]
                     .into_iter()
-                    .chain(found.as_ref().map(ReaderRow::state))
+                    .chain(found.as_ref().map(state))
                     .collect(),
                 question: format!("Forget {title}?"),
             })?;
@@ -290,7 +271,7 @@ mod tests {
                 "missed": 0, "in_flight": 0,
                 "connected": false, "at_risk": false,
             });
-            typed::<ReaderRow>(&answer).expect("a reader")
+            typed::<StreamReader>(&answer).expect("a reader")
         };
         let readers = [
             ("group", "one", "a/#"),

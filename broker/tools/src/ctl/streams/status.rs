@@ -1,116 +1,91 @@
 //! `stream list` and `stream show`: the state of streams.
 
 use super::{
-    FRESH, Items, STREAMS,
-    copying::Progress,
+    FRESH, STREAMS, copying,
     measures::{percent, shown_age, shown_size},
-    path, readers, typed,
+    path, readers,
 };
 use crate::ctl::{
     Failure,
     output::{Page, count, facts, shown_rfc3339, table::Table, warn},
-    request::Server,
+    request::{Server, typed},
 };
 use jiff::Timestamp;
-use serde::Deserialize;
+use raftmq_api_types::{StreamList, StreamRow, WhenFull, Word};
 use std::collections::BTreeSet;
 
 /// `show` prints this many readers.
 const READERS_SHOWN: u32 = 20;
 
-/// A stream, as the API shows it.
-#[derive(Deserialize)]
-pub struct Stream {
-    pub name: String,
-    pub topics: Vec<String>,
-    pub max_age_seconds: u64,
-    pub max_bytes: u64,
-    when_full: String,
-    first_sequence: u64,
-    pub last_sequence: u64,
-    messages: u64,
-    pub bytes: u64,
-    oldest_at: Option<String>,
-    newest_at: Option<String>,
-    lost_unread: u64,
-    pub created_at: String,
-    pub readers: u64,
-    lag_max: u64,
-    pub copying: Vec<Progress>,
-    pub warnings: Vec<String>,
+pub async fn get(server: &Server, name: &str) -> Result<StreamRow, Failure> {
+    typed(&server.get(&(path(name) + FRESH)).await?)
 }
 
-impl Stream {
-    pub async fn get(server: &Server, name: &str) -> Result<Stream, Failure> {
-        typed(&server.get(&(path(name) + FRESH)).await?)
-    }
+/// The age of the oldest message.
+pub fn age_seconds(stream: &StreamRow) -> Option<u64> {
+    let oldest: Timestamp = stream.oldest_at.as_ref()?.parse().ok()?;
+    Some(u64::try_from(Timestamp::now().duration_since(oldest).as_secs()).unwrap_or(0))
+}
 
-    /// The age of the oldest message.
-    pub fn age_seconds(&self) -> Option<u64> {
-        let oldest: Timestamp = self.oldest_at.as_ref()?.parse().ok()?;
-        Some(u64::try_from(Timestamp::now().duration_since(oldest).as_secs()).unwrap_or(0))
-    }
+/// `3 messages (1.5 KiB)`.
+pub fn content(stream: &StreamRow) -> String {
+    let messages = count(stream.messages, "message", "messages");
+    format!("{messages} ({})", shown_size(stream.bytes))
+}
 
-    /// `3 messages (1.5 KiB)`.
-    pub fn content(&self) -> String {
-        let messages = count(self.messages, "message", "messages");
-        format!("{messages} ({})", shown_size(self.bytes))
+pub fn when_full(stream: &StreamRow) -> &str {
+    match &stream.when_full {
+        Word::Known(WhenFull::DropOldest) => "drops its oldest messages",
+        Word::Known(WhenFull::Refuse) => "refuses new messages",
+        Word::Other(other) => other,
     }
+}
 
-    pub fn when_full(&self) -> &str {
-        match &*self.when_full {
-            "drop_oldest" => "drops its oldest messages",
-            "refuse" => "refuses new messages",
-            other => other,
-        }
+fn max_age(stream: &StreamRow) -> String {
+    match stream.max_age_seconds {
+        0 => "none".to_owned(),
+        seconds => shown_age(seconds),
     }
+}
 
-    fn max_age(&self) -> String {
-        match self.max_age_seconds {
-            0 => "none".to_owned(),
-            seconds => shown_age(seconds),
-        }
-    }
-
-    fn facts(&self) -> String {
-        let time = |text: Option<&str>| text.and_then(shown_rfc3339).unwrap_or_default();
-        let numbers = match self.messages {
-            0 => String::new(),
-            _ => format!(
-                ", numbers {} to {}",
-                self.first_sequence, self.last_sequence
+fn details(stream: &StreamRow) -> String {
+    let time = |text: Option<&str>| text.and_then(shown_rfc3339).unwrap_or_default();
+    let numbers = match stream.messages {
+        0 => String::new(),
+        _ => format!(
+            ", numbers {} to {}",
+            stream.first_sequence, stream.last_sequence
+        ),
+    };
+    let (size, max_size) = (shown_size(stream.bytes), shown_size(stream.max_bytes));
+    let age = age_seconds(stream).map_or("-".to_owned(), shown_age);
+    let lost = match stream.lost_unread {
+        0 => String::new(),
+        lost => count(lost, "message", "messages") + ", dropped before a reader had them",
+    };
+    facts(&[
+        ("name", stream.name.clone()),
+        ("topics", stream.topics.join(", ")),
+        ("messages", format!("{}{numbers}", stream.messages)),
+        (
+            "size",
+            format!(
+                "{size} of {max_size} ({} %)",
+                percent(stream.bytes, stream.max_bytes)
             ),
-        };
-        let (size, max_size) = (shown_size(self.bytes), shown_size(self.max_bytes));
-        let age = self.age_seconds().map_or("-".to_owned(), shown_age);
-        let lost = match self.lost_unread {
-            0 => String::new(),
-            lost => count(lost, "message", "messages") + ", dropped before a reader had them",
-        };
-        facts(&[
-            ("name", self.name.clone()),
-            ("topics", self.topics.join(", ")),
-            ("messages", format!("{}{numbers}", self.messages)),
-            (
-                "size",
-                format!(
-                    "{size} of {max_size} ({} %)",
-                    percent(self.bytes, self.max_bytes)
-                ),
-            ),
-            ("age", format!("{age} (limit: {})", self.max_age())),
-            ("oldest", time(self.oldest_at.as_deref())),
-            ("newest", time(self.newest_at.as_deref())),
-            ("when full", self.when_full().to_owned()),
-            ("lost unread", lost),
-            ("created", time(Some(&self.created_at))),
-        ])
-    }
+        ),
+        ("age", format!("{age} (limit: {})", max_age(stream))),
+        ("oldest", time(stream.oldest_at.as_deref())),
+        ("newest", time(stream.newest_at.as_deref())),
+        ("when full", when_full(stream).to_owned()),
+        ("lost unread", lost),
+        ("created", time(Some(&stream.created_at))),
+    ])
 }
 
 pub async fn list(server: &Server) -> Result<(), Failure> {
     let answer = server.get(STREAMS).await?;
-    let streams = typed::<Items<Stream>>(&answer)?.items;
+    let streams = typed::<StreamList>(&answer)?.items;
     // A warning about the sum of all limits comes with each stream.
     let warnings: BTreeSet<_> = streams.iter().flat_map(|stream| &stream.warnings).collect();
     for warning in warnings {
@@ -123,7 +98,7 @@ pub async fn list(server: &Server) -> Result<(), Failure> {
     server.show(&answer, |_| table(&streams) + &copies(&streams))
 }
 
-fn table(streams: &[Stream]) -> String {
+fn table(streams: &[StreamRow]) -> String {
     let heading = [
         "name", "messages", "size", "max size", "age", "max age", "readers", "max lag", "topics",
     ];
@@ -134,8 +109,8 @@ fn table(streams: &[Stream]) -> String {
             stream.messages.to_string(),
             shown_size(stream.bytes),
             shown_size(stream.max_bytes),
-            stream.age_seconds().map_or("-".to_owned(), shown_age),
-            stream.max_age(),
+            age_seconds(stream).map_or("-".to_owned(), shown_age),
+            max_age(stream),
             stream.readers.to_string(),
             stream.lag_max.to_string(),
             stream.topics.join(", "),
@@ -145,9 +120,12 @@ fn table(streams: &[Stream]) -> String {
 }
 
 /// A line for each node that copies, behind an empty line.
-fn copies(streams: &[Stream]) -> String {
+fn copies(streams: &[StreamRow]) -> String {
     let copies: BTreeSet<_> = streams.iter().flat_map(|stream| &stream.copying).collect();
-    let lines: String = copies.iter().map(|copy| format!("{copy}\n")).collect();
+    let lines: String = copies
+        .iter()
+        .map(|copy| copying::sentence(copy) + "\n")
+        .collect();
     match lines.is_empty() {
         true => lines,
         false => format!("\n{lines}"),
@@ -156,9 +134,9 @@ fn copies(streams: &[Stream]) -> String {
 
 pub async fn show(server: &Server, name: &str) -> Result<(), Failure> {
     let mut answer = server.get(&path(name)).await?;
-    let stream: Stream = typed(&answer)?;
+    let stream: StreamRow = typed(&answer)?;
     let (mut listed, readers) = readers::slowest(server, name, Some(READERS_SHOWN)).await?;
-    let mut text = stream.facts() + &copies(std::slice::from_ref(&stream));
+    let mut text = details(&stream) + &copies(std::slice::from_ref(&stream));
     if !readers.is_empty() {
         text += &format!("\n{}", readers::table(&readers));
     }
@@ -174,7 +152,7 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn stream(name: &str) -> Stream {
+    fn stream(name: &str) -> StreamRow {
         let answer = json!({
             "name": name, "topics": ["a/\u{1b}[2J"], "max_age_seconds": 0, "max_bytes": 4096, "when_full": "refuse",
             "first_sequence": 5, "last_sequence": 7, "messages": 3, "bytes": 1024, "lost_unread": 4,
@@ -186,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_stream_is_shown_against_its_limits_and_with_its_losses() {
-        let text = stream("s").facts();
+        let text = details(&stream("s"));
         for part in [
             "a/\\u{1b}[2J",
             "3, numbers 5 to 7",

@@ -4,10 +4,14 @@ use super::{
     catalog::{Link, Object, Origin, Secret, User},
     passwords::Passwords,
 };
-use crate::ctl::{Failure, request::Server};
+use crate::ctl::{
+    Failure,
+    request::{Server, json, typed},
+};
+use raftmq_api_types::AccountImportReport;
 use raftmq_plugins::passwords::hash_password;
-use serde::{Deserialize, Serialize};
-use std::{collections::HashMap, num::NonZeroUsize, thread};
+use serde::Serialize;
+use std::{num::NonZeroUsize, thread};
 
 /// The API takes 5,000 objects and 2 MiB. One request is one entry of the Raft log, which delays others.
 const OBJECTS_MAX: usize = 4_000;
@@ -95,20 +99,6 @@ impl Piece {
     }
 }
 
-#[derive(Deserialize)]
-struct Answer {
-    refused: Vec<Refused>,
-    existing: HashMap<String, Vec<String>>,
-    bytes: u64,
-    free_bytes: Option<u64>,
-}
-
-#[derive(Deserialize)]
-struct Refused {
-    index: usize,
-    message: String,
-}
-
 /// The sum of some answers.
 #[derive(Default)]
 pub struct Outcome {
@@ -159,9 +149,9 @@ pub async fn send(
         let reply = server
             .post_text_patiently("/accounts/import", &body)
             .await?;
-        let answer = serde_json::from_slice::<Answer>(&reply.body);
-        let mut answer = answer.map_err(|error| Failure::Unreadable(error.to_string()))?;
-        let origin = |index: usize| batch.get(index).unwrap_or(first).origin;
+        let answer = json(&reply)?;
+        let mut answer: AccountImportReport<'_> = typed(&answer)?;
+        let origin = |index: u64| batch.get(index as usize).unwrap_or(first).origin;
         outcome.refused.extend(
             answer
                 .refused
@@ -170,9 +160,9 @@ pub async fn send(
         );
         outcome
             .existing
-            .extend(answer.existing.remove(list).unwrap_or_default());
+            .append(answer.existing.of(list.trim_end_matches('s')));
         outcome.bytes += answer.bytes;
-        outcome.free_bytes = answer.free_bytes;
+        outcome.free_bytes = Some(answer.free_bytes);
     }
     Ok(outcome)
 }

@@ -1,7 +1,7 @@
 //! Checks a catalog against the cluster, with dry runs that change nothing.
 
 use super::{
-    super::{items, policy},
+    super::policy,
     Import,
     batches::{self, Mode, Outcome, Piece},
     catalog::{Catalog, Findings, Link, Object, Origin, Secret},
@@ -9,9 +9,10 @@ use super::{
 };
 use crate::ctl::{
     Extent, Failure,
-    output::{generic::cell, name},
-    request::Server,
+    output::name,
+    request::{Server, all_typed, typed},
 };
+use raftmq_api_types::{Defaults, GroupRow, Policy, RoleRow};
 use raftmq_plugin_api::secret;
 use serde_json::Value;
 use std::{borrow::Cow, collections::HashSet};
@@ -41,23 +42,27 @@ impl Targets {
             .rows(&format!("/accounts/{kind}s"), &Vec::new(), Extent::All)
             .await?;
         let has_it = |role: &str| roles.is_some_and(|it| it.with_user_name.contains(role));
-        let of_cluster = rows.iter().filter(|row| {
-            row["rules"].to_string().contains("%u")
-                || items(&row["roles"])
-                    .iter()
-                    .any(|it| has_it(&cell(&it["name"])))
+        // A role has no roles, and a group has no rules.
+        let rows = Vec::from_iter(
+            all_typed::<RoleRow>(&rows)?
+                .into_iter()
+                .zip(all_typed::<GroupRow>(&rows)?),
+        );
+        let of_cluster = rows.iter().filter(|(role, group)| {
+            role.rules.iter().any(|it| it.topic.contains("%u"))
+                || group.roles.iter().any(|it| has_it(&it.name))
         });
         let of_files = imported.iter().filter(|object| {
             object.fields["rules"].to_string().contains("%u")
                 || object.roles.iter().any(|it| has_it(&it.name))
         });
-        let of_cluster = of_cluster.map(|row| cell(&row["name"]));
+        let of_cluster = of_cluster.map(|(role, _)| role.name.clone());
         let targets = Targets {
             kind,
             with_user_name: of_cluster
                 .chain(of_files.map(|it| it.name.clone()))
                 .collect(),
-            present: rows.iter().map(|row| cell(&row["name"])).collect(),
+            present: rows.iter().map(|(role, _)| role.name.clone()).collect(),
             imported: imported.iter().map(|object| object.name.clone()).collect(),
         };
         match options
@@ -130,7 +135,7 @@ pub async fn check(
     import: &Import,
     catalog: &mut Catalog,
 ) -> Result<Checked, Failure> {
-    let policy = policy_change(&server.get(policy::POLICY).await?, import, catalog);
+    let policy = policy_change(&typed(&server.get(policy::POLICY).await?)?, import, catalog);
     let roles = Targets::fetch(server, "role", &catalog.roles, &import.role, None).await?;
     let mut checked = Checked {
         groups: Targets::fetch(
@@ -206,18 +211,18 @@ pub async fn check(
 }
 
 /// The policy also holds for the users that exist, so an import changes it only if they lose nothing, or if asked to.
-fn policy_change(present: &Value, import: &Import, catalog: &mut Catalog) -> Option<Value> {
+fn policy_change(present: &Policy, import: &Import, catalog: &mut Catalog) -> Option<Value> {
     let mut change = serde_json::Map::new();
     let remedy = "Make them equal with 'raftmq ctl accounts set', or give --replace";
     if let Some((origin, defaults)) = catalog
         .defaults
         .as_ref()
-        .filter(|(_, own)| *own != present["defaults"])
+        .filter(|(_, own)| typed(own).is_ok_and(|own: Defaults| own != present.defaults))
     {
-        if present["counts"]["users"] != 0 && !import.replace {
+        if present.counts.users != 0 && !import.replace {
             let (own, other) = (
-                policy::defaults(defaults),
-                policy::defaults(&present["defaults"]),
+                policy::defaults(&typed(defaults).unwrap_or_default()),
+                policy::defaults(&present.defaults),
             );
             catalog.findings.error(
                 *origin,
@@ -226,7 +231,7 @@ fn policy_change(present: &Value, import: &Import, catalog: &mut Catalog) -> Opt
         }
         change.insert("defaults".to_owned(), defaults.clone());
     }
-    let other = cell(&present["anonymous_group"]);
+    let other = present.anonymous_group.clone().unwrap_or_default();
     if let Some((origin, group)) = catalog
         .anonymous_group
         .as_ref()

@@ -10,7 +10,7 @@ use super::{
 use crate::ctl::{
     Failure, Format,
     output::{count, json_line, list, name, note, print, printable},
-    request::Server,
+    request::{Server, typed},
 };
 use serde_json::{Value, json};
 use std::path::Path;
@@ -99,11 +99,12 @@ impl<'a> Summary<'a> {
             ));
         }
         if let Some(policy) = &self.policy {
-            sentences.extend(
-                policy
-                    .get("defaults")
-                    .map(|defaults| format!("New defaults: {}.", policy::defaults(defaults))),
-            );
+            sentences.extend(policy.get("defaults").map(|defaults| {
+                format!(
+                    "New defaults: {}.",
+                    policy::defaults(&typed(defaults).unwrap_or_default())
+                )
+            }));
             let group = policy["anonymous_group"].as_str();
             sentences.extend(group.map(|group| {
                 format!(

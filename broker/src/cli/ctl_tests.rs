@@ -2,9 +2,8 @@
 
 use std::ffi::OsString;
 
-use super::super::{Job, parse};
-use super::*;
-use raftmq_tools::ctl::{DrainWish, Extent, MemberWish, PluginAction, PluginOrder, Publication};
+use super::{Job, Refusal, parse};
+use raftmq_tools::ctl::{Command, Format, Plan};
 
 fn plan(arguments: &str, environment: &[(&str, &str)]) -> Result<Plan, Refusal> {
     let words = ["raftmq", "ctl"]
@@ -32,7 +31,7 @@ fn the_url_comes_from_the_flag_then_the_variable_then_the_default() {
     assert_eq!(url("nodes --url http://a:1", &variable), "http://a:1");
     assert_eq!(url("--url http://a:1 nodes", &variable), "http://a:1");
     assert_eq!(url("nodes", &variable), "http://b:1");
-    assert_eq!(url("nodes", &[("RAFTMQ_URL", "")]), DEFAULT_URL);
+    assert_eq!(url("nodes", &[("RAFTMQ_URL", "")]), "http://127.0.0.1:6060");
 }
 
 #[test]
@@ -70,85 +69,6 @@ fn the_json_flag_is_accepted_before_and_after_the_command() {
     for arguments in ["--json nodes", "nodes --json"] {
         assert_eq!(plan(arguments, &[]).expect("a plan").format, Format::Json);
     }
-}
-
-#[test]
-fn filters_become_parameters() {
-    assert_eq!(
-        command("clients --like a --listener tls --connected false --limit 5"),
-        Command::Clients(
-            vec![
-                ("_like_clientid", "a".to_owned()),
-                ("listener", "tls".to_owned()),
-                ("connected", "false".to_owned()),
-                ("_limit", "5".to_owned()),
-            ],
-            Extent::OnePage
-        )
-    );
-    assert_eq!(
-        command("subs --match a/b --all"),
-        Command::Subscriptions(vec![("_match_topic", "a/b".to_owned())], Extent::All)
-    );
-    assert_eq!(
-        command("tail --event connected --node 2"),
-        Command::Tail(vec![
-            ("event", "connected".to_owned()),
-            ("node", "2".to_owned())
-        ])
-    );
-}
-
-#[test]
-fn drain_is_an_order_a_dry_run_or_a_status_query() {
-    let order = DrainWish::Order(Consent::Asked);
-    let drain = |parameters, wish| Command::Drain {
-        node: 2,
-        parameters,
-        wish,
-    };
-    let pace = vec![("clients_per_second", "5".to_owned())];
-    assert_eq!(command("drain 2"), drain(vec![], order));
-    assert_eq!(
-        command("drain 2 --dry-run --clients-per-second 5"),
-        drain(pace, DrainWish::Forecast)
-    );
-    assert_eq!(
-        command("drain 2 --status"),
-        drain(vec![], DrainWish::Progress)
-    );
-    assert_eq!(command("undrain 2"), Command::Undrain { node: 2 });
-}
-
-#[test]
-fn join_and_remove_become_membership_changes() {
-    let join = Command::Join {
-        node: 4,
-        address: "n4:5363".to_owned(),
-        wish: MemberWish::Change(Consent::Asked),
-    };
-    assert_eq!(command("join 4 n4:5363"), join);
-    let remove = |wish| Command::Remove { node: 4, wish };
-    let asked = MemberWish::Change(Consent::Asked);
-    assert_eq!(command("remove 4"), remove(asked));
-    let given = MemberWish::Change(Consent::Given);
-    assert_eq!(command("remove 4 --yes"), remove(given));
-    assert_eq!(command("remove 4 --dry-run"), remove(MemberWish::Forecast));
-}
-
-#[test]
-fn publish_arguments_become_a_publication() {
-    let expected = Publication {
-        topic: "a/b".to_owned(),
-        payload: "hi".to_owned(),
-        qos: 1,
-        retain: true,
-        client_id: None,
-    };
-    assert_eq!(
-        command("publish a/b hi --qos 1 --retain"),
-        Command::Publish(expected)
-    );
 }
 
 #[test]
@@ -209,9 +129,9 @@ fn wrong_usage_is_refused() {
 
 #[test]
 fn a_node_is_named_as_people_type_it() {
-    let expected = Command::Undrain { node: 3 };
+    let expected = command("undrain 3");
+    assert_ne!(command("undrain 2"), expected);
     for arguments in [
-        "undrain 3",
         "undrain node 3",
         "undrain NODE 3",
         "undrain node3",
@@ -224,30 +144,7 @@ fn a_node_is_named_as_people_type_it() {
         panic!("node 3 and a blank");
     };
     assert_eq!(plan.command, expected);
-    let join = command("join node 4 n4:5363");
-    assert!(matches!(join, Command::Join { node: 4, .. }), "{join:?}");
-}
-
-#[test]
-fn a_client_is_named_with_and_without_the_flag() {
-    let one = Command::Clients(vec![("clientid", "truck".to_owned())], Extent::OnePage);
-    assert_eq!(command("clients truck"), one);
-    assert_eq!(command("clients --client truck"), one);
-    let sorted = Command::Clients(vec![("_sort", "-mqueue_len".to_owned())], Extent::OnePage);
-    assert_eq!(command("clients --sort queue"), sorted);
-}
-
-#[test]
-fn plugins_are_switched_on_all_nodes_or_on_one() {
-    let order = |node| {
-        Command::Plugin(PluginOrder {
-            action: PluginAction::Load,
-            name: "rmqtt-acl".to_owned(),
-            node,
-        })
-    };
-    assert_eq!(command("plugin load rmqtt-acl"), order(None));
-    assert_eq!(command("plugin load rmqtt-acl --node 2"), order(Some(2)));
+    assert_eq!(command("join node 4 n4"), command("join 4 n4:5363"));
 }
 
 #[test]
@@ -263,7 +160,9 @@ fn the_help_separates_the_options_of_a_command_from_the_common_ones() {
         panic!("no help");
     };
     let help = help.to_string();
-    let (own, common) = help.split_once(COMMON).expect("a heading of its own");
+    let (own, common) = help
+        .split_once("Options of all 'raftmq ctl' commands")
+        .expect("a heading of its own");
     for (option, is_common) in [("--like", false), ("--url", true), ("--json", true)] {
         assert_eq!(common.contains(option), is_common, "{option}: {help}");
         assert_eq!(own.contains(option), !is_common, "{option}: {help}");

@@ -1,17 +1,18 @@
 //! The settings of each target, for `raftmq ctl connector add --help` and its manual page.
 
 use clap::Command;
-use raftmq_connector_api::{Direction, Setting};
+use raftmq_connector_api::{Direction, Setting, Target};
+use std::sync::Arc;
 
 /// Adds the lists to the long help.
-pub(super) fn with_settings(command: Command) -> Command {
+pub fn with_settings(command: Command, targets: &[Arc<dyn Target>]) -> Command {
     let mut text = command
         .get_after_help()
         .map(ToString::to_string)
         .unwrap_or_default();
     text += "\n\nGive a setting with --set NAME=VALUE. Give a secret with --secret-file or --secret-variable, or store \
         it in the cluster with --set.";
-    for target in crate::node::targets() {
+    for target in targets {
         let schemes = target.schemes().join("://, ");
         for (flag, direction) in [("--to", Direction::Out), ("--from", Direction::In)] {
             if let Some(settings) = target.settings(direction) {

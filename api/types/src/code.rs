@@ -1,32 +1,32 @@
 //! The closed list of error codes. Scripts rely on a code's name and status, so both are defined only here. The OpenAPI
 //! document is generated from this list.
 
-use axum::http::StatusCode;
+use http::StatusCode;
 
 macro_rules! codes {
     ($($status:ident { $($(#[doc = $meaning:literal])* $code:ident = $name:literal,)* })*) => {
         /// The `code` of an error body.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-        pub(crate) enum Code {
+        pub enum Code {
             $($($(#[doc = $meaning])* $code,)*)*
         }
 
         impl Code {
             /// All codes, grouped by status.
-            pub(crate) const ALL: &[Code] = &[$($(Code::$code,)*)*];
+            pub const ALL: &[Code] = &[$($(Code::$code,)*)*];
 
             /// The stable name, in snake case.
-            pub(crate) const fn name(self) -> &'static str {
+            pub const fn name(self) -> &'static str {
                 match self { $($(Code::$code => $name,)*)* }
             }
 
             /// The HTTP status of the code.
-            pub(crate) const fn status(self) -> StatusCode {
+            pub const fn status(self) -> StatusCode {
                 match self { $($(Code::$code => StatusCode::$status,)*)* }
             }
 
             /// The description, taken from the variant's doc comment.
-            pub(crate) const fn meaning(self) -> &'static str {
+            pub const fn meaning(self) -> &'static str {
                 match self { $($(Code::$code => concat!($($meaning),*),)*)* }
             }
         }
@@ -209,7 +209,7 @@ codes! {
 
 impl Code {
     /// All names.
-    pub(crate) fn names() -> Vec<&'static str> {
+    pub fn names() -> Vec<&'static str> {
         Self::ALL.iter().map(|code| code.name()).collect()
     }
 }

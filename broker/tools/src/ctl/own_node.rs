@@ -1,11 +1,10 @@
 //! The node that `raftmq ctl` asks if no URL is given: the one that the settings in the environment describe, as in a
 //! container, or the installed one. Without settings that is `http://127.0.0.1:6060`.
 
-use super::super::installed;
 use super::Environment;
+use crate::health::Question;
 use raftmq_api::client::{Client, ClientError};
-use raftmq_config::{HttpConfig, Problems, Sources};
-use raftmq_tools::health::Question;
+use raftmq_config::{HttpConfig, Problems, Sources, installed};
 use std::path::PathBuf;
 
 const HTTP_PREFIX: &str = "RAFTMQ_HTTP_";

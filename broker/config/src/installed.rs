@@ -1,13 +1,13 @@
 //! The settings of the node that a package has installed, as its systemd unit reads them.
 
-use raftmq_config::{CTL_VARIABLES, FILE_VARIABLE, PASSWORD_VARIABLE, Sources};
+use crate::{CTL_VARIABLES, FILE_VARIABLE, PASSWORD_VARIABLE, Sources};
 use std::{fs, io, path::Path};
 
 const FOLDER: &str = "/etc/raftmq";
 
 /// Adds the installed file if no setting is given at all, and `node.env` if that file is read. Also returns a note if
 /// this user may not read `node.env`.
-pub(super) fn completed(sources: Sources) -> (Sources, Option<String>) {
+pub fn completed(sources: Sources) -> (Sources, Option<String>) {
     completed_from(Path::new(FOLDER), sources)
 }
 
@@ -99,7 +99,7 @@ mod tests {
                 },
             )
             .0;
-            raftmq_config::read(&sources).expect("settings").node.id
+            crate::read(&sources).expect("settings").node.id
         };
         assert_eq!(id(None, "RAFTMQ_TOKEN"), 3);
         assert_eq!(id(Some(&file), "RAFTMQ_NODE_NAME"), 3);

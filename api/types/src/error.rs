@@ -1,0 +1,19 @@
+//! The body of an error.
+
+use crate::Code;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The body of every error.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+#[schemars(rename = "Error")]
+pub struct ErrorBody<'a> {
+    /// The kind of error: stable, from a closed list.
+    #[schemars(extend("enum" = Code::names()))]
+    pub code: &'a str,
+    /// The cause and the remedy, for people.
+    #[schemars(length(min = 1))]
+    pub message: &'a str,
+}

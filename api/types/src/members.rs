@@ -1,0 +1,155 @@
+//! Drains, and changes of the members.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct DrainForecast {
+    pub node_id: u64,
+    pub node_name: String,
+    /// Whether the order would be taken.
+    pub possible: bool,
+    pub clients: u64,
+    /// Clients that find their sessions on every other node.
+    pub persistent_clients: u64,
+    pub clients_per_second: u32,
+    /// `null`: clients stay.
+    pub seconds: Option<u64>,
+    pub stay_behind: StayBehind,
+    /// Whether leadership is handed over first.
+    pub leads: bool,
+    pub taken_by: Vec<Taker>,
+    pub quorum: Quorum,
+}
+
+/// A node that would take clients.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct Taker {
+    pub node_id: u64,
+    pub node_name: String,
+    pub connections: u64,
+    /// How many more it may have.
+    pub free: u64,
+}
+
+/// A draining node goes on voting; the question is what happens when it is stopped.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct Quorum {
+    pub voters: usize,
+    pub up: usize,
+    pub needed: usize,
+    /// Voters that are up without this node.
+    pub up_without: usize,
+    /// Whether both the table and the queues keep a majority. A new node gets its vote for the queues separately.
+    pub safe_to_stop: bool,
+}
+
+/// How far a drain is.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+#[schemars(rename = "DrainProgress")]
+pub struct DrainRow<'a> {
+    pub step: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub reason: &'a str,
+    pub clients: u64,
+    pub sent_away: u64,
+    pub clients_per_second: u32,
+    pub since: String,
+}
+
+/// Offline sessions whose clients last connected to the node. All nodes have their messages.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct StayBehind {
+    pub sessions: u64,
+    pub with_messages: u64,
+    pub messages: u64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct DrainStatus {
+    pub node_id: u64,
+    pub node_name: String,
+    pub draining: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clients_per_second: Option<u32>,
+    #[serde(flatten)]
+    pub answer: Option<DrainAnswer>,
+    /// Why the node does not say more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// The state that only the node itself knows.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct DrainAnswer {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub step: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    pub leads: bool,
+    pub clients: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sent_away: Option<u64>,
+    /// At the pace of the order; absent: clients stay, or the node is not draining.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub seconds_left: Option<u64>,
+    pub stay_behind: StayBehind,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct MembershipChanged {
+    pub node_id: u64,
+    #[serde(flatten)]
+    pub change: MemberChange,
+    pub dry_run: bool,
+    /// Sessions that lose their queued messages, because the node has not imported the data of version 0.1.0.
+    /// Absent: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unimported_sessions: Option<u64>,
+    /// Of a node that leaves.
+    #[serde(flatten)]
+    pub load: Option<RemovedLoad>,
+}
+
+/// The clients and sessions of a removed node.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct RemovedLoad {
+    /// Clients connected to the node, which have to connect to another one; `null`: the node does not answer.
+    pub clients: Option<u64>,
+    /// Sessions of offline clients on the node. They keep their messages; `null`: the node does not answer.
+    pub stay_behind: Option<StayBehind>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+#[schemars(rename = "MembershipChange")]
+pub struct MemberChange {
+    pub change: String,
+    pub voters: Vec<u64>,
+    pub voters_after: Vec<u64>,
+    pub up_after: Vec<u64>,
+    pub majority_after: usize,
+    /// How many of those that are up may fail then.
+    pub spare_after: usize,
+}
