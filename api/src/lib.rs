@@ -8,33 +8,37 @@
 //! This crate knows nothing of how a session works: it has no MQTT packet and no socket of a client.
 
 mod api;
-mod cleanup;
 pub mod client;
 mod cluster;
-pub mod connectors;
+mod config;
 mod dashboard;
+mod endpoints;
+mod error;
 mod event_row;
 mod http;
 pub mod node;
 mod openapi;
+mod rate;
 mod replicated;
+mod reply;
 mod resources;
 mod router;
-pub mod streams;
 mod time;
 
-pub use api::{Api, ApiConfig, ApiParts, Phase};
-pub use cleanup::{CleanupError, KnownQueued, OfflineChange, QueuePiece};
+pub use api::{Api, ApiParts, Phase};
 pub use cluster::watch::watch;
+pub use config::ApiConfig;
 pub use http::access::without_url_paths;
-pub use http::server::serve;
 pub use node::{Identity, Node, NodeError, PeerNode, query_server};
 pub use raftmq_api_types::{BackupExtent, ImportCounts, ImportReport, SessionExpiry};
+pub use replicated::cleanup::{CleanupError, KnownQueued, OfflineChange, QueuePiece};
+pub use replicated::{BackupFile, ImportError};
 pub use replicated::{
     BackupStream, BanRefusal, DrainOrder, DrainRefusal, KnownDelayed, KnownDrain, KnownNode,
     KnownRetained, KnownSession, KnownSubscription, PIECE_RETAINED, PIECE_ROWS, PIECE_SESSIONS,
     ReplicatedView, ReplicationError, RetainedPiece, SessionPiece, Subscribing, SubscriptionPiece,
     SubscriptionPlace, SubscriptionScope, TokenKnowledge,
 };
-pub use resources::backup::{BackupFile, ImportError};
+pub use replicated::{connectors, streams};
 pub use resources::{check_account, check_stream};
+pub use router::serve;

@@ -6,9 +6,9 @@ use raftmq_connector_api::Direction;
 
 use super::evidence::{self, NodeEvidence};
 use crate::api::{Api, Member};
-use crate::connectors::KnownConnector;
 use crate::http::access::without_url_paths;
 use crate::node::ConnectorRun;
+use crate::replicated::connectors::KnownConnector;
 use crate::time;
 
 /// The states that a node reports, with their names.

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::evidence;
 use crate::api::{Api, Member};
 use crate::cluster::connectors::connector_state;
-use crate::connectors::KnownConnector;
 use crate::node::{ClaimConnector, ConnectorTestReply, NodeError};
+use crate::replicated::connectors::KnownConnector;
 use crate::time;
 
 /// The longest test of a connection. Its result must arrive within the time limit of the request.

@@ -11,7 +11,7 @@ use tokio::sync::SemaphorePermit;
 
 use super::evidence;
 use crate::api::{Api, Asked, Member};
-use crate::http::error::ApiError;
+use crate::error::ApiError;
 use crate::node::Node;
 
 /// The replicated state that is compared. Each has a log of its own.

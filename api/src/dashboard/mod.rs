@@ -18,13 +18,8 @@ use axum::routing::{MethodFilter, on};
 use raftmq_api_types::Code;
 
 use crate::api::Api;
-use crate::http::error::ApiError;
-
-/// The path of the page. The page's relative links need a trailing slash after it.
-const PLACE: &str = "/dashboard";
-
-/// The one path below [`PLACE`] that serves cluster data instead of a file.
-const NODES: &str = "/dashboard/nodes";
+use crate::error::ApiError;
+use crate::http::dashboard_paths::{NODES, PLACE};
 
 /// Allows resources from this node only, no inline content, and no framing.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'none'; \
@@ -123,13 +118,6 @@ const FILES: &[File] = &files![
     "users.js": JAVASCRIPT,
 ];
 
-/// Whether a path leads to a file of the page, which needs no token.
-pub(crate) fn is_part(path: &str) -> bool {
-    let below = path.strip_prefix(PLACE);
-    let is_file = below.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-    path == "/" || (is_file && path != NODES)
-}
-
 pub(crate) fn routes() -> Router<Api> {
     Router::new()
         .route("/", on(MethodFilter::GET, from_the_root))
@@ -190,6 +178,7 @@ fn answer(file: &File, request: &HeaderMap) -> Response {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::http::dashboard_paths::is_part;
 
     #[test]
     fn only_the_files_of_the_page_need_no_token() {

@@ -9,8 +9,8 @@ use serde::Serialize;
 use super::PLACE;
 use crate::api::Api;
 use crate::cluster::evidence::{answered, collect};
-use crate::http::reply;
 use crate::node::InspectReply;
+use crate::reply;
 
 #[derive(Debug, Serialize)]
 struct Pages {

@@ -7,8 +7,8 @@ use axum::response::{IntoResponse, Response};
 use raftmq_api_types::Code;
 
 use super::caller::Caller;
-use super::error::ApiError;
-use super::reply;
+use crate::error::ApiError;
+use crate::reply;
 
 /// The rights that a token grants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

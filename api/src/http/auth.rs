@@ -13,10 +13,10 @@ use futures::{StreamExt, stream};
 
 use super::caller::{Caller, Rejection};
 use super::connection::ClientAddress;
-use super::rate::{UNLIMITED, Verdict};
+use super::dashboard_paths;
 use super::{access, login};
 use crate::api::Api;
-use crate::dashboard;
+use crate::{http::rate::UNLIMITED, rate::Verdict};
 
 /// Paths for load balancers, which hold no token.
 const OPEN: [&str; 2] = UNLIMITED;
@@ -26,7 +26,7 @@ const CONFIRM_INTERVAL: Duration = Duration::from_millis(500);
 /// Refuses a request without the right token, before its parameters or body are checked.
 pub(crate) async fn check(State(api): State<Api>, request: Request, next: Next) -> Response {
     let path = request.uri().path();
-    if OPEN.contains(&path) || dashboard::is_part(path) {
+    if OPEN.contains(&path) || dashboard_paths::is_part(path) {
         return next.run(request).await;
     }
     let from = ClientAddress::of(&request, &api);

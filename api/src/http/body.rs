@@ -14,9 +14,9 @@ use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use super::error::ApiError;
 use super::places::Place;
 use crate::api::Api;
+use crate::error::ApiError;
 
 /// How long the server reads and discards the rest of a refused body. Most clients read the response only after sending
 /// everything, and would lose it if the connection closed earlier.

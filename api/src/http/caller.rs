@@ -9,8 +9,8 @@ use raftmq_plugin_api::secret::token_hash;
 use raftmq_proto::v1::TokenScope;
 
 use super::access::Access;
-use super::error::ApiError;
 use crate::api::Api;
+use crate::error::ApiError;
 use crate::replicated::TokenKnowledge;
 
 /// The audit trail's names for callers without a token of the table.

@@ -21,7 +21,7 @@ use super::head;
 use super::metered::{self, Metered};
 use super::places::Place;
 use super::stall::Stall;
-use crate::api::{Api, ApiConfig};
+use crate::{api::Api, config::ApiConfig};
 
 /// How long a client may take to read the response to an unreadable request before the server closes the connection.
 const LINGER_TIME: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::http::{HeaderName, HeaderValue, Method, header};
 use tower_http::cors::{AllowOrigin, CorsLayer};
 
-use super::reply::qualifying;
+use crate::reply::qualifying;
 
 /// How long a browser may cache a preflight response.
 const REMEMBERED: Duration = Duration::from_secs(600);

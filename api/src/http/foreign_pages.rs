@@ -15,9 +15,9 @@ use axum::response::{IntoResponse, Response};
 use raftmq_api_types::Code;
 
 use super::caller::is_token_needed;
-use super::error::ApiError;
-use super::rate::UNLIMITED;
-use crate::api::{Api, ApiConfig};
+use crate::error::ApiError;
+use crate::http::rate::UNLIMITED;
+use crate::{api::Api, config::ApiConfig};
 
 /// Domains in which the public DNS has no names.
 const PRIVATE_DOMAINS: [&str; 7] = [

@@ -6,7 +6,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use raftmq_api_types::Code;
 
-use super::error::ApiError;
+use crate::error::ApiError;
 
 /// Maximum size of the request target. A topic name of 65,535 bytes does not fit, but such topics exist only in tests.
 const TARGET_BYTES_MAX: usize = 60 * 1024;

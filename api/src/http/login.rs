@@ -11,9 +11,9 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use raftmq_api_types::Code;
 
 use super::access;
-use super::error::ApiError;
 use crate::api::Api;
-use crate::streams::LoginRefusal;
+use crate::error::ApiError;
+use crate::replicated::streams::LoginRefusal;
 
 /// The only paths below a stream that take a login. Everywhere else, the header is a wrong token.
 const PATHS: [&str; 2] = ["messages", "follow"];

@@ -1,4 +1,4 @@
-//! HTTP as this API speaks it: one error body, one JSON content type, query strings and bodies that
+//! HTTP as this API speaks it: query strings and bodies that
 //! are checked in full, the bearer token, limits of rates, and the server with its limits and TLS. Knows no
 //! resource.
 
@@ -6,12 +6,11 @@ pub(crate) mod access;
 pub(crate) mod administrator;
 pub(crate) mod auth;
 pub(crate) mod body;
-pub(crate) mod bookmarks;
 pub(crate) mod caller;
 mod client_address;
 pub(crate) mod connection;
 pub(crate) mod cors;
-pub(crate) mod error;
+pub(crate) mod dashboard_paths;
 pub(crate) mod foreign_pages;
 pub(crate) mod head;
 pub(crate) mod integer;
@@ -22,7 +21,6 @@ pub(crate) mod parameters;
 pub(crate) mod places;
 mod proxy_header;
 pub(crate) mod rate;
-pub(crate) mod reply;
 pub(crate) mod rows;
 pub(crate) mod segment;
 pub(crate) mod server;

@@ -8,8 +8,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::error::ApiError;
 use super::parameters::Parameters;
+use crate::error::ApiError;
 use crate::node::{Direction, Order, OrderField};
 
 /// The value of the sort field: a number or a text. A list in table order uses the default value.
@@ -236,15 +236,6 @@ impl<K: Ord, R> PartialEq for Row<K, R> {
 }
 
 impl<K: Ord, R> Eq for Row<K, R> {}
-
-/// How fresh an answer from replicated state has to be.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Consistency {
-    /// The state that this node has applied.
-    Local,
-    /// Includes every write acknowledged before the request (a read index from the leader, Raft §8).
-    Leader,
-}
 
 /// The key of a page's last row, opaque to clients.
 pub(crate) fn encode_cursor<T: Serialize>(key: &T) -> Option<String> {

@@ -14,12 +14,13 @@ use percent_encoding::percent_decode_str;
 use raftmq_api_types::Code;
 use serde::de::DeserializeOwned;
 
-use super::error::ApiError;
-use super::page::{Consistency, Value, decode_cursor};
-use super::reply;
-use crate::api::{Api, ApiConfig};
+use super::page::{Value, decode_cursor};
+use crate::api::Consistency;
+use crate::error::ApiError;
 use crate::node::{Order, OrderField};
+use crate::reply;
 use crate::time;
+use crate::{api::Api, config::ApiConfig};
 
 /// The parameters that the description of an endpoint names.
 #[derive(Debug, Clone)]

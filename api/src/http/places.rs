@@ -23,7 +23,7 @@ use raftmq_telemetry::log_limit::LogLimit;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::head;
-use super::rate::Network;
+use crate::rate::Network;
 
 /// A connection up to this size counts as empty, and never waits. `http.max_connections` bounds the sum.
 const SMALL_BYTES: u64 = 16 << 10;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::stream;
 
 use super::metered::StreamedBytes;
-use super::reply;
+use crate::reply;
 
 /// A part is closed as soon as it has this many bytes. An answer of one part is sent with its length.
 const PART_BYTES: usize = 64 * 1024;

@@ -5,10 +5,9 @@ use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
 use raftmq_api_types::Code;
 
-use super::error::ApiError;
 use super::parameters::Parameters;
 use crate::api::Api;
-use crate::openapi::{Parameter, query};
+use crate::error::ApiError;
 
 /// The one variable segment of a path, decoded.
 #[derive(Debug)]
@@ -32,12 +31,6 @@ impl<S: Send + Sync> FromRequestParts<S> for Segment {
 /// A client identifier in the query string, where no name has another meaning.
 #[derive(Debug)]
 pub(crate) struct Named(pub(crate) String);
-
-impl Named {
-    pub(crate) fn parameter() -> Parameter {
-        query::text("clientid", "Client identifier.").required()
-    }
-}
 
 impl FromRequestParts<Api> for Named {
     type Rejection = ApiError;

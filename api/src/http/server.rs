@@ -20,11 +20,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_rustls::server::TlsStream;
 
 use super::connection;
-use super::error::ApiError;
 use super::foreign_pages::Port;
 use super::places::{Place, Places};
 use super::proxy_header;
-use crate::api::{Api, ApiConfig};
+use crate::error::ApiError;
+use crate::{api::Api, config::ApiConfig};
 
 /// Wait after an accept that failed for want of file descriptors or memory.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
@@ -46,27 +46,22 @@ const PLAIN_REFUSED: &str = concat!(
     "\n"
 );
 
-/// Serves requests on `listener` until `shutdown` resolves. Then finishes the requests in flight within
-/// [`ApiConfig::drain_timeout`](crate::ApiConfig) and closes all connections. Serves at most `max_connections`
-/// connections; a further one replaces an idle one, or one of the address that holds the most.
-///
-/// A listener received from `later` replaces the current one. The old listener's connections are served to their end,
-/// including those in its accept queue. With `tls`, the server serves only TLS.
-pub async fn serve(
+/// See [`serve`](crate::serve).
+pub(crate) async fn serve(
     mut listener: TcpListener,
     mut later: mpsc::Receiver<TcpListener>,
     tls: Option<Arc<Tls>>,
-    api: Api,
+    config: Arc<ApiConfig>,
+    router: Router,
     shutdown: impl Future<Output = ()>,
 ) {
-    let config = api.config();
     let limit = u32::try_from(config.max_connections.clamp(1, 1_000_000)).unwrap_or(u32::MAX);
     let places = Places::new(limit, config.budget.of(Part::Http));
     let (stop, stopped) = watch::channel(false);
     let server = Arc::new(Server {
         handshakes: Semaphore::new(HANDSHAKES_MAX),
         tls,
-        router: crate::router::router(api),
+        router,
         config: config.clone(),
     });
     let start = |(stream, from): (TcpStream, SocketAddr),

@@ -49,7 +49,7 @@ impl PageBuilder {
     /// Lowers the memory limit of the page to what the budget allows.
     #[must_use]
     pub fn within(mut self, budget: &raftmq_mqtt::budget::Budget) -> Self {
-        self.bytes_max = crate::ApiConfig::row_page_bytes(budget);
+        self.bytes_max = crate::config::ApiConfig::row_page_bytes(budget);
         self
     }
 

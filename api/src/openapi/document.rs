@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::operation::{Answer, Operation, Text};
 use super::parameter;
-use crate::router::Endpoint;
+use crate::openapi::Endpoint;
 
 const ABOUT: &str = "Every node answers for the whole cluster. Path segments are split on `/` first and \
     percent-decoded then, so `/routes/foo%2F1` is about the topic `foo/1`. What answers GET answers HEAD, \

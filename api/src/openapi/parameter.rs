@@ -103,6 +103,11 @@ pub(crate) mod query {
     use super::Parameter;
     use crate::node::OrderField;
 
+    /// The parameter that [`Named`](crate::http::segment::Named) reads.
+    pub(crate) fn clientid() -> Parameter {
+        text("clientid", "Client identifier.").required()
+    }
+
     fn new(name: &'static str, description: &'static str) -> Parameter {
         Parameter::new("query", name, description)
     }

@@ -14,17 +14,17 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::api::Api;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::body::JsonBody;
-use crate::http::error::ApiError;
 use crate::http::page::{Page, Value};
 use crate::http::parameters::Parameters;
-use crate::http::reply::{self, Qualifiers};
 use crate::http::rows::{WriteRow, rows};
 use crate::http::segment::TwoSegments;
 use crate::node::OrderField;
 use crate::openapi::{Header, Operation, Text, query};
 use crate::replicated::{BanRefusal, PIECE_ROWS};
-use crate::router::Endpoints;
+use crate::reply::{self, Qualifiers};
 use crate::time;
 
 /// A ban without an end.

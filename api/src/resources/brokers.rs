@@ -9,12 +9,12 @@ use serde::Serialize;
 use super::RUNNING;
 use super::row_of;
 use crate::api::{Api, Member};
-use crate::http::error::ApiError;
-use crate::http::reply;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::segment::NodeSegment;
 use crate::node::BrokerReply;
 use crate::openapi::Operation;
-use crate::router::Endpoints;
+use crate::reply;
 use crate::time;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {

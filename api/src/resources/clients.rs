@@ -9,10 +9,10 @@ use raftmq_api_types::{ClientJson, Code};
 use super::client_json::ShownClient;
 use super::listing;
 use crate::api::{Api, Member};
-use crate::http::error::ApiError;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::page::{Value, encode_cursor};
 use crate::http::parameters::Parameters;
-use crate::http::reply::{self, Qualifiers};
 use crate::http::rows::{WriteRow, rows};
 use crate::http::segment::{Named, Segment};
 use crate::node::{
@@ -21,7 +21,7 @@ use crate::node::{
 };
 use crate::openapi::{Header, Operation, Parameter, Text, query};
 use crate::replicated::KnownSession;
-use crate::router::Endpoints;
+use crate::reply::{self, Qualifiers};
 
 const ONLINE_DETAIL: &str =
     "A client that is not known is not online, nor is one whose node does not answer.";
@@ -86,7 +86,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                 "Return one client, whatever its name",
             )
             .detail(NAMED_DETAIL)
-            .query([Named::parameter()])
+            .query([query::clientid()])
             .consistent()
             .asks_a_node()
             .fails([Code::UnknownClient])
@@ -101,7 +101,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                 Text::Line(KICK_RESPONSE),
             )
             .detail(NAMED_DETAIL)
-            .query([Named::parameter()])
+            .query([query::clientid()])
             .fails([Code::UnknownClient, Code::NoLeader]),
         )
 }

@@ -19,13 +19,13 @@ use crate::cluster::queues::queues_group;
 use crate::cluster::queues::queues_replica;
 use crate::cluster::service::service;
 use crate::cluster::table_hashes::{Comparison, Replica, compare, turn};
-use crate::http::error::ApiError;
-use crate::http::reply::{self, Qualifiers};
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::node::{InspectReply, LinkState};
 use crate::openapi::{Header, Operation};
 use crate::replicated::{KnownDrain, KnownNode};
+use crate::reply::{self, Qualifiers};
 use crate::resources::drain::drain_row;
-use crate::router::Endpoints;
 
 const OVERVIEW_SUMMARY: &str = "Return whether the cluster serves, the leader, and every node's \
     role, progress, readiness, disk and links";

@@ -15,14 +15,14 @@ use serde::Serialize;
 
 use super::topics::{plain_filter, topic_name};
 use crate::api::Api;
-use crate::http::bookmarks::List;
-use crate::http::error::ApiError;
+use crate::api::bookmarks::List;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::parameters::Parameters;
-use crate::http::reply::{self, Qualifiers};
 use crate::node::Direction;
 use crate::openapi::{Header, Operation, TOPIC_FILTER, TOPIC_NAME, query};
 use crate::replicated::{KnownDelayed, PIECE_ROWS};
-use crate::router::Endpoints;
+use crate::reply::{self, Qualifiers};
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints

@@ -14,14 +14,14 @@ use raftmq_telemetry::event::administrator;
 
 use super::topics::plain_filter;
 use crate::api::Api;
-use crate::http::error::ApiError;
-use crate::http::page::Consistency;
+use crate::api::Consistency;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::parameters::Parameters;
-use crate::http::reply;
 use crate::node::Direction;
 use crate::openapi::{Operation, TOPIC_FILTER, query};
 use crate::replicated::{PIECE_RETAINED, PIECE_ROWS};
-use crate::router::Endpoints;
+use crate::reply;
 use crate::time;
 
 /// A request begins no further piece after this time. Many proxies wait 30 s for an answer.

@@ -8,12 +8,12 @@ use serde::Serialize;
 
 use super::row_of;
 use crate::api::{Api, Member};
-use crate::http::error::ApiError;
-use crate::http::reply;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::segment::NodeSegment;
 use crate::node::{FeaturesReply, NodeError};
 use crate::openapi::Operation;
-use crate::router::Endpoints;
+use crate::reply;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints

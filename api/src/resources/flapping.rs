@@ -13,13 +13,13 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::api::Api;
-use crate::http::error::ApiError;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::parameters::Parameters;
-use crate::http::reply::{self, Qualifiers};
 use crate::node::Direction;
 use crate::openapi::{Header, Operation, query};
 use crate::replicated::PIECE_ROWS;
-use crate::router::Endpoints;
+use crate::reply::{self, Qualifiers};
 use crate::time;
 
 /// The issuer of these bans.

@@ -5,11 +5,11 @@ use axum::response::Response;
 use raftmq_api_types::Code;
 
 use crate::api::Api;
-use crate::http::error::ApiError;
-use crate::http::reply;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::openapi::{Operation, Text};
 use crate::replicated::KnownNode;
-use crate::router::Endpoints;
+use crate::reply;
 
 const READY_DETAIL: &str = "200 while the listeners are up, the node is not draining, holds its \
     lease, has caught up and belongs to its cluster; else 503 with the reason.";

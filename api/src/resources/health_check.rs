@@ -13,12 +13,12 @@ use serde::Serialize;
 
 use crate::api::{Api, Asked, Member};
 use crate::cluster::evidence;
-use crate::http::error::ApiError;
-use crate::http::reply;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::segment::NodeSegment;
 use crate::node::{Node, NodeError, VitalsReply};
 use crate::openapi::Operation;
-use crate::router::Endpoints;
+use crate::reply;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints

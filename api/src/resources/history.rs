@@ -15,13 +15,13 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::api::{Api, Asked, Member};
-use crate::http::error::ApiError;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::parameters::Parameters;
-use crate::http::reply::{self, Qualifiers};
 use crate::http::segment::NodeSegment;
 use crate::node::{HistoryQuery, Node, NodeError};
 use crate::openapi::{Header, Operation, Parameter, query};
-use crate::router::Endpoints;
+use crate::reply::{self, Qualifiers};
 use crate::time;
 
 /// The span if the request names none.

@@ -9,9 +9,9 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::http::reply;
 use crate::openapi::{Operation, document};
-use crate::router::{Endpoint, Endpoints};
+use crate::reply;
+use crate::{endpoints::Endpoints, openapi::Endpoint};
 
 pub(super) fn endpoints(endpoints: Endpoints, catalogue: &Arc<Catalogue>) -> Endpoints {
     let document = catalogue.clone();

@@ -7,13 +7,13 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::api::Api;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::body::JsonBody;
-use crate::http::error::ApiError;
-use crate::http::reply;
 use crate::http::segment::NodeSegment;
 use crate::node::{LogChange, LogReply, NodeError};
 use crate::openapi::Operation;
-use crate::router::Endpoints;
+use crate::reply;
 
 const SET_DETAIL: &str = "The filter replaces the setting log.filter until its time is over, it is \
     deleted, the node restarts, or a reload finds a new value of the setting.";

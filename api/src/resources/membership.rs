@@ -9,14 +9,14 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::api::Api;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::body::JsonBody;
-use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
-use crate::http::reply;
 use crate::http::segment::NodeSegment;
 use crate::openapi::{Operation, query};
+use crate::reply;
 use crate::resources::drain::stay_behind;
-use crate::router::Endpoints;
 
 /// The longest "host:port": a DNS name has at most 253 characters.
 const ADDRESS_LEN_MAX: usize = 260;

@@ -22,15 +22,18 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
 
 use super::streams::precise_time;
+use super::tail::event_stream;
 use super::tail::lines::{COMMENT, line, node_state};
 use super::tail::sources::{self, Heard, Open};
-use super::tail::{event_stream, listener_place};
 use crate::api::{Api, Phase};
-use crate::http::{error::ApiError, parameters::Parameters, places::Place};
+use crate::endpoints::Endpoints;
 use crate::node::{MessagesReply, WatchedMessage};
 use crate::openapi::{Operation, TOPIC_FILTER, query};
 use crate::resources::retains::message_properties;
-use crate::router::Endpoints;
+use crate::{
+    error::ApiError,
+    http::{parameters::Parameters, places::Place},
+};
 
 /// How soon an idle watcher learns that its node drains, or that the members have changed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -74,7 +77,7 @@ async fn watch(
         Box::pin(async move { node.messages(filter).await })
     });
     let mut watcher = Watcher {
-        _place: listener_place(&api)?,
+        _place: api.listener_place()?,
         heartbeat_at: Instant::now() + api.config().tail_heartbeat,
         api,
         connection,

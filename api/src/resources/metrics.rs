@@ -6,12 +6,12 @@ use raftmq_api_types::{MetricsNode, MissingMetrics, NodeMetrics, Row};
 use raftmq_telemetry::counters::Metrics;
 
 use crate::api::{Api, Member};
-use crate::http::error::ApiError;
-use crate::http::reply::{self, Qualifiers};
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::segment::NodeSegment;
 use crate::node::NodeError;
 use crate::openapi::{Header, Operation};
-use crate::router::Endpoints;
+use crate::reply::{self, Qualifiers};
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints

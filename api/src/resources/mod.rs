@@ -53,8 +53,8 @@ use std::sync::Arc;
 use raftmq_api_types::{Row, SilentNode};
 
 use crate::api::Member;
+use crate::endpoints::Endpoints;
 use crate::node::NodeError;
-use crate::router::Endpoints;
 
 pub use accounts::check_account;
 pub(crate) use index::Catalogue;

@@ -12,15 +12,15 @@ use serde::Deserialize;
 use super::publication::{PublishBody, one_topic};
 use super::topics::{topic_filter, united};
 use crate::api::{Api, Member};
-use crate::cleanup::OfflineChange;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::body::JsonBody;
-use crate::http::error::ApiError;
 use crate::http::integer;
-use crate::http::reply;
 use crate::node::{Direction, NodeError};
 use crate::openapi::{Operation, TOPIC_FILTER, TOPIC_FILTERS, Text};
+use crate::replicated::cleanup::OfflineChange;
 use crate::replicated::{PIECE_ROWS, SubscriptionScope};
-use crate::router::Endpoints;
+use crate::reply;
 
 const PUBLISH_DETAIL: &str =
     "`ok`: routed and, with QoS 1 and 2, kept by the nodes of its subscribers.";

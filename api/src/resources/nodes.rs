@@ -7,13 +7,13 @@ use raftmq_api_types::{NodeStatus, Row, SilentNode};
 use super::RUNNING;
 use super::row_of;
 use crate::api::{Api, Member};
-use crate::http::error::ApiError;
-use crate::http::reply;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::segment::NodeSegment;
 use crate::node::NodeReply;
 use crate::openapi::Operation;
 use crate::replicated::KnownNode;
-use crate::router::Endpoints;
+use crate::reply;
 use crate::time;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {

@@ -13,13 +13,13 @@ use serde::Serialize;
 
 use super::clients::{filter, page, parameters, queue_parameters};
 use crate::api::Api;
-use crate::http::error::ApiError;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::parameters::Parameters;
-use crate::http::reply::{self, Qualifiers};
 use crate::node::{ClientField, ClientFilter, ClientQuery, Direction};
 use crate::openapi::{Header, Operation};
 use crate::replicated::{KnownSession, PIECE_SESSIONS, ReplicationError};
-use crate::router::Endpoints;
+use crate::reply::{self, Qualifiers};
 
 /// Sessions that one request ends at the same time: enough to fill entries of the log, few enough to
 /// leave capacity for the clients' proposals.

@@ -6,13 +6,13 @@ use raftmq_api_types::{Code, MissingPlugins, NodePlugins, Plugin, Row};
 use serde_json::{Value, value::RawValue};
 
 use crate::api::{Api, Member};
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::access::visible;
-use crate::http::error::ApiError;
-use crate::http::reply;
 use crate::http::segment::{NodeAndName, NodeSegment};
 use crate::node::{NodeError, PluginCommand, PluginRow};
 use crate::openapi::{Operation, Text};
-use crate::router::Endpoints;
+use crate::reply;
 
 const LOAD_DETAIL: &str =
     "It stays active after a restart, until the node's configuration says something else.";

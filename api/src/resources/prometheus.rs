@@ -27,12 +27,12 @@ use super::rmqtt_series::{self, Series};
 use super::stall_series::tell_stalls;
 use super::streams::tell_streams;
 use crate::api::{Api, Asked, Member};
-use crate::http::error::ApiError;
-use crate::http::reply::{self, Qualifiers};
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::segment::NodeSegment;
 use crate::node::{Machine, Node, NodeError, PluginRow, QueuesState, VitalsReply};
 use crate::openapi::{Header, Operation, Text};
-use crate::router::Endpoints;
+use crate::reply::{self, Qualifiers};
 
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::mqtt::qos;
 use super::topics::{topic_name, united};
-use crate::http::error::ApiError;
+use crate::error::ApiError;
 use crate::http::integer;
 use crate::node::{AdminPublication, PublishProperties, UserProperty};
 use crate::openapi::TOPIC_NAME;

@@ -10,13 +10,13 @@ use serde::Serialize;
 
 use super::clients::session;
 use crate::api::Api;
-use crate::cleanup::{CleanupError, KnownQueued};
-use crate::http::error::ApiError;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::parameters::Parameters;
-use crate::http::reply;
 use crate::http::segment::Named;
 use crate::openapi::{Operation, query};
-use crate::router::Endpoints;
+use crate::replicated::cleanup::{CleanupError, KnownQueued};
+use crate::reply;
 
 const READ_DETAIL: &str = "The oldest message comes first, and none is removed. A page of large messages ends \
     before its limit.";
@@ -30,7 +30,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     )
     .detail(READ_DETAIL)
     .query([
-        Named::parameter(),
+        query::clientid(),
         query::number(
             "after",
             u64::MAX,
@@ -47,7 +47,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         "Delete the queued messages of a persistent session",
     )
     .detail(PURGE_DETAIL)
-    .query([Named::parameter()])
+    .query([query::clientid()])
     .refuses(["dry_run"])
     .fails([
         Code::UnknownClient,

@@ -15,17 +15,17 @@ use raftmq_api_types::{
 };
 
 use super::topics::{plain_filter, topic_name};
-use crate::api::{Api, ApiConfig};
+use crate::api::bookmarks::List;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http;
-use crate::http::bookmarks::List;
-use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
-use crate::http::reply::{self, Qualifiers};
 use crate::node::{Direction, Order, OrderField, PublishProperties, UserProperty};
 use crate::openapi::{Header, Operation, TOPIC_FILTER, TOPIC_NAME, Text, query};
 use crate::replicated::{KnownRetained, PIECE_RETAINED, ReplicationError};
-use crate::router::Endpoints;
+use crate::reply::{self, Qualifiers};
 use crate::time;
+use crate::{api::Api, config::ApiConfig};
 
 /// How far a sorted list can be read. The sort keys stay in memory while the table is scanned.
 const SORTED_MAX: usize = 100_000;

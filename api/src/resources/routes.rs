@@ -6,16 +6,16 @@ use raftmq_api_types::{Code, Route};
 
 use super::topics::topic_name;
 use crate::api::Api;
-use crate::http::error::ApiError;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::page::{Page, Value};
 use crate::http::parameters::Parameters;
-use crate::http::reply::Qualifiers;
 use crate::http::rows::{WriteRow, rows};
 use crate::http::segment::Segment;
 use crate::node::OrderField;
 use crate::openapi::{Header, Operation};
 use crate::replicated::PIECE_ROWS;
-use crate::router::Endpoints;
+use crate::reply::Qualifiers;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints

@@ -10,16 +10,19 @@ use serde::{Deserialize, Serialize};
 
 use super::topics::topic_name;
 use crate::api::Api;
-use crate::http::error::ApiError;
-use crate::http::page::{Consistency, Finished, Offered, Page, Value};
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::parameters::Parameters;
-use crate::http::reply::Qualifiers;
 use crate::http::rows::{WriteRow, rows};
 use crate::http::segment::Segment;
 use crate::node::{Direction, Order, OrderField};
 use crate::openapi::{Header, Operation, Parameter, TOPIC_NAME, query};
 use crate::replicated::{KnownSubscription, PIECE_ROWS, SubscriptionPlace, SubscriptionScope};
-use crate::router::Endpoints;
+use crate::reply::Qualifiers;
+use crate::{
+    api::Consistency,
+    http::page::{Finished, Offered, Page, Value},
+};
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints

@@ -4,7 +4,7 @@ use raftmq_api_types::Code;
 use raftmq_mqtt::text::{Keep, shortened};
 use raftmq_mqtt::topic::{SharedFilter, TopicError, validate_filter, validate_name};
 
-use crate::http::error::ApiError;
+use crate::error::ApiError;
 
 /// A valid topic name, or 400.
 pub(super) fn topic_name(topic: &str) -> Result<&str, ApiError> {

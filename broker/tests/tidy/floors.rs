@@ -11,6 +11,10 @@ const ENGINE: [&str; 3] = [
     "account queues streams",
 ];
 
+/// From the bottom, with one module on each floor. So there is no circle.
+const API: &str = "time config node event_row replicated reply error rate api http openapi endpoints cluster dashboard \
+    resources router client";
+
 /// The first names behind `crate::`, also inside braces.
 fn named_modules(code: &str) -> BTreeSet<&str> {
     let mut found = BTreeSet::new();
@@ -58,6 +62,13 @@ fn the_engine_has_floors() {
     // The highest of these floors reads the shared state, but does not know the shards.
     let may = Vec::from_iter(ENGINE[2].split(' ').map(|it| format!("{it} -> engine")));
     found.retain(|(name, _)| !may.contains(name));
+    let faults = found.iter().map(|(name, file)| format!("{file}: {name}"));
+    report("a name from a higher floor", &Vec::from_iter(faults));
+}
+
+#[test]
+fn the_folders_of_the_api_have_an_order() {
+    let found = upward_names("api/src", &Vec::from_iter(API.split(' ')));
     let faults = found.iter().map(|(name, file)| format!("{file}: {name}"));
     report("a name from a higher floor", &Vec::from_iter(faults));
 }

@@ -177,8 +177,8 @@ fn of_losses(report: &Report) -> Option<Finding> {
 mod tests {
     use super::super::testing::{codes, healthy};
     use super::*;
-    use crate::connectors::KnownConnector;
     use crate::node::ConnectorRun;
+    use crate::replicated::connectors::KnownConnector;
 
     /// The findings for a connector that has been in `state` for 10 s, with a stream of 1,000 bytes.
     fn found(state: &str, change: impl FnOnce(&mut Report)) -> Vec<Finding> {

@@ -8,7 +8,7 @@ use super::Evidence;
 use super::Finding;
 use crate::api::Api;
 use crate::cluster::evidence::answered;
-use crate::streams::{KnownStream, StreamStorage, growth_bytes};
+use crate::replicated::streams::{KnownStream, StreamStorage, growth_bytes};
 use crate::time;
 
 /// A stream whose time is less far ahead soon has the true time again.

@@ -7,10 +7,13 @@ use raftmq_proto::v1::AuditEntry;
 
 use super::object::read;
 use crate::api::Api;
-use crate::http::{error::ApiError, page::encode_cursor, parameters::Parameters, rows::rows};
+use crate::endpoints::Endpoints;
 use crate::openapi::Operation;
-use crate::router::Endpoints;
 use crate::time;
+use crate::{
+    error::ApiError,
+    http::{page::encode_cursor, parameters::Parameters, rows::rows},
+};
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let listing = Operation::json::<Vec<AuditRow>>(

@@ -11,8 +11,8 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::api::Api;
-use crate::http::{caller::Caller, error::ApiError};
 use crate::time;
+use crate::{error::ApiError, http::caller::Caller};
 
 /// The audit trail has a fixed size, so one large change must not displace many others.
 pub(super) const ACTION_BYTES_MAX: usize = 500;

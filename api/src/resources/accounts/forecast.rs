@@ -5,10 +5,10 @@ use axum::response::Response;
 use raftmq_api_types::{LoginForecast, MissingNode, UncheckedClient};
 
 use crate::api::Api;
-use crate::http::reply::{self, Qualifiers};
-use crate::http::{error::ApiError, parameters::Parameters};
+use crate::endpoints::Endpoints;
 use crate::openapi::{Header, Operation, query};
-use crate::router::Endpoints;
+use crate::reply::{self, Qualifiers};
+use crate::{error::ApiError, http::parameters::Parameters};
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let summary = "Return the connected clients that required logins would disconnect";

@@ -9,9 +9,9 @@ use super::change::Manager;
 use super::fields::{GivenLink, LinkEdits, assign, bodies, clearable, shown};
 use super::object::{self, Edit, Name, Object, Writing};
 use crate::api::Api;
-use crate::http::{body::JsonBody, error::ApiError, reply};
+use crate::endpoints::Endpoints;
 use crate::openapi::{Operation, Text};
-use crate::router::Endpoints;
+use crate::{error::ApiError, http::body::JsonBody, reply};
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let named = |operation: Operation| {

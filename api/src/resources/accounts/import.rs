@@ -20,10 +20,10 @@ use super::policy::PolicyChange;
 use super::roles::{NewRole, RoleChange};
 use super::users::{NewUser, UserChange};
 use crate::api::Api;
-use crate::http::{body::JsonBody, error::ApiError, reply};
+use crate::endpoints::Endpoints;
 use crate::openapi::Operation;
 use crate::resources::accounts::difference::account_difference;
-use crate::router::Endpoints;
+use crate::{error::ApiError, http::body::JsonBody, reply};
 
 /// Each node applies a request in one step, during which it reads no routes.
 const OBJECTS_MAX: usize = 5_000;

@@ -24,8 +24,8 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use self::object::{Edit, Object};
+use crate::endpoints::Endpoints;
 use crate::openapi::{Header, Operation, query};
-use crate::router::Endpoints;
 
 /// Checks the body that creates a `role`, `group` or `user`, or that changes the `policy`, without a cluster.
 ///

@@ -11,9 +11,12 @@ use serde::Serialize;
 use super::change::{Manager, checked, described, invalid};
 use crate::api::Api;
 use crate::http::page::encode_cursor;
-use crate::http::reply::{self, Qualifiers};
 use crate::http::rows::rows;
-use crate::http::{error::ApiError, parameters::Parameters, segment::Segment};
+use crate::reply::{self, Qualifiers};
+use crate::{
+    error::ApiError,
+    http::{parameters::Parameters, segment::Segment},
+};
 
 /// The memory of a row beside its texts, in bytes.
 const ROW_BYTES: usize = 256;

@@ -12,9 +12,13 @@ use super::change::{Manager, checked, described, invalid};
 use super::fields::{assign, clearable, if_set, only_object};
 use super::object::read;
 use crate::api::Api;
-use crate::http::{body::JsonBody, error::ApiError, parameters::Parameters, reply};
+use crate::endpoints::Endpoints;
 use crate::openapi::Operation;
-use crate::router::Endpoints;
+use crate::{
+    error::ApiError,
+    http::{body::JsonBody, parameters::Parameters},
+    reply,
+};
 
 const CHANGING: &str = "Requiring logins ends the connections whose login nobody has checked. /accounts/forecast \
     names them.";

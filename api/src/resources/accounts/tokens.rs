@@ -15,12 +15,12 @@ use super::change::{Manager, checked, described, invalid};
 use super::object::{self, Name, Object, absent, existing};
 use crate::api::Api;
 use crate::cluster::evidence::{self, NodeEvidence};
+use crate::endpoints::Endpoints;
 use crate::http::caller::RESERVED_NAMES;
-use crate::http::reply::{self, Qualifiers};
-use crate::http::{body::JsonBody, error::ApiError};
 use crate::openapi::{Header, Operation, Text};
-use crate::router::Endpoints;
+use crate::reply::{self, Qualifiers};
 use crate::time;
+use crate::{error::ApiError, http::body::JsonBody};
 
 const CREATING: &str = "Only this answer shows the token. From the first token on, every node needs a token. Unless \
     http.bearer_token is set, the first one must be a full one, and every node must answer.";

@@ -13,9 +13,13 @@ use super::fields::{GivenLink, LinkEdits, Secret, assign, bodies, clearable, if_
 use super::object::{self, Edit, Filter, Name, Object, Writing};
 use super::old_password;
 use crate::api::Api;
-use crate::http::{body::JsonBody, error::ApiError, parameters::Parameters, reply};
+use crate::endpoints::Endpoints;
 use crate::openapi::{Operation, Text, query};
-use crate::router::Endpoints;
+use crate::{
+    error::ApiError,
+    http::{body::JsonBody, parameters::Parameters},
+    reply,
+};
 
 const CREATING: &str = "Takes one of password, password_hash and generate_password. With none of them and without \
     by_certificate, it generates a password. Only this answer shows a generated password.";

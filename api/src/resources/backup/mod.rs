@@ -21,13 +21,17 @@ use self::spool::{IN_MEMORY_BYTES, Spool};
 use self::upload::{Upload, not_stored};
 use crate::api::Api;
 use crate::cluster::evidence;
+use crate::endpoints::Endpoints;
 use crate::http::body::{Arriving, too_large};
-use crate::http::{caller::Caller, error::ApiError, parameters::Parameters, reply};
 use crate::openapi::{Operation, Text, query};
-use crate::router::Endpoints;
+use crate::replicated::BackupFile;
+use crate::replicated::ImportError;
 use crate::time;
-
-pub use self::spool::BackupFile;
+use crate::{
+    error::ApiError,
+    http::{caller::Caller, parameters::Parameters},
+    reply,
+};
 
 /// The file is flushed after this many bytes, because a control group counts unwritten pages as memory.
 const FLUSH_BYTES: usize = 8 << 20;
@@ -35,15 +39,6 @@ const FLUSH_BYTES: usize = 8 << 20;
 static IMPORTING: Semaphore = Semaphore::const_new(1);
 /// The imports that run or wait. The body of a waiting one fills the kernel's buffer.
 static ADMITTED: Semaphore = Semaphore::const_new(16);
-
-/// Why an import failed.
-#[derive(Debug)]
-pub enum ImportError {
-    /// The file is not a complete backup. Nothing has changed.
-    Invalid(String),
-    /// The cluster cannot take all items now.
-    Refused(String),
-}
 
 #[derive(Deserialize, JsonSchema)]
 struct BackupBody {

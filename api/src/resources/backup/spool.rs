@@ -1,19 +1,13 @@
 //! Holds an uploaded backup: in memory if it is small, else in a file without a name, which ends with the process.
 
 use std::fs::File;
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, Write};
 use std::path::Path;
+
+use crate::replicated::BackupFile;
 
 /// A backup up to this size stays in memory. The pieces of `raftmq ctl import` usually do.
 pub(super) const IN_MEMORY_BYTES: usize = 1 << 20;
-
-/// The content of a backup, which an import reads twice.
-pub trait Rereadable: Read + Seek + Send {}
-
-impl<T: Read + Seek + Send> Rereadable for T {}
-
-/// An uploaded backup file. The reader has to rewind it first.
-pub type BackupFile = Box<dyn Rereadable>;
 
 pub(super) enum Spool<'f> {
     Memory(Vec<u8>, &'f Path),

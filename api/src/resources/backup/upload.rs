@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use raftmq_api_types::Code;
 
-use crate::http::error::ApiError;
+use crate::error::ApiError;
 
 /// The state of the JSON text between two of its bytes.
 pub(super) struct Upload<W> {

@@ -7,11 +7,14 @@ use serde::Deserialize;
 
 use super::operator::{FAILURES, Operator};
 use super::row::shown;
-use crate::connectors::{ConnectorChange, KnownConnector};
-use crate::http::{body::JsonBody, error::ApiError, segment::Segment};
+use crate::endpoints::Endpoints;
 use crate::openapi::{Header, Operation};
+use crate::replicated::connectors::{ConnectorChange, KnownConnector};
 use crate::resources::streams::place;
-use crate::router::Endpoints;
+use crate::{
+    error::ApiError,
+    http::{body::JsonBody, segment::Segment},
+};
 
 const PAUSING: &str =
     "Its stream goes on collecting messages. A batch that is under way may still arrive.";

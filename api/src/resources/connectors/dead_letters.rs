@@ -8,13 +8,15 @@ use serde::Deserialize;
 
 use super::find;
 use super::operator::{FAILURES, Operator};
-use crate::connectors::{ConnectorChange, ConnectorFault, KnownDeadLetter};
-use crate::http::{
-    body::JsonBody, error::ApiError, parameters::Parameters, reply, segment::Segment,
-};
+use crate::endpoints::Endpoints;
 use crate::openapi::{Operation, query};
+use crate::replicated::connectors::{ConnectorChange, ConnectorFault, KnownDeadLetter};
 use crate::resources::streams::{freshen, precise_time, read_message};
-use crate::router::Endpoints;
+use crate::{
+    error::ApiError,
+    http::{body::JsonBody, parameters::Parameters, segment::Segment},
+    reply,
+};
 
 /// A page takes no further dead letter once their stored bytes have this size.
 const PAGE_BYTES_MAX: usize = 512 << 10;

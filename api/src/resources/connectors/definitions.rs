@@ -11,15 +11,18 @@ use super::operator::{FAILURES, Operator};
 use super::row::shown;
 use super::{find, invalid, secrets, trial};
 use crate::api::Api;
+use crate::api::Consistency;
 use crate::cluster::connectors::collect;
-use crate::connectors::ConnectorChange;
-use crate::http::page::Consistency;
-use crate::http::reply::{self, Qualifiers};
-use crate::http::{body::JsonTree, error::ApiError, parameters::Parameters, segment::Segment};
+use crate::endpoints::Endpoints;
 use crate::openapi::{Header, Operation, Text, query};
+use crate::replicated::connectors::ConnectorChange;
+use crate::reply::{self, Qualifiers};
 use crate::resources::connectors::row::connector_row;
 use crate::resources::streams::{freshen, place};
-use crate::router::Endpoints;
+use crate::{
+    error::ApiError,
+    http::{body::JsonTree, parameters::Parameters, segment::Segment},
+};
 
 const ADDING: &str =
     "Every node first tests the target. The first connector needs every node up and upgraded.";

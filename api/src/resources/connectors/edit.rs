@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use super::invalid;
 use super::secrets::{HIDDEN, is_same_server, shown_url};
 use crate::api::Api;
-use crate::http::error::ApiError;
+use crate::error::ApiError;
 
 /// The fields of a definition that a request gives. Null removes a field, a setting or a secret.
 pub(super) struct Edit {

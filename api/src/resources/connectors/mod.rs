@@ -26,9 +26,9 @@ use raftmq_api_types::Code;
 
 use super::streams::serving;
 use crate::api::Api;
-use crate::connectors::KnownConnector;
-use crate::http::error::ApiError;
-use crate::router::Endpoints;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
+use crate::replicated::connectors::KnownConnector;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let endpoints = control::endpoints(definitions::endpoints(endpoints));

@@ -5,9 +5,9 @@ use axum::http::request::Parts;
 use raftmq_api_types::Code;
 
 use crate::api::Api;
-use crate::connectors::{ConnectorChange, ConnectorFault, ConnectorRefusal};
-use crate::http::{caller::Caller, error::ApiError};
+use crate::replicated::connectors::{ConnectorChange, ConnectorFault, ConnectorRefusal};
 use crate::resources::accounts::{note, note_change};
+use crate::{error::ApiError, http::caller::Caller};
 
 /// The errors of every change.
 pub(super) const FAILURES: [Code; 4] = [

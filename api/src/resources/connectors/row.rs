@@ -6,8 +6,8 @@ use raftmq_api_types::ConnectorRow;
 use super::{find, secrets};
 use crate::api::Api;
 use crate::cluster::connectors::{Report, collect};
-use crate::http::error::ApiError;
-use crate::http::reply::{self, Qualifiers};
+use crate::error::ApiError;
+use crate::reply::{self, Qualifiers};
 use crate::resources::streams::precise_time;
 
 pub(super) fn connector_row(report: &Report) -> ConnectorRow {

@@ -17,11 +17,15 @@ use super::operator::Operator;
 use super::{invalid, secrets};
 use crate::api::Api;
 use crate::cluster::reach;
-use crate::http::{body::JsonTree, error::ApiError, reply, segment::Segment};
+use crate::endpoints::Endpoints;
 use crate::node::ConnectorTestReply;
 use crate::openapi::Operation;
-use crate::router::Endpoints;
 use crate::time;
+use crate::{
+    error::ApiError,
+    http::{body::JsonTree, segment::Segment},
+    reply,
+};
 
 const TRYING: &str =
     "Nothing is stored or sent. Each node connects, and reads its own files and variables.";

@@ -13,15 +13,15 @@ use serde::Serialize;
 
 use crate::api::{Api, Member};
 use crate::cluster::evidence;
-use crate::http::error::ApiError;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::parameters::Parameters;
-use crate::http::reply;
 use crate::http::segment::NodeSegment;
 use crate::node::{DrainProgress, DrainReply};
 use crate::openapi::{Operation, query};
 use crate::replicated::{DrainOrder, DrainRefusal, KnownDrain, KnownNode};
+use crate::reply;
 use crate::resources::drain::forecast::drain_forecast;
-use crate::router::Endpoints;
 use crate::time;
 
 /// Default number of clients disconnected per second.

@@ -21,17 +21,17 @@ use self::group::Picking;
 use self::verdict::{Choice, Publication, Subscriber, Verdict};
 use super::topics::topic_name;
 use crate::api::{Api, Member};
-use crate::http::error::ApiError;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::parameters::Parameters;
-use crate::http::reply::{self, Qualifiers};
 use crate::node::{
     ExplainQuestion, ExplainReply, ExplainedGroup, ExplainedSubscriber, LinkState, LiveSubscriber,
     NodeError,
 };
 use crate::openapi::{Header, Operation, TOPIC_NAME, query};
+use crate::reply::{self, Qualifiers};
 use crate::resources::explain::acl::acl;
 use crate::resources::explain::acl::publisher_acl;
-use crate::router::Endpoints;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints.get(

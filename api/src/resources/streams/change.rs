@@ -3,9 +3,9 @@
 use raftmq_api_types::Code;
 
 use crate::api::Api;
-use crate::http::{caller::Caller, error::ApiError};
+use crate::replicated::streams::{StreamChange, StreamFault, StreamRefusal};
 use crate::resources::accounts::note_change;
-use crate::streams::{StreamChange, StreamFault, StreamRefusal};
+use crate::{error::ApiError, http::caller::Caller};
 
 /// The errors of every change.
 pub(super) const FAILURES: [Code; 2] = [Code::ChangeRefused, Code::NoLeader];

@@ -13,11 +13,11 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use super::{find, place};
 use crate::api::Api;
-use crate::http::{error::ApiError, parameters::Parameters};
 use crate::openapi::{Operation, TOPIC_FILTER, query};
+use crate::replicated::streams::{StreamsView, UserLogin, UserRights};
 use crate::resources::streams::message::stream_message;
 use crate::resources::topics::plain_filter;
-use crate::streams::{StreamsView, UserLogin, UserRights};
+use crate::{error::ApiError, http::parameters::Parameters};
 
 /// One read. It takes about a millisecond to write as JSON.
 const BATCH: ReadLimits = ReadLimits {

@@ -12,12 +12,18 @@ use serde_json::value::to_raw_value;
 
 use super::{change, find, freshen, readers::title};
 use crate::api::Api;
-use crate::http::{body::JsonBody, caller::Caller, error::ApiError};
-use crate::http::{parameters::Parameters, reply, segment::Segment};
+use crate::endpoints::Endpoints;
 use crate::openapi::{Operation, Text, query};
+use crate::replicated::streams::{ReaderChoice, StreamChange};
 use crate::resources::streams::message::read_message;
-use crate::router::Endpoints;
-use crate::streams::{ReaderChoice, StreamChange};
+use crate::{
+    error::ApiError,
+    http::{body::JsonBody, caller::Caller},
+};
+use crate::{
+    http::{parameters::Parameters, segment::Segment},
+    reply,
+};
 
 /// A page ends at this many letters, each of which can cost a read of 128 KiB, or at this size.
 const PAGE_LETTERS_MAX: usize = 100;

@@ -13,12 +13,18 @@ use serde::{Deserialize, Serialize};
 
 use super::{change, find, freshen, message::precise_time, warnings::Surroundings};
 use crate::api::Api;
-use crate::http::{body::JsonBody, caller::Caller, error::ApiError};
-use crate::http::{integer, parameters::Parameters, reply, segment::Segment};
+use crate::endpoints::Endpoints;
 use crate::openapi::{Operation, Text};
+use crate::replicated::streams::{KnownStream, StreamChange, StreamEdit};
 use crate::resources::accounts::described;
-use crate::router::Endpoints;
-use crate::streams::{KnownStream, StreamChange, StreamEdit};
+use crate::{
+    error::ApiError,
+    http::{body::JsonBody, caller::Caller},
+};
+use crate::{
+    http::{integer, parameters::Parameters, segment::Segment},
+    reply,
+};
 
 const ADDING: &str = "The stream keeps every matching message that a node receives after the answer. The first stream \
     needs every node up and upgraded.";

@@ -20,15 +20,17 @@ use serde::Serialize;
 use tokio::time::{Instant, timeout};
 
 use super::cursor::{self, Cursor, Login, Selection};
-use super::followers::Follower;
 use super::{find, freshen, serving};
+use crate::api::followers::Follower;
 use crate::api::{Api, Phase};
-use crate::http::{
-    error::ApiError, page::Consistency, parameters::Parameters, places::Place, segment::Segment,
-};
+use crate::endpoints::Endpoints;
 use crate::openapi::Operation;
 use crate::resources::tail::event_stream;
-use crate::router::Endpoints;
+use crate::{
+    api::Consistency,
+    error::ApiError,
+    http::{parameters::Parameters, places::Place, segment::Segment},
+};
 
 /// How soon an idle listener learns that its node drains or has lost the cluster, or that its login has ended.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

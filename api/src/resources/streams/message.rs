@@ -7,8 +7,8 @@ use raftmq_mqtt::stream_filter::write_rfc3339;
 use raftmq_store::StoredEntry;
 
 use crate::node::PublishProperties;
+use crate::replicated::streams::StreamsView;
 use crate::resources::retains::message_properties;
-use crate::streams::StreamsView;
 
 /// Decodes a stored message.
 pub(in crate::resources) fn read_message<'a>(

@@ -15,7 +15,6 @@ mod cursor;
 mod dead_letters;
 mod definitions;
 mod follow;
-pub(crate) mod followers;
 mod message;
 mod pages;
 mod readers;
@@ -32,9 +31,9 @@ use raftmq_mqtt::stream_filter::Start;
 use raftmq_store::StreamReadError;
 
 use crate::api::Api;
-use crate::http::{error::ApiError, page::Consistency};
-use crate::router::Endpoints;
-use crate::streams::KnownStream;
+use crate::endpoints::Endpoints;
+use crate::replicated::streams::KnownStream;
+use crate::{api::Consistency, error::ApiError};
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let endpoints = readers::endpoints(definitions::endpoints(endpoints));

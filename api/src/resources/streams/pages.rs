@@ -9,10 +9,14 @@ use serde_json::value::RawValue;
 use super::cursor::{self, Cursor, Login, Selection};
 use super::{freshen, place};
 use crate::api::Api;
-use crate::http::{error::ApiError, parameters::Parameters, reply, segment::Segment};
+use crate::endpoints::Endpoints;
 use crate::openapi::{Operation, query};
-use crate::router::Endpoints;
 use crate::time;
+use crate::{
+    error::ApiError,
+    http::{parameters::Parameters, segment::Segment},
+    reply,
+};
 
 /// A page takes no further message once its JSON has this size.
 const PAGE_BYTES_MAX: usize = 4 << 20;

@@ -15,13 +15,19 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{change, find, freshen, place};
 use crate::api::Api;
-use crate::http::{body::JsonBody, caller::Caller, error::ApiError};
-use crate::http::{parameters::Parameters, reply, segment::Segment};
+use crate::endpoints::Endpoints;
 use crate::openapi::{Operation, Text, query};
+use crate::replicated::streams::{Backlog, ReaderChoice, StreamChange};
 use crate::resources::topics::plain_filter;
-use crate::router::Endpoints;
-use crate::streams::{Backlog, ReaderChoice, StreamChange};
 use crate::time;
+use crate::{
+    error::ApiError,
+    http::{body::JsonBody, caller::Caller},
+};
+use crate::{
+    http::{parameters::Parameters, segment::Segment},
+    reply,
+};
 
 /// One request looks up at most this many times of messages. Each may cost a read of 128 KiB.
 const LOOKUPS_MAX: usize = 256;

@@ -2,8 +2,8 @@
 
 use super::readers::Ages;
 use crate::api::Api;
+use crate::replicated::streams::{KnownStream, StreamStorage};
 use crate::resources::exposition::{Exposition, Labels};
-use crate::streams::{KnownStream, StreamStorage};
 use crate::time;
 
 /// The readers with series of their own, over all streams. Each stream has an equal share, for its slowest readers.

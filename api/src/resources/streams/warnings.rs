@@ -1,7 +1,7 @@
 //! The warnings about a stream.
 
 use crate::api::Api;
-use crate::streams::{KnownStream, StreamStorage, growth_bytes};
+use crate::replicated::streams::{KnownStream, StreamStorage, growth_bytes};
 use crate::time;
 
 /// The facts beside a stream that its warnings depend on.

@@ -18,13 +18,12 @@ use futures::{FutureExt, StreamExt};
 use raftmq_api_types::Code;
 use raftmq_mqtt::topic;
 use raftmq_telemetry::event::{EventFilter, EventName, Told};
-use tokio::sync::OwnedSemaphorePermit;
 
 use crate::api::{Api, Member};
-use crate::http::error::ApiError;
+use crate::endpoints::Endpoints;
+use crate::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::openapi::{Operation, TOPIC_FILTER, query};
-use crate::router::Endpoints;
 use lines::{Lines, TailData};
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
@@ -70,7 +69,7 @@ fn follow(
     members: Vec<Member>,
     end: impl Future<Output = String> + Send + 'static,
 ) -> Result<Response, ApiError> {
-    let place = listener_place(api)?;
+    let place = api.listener_place()?;
     let open: sources::Open<Told> = Arc::new(move |node| {
         let filter = filter.clone();
         Box::pin(async move { node.events(filter).await })
@@ -91,17 +90,6 @@ fn follow(
         Ok::<_, std::convert::Infallible>(line)
     });
     Ok(event_stream(Body::from_stream(lines)))
-}
-
-/// One of the places for listeners of server-sent events.
-pub(super) fn listener_place(api: &Api) -> Result<OwnedSemaphorePermit, ApiError> {
-    api.listener_place().ok_or_else(|| {
-        let message = format!(
-            "{} listen already on this node; ask another one.",
-            api.config().max_listeners
-        );
-        ApiError::new(Code::TooManyListeners, message)
-    })
 }
 
 pub(super) fn event_stream(body: Body) -> Response {

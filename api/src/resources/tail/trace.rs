@@ -10,9 +10,9 @@ use serde_json::json;
 
 use super::lines::{TailData, line};
 use crate::api::Api;
-use crate::http::{error::ApiError, parameters::Parameters};
+use crate::endpoints::Endpoints;
 use crate::openapi::{Operation, TOPIC_FILTER, query};
-use crate::router::Endpoints;
+use crate::{error::ApiError, http::parameters::Parameters};
 
 /// A trace slows all nodes down, so a forgotten one must end.
 const SECONDS: u64 = 300;

@@ -13,19 +13,16 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use axum::extract::{Request, State};
 use axum::http::{HeaderValue, header};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use raftmq_api_types::Code;
 use raftmq_telemetry::token_bucket::{Bucket, Rate};
 
-use super::connection::ClientAddress;
-use super::error::ApiError;
-use crate::api::{Api, ApiConfig};
+use crate::config::ApiConfig;
+use crate::error::ApiError;
 use addresses::Addresses;
 
-pub(super) use addresses::Network;
+pub(crate) use addresses::Network;
 
 /// Capacity of each of the two address tables. Together they take less than 2 MiB.
 const ADDRESSES_MAX: usize = 16_384;
@@ -33,9 +30,6 @@ const ADDRESSES_MAX: usize = 16_384;
 const BURST_SECONDS: u32 = 2;
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
-
-/// Paths that are never limited: a node must not seem dead because a client sends too many requests.
-pub(crate) const UNLIMITED: [&str; 2] = ["/live", "/ready"];
 
 /// Which limit refuses a request, and for how long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -154,17 +148,6 @@ impl RateLimits {
 fn allowed(bucket: Bucket, rate: Rate, now: Instant) -> Result<(), Duration> {
     let wait = bucket.wait(rate, now);
     if wait.is_zero() { Ok(()) } else { Err(wait) }
-}
-
-/// Refuses excess requests before they cause any work.
-pub(crate) async fn limit(State(api): State<Api>, request: Request, next: Next) -> Response {
-    if !UNLIMITED.contains(&request.uri().path()) {
-        let from = ClientAddress::of(&request, &api);
-        if let Err(refusal) = api.rate_limits().admit(from, Instant::now()) {
-            return refusal.into_response();
-        }
-    }
-    next.run(request).await
 }
 
 impl IntoResponse for Refusal {

@@ -65,7 +65,7 @@ impl Addresses {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::rate::addresses::*;
     use raftmq_telemetry::token_bucket::Rate;
     use std::time::Duration;
 

@@ -7,8 +7,7 @@ use raftmq_api_types::Code;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::api::Api;
-use crate::http::error::ApiError;
-use crate::resources::tail::listener_place;
+use crate::error::ApiError;
 
 /// A user leaves one in so many places to others.
 const SPARED_PARTS: usize = 4;
@@ -26,15 +25,15 @@ impl Followers {
 }
 
 /// The place of one follower.
-pub(super) struct Follower {
+pub(crate) struct Follower {
     of_user: Option<(Arc<Followers>, String)>,
     _place: OwnedSemaphorePermit,
 }
 
 impl Follower {
     /// `user` has the name, and the limit of its roles on connections; 0: none.
-    pub(super) fn admit(api: &Api, user: Option<(&str, u32)>) -> Result<Follower, ApiError> {
-        let place = listener_place(api)?;
+    pub(crate) fn admit(api: &Api, user: Option<(&str, u32)>) -> Result<Follower, ApiError> {
+        let place = api.listener_place()?;
         if let Some((name, connections_max)) = user {
             let mut counts = api.followers().counts();
             let count = counts.get(name).copied().unwrap_or(0);

@@ -4,8 +4,8 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use raftmq_api_types::{Code, ErrorBody};
 
-use super::reply;
 use crate::node::NodeError;
+use crate::reply;
 
 /// An error with its status. Clients may rely on `code`; `message` is for people.
 #[derive(Debug, Clone, PartialEq, Eq)]

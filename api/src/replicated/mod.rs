@@ -3,20 +3,26 @@
 //! Lists are read in pieces ([`PIECE_SESSIONS`], [`PIECE_ROWS`]) and the task yields between them: a list of a
 //! million subscriptions must hold up neither the table's writer nor the runtime.
 
+pub(crate) mod cleanup;
+pub mod connectors;
+pub mod streams;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Read, Seek};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use raftmq_accounts::{Accounts, Directory};
+use raftmq_api_types::{BackupExtent, ImportReport, SessionExpiry};
 use raftmq_store::{
     MembershipChange, MembershipError, Mode,
     table::{Ban, BanOf, Direction, Lists},
 };
 
-use crate::cleanup::{CleanupError, OfflineChange, QueuePiece};
 use crate::node::{ClientRow, PublishProperties};
+use crate::replicated::cleanup::{CleanupError, OfflineChange, QueuePiece};
 
 /// Sessions read per piece.
 pub const PIECE_SESSIONS: usize = 512;
@@ -142,9 +148,9 @@ pub trait ReplicatedView: Send + Sync + 'static {
     /// Lifts a ban, and returns whether it existed.
     fn lift_ban(&self, of: BanOf, who: &str) -> BoxFuture<'_, Result<bool, ReplicationError>>;
     /// The streams.
-    fn streams(&self) -> &dyn crate::streams::StreamsView;
+    fn streams(&self) -> &dyn streams::StreamsView;
     /// The connectors.
-    fn connectors(&self) -> &dyn crate::connectors::ConnectorsView;
+    fn connectors(&self) -> &dyn connectors::ConnectorsView;
     /// This node's copy of the accounts, even if it is behind.
     fn accounts(&self) -> Accounts;
     /// Changes the accounts.
@@ -156,7 +162,7 @@ pub trait ReplicatedView: Send + Sync + 'static {
     /// Those of them that have logged in with its old password.
     fn connections_with_old_password(&self, user: &str) -> usize;
     /// Whether a backup file has users, groups, roles, tokens or a policy. Reads the file, so it blocks.
-    fn holds_accounts(&self, file: &mut crate::BackupFile) -> std::io::Result<bool>;
+    fn holds_accounts(&self, file: &mut BackupFile) -> std::io::Result<bool>;
     /// The members by Raft's log, by id, and where this node reaches them; empty before this node is
     /// part of a cluster.
     fn members(&self) -> BTreeMap<u64, String>;
@@ -175,24 +181,22 @@ pub trait ReplicatedView: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<MembershipChange, MembershipError>>;
     /// Completes when this node has applied every write that was acknowledged before the call.
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), ReplicationError>>;
-    /// Writes a log entry at which every node hashes its table ([`crate::Node::table_hash`]). Returns the index once
+    /// Writes a log entry at which every node hashes its table ([`crate::node::Node::table_hash`]). Returns the index once
     /// every node that is up has applied the entry.
     fn checkpoint(&self) -> BoxFuture<'_, Result<u64, ReplicationError>>;
-    /// Writes an entry into the log of the queues, at which every node hashes them ([`crate::Node::queues_hash`]).
+    /// Writes an entry into the log of the queues, at which every node hashes them ([`crate::node::Node::queues_hash`]).
     fn queues_checkpoint(&self) -> BoxFuture<'_, Result<u64, ReplicationError>>;
     /// The number of sessions whose queues a node has not yet imported from the data of version 0.1.0.
     fn unimported_sessions(&self, node_id: u64) -> BoxFuture<'_, u64>;
     /// A backup file with every write that was acknowledged before the call.
-    fn export(
-        &self,
-        extent: crate::BackupExtent,
-    ) -> BoxFuture<'_, Result<BackupStream, ReplicationError>>;
+    fn export(&self, extent: BackupExtent)
+    -> BoxFuture<'_, Result<BackupStream, ReplicationError>>;
     /// Checks a whole backup file, and then adds the items that the cluster lacks.
     fn import(
         &self,
-        file: crate::BackupFile,
-        expiry: crate::SessionExpiry,
-    ) -> BoxFuture<'_, Result<crate::ImportReport, crate::ImportError>>;
+        file: BackupFile,
+        expiry: SessionExpiry,
+    ) -> BoxFuture<'_, Result<ImportReport, ImportError>>;
     /// Whether this node may serve, else why not.
     fn readiness(&self) -> Result<(), String>;
 }
@@ -424,3 +428,20 @@ pub struct KnownSubscription {
     /// How many sessions may have such a subscription of this filter; 0: any number.
     pub limit: u32,
 }
+
+/// Why an import failed.
+#[derive(Debug)]
+pub enum ImportError {
+    /// The file is not a complete backup. Nothing has changed.
+    Invalid(String),
+    /// The cluster cannot take all items now.
+    Refused(String),
+}
+
+/// The content of a backup, which an import reads twice.
+pub trait Rereadable: Read + Seek + Send {}
+
+impl<T: Read + Seek + Send> Rereadable for T {}
+
+/// An uploaded backup file. The reader has to rewind it first.
+pub type BackupFile = Box<dyn Rereadable>;

@@ -79,7 +79,7 @@ impl<K: Clone> Bookmarks<K> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::api::bookmarks::*;
 
     fn list(filter: &str, changed_at: u64) -> List {
         List {
