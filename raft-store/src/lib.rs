@@ -21,6 +21,7 @@ mod fixtures;
 mod liveness;
 mod membership;
 mod network;
+mod operation_errors;
 mod queue_log;
 mod raft;
 mod rollback;
@@ -45,6 +46,7 @@ pub use network::dialer::Dialer;
 pub use network::peer_channel::PeerChannel;
 pub use network::peer_versions::PeerVersions;
 pub use network::service::RaftService;
+pub use operation_errors::{ConnectorError, StreamError};
 pub use queue_log::{
     Proposer, QueueLog, QueueObserver, QueuesStatus, RecordsLost, RecordsProposal, Urgency,
 };

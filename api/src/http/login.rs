@@ -9,11 +9,11 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use raftmq_api_types::Code;
+use raftmq_plugin_api::LoginError;
 
 use super::access;
 use crate::api::Api;
 use crate::error::ApiError;
-use crate::replicated::streams::LoginRefusal;
 
 /// The only paths below a stream that take a login. Everywhere else, the header is a wrong token.
 const PATHS: [&str; 2] = ["messages", "follow"];
@@ -52,11 +52,11 @@ pub(super) async fn serve(
                 .log_in(user, password, from)
                 .await
         }
-        None => Err(LoginRefusal::Wrong(
+        None => Err(LoginError::Wrong(
             "the header is not the base64 of USER:PASSWORD".to_owned(),
         )),
     };
-    let is_guess = matches!(login, Err(LoginRefusal::Wrong(_)));
+    let is_guess = matches!(login, Err(LoginError::Wrong(_)));
     // Concurrent guesses may have reached the limit meanwhile. Then the answer must not tell a right one.
     if let Err(refusal) = api.rate_limits().judge(from, Instant::now(), || !is_guess) {
         return refusal.into_response();
@@ -77,16 +77,16 @@ fn decoded(encoded: &[u8]) -> Option<(String, Vec<u8>)> {
     (!user.is_empty() && !user.contains('\0')).then(|| (user.to_owned(), password[1..].to_vec()))
 }
 
-impl From<LoginRefusal> for ApiError {
-    fn from(refusal: LoginRefusal) -> ApiError {
+impl From<LoginError> for ApiError {
+    fn from(refusal: LoginError) -> ApiError {
         match refusal {
-            LoginRefusal::Wrong(why) => {
+            LoginError::Wrong(why) => {
                 ApiError::new(Code::Unauthorized, format!("The login was refused: {why}."))
             }
-            LoginRefusal::Denied(why) => {
+            LoginError::Denied(why) => {
                 ApiError::new(Code::Forbidden, format!("The user may not read: {why}."))
             }
-            LoginRefusal::Undecided(why) => ApiError::new(
+            LoginError::Undecided(why) => ApiError::new(
                 Code::NotReady,
                 format!("This node cannot check the login: {why}."),
             ),

@@ -1,8 +1,9 @@
 //! The connectors as the handlers read and change them. Every node has all definitions and positions.
 
 use futures::future::BoxFuture;
+use raftmq_connector_api::ConnectorChange;
 use raftmq_connector_api::{Definition, Failure, Message, Target};
-use raftmq_mqtt::stream_filter::Start;
+use raftmq_store::ConnectorError;
 use raftmq_store::{ReadLimits, StoredEntry};
 
 /// The handlers' interface to the connectors.
@@ -19,7 +20,7 @@ pub trait ConnectorsView: Send + Sync {
     ///
     /// # Errors
     /// The mistake, and its remedy.
-    fn check(&self, definition: Definition) -> Result<Definition, ConnectorRefusal>;
+    fn check(&self, definition: Definition) -> Result<Definition, ConnectorError>;
     /// Runs [`Target::dry_run`] for a checked definition, from this node.
     fn dry_run<'a>(
         &'a self,
@@ -32,14 +33,14 @@ pub trait ConnectorsView: Send + Sync {
         &'a self,
         name: &'a str,
         change: ConnectorChange,
-    ) -> BoxFuture<'a, Result<u64, ConnectorRefusal>>;
+    ) -> BoxFuture<'a, Result<u64, ConnectorError>>;
     /// The waiting dead letters from a number on.
     fn dead_letters<'a>(
         &'a self,
         name: &'a str,
         from: u64,
         limits: ReadLimits,
-    ) -> BoxFuture<'a, Result<DeadLetters, ConnectorRefusal>>;
+    ) -> BoxFuture<'a, Result<DeadLetters, ConnectorError>>;
 }
 
 /// A connector: its definition, and its replicated state.
@@ -87,32 +88,6 @@ pub struct KnownConnector {
     pub dead_letters_to_resend: u64,
 }
 
-/// An operator's change of one connector.
-#[derive(Debug, Clone, PartialEq)]
-pub enum ConnectorChange {
-    /// Adds the connector. It begins at this place of a named stream.
-    Add(Box<Definition>, Start),
-    /// Replaces the definition, unless another change came first.
-    Replace {
-        /// The definition that the change is based on.
-        old: Box<Definition>,
-        /// The new definition.
-        new: Box<Definition>,
-    },
-    /// Removes it, with its own stream and its dead letters.
-    Remove,
-    /// Stops sending.
-    Pause,
-    /// Continues.
-    Resume,
-    /// Moves its position.
-    Rewind(Start),
-    /// Sends the dead letters with these numbers again; without numbers, all.
-    Resend(Vec<u64>),
-    /// Deletes the dead letters with these numbers; without numbers, all.
-    Discard(Vec<u64>),
-}
-
 /// Consecutive dead letters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeadLetters {
@@ -137,28 +112,4 @@ pub struct KnownDeadLetter {
     pub source_id: String,
     /// The message, with its original sequence number and time.
     pub message: StoredEntry,
-}
-
-/// Why a request failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ConnectorFault {
-    /// The request breaks a rule.
-    Invalid,
-    /// The name is taken.
-    Exists,
-    /// There is no such connector.
-    NoConnector,
-    /// A limit is reached, a member is too old, or another change came first.
-    Refused,
-    /// The cluster did not confirm the request. A change may have taken effect.
-    Unconfirmed,
-}
-
-/// A failed request.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConnectorRefusal {
-    /// The kind of failure.
-    pub fault: ConnectorFault,
-    /// The reason, for the operator.
-    pub why: String,
 }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use raftmq_api_types::ReaderKind;
 use raftmq_mqtt::stream_filter::Start;
+use raftmq_plugin_api::LoginError;
 use raftmq_proto::v1;
+use raftmq_store::StreamError;
 use raftmq_store::stream_files::DiskSpace;
 use raftmq_store::streams::{Entry, LetterOrder, Limits, Stream, StreamId};
 use raftmq_store::{Batch, ReadLimits, StreamCopyProgress, StreamReadError, StreamRepairs};
@@ -34,7 +36,7 @@ pub trait StreamsView: Send + Sync {
         &'a self,
         name: &'a str,
         change: StreamChange,
-    ) -> BoxFuture<'a, Result<(), StreamRefusal>>;
+    ) -> BoxFuture<'a, Result<(), StreamError>>;
     /// Completes when this node has every message and position that was committed before the call.
     fn caught_up(&self) -> BoxFuture<'_, ()>;
     /// The sequence number of a start; at most that of the next message.
@@ -64,7 +66,7 @@ pub trait StreamsView: Send + Sync {
         user: String,
         password: Vec<u8>,
         from: IpAddr,
-    ) -> BoxFuture<'_, Result<Arc<dyn UserLogin>, LoginRefusal>>;
+    ) -> BoxFuture<'_, Result<Arc<dyn UserLogin>, LoginError>>;
 }
 
 /// A user of the broker whose password was right.
@@ -72,12 +74,9 @@ pub trait UserLogin: Send + Sync {
     /// Its present rights for the messages of a stream that match `filter`.
     ///
     /// # Errors
-    /// [`LoginRefusal`] if the login has ended meanwhile, or if the user may not read the stream.
-    fn rights(
-        &self,
-        stream: &str,
-        filter: Option<&str>,
-    ) -> Result<Box<dyn UserRights>, LoginRefusal>;
+    /// [`LoginError`] if the login has ended meanwhile, or if the user may not read the stream.
+    fn rights(&self, stream: &str, filter: Option<&str>)
+    -> Result<Box<dyn UserRights>, LoginError>;
 
     /// The user name, and the limit of its roles on connections; 0: none.
     fn user(&self) -> (&str, u32);
@@ -87,17 +86,6 @@ pub trait UserLogin: Send + Sync {
 pub trait UserRights: Send {
     /// The topic as the user sees it; `None` if the user may not get its messages.
     fn visible<'t>(&self, topic: &'t str) -> Option<&'t str>;
-}
-
-/// Why a user may not read.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LoginRefusal {
-    /// The login is wrong, or no longer holds.
-    Wrong(String),
-    /// The rules do not allow the request.
-    Denied(String),
-    /// This node cannot tell at present.
-    Undecided(String),
 }
 
 /// A stream: its definition, and a summary of its state.
@@ -318,30 +306,4 @@ pub enum StreamChange {
     Limit(ReaderChoice, u32),
     /// Sends a group's dead letters again, or discards them.
     Letters(ReaderChoice, LetterOrder),
-}
-
-/// Why a change failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StreamFault {
-    /// The request breaks a rule.
-    Invalid,
-    /// The name is taken.
-    Exists,
-    /// There is no such stream.
-    NoStream,
-    /// There is no such reader.
-    NoReader,
-    /// A limit is reached, or a member is too old.
-    Refused,
-    /// The cluster did not confirm the change, which may have taken effect.
-    Unconfirmed,
-}
-
-/// A failed change.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StreamRefusal {
-    /// The kind of failure.
-    pub fault: StreamFault,
-    /// The reason, for the operator.
-    pub why: String,
 }

@@ -3,12 +3,11 @@
 use std::sync::{Arc, Mutex};
 
 use futures::future::{BoxFuture, ready};
-use raftmq_api::connectors::{
-    ConnectorChange, ConnectorFault, ConnectorRefusal, ConnectorsView, DeadLetters, KnownConnector,
-    KnownDeadLetter,
-};
+use raftmq_api::connectors::{ConnectorsView, DeadLetters, KnownConnector, KnownDeadLetter};
 use raftmq_api::node::ConnectorRun;
+use raftmq_connector_api::ConnectorChange;
 use raftmq_connector_api::{Definition, Direction, Failure, Message, Opened, Setting, Target};
+use raftmq_store::ConnectorError;
 use raftmq_store::ReadLimits;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -84,7 +83,7 @@ impl ConnectorsView for Connectors {
     fn targets(&self) -> Vec<&dyn Target> {
         vec![&Sql]
     }
-    fn check(&self, definition: Definition) -> Result<Definition, ConnectorRefusal> {
+    fn check(&self, definition: Definition) -> Result<Definition, ConnectorError> {
         Ok(definition)
     }
     fn dry_run<'a>(
@@ -98,11 +97,8 @@ impl ConnectorsView for Connectors {
         &'a self,
         name: &'a str,
         change: ConnectorChange,
-    ) -> BoxFuture<'a, Result<u64, ConnectorRefusal>> {
-        let missing = ConnectorRefusal {
-            fault: ConnectorFault::NoConnector,
-            why: "there is no such connector".into(),
-        };
+    ) -> BoxFuture<'a, Result<u64, ConnectorError>> {
+        let missing = ConnectorError::NoConnector(name.to_owned());
         Box::pin(ready(self.make(name, change).ok_or(missing)))
     }
     fn dead_letters<'a>(
@@ -110,7 +106,7 @@ impl ConnectorsView for Connectors {
         _: &'a str,
         _: u64,
         _: ReadLimits,
-    ) -> BoxFuture<'a, Result<DeadLetters, ConnectorRefusal>> {
+    ) -> BoxFuture<'a, Result<DeadLetters, ConnectorError>> {
         let letter = KnownDeadLetter {
             number: 1,
             failed_at_ms: CONNECTED_AT_MS + 5_000,

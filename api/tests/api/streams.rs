@@ -6,14 +6,15 @@ use std::sync::{Arc, Mutex};
 use futures::future::{BoxFuture, pending, ready};
 use raftmq_api::node::PublishProperties;
 use raftmq_api::streams::{
-    Backlog, KnownReader, KnownStream, LoginRefusal, StreamChange, StreamFault, StreamRefusal,
-    StreamStorage, StreamsView, UserLogin,
+    Backlog, KnownReader, KnownStream, StreamChange, StreamStorage, StreamsView, UserLogin,
 };
 use raftmq_api_types::ReaderKind;
 use raftmq_mqtt::codec::QoS;
 use raftmq_mqtt::publication::{Origin, Publication};
 use raftmq_mqtt::stream_filter::Start;
+use raftmq_plugin_api::LoginError;
 use raftmq_proto::v1;
+use raftmq_store::StreamError;
 use raftmq_store::stream_files::DiskSpace;
 use raftmq_store::streams::{Stream, StreamId};
 use raftmq_store::{
@@ -120,15 +121,15 @@ impl Streams {
         })
     }
 
-    fn make(&self, name: &str, change: StreamChange) -> Result<(), StreamFault> {
+    fn make(&self, name: &str, change: StreamChange) -> Result<(), StreamError> {
         let mut all = self.all.lock().unwrap();
         match (change, all.iter().position(|it| it.definition.name == name)) {
-            (StreamChange::Add(_), Some(_)) => return Err(StreamFault::Exists),
+            (StreamChange::Add(_), Some(_)) => return Err(StreamError::Exists(name.to_owned())),
             (StreamChange::Add(new), None) => {
                 all.push(KnownStream::new(StreamId(2), new, &Stream::default()))
             }
             (StreamChange::RepairTimes, _) => {}
-            (_, None) => return Err(StreamFault::NoStream),
+            (_, None) => return Err(StreamError::NoStream(name.to_owned())),
             (StreamChange::Edit(edit), Some(at)) => edit.apply_to(&mut all[at].definition),
             (StreamChange::Delete, Some(at)) => drop(all.remove(at)),
             _ => {}
@@ -184,12 +185,8 @@ impl StreamsView for Streams {
         &'a self,
         name: &'a str,
         change: StreamChange,
-    ) -> BoxFuture<'a, Result<(), StreamRefusal>> {
-        let refusal = |fault| StreamRefusal {
-            fault,
-            why: format!("{fault:?}"),
-        };
-        Box::pin(ready(self.make(name, change).map_err(refusal)))
+    ) -> BoxFuture<'a, Result<(), StreamError>> {
+        Box::pin(ready(self.make(name, change)))
     }
     fn caught_up(&self) -> BoxFuture<'_, ()> {
         Box::pin(ready(()))
@@ -227,7 +224,7 @@ impl StreamsView for Streams {
         _: String,
         _: Vec<u8>,
         _: IpAddr,
-    ) -> BoxFuture<'_, Result<Arc<dyn UserLogin>, LoginRefusal>> {
-        Box::pin(ready(Err(LoginRefusal::Wrong("there are no users".into()))))
+    ) -> BoxFuture<'_, Result<Arc<dyn UserLogin>, LoginError>> {
+        Box::pin(ready(Err(LoginError::Wrong("there are no users".into()))))
     }
 }

@@ -59,7 +59,7 @@ pub use queues::{
     carry_all, count_offline, purge,
 };
 pub use router::{DryRun, Explained, ExplainedGroup, Explanation, explain, explain_among};
-pub use shard::connect::stream_login::{LoginError, StreamLogin, StreamRights};
+pub use shard::connect::stream_login::{StreamLogin, StreamRights};
 pub use shard::{
     Consumer, DrainLoad, ListenSockets, LiveSession, PublishOutcome, ReceiverState,
     SubscribeRefusal,

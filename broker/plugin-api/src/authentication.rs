@@ -222,6 +222,17 @@ pub async fn decide(
     decision.unwrap_or(Decision::Deny(Denial::Unavailable))
 }
 
+/// Why a user may not read a stream over HTTP.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LoginError {
+    /// The login is wrong, or no longer holds.
+    Wrong(String),
+    /// The rules do not allow the request.
+    Denied(String),
+    /// This node cannot tell at present.
+    Undecided(String),
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

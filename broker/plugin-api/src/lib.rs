@@ -194,7 +194,7 @@ pub use access_digest::AccessDigest;
 pub use accounts::{Accounts, LoginStamp};
 pub use authentication::{
     AUTHENTICATION_TIME_MAX, AnonymousClients, Authenticator, Credentials, Decision, Denial, Grant,
-    LoginKind, Logins, PasswordChecker, admits_undecided, decide, note_on_anonymous,
+    LoginError, LoginKind, Logins, PasswordChecker, admits_undecided, decide, note_on_anonymous,
 };
 pub use auto_subscription::AutoSubscription;
 pub use enhanced_authentication::{AuthenticationMethod, Exchange, Proven, Step};

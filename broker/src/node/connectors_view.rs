@@ -3,23 +3,14 @@
 use super::connectors::{NodeConnectors, targets};
 use futures::future::BoxFuture;
 use raftmq_api::{
-    connectors::{
-        ConnectorChange, ConnectorFault, ConnectorRefusal, ConnectorsView, DeadLetters,
-        KnownConnector, KnownDeadLetter,
-    },
+    connectors::{ConnectorsView, DeadLetters, KnownConnector, KnownDeadLetter},
     node::ConnectorRun,
 };
-use raftmq_connector_api::{Definition, Failure, Message, Target};
+use raftmq_connector_api::{ConnectorChange, Definition, Failure, Message, Target};
 use raftmq_connector_runner::{ConnectorError, DeadLetter, Known, State, Status};
 use raftmq_engine::Engine;
 use raftmq_store::{ReadLimits, StoredEntry};
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
-
-/// The author of a change that no file has made.
-const OPERATOR: &str = "";
+use std::sync::Arc;
 
 /// Reads the store of this node, and tests targets from it.
 pub(super) struct NodeConnectorsView {
@@ -66,46 +57,6 @@ impl NodeConnectorsView {
             dead_letters_to_resend: known.dead_letters_to_resend,
         }
     }
-
-    async fn make(&self, name: &str, change: ConnectorChange) -> Result<u64, ConnectorError> {
-        let cluster = &self.connectors.cluster;
-        match change {
-            ConnectorChange::Add(definition, start) => {
-                cluster.add(*definition, start, OPERATOR).await?
-            }
-            ConnectorChange::Replace { old, new } => self.replace(name, &old, &new).await?,
-            ConnectorChange::Remove => cluster.remove(name, OPERATOR).await?,
-            ConnectorChange::Pause => cluster.pause(name).await?,
-            ConnectorChange::Resume => cluster.resume(name).await?,
-            ConnectorChange::Rewind(start) => return cluster.rewind(name, start).await,
-            ConnectorChange::Resend(numbers) => return cluster.resend(name, &numbers).await,
-            ConnectorChange::Discard(numbers) => return cluster.discard(name, &numbers).await,
-        }
-        Ok(0)
-    }
-
-    async fn replace(
-        &self,
-        name: &str,
-        old: &Definition,
-        new: &Definition,
-    ) -> Result<(), ConnectorError> {
-        let is_overtaken = AtomicBool::new(false);
-        let replace = |definition: &mut Definition| match definition == old || definition == new {
-            true => definition.clone_from(new),
-            false => is_overtaken.store(true, Ordering::Relaxed),
-        };
-        self.connectors
-            .cluster
-            .change(name, OPERATOR, replace)
-            .await?;
-        match is_overtaken.load(Ordering::Relaxed) {
-            true => Err(ConnectorError::Conflict(
-                "the connector was changed meanwhile; try again".to_owned(),
-            )),
-            false => Ok(()),
-        }
-    }
 }
 
 impl ConnectorsView for NodeConnectorsView {
@@ -138,8 +89,8 @@ impl ConnectorsView for NodeConnectorsView {
             .collect()
     }
 
-    fn check(&self, definition: Definition) -> Result<Definition, ConnectorRefusal> {
-        self.connectors.cluster.check(definition).map_err(refusal)
+    fn check(&self, definition: Definition) -> Result<Definition, ConnectorError> {
+        self.connectors.cluster.check(definition)
     }
 
     fn dry_run<'a>(
@@ -154,8 +105,8 @@ impl ConnectorsView for NodeConnectorsView {
         &'a self,
         name: &'a str,
         change: ConnectorChange,
-    ) -> BoxFuture<'a, Result<u64, ConnectorRefusal>> {
-        Box::pin(async move { self.make(name, change).await.map_err(refusal) })
+    ) -> BoxFuture<'a, Result<u64, ConnectorError>> {
+        Box::pin(self.connectors.cluster.make(name, change))
     }
 
     fn dead_letters<'a>(
@@ -163,21 +114,20 @@ impl ConnectorsView for NodeConnectorsView {
         name: &'a str,
         from: u64,
         limits: ReadLimits,
-    ) -> BoxFuture<'a, Result<DeadLetters, ConnectorRefusal>> {
+    ) -> BoxFuture<'a, Result<DeadLetters, ConnectorError>> {
         Box::pin(async move {
             let batch = self
                 .connectors
                 .cluster
                 .dead_letters(name, from, limits)
-                .await
-                .map_err(refusal)?;
+                .await?;
             let letters = batch
                 .entries
                 .iter()
                 .map(dead_letter)
                 .collect::<Result<_, _>>();
             Ok(DeadLetters {
-                letters: letters.map_err(refusal)?,
+                letters: letters?,
                 next: batch.next,
                 at_end: batch.at_end,
             })
@@ -226,21 +176,5 @@ pub(super) fn run(status: Status) -> ConnectorRun {
         starts: counts.starts,
         skipped: counts.skipped,
         is_throttled: status.is_throttled,
-    }
-}
-
-fn refusal(error: ConnectorError) -> ConnectorRefusal {
-    let fault = match error {
-        ConnectorError::Invalid(_) => ConnectorFault::Invalid,
-        ConnectorError::Exists(_) => ConnectorFault::Exists,
-        ConnectorError::NoConnector(_) => ConnectorFault::NoConnector,
-        ConnectorError::Full(_) | ConnectorError::NotUpgraded(_) | ConnectorError::Conflict(_) => {
-            ConnectorFault::Refused
-        }
-        ConnectorError::Unavailable(_) => ConnectorFault::Unconfirmed,
-    };
-    ConnectorRefusal {
-        fault,
-        why: error.to_string(),
     }
 }

@@ -5,13 +5,14 @@ use futures::future::BoxFuture;
 use raftmq_api::{
     node::PublishProperties,
     streams::{
-        Backlog, KnownReader, KnownStream, LoginRefusal, ReaderChoice, StreamChange, StreamFault,
-        StreamRefusal, StreamStorage, StreamsView, UserLogin, UserRights,
+        Backlog, KnownReader, KnownStream, ReaderChoice, StreamChange, StreamStorage, StreamsView,
+        UserLogin, UserRights,
     },
 };
 use raftmq_api_types::ReaderKind;
-use raftmq_engine::{Engine, LoginError, StreamLogin, StreamRights, streams::StreamError};
+use raftmq_engine::{Engine, StreamLogin, StreamRights, streams::StreamError};
 use raftmq_mqtt::stream_filter::{PREFIX, Start, StreamFilter};
+use raftmq_plugin_api::LoginError;
 use raftmq_proto::v1;
 use raftmq_store::{
     Batch, ReadLimits, StreamReadError,
@@ -314,8 +315,8 @@ impl StreamsView for NodeStreams {
         &'a self,
         name: &'a str,
         change: StreamChange,
-    ) -> BoxFuture<'a, Result<(), StreamRefusal>> {
-        Box::pin(async move { self.make(name, change).await.map_err(refusal) })
+    ) -> BoxFuture<'a, Result<(), StreamError>> {
+        Box::pin(self.make(name, change))
     }
 
     fn caught_up(&self) -> BoxFuture<'_, ()> {
@@ -362,10 +363,10 @@ impl StreamsView for NodeStreams {
         user: String,
         password: Vec<u8>,
         from: IpAddr,
-    ) -> BoxFuture<'_, Result<Arc<dyn UserLogin>, LoginRefusal>> {
+    ) -> BoxFuture<'_, Result<Arc<dyn UserLogin>, LoginError>> {
         Box::pin(async move {
             let login = StreamLogin::new(self.0.clone(), user, password, from).await;
-            Ok(Arc::new(Login(login.map_err(login_refusal)?)) as Arc<dyn UserLogin>)
+            Ok(Arc::new(Login(login?)) as Arc<dyn UserLogin>)
         })
     }
 }
@@ -377,8 +378,8 @@ impl UserLogin for Login {
         &self,
         stream: &str,
         filter: Option<&str>,
-    ) -> Result<Box<dyn UserRights>, LoginRefusal> {
-        let rights = self.0.rights(stream, filter).map_err(login_refusal)?;
+    ) -> Result<Box<dyn UserRights>, LoginError> {
+        let rights = self.0.rights(stream, filter)?;
         Ok(Box::new(Rights(rights)))
     }
 
@@ -392,28 +393,5 @@ struct Rights(StreamRights);
 impl UserRights for Rights {
     fn visible<'t>(&self, topic: &'t str) -> Option<&'t str> {
         self.0.visible(topic)
-    }
-}
-
-fn login_refusal(error: LoginError) -> LoginRefusal {
-    match error {
-        LoginError::Wrong(why) => LoginRefusal::Wrong(why),
-        LoginError::Denied(why) => LoginRefusal::Denied(why),
-        LoginError::Undecided(why) => LoginRefusal::Undecided(why),
-    }
-}
-
-fn refusal(error: StreamError) -> StreamRefusal {
-    let fault = match error {
-        StreamError::Invalid(_) => StreamFault::Invalid,
-        StreamError::Exists(_) => StreamFault::Exists,
-        StreamError::NoStream(_) => StreamFault::NoStream,
-        StreamError::NoReader => StreamFault::NoReader,
-        StreamError::Full(_) | StreamError::NotUpgraded(_) => StreamFault::Refused,
-        StreamError::Unavailable(_) => StreamFault::Unconfirmed,
-    };
-    StreamRefusal {
-        fault,
-        why: error.to_string(),
     }
 }

@@ -2,6 +2,7 @@
 
 use axum::response::Response;
 use raftmq_api_types::{Code, ConnectorRow};
+use raftmq_connector_api::ConnectorChange;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -9,7 +10,7 @@ use super::operator::{FAILURES, Operator};
 use super::row::shown;
 use crate::endpoints::Endpoints;
 use crate::openapi::{Header, Operation};
-use crate::replicated::connectors::{ConnectorChange, KnownConnector};
+use crate::replicated::connectors::KnownConnector;
 use crate::resources::streams::place;
 use crate::{
     error::ApiError,

@@ -2,6 +2,8 @@
 
 use axum::response::Response;
 use raftmq_api_types::{Code, DeadLetter, DeadLetterCount, DeadLetterPage};
+use raftmq_connector_api::ConnectorChange;
+use raftmq_store::ConnectorError;
 use raftmq_store::ReadLimits;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -10,7 +12,7 @@ use super::find;
 use super::operator::{FAILURES, Operator};
 use crate::endpoints::Endpoints;
 use crate::openapi::{Operation, query};
-use crate::replicated::connectors::{ConnectorChange, ConnectorFault, KnownDeadLetter};
+use crate::replicated::connectors::KnownDeadLetter;
 use crate::resources::streams::{freshen, precise_time, read_message};
 use crate::{
     error::ApiError,
@@ -135,8 +137,8 @@ async fn read(
         .dead_letters(&name, from, limits)
         .await
     {
-        Err(refusal) if refusal.fault != ConnectorFault::NoConnector => {
-            return Err(unreadable(refusal.why));
+        Err(refusal) if !matches!(refusal, ConnectorError::NoConnector(_)) => {
+            return Err(unreadable(refusal.to_string()));
         }
         read => read?,
     };

@@ -2,6 +2,7 @@
 
 use axum::response::Response;
 use raftmq_api_types::{Code, ConnectorList, ConnectorRow};
+use raftmq_connector_api::ConnectorChange;
 use raftmq_connector_api::{Definition, Direction};
 use raftmq_mqtt::stream_filter::Start;
 use serde_json::Value;
@@ -15,7 +16,6 @@ use crate::api::Consistency;
 use crate::cluster::connectors::collect;
 use crate::endpoints::Endpoints;
 use crate::openapi::{Header, Operation, Text, query};
-use crate::replicated::connectors::ConnectorChange;
 use crate::reply::{self, Qualifiers};
 use crate::resources::connectors::row::connector_row;
 use crate::resources::streams::{freshen, place};

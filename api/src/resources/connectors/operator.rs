@@ -3,9 +3,10 @@
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use raftmq_api_types::Code;
+use raftmq_connector_api::ConnectorChange;
+use raftmq_store::ConnectorError;
 
 use crate::api::Api;
-use crate::replicated::connectors::{ConnectorChange, ConnectorFault, ConnectorRefusal};
 use crate::resources::accounts::{note, note_change};
 use crate::{error::ApiError, http::caller::Caller};
 
@@ -56,7 +57,7 @@ impl Operator {
             let made = api.replicated().connectors().change(&name, change).await;
             match &made {
                 Ok(_) => note_change(&api, caller, "connector", action).await,
-                Err(refusal) if refusal.fault == ConnectorFault::Unconfirmed => {
+                Err(ConnectorError::Unavailable(_)) => {
                     let (by, from) = (caller.author.by, caller.author.from);
                     tracing::info!(
                         by,
@@ -79,15 +80,18 @@ impl Operator {
     }
 }
 
-impl From<ConnectorRefusal> for ApiError {
-    fn from(ConnectorRefusal { fault, why }: ConnectorRefusal) -> ApiError {
+impl From<ConnectorError> for ApiError {
+    fn from(error: ConnectorError) -> ApiError {
+        let why = error.to_string();
         let why = why.trim_end_matches('.');
-        let code = match fault {
-            ConnectorFault::Invalid => Code::InvalidConnector,
-            ConnectorFault::Exists => Code::ConnectorExists,
-            ConnectorFault::NoConnector => Code::UnknownConnector,
-            ConnectorFault::Refused => Code::ChangeRefused,
-            ConnectorFault::Unconfirmed => {
+        let code = match error {
+            ConnectorError::Invalid(_) => Code::InvalidConnector,
+            ConnectorError::Exists(_) => Code::ConnectorExists,
+            ConnectorError::NoConnector(_) => Code::UnknownConnector,
+            ConnectorError::Full(_)
+            | ConnectorError::NotUpgraded(_)
+            | ConnectorError::Conflict(_) => Code::ChangeRefused,
+            ConnectorError::Unavailable(_) => {
                 let message = format!(
                     "The request is not confirmed: {why}. Look whether it took effect, and try again."
                 );

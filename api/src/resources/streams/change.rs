@@ -1,9 +1,10 @@
 //! Changes a stream in the name of the caller, and notes the change in the log and in the audit trail.
 
 use raftmq_api_types::Code;
+use raftmq_store::StreamError;
 
 use crate::api::Api;
-use crate::replicated::streams::{StreamChange, StreamFault, StreamRefusal};
+use crate::replicated::streams::StreamChange;
 use crate::resources::accounts::note_change;
 use crate::{error::ApiError, http::caller::Caller};
 
@@ -24,10 +25,7 @@ pub(super) async fn make(
         let made = api.replicated().streams().change(&name, change).await;
         match &made {
             Ok(()) => note_change(&api, caller, "stream", action).await,
-            Err(StreamRefusal {
-                fault: StreamFault::Unconfirmed,
-                ..
-            }) => {
+            Err(StreamError::Unavailable(_)) => {
                 let (by, from) = (caller.author.by, caller.author.from);
                 tracing::info!(by, from, action, "a change of a stream was not confirmed");
             }
@@ -44,15 +42,16 @@ pub(super) async fn make(
     Ok(making.await.map_err(stopping)??)
 }
 
-impl From<StreamRefusal> for ApiError {
-    fn from(StreamRefusal { fault, why }: StreamRefusal) -> ApiError {
-        let code = match fault {
-            StreamFault::Invalid => Code::InvalidStream,
-            StreamFault::Exists => Code::StreamExists,
-            StreamFault::NoStream => Code::UnknownStream,
-            StreamFault::NoReader => Code::UnknownReader,
-            StreamFault::Refused => Code::ChangeRefused,
-            StreamFault::Unconfirmed => {
+impl From<StreamError> for ApiError {
+    fn from(error: StreamError) -> ApiError {
+        let why = error.to_string();
+        let code = match error {
+            StreamError::Invalid(_) => Code::InvalidStream,
+            StreamError::Exists(_) => Code::StreamExists,
+            StreamError::NoStream(_) => Code::UnknownStream,
+            StreamError::NoReader => Code::UnknownReader,
+            StreamError::Full(_) | StreamError::NotUpgraded(_) => Code::ChangeRefused,
+            StreamError::Unavailable(_) => {
                 let message = format!(
                     "The change is not confirmed: {why}. Look whether it took effect, and try again."
                 );

@@ -4,6 +4,7 @@
 //! messages that enter it. The runner owns everything else: batches, retries, time limits, dead letters and metrics. So a
 //! target only sorts its errors into the kinds of [`Failure`], and waits or retries only where its protocol needs that.
 
+mod change;
 mod definition;
 mod failure;
 mod hiding;
@@ -15,6 +16,7 @@ mod target;
 mod template;
 pub mod tls;
 
+pub use change::ConnectorChange;
 pub use definition::{Definition, Direction, WhenFull};
 pub use failure::Failure;
 pub use hiding::{HIDDEN, shown_url};

@@ -7,13 +7,11 @@
 //! | `joined_groups` | the groups that a member has joined lately |
 //! | `readers`, `interests`, `lines` | the memory of this node's readers; which of them a message wakes; the turns of workers |
 //! | `storage` | the stream of `rmqtt-message-storage`, and its index |
-//! | `error` | why an operation failed |
 //! | `message` | a stored message, decoded |
 //!
 //! Messages enter a stream in `shard/publish`, and `queues/` has the leader's duties.
 
 mod counts;
-mod error;
 pub(crate) mod interests;
 mod joined_groups;
 pub(crate) mod lines;
@@ -24,10 +22,10 @@ pub(crate) mod storage;
 
 pub use counts::StreamCounts;
 pub(crate) use counts::Uncaptured;
-pub use error::StreamError;
 pub use joined_groups::JoinedGroups;
 pub use message::StreamMessage;
 pub use operations::Streams;
+pub use raftmq_store::StreamError;
 pub(crate) use readers::Readers;
 
 use raftmq_proto::versions::WITH_TENANT_LIMITS;

@@ -5,16 +5,15 @@
 //! | `check` | the rules for a definition |
 //! | `known` | position, lag and dead letters |
 //! | `letters` | reading, resending and discarding dead letters |
-//! | `error` | why an operation failed |
 
 mod check;
-mod error;
 mod known;
 mod letters;
+mod operator;
 
 pub use check::checked;
-pub use error::ConnectorError;
 pub use known::Known;
+pub use raftmq_store::ConnectorError;
 
 use crate::stored::{define, definition_of};
 use raftmq_connector_api::{Definition, HIDDEN, SecretSource, Setup, Target};

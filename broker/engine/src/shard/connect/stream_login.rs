@@ -26,7 +26,7 @@ use raftmq_net::{
     listener::Listener,
 };
 use raftmq_plugin_api::{
-    Decision, Denial, Extensions, Grant, LoginKind, Logins, ReadFilter, decide,
+    Decision, Denial, Extensions, Grant, LoginError, LoginKind, Logins, ReadFilter, decide,
 };
 use raftmq_store::table::accounts::Request;
 use std::{
@@ -34,17 +34,6 @@ use std::{
     sync::Arc,
     time::{Duration, UNIX_EPOCH},
 };
-
-/// Why a user may not read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LoginError {
-    /// The login is wrong, or no longer holds.
-    Wrong(String),
-    /// The rules do not allow the request.
-    Denied(String),
-    /// This node cannot tell at present.
-    Undecided(String),
-}
 
 impl From<Refusal> for LoginError {
     fn from(refusal: Refusal) -> LoginError {
