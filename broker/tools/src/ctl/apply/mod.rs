@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `document` | TOML or JSON as a tree, with the lines of its keys |
 //! | `wanted`, `fields` | the objects of all files; the fields of one, as the HTTP API takes them |
-//! | `plan` | the steps from the present objects to the wanted ones, as a pure function |
+//! | `plan`, `losses` | the steps from the present objects to the wanted ones, as a pure function; what they destroy |
 //! | `cluster`, `accounts` | reading the cluster, and making the steps. The node compares accounts: it has the hashes |
 //! | `report` | the steps as text |
 //! | `definitions` | the other direction |
@@ -14,6 +14,7 @@ mod cluster;
 mod definitions;
 mod document;
 mod fields;
+mod losses;
 mod plan;
 mod report;
 #[cfg(test)]

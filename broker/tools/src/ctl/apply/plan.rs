@@ -1,10 +1,10 @@
 //! The steps from the present objects to the wanted ones. It does no I/O.
 
-use super::wanted::{Declared, Kind, Wanted};
-use crate::ctl::{
-    output::{count, name},
-    streams::measures::{shown_age, shown_size},
+use super::{
+    losses::{loss_of_change, loss_of_removal},
+    wanted::{Declared, Kind, Wanted},
 };
+use crate::ctl::output::name;
 use raftmq_connector_api::HIDDEN;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -225,70 +225,4 @@ fn flat(fields: &Value) -> Map<String, Value> {
         }
     }
     flat
-}
-
-fn number(row: &Value, field: &str) -> u64 {
-    row[field].as_u64().unwrap_or(0)
-}
-
-fn loss_of_removal(kind: Kind, row: &Value) -> Option<String> {
-    let parts: &[_] = match kind {
-        Kind::User => return Some("its sessions and queued messages".to_owned()),
-        Kind::Stream => &[("messages", "message"), ("readers", "position")],
-        Kind::Connector if row["definition"]["direction"] == "in" => {
-            &[("dead_letters", "dead letter")]
-        }
-        Kind::Connector => &[("lag", "unsent message"), ("dead_letters", "dead letter")],
-        _ => &[],
-    };
-    let held = parts.iter().filter(|(field, _)| number(row, field) > 0);
-    let held = held.map(|(field, noun)| count(number(row, field), noun, &format!("{noun}s")));
-    Some(Vec::from_iter(held).join(" and ")).filter(|it| !it.is_empty())
-}
-
-fn loss_of_change(kind: Kind, row: &Value, fields: &Fields, now_seconds: i64) -> Option<String> {
-    let new = |field: &str| fields.get(field).map(|[_, new]| new);
-    let held = number(
-        row,
-        if kind == Kind::Stream {
-            "bytes"
-        } else {
-            "lag_bytes"
-        },
-    );
-    let max_bytes = new("max_bytes").map(|it| {
-        it.as_u64()
-            .unwrap_or(raftmq_store::streams::DEFAULT_MAX_BYTES)
-    });
-    if let Some(limit) = max_bytes.filter(|limit| *limit < held) {
-        return Some(format!(
-            "the oldest messages, from {} down to {}",
-            shown_size(held),
-            shown_size(limit)
-        ));
-    }
-    let oldest = row["oldest_at"]
-        .as_str()
-        .and_then(|it| it.parse::<jiff::Timestamp>().ok());
-    let age = oldest.map_or(0, |it| (now_seconds - it.as_second()).max(0) as u64);
-    if let Some(limit) = new("max_age_seconds")
-        .and_then(Value::as_u64)
-        .filter(|it| (1..=age).contains(it))
-    {
-        return Some(format!(
-            "the messages that are older than {}",
-            shown_age(limit)
-        ));
-    }
-    if row["is_full"] == true && new("when_full").is_some_and(|it| it == "drop") {
-        return Some("the oldest unsent messages, because its stream is full".to_owned());
-    }
-    // An own stream has only the messages that matched when they arrived. No filter means all messages.
-    let [old, new] = fields
-        .get("topics")
-        .filter(|_| row["definition"]["stream"].is_string())?;
-    let (old, new) = (old.as_array()?, new.as_array()?);
-    let is_narrower = !new.is_empty() && (old.is_empty() || old.iter().any(|it| !new.contains(it)));
-    (is_narrower && number(row, "lag") > 0)
-        .then(|| "the unsent messages of the former topics".to_owned())
 }
