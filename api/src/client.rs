@@ -1,6 +1,9 @@
 //! A client of this API, for programs that ask a node as an operator would: HTTP/1.1 with or without TLS,
 //! one connection for each request, the bearer token, bounded answers.
 //!
+//! It uses hyper directly, because reqwest removes the segments `.` and `..` from a path, also when they are encoded. Both
+//! are valid topics and names.
+//!
 //! The client follows no redirects and keeps no state between requests. It sends no request to a server whose
 //! certificate fails verification.
 

@@ -130,7 +130,7 @@ async fn retained(State(api): State<Api>, parameters: Parameters) -> Result<Resp
                 .iter()
                 .map(|message| table.delete_retained(&message.topic));
             let outcome: Result<(), _> = join_all(deleting).await.into_iter().collect();
-            outcome.map_err(crate::CleanupError::from)?;
+            outcome.map_err(crate::replicated::cleanup::CleanupError::from)?;
         }
         found
             .iter()

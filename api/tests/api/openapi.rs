@@ -88,7 +88,7 @@ async fn each_path_answers_the_methods_of_the_document_and_no_other() {
 /// Routes that are not made by `Endpoints` would be in no document.
 #[test]
 fn routes_are_registered_in_one_place() {
-    let allowed = ["router.rs", "dashboard/mod.rs"];
+    let allowed = ["endpoints.rs", "router.rs", "dashboard/mod.rs"];
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut folders = vec![root.clone()];
     while let Some(folder) = folders.pop() {

@@ -67,6 +67,7 @@ pub struct Explanation<'a> {
     #[serde(flatten)]
     pub acl: Acl<'a>,
     #[serde(skip_deserializing)]
+    #[schemars(!skip_deserializing)]
     pub filters: &'a [String],
     /// The number of subscribers for each outcome.
     pub outcomes: Outcomes,
@@ -92,6 +93,7 @@ pub struct SubscriberFate<'a> {
     pub node_id: u64,
     pub epoch: u64,
     #[serde(skip_deserializing)]
+    #[schemars(!skip_deserializing)]
     pub filters: &'a [String],
     /// The QoS of the subscription, and that of the delivery.
     pub granted_qos: u8,
@@ -99,6 +101,7 @@ pub struct SubscriberFate<'a> {
     pub no_local: bool,
     pub retain_as_published: bool,
     #[serde(skip_deserializing)]
+    #[schemars(!skip_deserializing)]
     pub subscription_ids: &'a [u32],
     /// `null`: its node does not say.
     pub online: Option<bool>,

@@ -316,7 +316,7 @@ fn a_file_that_is_not_utf8_or_too_large_is_reported() {
     assert!(problems.contains("is UTF-16"), "{problems}");
     std::fs::write(path, vec![b'#'; 2 << 20]).expect("written");
     let problems = load(&given.sources).expect_err("refused").to_string();
-    assert!(problems.contains("at most 1048576 are read"), "{problems}");
+    assert!(problems.contains("more than 1048576 bytes"), "{problems}");
 }
 
 #[test]

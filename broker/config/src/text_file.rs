@@ -12,7 +12,7 @@ pub fn raw(input: std::io::Result<impl Read>, bytes_max: u64) -> Result<Vec<u8>,
     let mut bytes = Vec::new();
     let read = input.and_then(|it| it.take(bytes_max + 1).read_to_end(&mut bytes));
     match read.map_err(|error| format!("cannot be read: {error}"))? as u64 > bytes_max {
-        true => Err(format!("is too long: at most {bytes_max} bytes are read")),
+        true => Err(format!("has more than {bytes_max} bytes")),
         false => Ok(bytes),
     }
 }
@@ -55,7 +55,7 @@ mod tests {
             read(file.path(), 6).unwrap_or_else(|why| why)
         };
         assert_eq!(of("\u{feff}ä\n".as_bytes()), "ä\n");
-        assert!(of(b"1234567").contains("at most 6 bytes"));
+        assert!(of(b"1234567").contains("more than 6 bytes"));
         assert!(of(b"\xff\xfea\0").contains("UTF-16"));
         assert!(of(b"ab\xe4").contains("at byte 2"));
     }

@@ -70,11 +70,12 @@ fn names(line: &str) -> Vec<String> {
                 .filter(|word| word.starts_with('-'));
             flags.map(|flag| format!("{flag}{value}")).collect()
         }
-        // An argument that has become optional can still be given.
-        false => vec![
-            declared.to_owned(),
-            declared.replace('[', "<").replace(']', ">"),
-        ],
+        // An argument that has become optional or repeatable can still be given.
+        false => {
+            let required = declared.replace('[', "<").replace(']', ">");
+            let single = required.trim_end_matches('.').to_owned();
+            vec![declared.to_owned(), required, single]
+        }
     }
 }
 
