@@ -45,6 +45,8 @@ async fn a_list_rotates_without_a_disconnect_and_the_old_passwords_end_with_thei
         unknown.stderr.contains("-:3: it does not exist") && !file.exists(),
         "{unknown:?}"
     );
+    let same = ctl.run(&rotate, &first).await;
+    assert!(same.stderr.contains("none would be generated"), "{same:?}");
     assert_eq!(
         ctl.run(&rotate, "name,password\na,\nb,chosen\nc,\n")
             .await

@@ -102,6 +102,13 @@ impl Passwd {
         }
         refuse_errors(&catalog, "no password was changed")?;
         let users = Vec::from_iter(&catalog.users);
+        // The list is probably the file of the last rotation, so the users would keep their passwords.
+        if self.passwords.is_some() && users.iter().all(|it| it.secret != Secret::Generated) {
+            return Err(Failure::refused(
+                "the list has a password for each user, so none would be generated. Give a list of names, or leave \
+                 out --passwords to set those of the list",
+            ));
+        }
         let file = self
             .passwords
             .as_deref()
