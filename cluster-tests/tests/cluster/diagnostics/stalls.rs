@@ -96,9 +96,13 @@ async fn each_kind_of_consumer_is_named_while_it_stands_still() {
         it.starts_with("raftmq_consumer_stalled_seconds") && it.contains(r#"name="queue""#)
     };
     assert!(metrics.lines().any(is_of_queue), "{metrics}");
-    let log = cluster.node(1).log_text();
+    // Only the client's node logs it, and another node can notice it a round earlier.
     let is_of_queue = |it: &str| it.contains("a consumer does not advance") && it.contains("queue");
-    assert!(log.lines().any(is_of_queue), "{log}");
+    eventually("the line in the log", START, async || {
+        let log = cluster.node(1).log_text();
+        log.lines().any(is_of_queue).then_some(()).ok_or(log)
+    })
+    .await;
 
     drop(clients);
     hooks.answer(200);
