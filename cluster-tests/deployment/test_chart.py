@@ -266,7 +266,8 @@ def test_claims_are_deleted_only_after_a_removal_that_has_to_succeed():
 
 
 def test_values_that_are_empty_or_absent_after_an_older_chart_work():
-    absent = dict.fromkeys(["affinity", "config", "definitions", "env", "jobAnnotations", "jobLabels", "plugins", "podAnnotations", "resources", "secrets", "skipChecks"])
+    absent = dict.fromkeys(["affinity", "config", "env", "plugins", "podAnnotations", "resources", "secrets", "skipChecks"])
+    absent |= dict.fromkeys(["definitions", "jobAnnotations", "jobLabels"])
     absent["cluster"] = dict.fromkeys(["manageMembers", "peersFile", "tlsRequired"])
     objects = render(absent, cluster=installed(render({}, cluster={})))
     assert {"CLUSTER_MANAGE_MEMBERS", "CLUSTER_PEERS_FILE"} <= variables(objects).keys()

@@ -7,6 +7,7 @@ set -euo pipefail
 
 if [ "$$" != 1 ]; then
     here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+    # shellcheck source=cluster-tests/prepare.sh
     . "$here/../prepare.sh"
     need haproxy ip mosquitto_sub root unshare
     RAFTMQ_BIN=$(program)
@@ -79,7 +80,7 @@ systemctl() {
         'enable --now raftmq')
             # shellcheck disable=SC2046 # Each line is one word.
             env $(cat /etc/raftmq/node.env) setpriv --reuid raftmq --regid raftmq --init-groups \
-                raftmq run -f /etc/raftmq/raftmq.toml >>"$log" 2>&1 &
+                raftmq run -f /etc/raftmq/raftmq.toml >>"${log:?}" 2>&1 &
             echo "$!" >/run/raftmq.pid
             ;;
         'restart haproxy') haproxy -c -f /etc/haproxy/haproxy.cfg && { haproxy -W -f /etc/haproxy/haproxy.cfg >>"$log" 2>&1 & } ;;
