@@ -109,17 +109,70 @@ impl Arguments {
     where
         T: FromStr + PartialOrd + Display,
     {
-        let Some(text) = self.text(name) else {
-            return Ok(None);
+        self.text(name)
+            .map(|text| number(name, text, &range))
+            .transpose()
+    }
+
+    /// The numbers that an option lists with commas, or `default` if it is not given.
+    ///
+    /// # Errors
+    /// When a word is not a number in this range.
+    pub fn numbers(
+        &self,
+        name: &str,
+        range: RangeInclusive<u64>,
+        default: &[u64],
+    ) -> Result<Vec<u64>, String> {
+        let Some(list) = self.text(name) else {
+            return Ok(default.to_vec());
         };
-        match text.parse() {
-            Ok(number) if range.contains(&number) => Ok(Some(number)),
-            _ => Err(format!(
-                "--{name} {text:?}: expected a number from {} to {}",
-                range.start(),
-                range.end()
-            )),
+        list.split(',')
+            .map(|word| number(name, word, &range))
+            .collect()
+    }
+
+    /// The values that an option lists with commas, or all if it is not given.
+    ///
+    /// # Errors
+    /// When a word names none of the values.
+    pub fn chosen<T: Copy>(
+        &self,
+        option: &str,
+        all: &[T],
+        name: fn(T) -> &'static str,
+    ) -> Result<Vec<T>, String> {
+        if !self.has(option) {
+            return Ok(all.to_vec());
         }
+        let named = |word: &str| {
+            all.iter()
+                .copied()
+                .find(|&value| name(value) == word)
+                .ok_or_else(|| {
+                    let names: Vec<_> = all.iter().copied().map(name).collect();
+                    format!("--{option} {word:?}: expected one of {}", names.join(", "))
+                })
+        };
+        let words = self
+            .all(option)
+            .into_iter()
+            .flat_map(|list| list.split(','));
+        words.map(named).collect()
+    }
+}
+
+fn number<T>(name: &str, text: &str, range: &RangeInclusive<T>) -> Result<T, String>
+where
+    T: FromStr + PartialOrd + Display,
+{
+    match text.parse() {
+        Ok(number) if range.contains(&number) => Ok(number),
+        _ => Err(format!(
+            "--{name} {text:?}: expected a number from {} to {}",
+            range.start(),
+            range.end()
+        )),
     }
 }
 

@@ -6,13 +6,17 @@
 mod address;
 mod broker;
 mod client;
+mod distance;
+mod everyday;
 mod failover;
 mod fleet;
+mod flow;
 mod growth;
 pub(crate) mod http;
 mod latency;
 mod machine;
 mod markdown;
+mod nats;
 mod numbers;
 mod options;
 mod pages;
@@ -76,6 +80,8 @@ async fn measure(options: &Options) -> Result<Report, Failure> {
             Part::Failover => failover::measure(&mut bench).await?,
             Part::Streams => Box::pin(streams::measure(&mut bench)).await?,
             Part::Fleet => Box::pin(fleet::measure(&mut bench)).await?,
+            Part::Everyday => Box::pin(everyday::measure(&mut bench)).await?,
+            Part::Distance => Box::pin(distance::measure(&mut bench)).await?,
             Part::Growth => growth::measure(&mut bench).await?,
         }
     }

@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use tokio::net::TcpStream;
 
 use super::address::Loopback;
+use super::client::Client;
 use super::process::Process;
 use super::programs::{OtherBroker, Programs};
 use super::{Failure, http};
@@ -20,6 +21,8 @@ pub(super) const NATS: &str = "nats-server";
 const MQTT_PORT: u16 = 21_000;
 const HTTP_PORT: u16 = 22_000;
 const RPC_PORT: u16 = 23_000;
+/// For the own protocol of a nats-server that speaks MQTT.
+const NATS_PORT: u16 = 27_000;
 /// Enough for three nodes that load millions of sessions on two cores.
 const START_MAX: Duration = Duration::from_secs(180);
 /// The longest wait for one answer.
@@ -37,6 +40,8 @@ pub(super) enum Broker {
     Mosquitto(OtherBroker),
     /// A cluster of nats-server with JetStream. Its clients use the addresses that are otherwise those of MQTT.
     Nats(OtherBroker, u16),
+    /// The same with its listeners for MQTT at these addresses.
+    NatsMqtt(OtherBroker, u16),
 }
 
 impl Broker {
@@ -58,6 +63,7 @@ impl Broker {
             Self::RaftMq(_, nodes) => format!("RaftMQ, {nodes} nodes"),
             Self::Mosquitto(mosquitto) => format!("mosquitto {}", mosquitto.version),
             Self::Nats(nats, _) => format!("{NATS} {}, JetStream", nats.version),
+            Self::NatsMqtt(nats, _) => format!("{NATS} {}, MQTT", nats.version),
         }
     }
 
@@ -85,10 +91,11 @@ impl Broker {
             }
             Self::Nats(nats, nodes) => {
                 for node in 0..*nodes {
-                    running.start(running.nats_server(&nats.program, node, *nodes))?;
+                    running.start(running.nats_server(&nats.program, node, *nodes, MQTT_PORT))?;
                     running.accepts().await?;
                 }
             }
+            Self::NatsMqtt(nats, nodes) => running.start_nats_mqtt(&nats.program, *nodes).await?,
             Self::RaftMq(program, nodes) => {
                 for node in 0..*nodes {
                     running.start(running.node(program, node, *nodes))?;
@@ -223,8 +230,21 @@ impl Running {
 
     /// The command that starts a node of RaftMQ.
     pub(super) fn node(&self, program: &Path, node: u16, nodes: u16) -> Command {
-        let peer = |node| format!("{}@{}", node + 1, self.address.port(RPC_PORT + node));
-        let peers: Vec<_> = (0..nodes).map(peer).collect();
+        let peers: Vec<_> = (0..nodes).map(|node| self.rpc(node)).collect();
+        self.node_with_peers(program, node, &peers)
+    }
+
+    /// Like [`Running::node`], with the address at which this node reaches each node.
+    pub(super) fn node_with_peers(
+        &self,
+        program: &Path,
+        node: u16,
+        peers: &[SocketAddr],
+    ) -> Command {
+        let peers: Vec<_> = (1..)
+            .zip(peers)
+            .map(|(id, peer)| format!("{id}@{peer}"))
+            .collect();
         let mut command = Command::new(program);
         // Settings in the user's environment would change what is measured.
         for (name, _) in std::env::vars_os() {
@@ -252,19 +272,41 @@ impl Running {
     }
 
     /// The command that starts a nats-server. Its name is its index.
-    fn nats_server(&self, program: &Path, node: u16, nodes: u16) -> Command {
+    fn nats_server(&self, program: &Path, node: u16, nodes: u16, first_port: u16) -> Command {
         let route = |node| format!("nats://{}", self.address.port(RPC_PORT + node));
         let routes: Vec<_> = (0..nodes).map(route).collect();
-        let clients = self.address.port(MQTT_PORT + node);
+        let clients = self.address.port(first_port + node);
         let mut command = Command::new(program);
         command
             .args(["--name", &node.to_string(), "--jetstream", "--store_dir"])
             .arg(self.data_dir(node))
             .args(["--addr", &clients.ip().to_string()])
-            .args(["--port", &clients.port().to_string()])
-            .args(["--cluster_name", "bench", "--cluster", &route(node)])
-            .args(["--routes", &routes.join(",")]);
+            .args(["--port", &clients.port().to_string()]);
+        if nodes > 1 {
+            command
+                .args(["--cluster_name", "bench", "--cluster", &route(node)])
+                .args(["--routes", &routes.join(",")]);
+        }
         command
+    }
+
+    async fn start_nats_mqtt(&mut self, program: &Path, nodes: u16) -> Result<(), Failure> {
+        for node in 0..nodes {
+            let file = self.folder().join(format!("nats-{node}.conf"));
+            let address = self.port(MQTT_PORT + node);
+            let settings = format!("mqtt {{ listen: \"{address}\", stream_replicas: {nodes} }}\n");
+            std::fs::write(&file, settings)?;
+            let mut command = self.nats_server(program, node, nodes, NATS_PORT);
+            command.arg("--config").arg(file);
+            self.start(command)?;
+        }
+        // A server refuses clients until JetStream has a leader, and the streams for MQTT.
+        for node in self.mqtt() {
+            let id = format!("first-{}", node.port());
+            self.until(async || Client::open(node).await?.connect(&id).await)
+                .await?;
+        }
+        Ok(())
     }
 
     /// Waits until the latest node accepts connections.

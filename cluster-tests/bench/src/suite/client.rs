@@ -68,8 +68,8 @@ impl Client {
         self.request(packet, kind::PUBACK).await
     }
 
-    /// Acknowledges each message, and calls `count` for it, until the connection ends.
-    pub(super) async fn receive(mut self, count: impl Fn()) -> Option<()> {
+    /// Acknowledges each message, and calls `handle` with its payload, until the connection ends.
+    pub(super) async fn receive(mut self, handle: impl Fn(&[u8])) -> Option<()> {
         let (mut received, mut answers) = (Vec::with_capacity(4_096), Vec::new());
         while self.stream.read_buf(&mut received).await.ok()? > 0 {
             let mut used = 0;
@@ -79,7 +79,7 @@ impl Client {
                     acknowledge(kind::PUBACK, message.id.to_be_bytes(), &mut answers);
                 }
                 used += bytes;
-                count();
+                handle(message.payload);
             }
             received.drain(..used);
             self.stream.write_all(&answers).await.ok()?;

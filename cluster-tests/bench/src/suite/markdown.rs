@@ -9,7 +9,7 @@ use super::numbers::{Format, precise, rounded, with_factor};
 use super::pages::PLOT;
 use super::report::{Figure, Part, Report};
 use super::rounds::LIGHT_LOAD;
-use super::{fleet, growth, streams, suback};
+use super::{distance, everyday, fleet, growth, streams, suback};
 
 /// A broker that delivers less than this part of a fixed rate is overloaded: its latency only shows the length of the run.
 const SUSTAINED_MIN: f64 = 0.95;
@@ -24,6 +24,9 @@ pub(super) const CLIENT_COLUMNS: [(&str, &str, Format); 6] = [
     ("bytes per subscription", "bytes_per_subscription", rounded),
 ];
 
+/// The heading, the name and the format of a figure.
+pub(super) type Column = (&'static str, &'static str, Format);
+
 /// A page with all results.
 pub(super) fn results(report: &Report) -> String {
     let version = &report.machine.raftmq;
@@ -32,10 +35,15 @@ pub(super) fn results(report: &Report) -> String {
         growth::sections(report),
         streams::section(report),
         fleet::section(report),
+        everyday::section(report),
+        distance::section(report),
     ];
-    // The figures of fleets come from one round, and their section names the machine.
+    // The sections of these parts name the machine themselves.
     if !report.measurements.is_empty()
-        && report.measurements.iter().all(|it| it.part == Part::Fleet)
+        && report
+            .measurements
+            .iter()
+            .all(|it| matches!(it.part, Part::Fleet | Part::Everyday | Part::Distance))
     {
         texts.remove(0);
     }
@@ -59,6 +67,32 @@ pub(super) fn sections(report: &Report) -> String {
         .filter(|text| !text.is_empty())
         .collect::<Vec<_>>()
         .join("\n")
+}
+
+/// A table with these headings and cells.
+pub(super) fn grid(headings: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+    let mut table = format!(
+        "| {} |\n|{}\n",
+        headings.join(" | "),
+        " --- |".repeat(headings.len())
+    );
+    for row in rows {
+        let _ = writeln!(table, "| {} |", row.join(" | "));
+    }
+    table
+}
+
+/// The version, the day and the machine in one line.
+pub(super) fn measured_on(report: &Report) -> String {
+    let machine = &report.machine;
+    let rounds = match report.rounds {
+        1 => "in one round".into(),
+        rounds => format!("as medians of {rounds} rounds"),
+    };
+    format!(
+        "RaftMQ {}, measured on {}, {rounds}. All processes shared {} cores ({}), with Linux {}.",
+        machine.raftmq, machine.date, machine.cores, machine.processor, machine.kernel
+    )
 }
 
 pub(super) fn machine(report: &Report) -> String {

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::fleet;
 use super::pages::INCOMPLETE;
 use super::report::Part;
+use super::{distance, everyday, fleet};
 use crate::arguments::{Arguments, Flag, HELP, flag};
 
 /// The usage text of the benchmark.
@@ -14,9 +14,10 @@ Measures RaftMQ on this machine, and compares it with mosquitto if that is insta
 
 Usage: scripts/bench [OPTIONS]
 
-The whole run takes up to 15 minutes, after RaftMQ has been built. Three parts run only if --only names them: growth,
-which takes about 8 minutes, streams, with 3 minutes and the time to fill its stream, and fleet. Streams are compared
-with nats-server if that is installed. For figures that can be compared, the machine must do nothing else.
+The whole run takes up to 15 minutes, after RaftMQ has been built. Five parts run only if --only names them: growth,
+which takes about 8 minutes, streams, with 3 minutes and the time to fill its stream, fleet, everyday, with 4 minutes,
+and distance, with 3. Streams and everyday are compared with nats-server if that is installed. For figures that can be
+compared, the machine must do nothing else.
 
 The steps of fleet are quiet, visits, connections, retained, storm and cluster-storm, and for each size of --devices:
 memory, restart, dashboard, broadcast, snapshot, copy, backlog, expiry, sweep and shortage. It goes on after a failed step,
@@ -32,17 +33,17 @@ pub const FLAGS: &[Flag] = &[
         "only",
         "PART",
         "Measure this part alone: one-node, latency, clients, three-nodes, persistent, failover, growth, \
-         streams or fleet (may be repeated)",
+         streams, fleet, everyday or distance (may be repeated)",
     ),
     flag(
         "rounds",
         "N",
-        "Rounds, of which the medians are reported [default: 5, quick: 3]",
+        "Rounds, of which the medians are reported [default: 5, quick: 3, everyday and distance: 1]",
     ),
     flag(
         "seconds",
         "SECONDS",
-        "Length of a measurement of traffic [default: 1.5, quick: 0.5]",
+        "Length of a measurement of traffic [default: 1.5, quick: 0.5, everyday and distance: 3]",
     ),
     flag(
         "clients",
@@ -82,7 +83,8 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "write-docs",
         "",
-        "Write the results into docs/benchmarks.md and README.md, and those of growth and fleet into docs/scaling.md",
+        "Write the results into docs/benchmarks.md and README.md, those of growth, fleet and everyday into \
+         docs/scaling.md, and those of distance into docs/sites.md",
     ),
     flag(
         "devices",
@@ -92,7 +94,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "storm",
         "N",
-        "fleet: the devices of a storm [default: 5000, quick: 1000]",
+        "fleet, distance: the devices of a storm [default: 5000, quick: 1000]",
     ),
     flag(
         "million",
@@ -103,7 +105,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "baseline",
         "PROGRAM",
-        "fleet: another RaftMQ to compare with",
+        "fleet, everyday: another RaftMQ to compare with",
     ),
     flag(
         "broker",
@@ -129,6 +131,36 @@ pub const FLAGS: &[Flag] = &[
         "nice",
         "N",
         "fleet: lower the priority of the generator by N [default: 19]",
+    ),
+    flag(
+        "load",
+        "NAME,...",
+        "everyday: measure only these of subscriber, stream, connector and quiet",
+    ),
+    flag(
+        "rates",
+        "N,...",
+        "everyday: messages a second [default: 50,500,5000]",
+    ),
+    flag(
+        "nodes",
+        "N,...",
+        "everyday: the sizes of the cluster [default: 1,3]",
+    ),
+    flag(
+        "beside",
+        "NAME,...",
+        "everyday: compare with wirelimit, nats-server or none [default: both]",
+    ),
+    flag(
+        "layout",
+        "NAME,...",
+        "distance: measure only these of equal, far-follower and far-leader",
+    ),
+    flag(
+        "round-trips",
+        "MS,...",
+        "distance: the round trips between distant nodes [default: 2,30,80]",
     ),
     HELP,
 ];
@@ -163,6 +195,8 @@ pub struct Options {
     /// The root of the repository.
     pub repository: PathBuf,
     pub(super) fleet: fleet::Options,
+    pub(super) everyday: everyday::Options,
+    pub(super) distance: distance::Options,
 }
 
 impl Options {
@@ -186,6 +220,12 @@ impl Options {
             let number = arguments.number(name, 1..=most)?;
             Ok::<_, String>(number.unwrap_or(default[usize::from(is_quick)]))
         };
+        // These parts have many scenarios, and few events in a second.
+        let is_slow = |part: &Part| matches!(part, Part::Everyday | Part::Distance);
+        let (rounds, length_s) = match parts.iter().all(is_slow) {
+            true => ([1, 1], 3.0),
+            false => ([5, 3], 1.5),
+        };
         let seconds = arguments.number("seconds", 0.1..=600.0)?;
         let path = |name| arguments.text(name).map(PathBuf::from);
         // Cargo rebuilds this program when the repository moves, so the path stays valid.
@@ -196,8 +236,12 @@ impl Options {
         let options = Self {
             parts,
             is_quick,
-            rounds: count("rounds", 100, [5, 3])?,
-            duration: Duration::from_secs_f64(seconds.unwrap_or(if is_quick { 0.5 } else { 1.5 })),
+            rounds: count("rounds", 100, rounds)?,
+            duration: Duration::from_secs_f64(seconds.unwrap_or(if is_quick {
+                0.5
+            } else {
+                length_s
+            })),
             clients: count("clients", 1_000_000, [10_000, 2_000])?,
             kills: count("kills", 1_000, [20, 3])?,
             stream_bytes: count("stream-mb", 10_000_000, [10_000, 200])? as u64 * 1_000_000,
@@ -212,11 +256,13 @@ impl Options {
             writes_docs: arguments.has("write-docs"),
             repository,
             fleet: fleet::Options::read(arguments)?,
+            everyday: everyday::Options::read(arguments)?,
+            distance: distance::Options::read(arguments)?,
         };
         let fills_pages = options.has_default_parts()
             || matches!(
                 options.parts[..],
-                [Part::Growth | Part::Streams | Part::Fleet]
+                [Part::Growth | Part::Streams | Part::Fleet | Part::Everyday | Part::Distance]
             );
         if options.writes_docs && (is_quick || !fills_pages) {
             return Err(format!("--write-docs {INCOMPLETE}"));
@@ -263,8 +309,16 @@ mod tests {
             refused("--only two-nodes")
                 .starts_with(r#"--only "two-nodes": expected one of one-node, "#)
         );
-        let incomplete = "--write-docs needs a whole run, --only growth, --only streams or --only fleet, \
-            without --quick";
+        for line in [
+            "--rates 50,0",
+            "--nodes 2",
+            "--load x",
+            "--layout x",
+            "--round-trips 2,",
+        ] {
+            assert!(refused(line).contains(": expected "), "{line}");
+        }
+        let incomplete = format!("--write-docs {INCOMPLETE}");
         assert_eq!(refused("--write-docs --quick"), incomplete);
         assert_eq!(refused("--write-docs --only clients"), incomplete);
         assert_eq!(refused("--write-docs --only growth --quick"), incomplete);

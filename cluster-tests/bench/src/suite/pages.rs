@@ -4,22 +4,25 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::report::Report;
-use super::{Failure, fleet, growth, markdown, plot, streams};
+use super::{Failure, distance, everyday, fleet, growth, markdown, plot, streams};
 
 /// The names of the plots, beside the pages that show them.
 pub(super) const PLOT: &str = "benchmarks.svg";
 pub(super) const GROWTH_PLOT: &str = "scaling.svg";
 
 /// Why a run cannot be written into the documentation.
-pub(super) const INCOMPLETE: &str =
-    "needs a whole run, --only growth, --only streams or --only fleet, without --quick";
+pub(super) const INCOMPLETE: &str = "needs a whole run, or --only with one of growth, streams, fleet, everyday and distance, without --quick";
 
 const BEGIN: &str = "<!-- scripts/bench writes the text from here -->\n";
 const BEGIN_OF_STREAMS: &str = "<!-- scripts/bench --only streams writes the text from here -->\n";
 const BEGIN_OF_FLEETS: &str = "<!-- scripts/bench --only fleet writes the text from here -->\n";
+const BEGIN_OF_EVERYDAY: &str =
+    "<!-- scripts/bench --only everyday writes the text from here -->\n";
+const BEGIN_OF_DISTANCE: &str =
+    "<!-- scripts/bench --only distance writes the text from here -->\n";
 const END: &str = "<!-- to here -->";
 
-/// Writes the pages whose figures the report has: `docs/benchmarks.md` with the README, and `docs/scaling.md`.
+/// Writes the pages whose figures the report has: `docs/benchmarks.md` with the README, `docs/scaling.md` and `docs/sites.md`.
 pub(super) fn write(report: &Report, repository: &Path) -> Result<(), Failure> {
     let (mut pages, mut plots) = (Vec::new(), Vec::new());
     if report.is_whole {
@@ -37,14 +40,29 @@ pub(super) fn write(report: &Report, repository: &Path) -> Result<(), Failure> {
         pages.push(("docs/scaling.md", BEGIN, sections.join("\n")));
         plots.push((GROWTH_PLOT, plot));
     }
-    let streams = streams::section(report);
-    if !streams.is_empty() && !report.is_quick {
-        pages.push(("docs/benchmarks.md", BEGIN_OF_STREAMS, streams));
-    }
-    let fleets = fleet::section(report);
-    if !fleets.is_empty() && !report.is_quick {
-        pages.push(("docs/scaling.md", BEGIN_OF_FLEETS, fleets));
-    }
+    let sections = [
+        (
+            "docs/benchmarks.md",
+            BEGIN_OF_STREAMS,
+            streams::section(report),
+        ),
+        ("docs/scaling.md", BEGIN_OF_FLEETS, fleet::section(report)),
+        (
+            "docs/scaling.md",
+            BEGIN_OF_EVERYDAY,
+            everyday::section(report),
+        ),
+        (
+            "docs/sites.md",
+            BEGIN_OF_DISTANCE,
+            distance::section(report),
+        ),
+    ];
+    pages.extend(
+        sections
+            .into_iter()
+            .filter(|(_, _, text)| !text.is_empty() && !report.is_quick),
+    );
     if pages.is_empty() {
         return Err(format!("the documentation {INCOMPLETE}").into());
     }
@@ -140,6 +158,13 @@ mod tests {
     #[test]
     fn the_pages_of_this_repository_have_the_marks() {
         let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        for (name, begin) in [
+            ("docs/scaling.md", BEGIN_OF_EVERYDAY),
+            ("docs/sites.md", BEGIN_OF_DISTANCE),
+        ] {
+            let page = std::fs::read_to_string(repository.join(name)).expect(name);
+            assert!(replaced(&page, begin, "").is_some(), "{name}");
+        }
         for name in ["docs/benchmarks.md", "docs/scaling.md", "README.md"] {
             let page = std::fs::read_to_string(repository.join(name)).expect(name);
             assert!(replaced(&page, BEGIN, "").is_some(), "{name}");

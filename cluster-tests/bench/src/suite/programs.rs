@@ -25,10 +25,10 @@ pub(super) struct Programs {
     pub(super) wirelimit: PathBuf,
     pub(super) raftmq: PathBuf,
     pub(super) raftmq_version: String,
-    /// Another RaftMQ, for the part `fleet`.
+    /// Another RaftMQ, for the parts `fleet` and `everyday`.
     pub(super) baseline: Option<PathBuf>,
     pub(super) mosquitto: Vec<OtherBroker>,
-    /// Only the part `streams` looks for it.
+    /// Only the parts `streams` and `everyday` look for it.
     pub(super) nats: Option<OtherBroker>,
 }
 
@@ -52,7 +52,8 @@ pub(super) async fn find(options: &Options) -> Result<Programs, Failure> {
     if let Some(program) = &baseline {
         version(program, "--version", "raftmq ")?;
     }
-    let nats = match options.parts.contains(&Part::Streams) {
+    let needs_nats = |part: &Part| matches!(part, Part::Streams | Part::Everyday);
+    let nats = match options.parts.iter().any(needs_nats) {
         true => nats()?,
         false => None,
     };
@@ -75,7 +76,7 @@ pub(super) async fn find(options: &Options) -> Result<Programs, Failure> {
 fn nats() -> Result<Option<OtherBroker>, Failure> {
     let Some(program) = installed(NATS) else {
         eprintln!(
-            "{NATS} is not installed, so streams are not compared with JetStream. Debian's package is {NATS}"
+            "{NATS} is not installed, so RaftMQ is not compared with JetStream. Debian's package is {NATS}"
         );
         return Ok(None);
     };

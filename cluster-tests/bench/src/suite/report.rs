@@ -33,6 +33,10 @@ pub enum Part {
     Streams,
     /// Many devices with TLS, logins and persistent sessions.
     Fleet,
+    /// Low rates from independent devices, and quiet nodes.
+    Everyday,
+    /// Three nodes that are far apart.
+    Distance,
 }
 
 impl Part {
@@ -59,6 +63,8 @@ impl Part {
             Self::Growth => "growth",
             Self::Streams => "streams",
             Self::Fleet => "fleet",
+            Self::Everyday => "everyday",
+            Self::Distance => "distance",
         }
     }
 
@@ -67,9 +73,13 @@ impl Part {
     /// # Errors
     /// When no part has this name.
     pub fn named(name: &str) -> Result<Self, String> {
-        let all = Self::DEFAULT
-            .into_iter()
-            .chain([Self::Growth, Self::Streams, Self::Fleet]);
+        let all = Self::DEFAULT.into_iter().chain([
+            Self::Growth,
+            Self::Streams,
+            Self::Fleet,
+            Self::Everyday,
+            Self::Distance,
+        ]);
         let found = all.clone().find(|part| part.name() == name);
         found.ok_or_else(|| {
             let names = all.map(Self::name).collect::<Vec<_>>().join(", ");
@@ -111,6 +121,12 @@ pub struct Measurement {
     pub broker: String,
     /// Figures by their names, which end in the unit.
     pub figures: BTreeMap<String, Figure>,
+}
+
+impl Measurement {
+    pub(super) fn median(&self, name: &str) -> Option<f64> {
+        Some(self.figures.get(name)?.median)
+    }
 }
 
 /// All results.
@@ -229,7 +245,7 @@ impl Report {
         brokers
     }
 
-    fn of(&self, part: Part) -> impl Iterator<Item = &Measurement> {
+    pub(super) fn of(&self, part: Part) -> impl Iterator<Item = &Measurement> {
         let measurements = self.measurements.iter();
         measurements.filter(move |measurement| measurement.part == part)
     }

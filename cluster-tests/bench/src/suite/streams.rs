@@ -1,7 +1,5 @@
 //! Measures streams on three nodes. Each figure has a partner from the same run: without a stream, or another broker.
 
-mod flow;
-mod nats;
 mod page;
 
 use std::net::SocketAddr;
@@ -13,12 +11,12 @@ pub(super) use page::section;
 
 use super::broker::{Broker, Running};
 use super::client::Client;
+use super::flow::{Load, Publisher, Reader};
 use super::report::Part;
 use super::rounds::{Bench, CLUSTER_NODES, TRAFFIC, across_nodes, in_turn, ten_pairs};
-use super::{Failure, Options, http};
+use super::{Failure, Options, http, nats};
 use crate::times::Times;
 use crate::usage::Usage;
-use flow::{Load, Publisher, Reader};
 
 // The scenarios of the report.
 const STORING: &str = "storing";
@@ -50,7 +48,7 @@ const MESSAGES_PER_SECOND: f64 = 100_000.0;
 /// The space that a node needs beside its stream, for log and snapshots.
 const SPARE_BYTES: u64 = 1 << 30;
 /// The pause before memory is read. A node frees its idle buffers once a second.
-const REST: Duration = Duration::from_secs(2);
+pub(super) const REST: Duration = Duration::from_secs(2);
 
 pub(super) async fn measure(bench: &mut Bench<'_>) -> Result<(), Failure> {
     check_space(bench.options)?;
@@ -99,7 +97,7 @@ async fn small_messages(bench: &mut Bench<'_>) -> Result<(), Failure> {
         bench.report.add((Part::Streams, STORING, STREAM), figures);
         if let Some(nats) = bench.programs.nats.clone() {
             let broker = Broker::Nats(nats, CLUSTER_NODES);
-            let figures = nats::store(&mut broker.start().await?, count).await?;
+            let figures = to_jetstream(&mut broker.start().await?, count).await?;
             let key = (Part::Streams, STORING, &*broker.name());
             bench.report.add(key, figures);
         }
@@ -142,7 +140,11 @@ impl Meter {
 }
 
 /// Adds a stream for the topic of the same name. No measurement reaches its limit.
-async fn add_stream(running: &Running, name: &str, options: &Options) -> Result<(), Failure> {
+pub(super) async fn add_stream(
+    running: &Running,
+    name: &str,
+    options: &Options,
+) -> Result<(), Failure> {
     let max_bytes = 2 * options.stream_bytes + 16 * SPARE_BYTES;
     let stream = json!({"name": name, "topics": [name], "max_bytes": max_bytes});
     http::post(running.http()[0], "/api/v1/streams", &stream).await?;
@@ -150,7 +152,11 @@ async fn add_stream(running: &Running, name: &str, options: &Options) -> Result<
 }
 
 /// Waits until each node can read the last of exactly `count` messages.
-async fn await_stored(running: &mut Running, name: &str, count: u64) -> Result<(), Failure> {
+pub(super) async fn await_stored(
+    running: &mut Running,
+    name: &str,
+    count: u64,
+) -> Result<(), Failure> {
     let path = format!("/api/v1/streams/{name}/messages?from={count}");
     for node in running.http() {
         let has_last = async || {
@@ -186,6 +192,15 @@ async fn to_stream(
     let meter = Meter::start(running)?;
     publisher.publish(count).await?;
     await_stored(running, name, count).await?;
+    meter.rates(count)
+}
+
+async fn to_jetstream(running: &mut Running, count: u64) -> Result<TwoFigures, Failure> {
+    let leader = nats::add_stream(running).await?;
+    let mut publisher = Publisher::nats(leader, nats::NAME, SMALL).await?;
+    let meter = Meter::start(running)?;
+    publisher.publish(count).await?;
+    nats::await_stored(running, count).await?;
     meter.rates(count)
 }
 

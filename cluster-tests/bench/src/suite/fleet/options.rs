@@ -78,7 +78,7 @@ pub(in crate::suite) struct Options {
     /// The sizes of the offline fleets.
     pub(super) devices: Vec<u64>,
     /// The devices of a storm.
-    pub(super) storm: u64,
+    pub(in crate::suite) storm: u64,
     pub(super) key_exchange: KeyExchange,
     /// By how much the generator lowers its priority.
     pub(super) nice: u8,
@@ -96,23 +96,11 @@ impl Options {
             (false, false) => (vec![100_000], 5_000),
             (false, true) => (vec![10_000], 1_000),
         };
-        let size = |word: &str| {
-            let size = word
-                .parse::<u64>()
-                .ok()
-                .filter(|size| (100..=100_000_000).contains(size));
-            size.ok_or_else(|| {
-                format!("--devices {word:?}: expected a number from 100 to 100000000")
-            })
-        };
-        let sizes = arguments
-            .text("devices")
-            .map(|list| list.split(',').map(size).collect::<Result<Vec<_>, _>>());
         let key_exchange = arguments.text("key-exchange").map(KeyExchange::named);
         Ok(Self {
-            steps: chosen(arguments, "step", &Step::ALL, Step::name)?,
-            roles: chosen(arguments, "broker", &Role::ALL, Role::name)?,
-            devices: sizes.transpose()?.unwrap_or(devices),
+            steps: arguments.chosen("step", &Step::ALL, Step::name)?,
+            roles: arguments.chosen("broker", &Role::ALL, Role::name)?,
+            devices: arguments.numbers("devices", 100..=100_000_000, &devices)?,
             storm: arguments.number("storm", 1..=1_000_000)?.unwrap_or(storm),
             key_exchange: key_exchange.transpose()?.unwrap_or_default(),
             nice: arguments.number("nice", 0..=39)?.unwrap_or(19),
@@ -125,32 +113,6 @@ impl Options {
     pub(super) fn has(&self, step: Step) -> bool {
         self.steps.contains(&step)
     }
-}
-
-/// The values that an option lists with commas, or all if it is not given.
-fn chosen<T: Copy>(
-    arguments: &Arguments,
-    option: &str,
-    all: &[T],
-    name: fn(T) -> &'static str,
-) -> Result<Vec<T>, String> {
-    if !arguments.has(option) {
-        return Ok(all.to_vec());
-    }
-    let named = |word: &str| {
-        all.iter()
-            .copied()
-            .find(|&value| name(value) == word)
-            .ok_or_else(|| {
-                let names: Vec<_> = all.iter().copied().map(name).collect();
-                format!("--{option} {word:?}: expected one of {}", names.join(", "))
-            })
-    };
-    let words = arguments
-        .all(option)
-        .into_iter()
-        .flat_map(|list| list.split(','));
-    words.map(named).collect()
 }
 
 #[cfg(test)]

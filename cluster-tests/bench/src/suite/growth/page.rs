@@ -1,11 +1,9 @@
 //! The curves as Markdown.
 
-use std::fmt::Write;
-
 use super::SUBSCRIPTIONS_PER_CLIENT;
 use super::curves::{CONNECTIONS, CPU, CURVES, Curve, MEMORY, NODES, RAFTMQ, SUBSCRIPTIONS};
 use crate::suite::broker::WIRE_LIMIT;
-use crate::suite::markdown::{CLIENT_COLUMNS, compared};
+use crate::suite::markdown::{CLIENT_COLUMNS, compared, grid};
 use crate::suite::numbers::{precise, rounded};
 use crate::suite::pages::GROWTH_PLOT;
 use crate::suite::report::{Part, Report};
@@ -43,7 +41,7 @@ fn section(report: &Report, curve: &Curve) -> String {
         cells.extend(memory.map(|bytes| rounded(bytes / 1e6)));
         cells
     };
-    let table = table(&headings, points.iter().map(row));
+    let table = grid(&headings, points.iter().map(row));
     format!("\n### {}\n\n{}\n\n{table}", curve.title, curve.text)
 }
 
@@ -62,20 +60,8 @@ fn clients(report: &Report) -> String {
     };
     format!(
         "\nClients with {SUBSCRIPTIONS_PER_CLIENT} subscriptions each connect to all nodes, in one round. Processor time and memory are those of all nodes:\n\n{}",
-        table(&headings, NODES.points(report, RAFTMQ, CPU).iter().map(row))
+        grid(&headings, NODES.points(report, RAFTMQ, CPU).iter().map(row))
     )
-}
-
-pub(super) fn table(headings: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
-    let mut table = format!(
-        "| {} |\n|{}\n",
-        headings.join(" | "),
-        " --- |".repeat(headings.len())
-    );
-    for row in rows {
-        let _ = writeln!(table, "| {} |", row.join(" | "));
-    }
-    table
 }
 
 #[cfg(test)]

@@ -7,10 +7,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::curves::{CPU, RAFTMQ};
-use super::page::table;
 use crate::packet::{Publish, Version};
 use crate::suite::broker::Running;
 use crate::suite::client::Client;
+use crate::suite::markdown::grid;
 use crate::suite::numbers::{precise, rounded};
 use crate::suite::report::{Part, Report};
 use crate::suite::rounds::{Bench, in_turn};
@@ -142,7 +142,7 @@ async fn load(
         };
         client.subscribe(&filter).await?;
         let received = received.clone();
-        readers.spawn(client.receive(move || received.send_modify(|it| *it += 1)));
+        readers.spawn(client.receive(move |_| received.send_modify(|it| *it += 1)));
     }
     if many != Many::Rules {
         let (joined, duration) = (cpu_s(&running)?, bench.options.duration);
@@ -245,6 +245,6 @@ pub(super) fn section(report: &Report) -> String {
         "\n### Readers of a stream, and rules\n\n\
          Three nodes together, with the readers spread over them. Each message concerns one of the readers, and has a commit of its own. In the last row, {CHECKS_PER_WRITE} messages with QoS 0 at a time\n\
          go to an ordinary subscription.\n\n{}",
-        table(&headings, rows.into_iter())
+        grid(&headings, rows.into_iter())
     )
 }

@@ -7,11 +7,9 @@ use super::{
     SESSION, SMALL, SMALL_REPLAY, STORING, STREAM, WITH_STREAM,
 };
 use crate::suite::broker::NATS;
-use crate::suite::numbers::{Format, precise, rounded, with_factor};
+use crate::suite::markdown::Column;
+use crate::suite::numbers::{precise, rounded, with_factor};
 use crate::suite::report::{Part, Report};
-
-/// The heading, the name and the format of a figure.
-type Column = (&'static str, &'static str, Format);
 
 const RATES: &[Column] = &[
     ("messages per second", "delivered_per_s", rounded),

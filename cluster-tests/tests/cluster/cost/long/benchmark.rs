@@ -179,6 +179,32 @@ async fn a_small_fleet_has_every_figure_and_is_kept_for_the_next_run() {
 }
 
 #[tokio::test]
+async fn the_everyday_load_reaches_every_destination() {
+    if needed_program("nats-server").is_none() {
+        return;
+    }
+    let page = page_of("--only everyday --rates 200 --nodes 3").await;
+    for (row, count) in [
+        ("| 3 | 200 | RaftMQ |", 3),
+        ("| 3 | 200 | nats-server ", 2),
+        ("| 1 | 200 | wirelimit |", 1),
+        ("| 3 | 0 | RaftMQ |", 1),
+    ] {
+        assert_eq!(page.matches(row).count(), count, "{row}: {page}");
+    }
+}
+
+#[tokio::test]
+async fn distant_nodes_have_every_figure_and_a_puback_takes_a_round_trip() {
+    let page = page_of("--only distance --layout equal --round-trips 30 --storm 50").await;
+    assert!(!page.contains("| – |"), "{page}");
+    let row = "| PUBACK for a stream, ms | ";
+    let cell = page.lines().find_map(|line| line.strip_prefix(row));
+    let ms = cell.and_then(|cell| cell.trim_end_matches(" |").parse::<f64>().ok());
+    assert!(ms >= Some(30.0), "{page}");
+}
+
+#[tokio::test]
 async fn ctrl_c_ends_all_processes() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut bench = bench(folder.path(), &["--only", "three-nodes"]);
@@ -199,6 +225,18 @@ async fn ctrl_c_ends_all_processes() {
     assert_eq!(status.expect("a status").code(), Some(130));
     let left = children.iter().filter(|child| parent(child).is_some());
     assert_eq!(left.collect::<Vec<_>>(), [] as [&PathBuf; 0]);
+}
+
+/// The tables of a successful run.
+async fn page_of(arguments: &str) -> String {
+    let folder = tempfile::tempdir().expect("a folder");
+    let arguments: Vec<_> = arguments.split(' ').collect();
+    let bench = bench(folder.path(), &arguments);
+    let output = within("the end", RUN_MAX, bench.wait_with_output()).await;
+    let output = output.expect("the run ends");
+    let told = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{told}");
+    std::fs::read_to_string(folder.path().join("results.md")).expect("tables")
 }
 
 /// Starts the command with the programs of this build.

@@ -5,18 +5,17 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use super::flow::{Publisher, Wire};
-use super::{Meter, SMALL, TwoFigures};
+use super::flow::Wire;
 use crate::suite::Failure;
 use crate::suite::broker::Running;
 
 /// The stream and its subject. The name is as long as the topics that RaftMQ gets.
-const NAME: &str = "small-0";
-/// The subject of all replies.
-const INBOX: &str = "r";
+pub(super) const NAME: &str = "small-0";
+/// The subject of the replies to a lone client.
+pub(super) const INBOX: &str = "r";
 
-/// Stores `count` small messages in a new stream that has a replica on each server.
-pub(super) async fn store(running: &mut Running, count: u64) -> Result<TwoFigures, Failure> {
+/// Adds the stream, with a replica on each server. Returns the address of its leader.
+pub(super) async fn add_stream(running: &mut Running) -> Result<SocketAddr, Failure> {
     let servers = running.mqtt();
     let stream =
         json!({"name": NAME, "subjects": [NAME], "storage": "file", "num_replicas": servers.len()});
@@ -24,22 +23,24 @@ pub(super) async fn store(running: &mut Running, count: u64) -> Result<TwoFigure
     running
         .until(async || request(servers[0], "CREATE", &stream).await)
         .await?;
+    await_stored(running, 0).await
+}
+
+/// Waits until each replica has exactly `count` messages. Returns the address of the stream's leader.
+pub(super) async fn await_stored(running: &mut Running, count: u64) -> Result<SocketAddr, Failure> {
+    let servers = running.mqtt();
     let leader = running
-        .until(async || leader_with(servers[0], 0).await)
+        .until(async || leader_with(servers[0], count).await)
         .await?;
-    let leader = *servers.get(leader).ok_or("an unknown server leads")?;
-    let mut publisher = Publisher::nats(leader, NAME, SMALL).await?;
-    let meter = Meter::start(running)?;
-    publisher.publish(count).await?;
-    running
-        .until(async || leader_with(leader, count).await)
-        .await?;
-    meter.rates(count)
+    Ok(*servers.get(leader).ok_or("an unknown server leads")?)
 }
 
 /// The index of the stream's leader, if the stream has `count` messages and no replica lags.
 async fn leader_with(server: SocketAddr, count: u64) -> Result<usize, Failure> {
     let info = request(server, "INFO", "").await?;
+    if info["config"]["num_replicas"] == 1 && info["state"]["messages"] == count {
+        return Ok(0);
+    }
     let is_current = |replica: &Value| replica["current"] == true && replica["lag"].is_null();
     let replicas = info["cluster"]["replicas"].as_array();
     let is_stored = info["state"]["messages"] == count
@@ -51,9 +52,9 @@ async fn leader_with(server: SocketAddr, count: u64) -> Result<usize, Failure> {
 
 /// Calls the API of JetStream for the stream.
 async fn request(server: SocketAddr, verb: &str, body: &str) -> Result<Value, Failure> {
-    let mut wire = connect(server).await?;
+    let mut wire = connect(server, INBOX).await?;
     let subject = format!("$JS.API.STREAM.{verb}.{NAME}");
-    publish(&subject, body.as_bytes(), &mut wire.output);
+    publish(&subject, INBOX, body.as_bytes(), &mut wire.output);
     let mut answer = Value::Null;
     while answer.is_null() {
         wire.flush().await?;
@@ -69,16 +70,16 @@ async fn request(server: SocketAddr, verb: &str, body: &str) -> Result<Value, Fa
     }
 }
 
-pub(super) async fn connect(server: SocketAddr) -> Result<Wire, Failure> {
+pub(super) async fn connect(server: SocketAddr, inbox: &str) -> Result<Wire, Failure> {
     let mut wire = Wire::open(server).await?;
-    wire.output = format!("CONNECT {{\"verbose\":false}}\r\nSUB {INBOX} 1\r\n").into();
+    wire.output = format!("CONNECT {{\"verbose\":false}}\r\nSUB {inbox} 1\r\n").into();
     wire.flush().await?;
     Ok(wire)
 }
 
 /// Appends a message that asks for a reply.
-pub(super) fn publish(subject: &str, payload: &[u8], output: &mut Vec<u8>) {
-    let _ = write!(output, "PUB {subject} {INBOX} {}\r\n", payload.len());
+pub(super) fn publish(subject: &str, inbox: &str, payload: &[u8], output: &mut Vec<u8>) {
+    let _ = write!(output, "PUB {subject} {inbox} {}\r\n", payload.len());
     output.extend_from_slice(payload);
     output.extend_from_slice(b"\r\n");
 }

@@ -3,8 +3,9 @@
 //! A payload begins with its number, from 0. The publisher speaks MQTT or NATS, so both brokers get the same load.
 
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -41,6 +42,11 @@ impl Wire {
         })
     }
 
+    /// The same socket for another thread. A write to it fails instead of waiting.
+    pub(super) fn writer(&self) -> Result<std::net::TcpStream, Failure> {
+        Ok(self.stream.as_fd().try_clone_to_owned()?.into())
+    }
+
     pub(super) async fn flush(&mut self) -> Result<(), Failure> {
         self.stream.write_all(&self.output).await?;
         self.output.clear();
@@ -49,12 +55,13 @@ impl Wire {
 
     /// Waits for more input. Cancelling it loses nothing.
     pub(super) async fn fill(&mut self) -> Result<(), Failure> {
+        let filled = tokio::time::timeout(SILENCE_MAX, self.fill_without_deadline()).await;
+        filled.map_err(|_| "messages or answers are missing")?
+    }
+
+    pub(super) async fn fill_without_deadline(&mut self) -> Result<(), Failure> {
         self.input.reserve(READ_BYTES);
-        let read = tokio::time::timeout(SILENCE_MAX, self.stream.read_buf(&mut self.input));
-        match read
-            .await
-            .map_err(|_| "messages or answers are missing")??
-        {
+        match self.stream.read_buf(&mut self.input).await? {
             0 => Err("the broker closed a connection".into()),
             _ => Ok(()),
         }
@@ -76,7 +83,24 @@ impl Wire {
         Ok(())
     }
 
-    async fn connect(node: SocketAddr, connect: Vec<u8>) -> Result<Self, Failure> {
+    /// Removes the acknowledgements from the input, and returns their number. A refusal is an error.
+    pub(super) fn take_acknowledgements(&mut self, protocol: Protocol) -> Result<u64, Failure> {
+        let mut acknowledged = 0;
+        match protocol {
+            Protocol::Nats => nats::replies(self, |reply| {
+                acknowledged += 1;
+                nats::check_acknowledgement(reply)
+            }),
+            Protocol::Mqtt => self.packets(|packet, _| {
+                acknowledged += 1;
+                let is_accepted = packet.kind() == kind::PUBACK && packet.reason() < FIRST_ERROR;
+                is_accepted.then_some(()).ok_or_else(|| unexpected(packet))
+            }),
+        }?;
+        Ok(acknowledged)
+    }
+
+    pub(super) async fn connect(node: SocketAddr, connect: Vec<u8>) -> Result<Self, Failure> {
         let mut wire = Self::open(node).await?;
         wire.output = connect;
         wire.flush().await?;
@@ -104,7 +128,7 @@ fn new_client_id() -> String {
 }
 
 #[derive(Clone, Copy)]
-enum Protocol {
+pub(super) enum Protocol {
     Mqtt,
     Nats,
 }
@@ -128,7 +152,7 @@ impl Publisher {
     }
 
     pub(super) async fn nats(node: SocketAddr, topic: &str, load: Load) -> Result<Self, Failure> {
-        let wire = nats::connect(node).await?;
+        let wire = nats::connect(node, nats::INBOX).await?;
         Ok(Self::new(wire, Protocol::Nats, topic, load))
     }
 
@@ -150,9 +174,20 @@ impl Publisher {
             self.send_to(count.min(self.acknowledged + self.window))
                 .await?;
             self.wire.fill().await?;
-            self.take_acknowledgements()?;
+            self.acknowledged += self.wire.take_acknowledgements(self.protocol)?;
         }
         Ok(())
+    }
+
+    /// Keeps the window full for this time. Returns the number of messages when all are acknowledged.
+    pub(super) async fn publish_for(&mut self, duration: Duration) -> Result<u64, Failure> {
+        let begun = Instant::now();
+        while begun.elapsed() < duration {
+            self.send_to(self.acknowledged + self.window).await?;
+            self.publish(self.acknowledged + 1).await?;
+        }
+        self.publish(self.sent).await?;
+        Ok(self.sent)
     }
 
     /// Returns when `count` messages are acknowledged and received. A message is in transit until both have happened.
@@ -167,7 +202,7 @@ impl Publisher {
                 filled = self.wire.fill() => filled?,
                 filled = reader.wire.fill() => filled?,
             }
-            self.take_acknowledgements()?;
+            self.acknowledged += self.wire.take_acknowledgements(self.protocol)?;
             reader.take_messages().await?;
         }
     }
@@ -177,7 +212,7 @@ impl Publisher {
             self.payload[..8].copy_from_slice(&self.sent.to_be_bytes());
             let output = &mut self.wire.output;
             match self.protocol {
-                Protocol::Nats => nats::publish(&self.topic, &self.payload, output),
+                Protocol::Nats => nats::publish(&self.topic, nats::INBOX, &self.payload, output),
                 Protocol::Mqtt => Publish {
                     topic: self.topic.as_bytes(),
                     qos: 1,
@@ -190,21 +225,6 @@ impl Publisher {
             self.sent += 1;
         }
         self.wire.flush().await
-    }
-
-    fn take_acknowledgements(&mut self) -> Result<(), Failure> {
-        let acknowledged = &mut self.acknowledged;
-        match self.protocol {
-            Protocol::Nats => nats::replies(&mut self.wire, |reply| {
-                *acknowledged += 1;
-                nats::check_acknowledgement(reply)
-            }),
-            Protocol::Mqtt => self.wire.packets(|packet, _| {
-                *acknowledged += 1;
-                let is_accepted = packet.kind() == kind::PUBACK && packet.reason() < FIRST_ERROR;
-                is_accepted.then_some(()).ok_or_else(|| unexpected(packet))
-            }),
-        }
     }
 }
 
