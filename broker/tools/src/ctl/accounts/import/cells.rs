@@ -5,20 +5,33 @@ use crate::ctl::output::name;
 /// The lengths of the digests from MD5 to SHA-512, in bytes.
 const DIGEST_BYTES: [usize; 6] = [16, 20, 28, 32, 48, 64];
 
+/// The beginning and the length of the hashes of phpass (two forms), Drupal, PostgreSQL and ASP.NET Identity.
+const FIXED_FORMS: [(&str, usize); 5] = [
+    ("$P$", 34),
+    ("$H$", 34),
+    ("$S$", 55),
+    ("md5", 35),
+    ("AQAAAA", 84),
+];
+
 /// Whether a text names the method of a hash, as `$2b$`, `{SSHA}` and `pbkdf2_sha256$` do.
 pub fn is_marked_hash(text: &str) -> bool {
     let lower = text.to_ascii_lowercase();
     let method = lower.trim_start_matches(['$', '{']);
     let method = &method[..method.find(['$', '}', ':']).unwrap_or(0)];
     let is_named = [
-        "pbkdf2", "argon2", "scrypt", "bcrypt", "sha", "ssha", "md5", "crypt",
+        "pbkdf2", "argon2", "scrypt", "bcrypt", "sha", "ssha", "md5", "smd5", "crypt", "scram-",
+        "pkcs5",
     ]
     .iter()
     .any(|it| method.starts_with(it));
     let is_crypt =
         text.starts_with('$') && (1..=6).contains(&method.len()) && text.matches('$').count() >= 3;
     let is_of_mysql = text.strip_prefix('*').is_some_and(is_digest);
-    text.len() >= 20 && (is_named || is_crypt || is_of_mysql)
+    let has_form =
+        |(start, length): &(&str, usize)| text.starts_with(*start) && text.len() == *length;
+    let is_fixed = FIXED_FORMS.iter().any(has_form);
+    text.len() >= 20 && (is_named || is_crypt || is_of_mysql || is_fixed)
 }
 
 /// Whether a text is a bare digest: hexadecimal, or Base64 with its padding.

@@ -51,7 +51,8 @@ impl Hashing {
                 .bytes()
                 .all(|it| it.is_ascii_alphanumeric() || b"+/=-_".contains(&it));
         let is_marked = cells::is_marked_hash(password.trim());
-        let is_hash = is_marked || cells::is_digest(password.trim());
+        // Some tables keep salt and digest in one cell.
+        let is_hash = is_marked || password.trim().split([':', '$']).any(cells::is_digest);
         let hash = match (password, hash) {
             ("", hash) => hash,
             (_, "") if !salt.is_empty() => password,

@@ -329,6 +329,22 @@ fn a_hash_never_becomes_a_password() {
 }
 
 #[test]
+fn the_hashes_of_other_programs_stop_the_import() {
+    for (start, digits, cause) in [
+        ("$P$B", 30, "the hash is not"),
+        ("$S$D", 51, "the hash is not"),
+        ("md5", 32, "the hash is not"),
+        ("AQAAAA", 78, "the hash is not"),
+        ("{SMD5}", 28, "the hash is not"),
+        ("SCRAM-SHA-256$4096:", 60, "the hash is not"),
+        ("pepper:", 64, "seems to have hashes"),
+    ] {
+        let file = format!("name,password\na,{start}{}", "c".repeat(digits));
+        assert_refused("", &file, cause);
+    }
+}
+
+#[test]
 fn a_destroyed_or_missing_password_is_refused() {
     for cell in [
         "#NAME?", "#WERT!", "#DIV/0!", "#N/A", "Err:509", "1.23E+15", "NULL", "\\N", "******",
