@@ -126,18 +126,35 @@ pub fn restricts(heading: &str) -> bool {
         "denied",
         "whitelist",
         "blacklist",
-        "deletedat",
-        "disabledat",
-        "revokedat",
-        "lockeduntil",
         "mountpoint",
     ];
-    let subjects = ["", "account", "password", "login", "user"];
-    let expires = subjects
+    let states = [
+        "expir",
+        "disabled",
+        "deactivated",
+        "inactive",
+        "locked",
+        "lockout",
+        "blocked",
+        "banned",
+        "suspended",
+        "revoked",
+        "deleted",
+        "gesperrt",
+        "deaktiviert",
+        "gültig",
+        "ablauf",
+    ];
+    let is_state = |rest: &str| {
+        matches!(rest, "status" | "state" | "enabled" | "active" | "aktiv")
+            || states.iter().any(|it| rest.starts_with(it))
+    };
+    let subjects = ["", "is", "account", "password", "login", "user"];
+    let has_state = subjects
         .iter()
         .filter_map(|it| heading.strip_prefix(it))
-        .any(|it| it.starts_with("expir"));
-    expires || heading.ends_with("acl") || beginnings.iter().any(|it| heading.starts_with(it))
+        .any(is_state);
+    has_state || heading.ends_with("acl") || beginnings.iter().any(|it| heading.starts_with(it))
 }
 
 /// Whether such a heading may be that of the passwords or their hashes.
@@ -148,9 +165,23 @@ pub fn may_be_secret(heading: &str) -> bool {
             .any(|it| heading.contains(it))
 }
 
-/// Whether the value of a column `status` says that the user must not log in.
-pub fn is_out_of_use(status: &str) -> bool {
-    let words = [
+/// Whether the value of a column `status` says that the user must not log in. An unknown word may mean either.
+pub fn is_out_of_use(status: &str) -> Result<bool, String> {
+    let admitting = [
+        "active",
+        "activated",
+        "enabled",
+        "ok",
+        "online",
+        "offline",
+        "connected",
+        "disconnected",
+        "aktiv",
+        "1",
+        "true",
+        "yes",
+    ];
+    let refusing = [
         "disabled",
         "inactive",
         "deactivated",
@@ -166,8 +197,17 @@ pub fn is_out_of_use(status: &str) -> bool {
         "stolen",
         "0",
         "false",
+        "no",
+        "inaktiv",
+        "gesperrt",
     ];
-    words.contains(&&*status.to_lowercase())
+    match status.to_lowercase().as_str() {
+        word if admitting.contains(&word) => Ok(false),
+        word if refusing.contains(&word) => Ok(true),
+        _ => Err("the status or state does not say whether the user may log in. Write active or disabled, or give \
+                  --ignore-column"
+            .to_owned()),
+    }
 }
 
 /// Whether the first of these names is so unlike the others that it may be their heading.

@@ -266,6 +266,13 @@ impl Layout {
         intact_secret(text.unwrap_or(cell))
     }
 
+    /// An export writes NULL as an empty cell, and a login query with `WHERE enabled` refuses such a user.
+    fn empty_enabled_column(&self, row: &Row) -> Option<usize> {
+        (0..self.columns.len()).find(|at| {
+            self.columns[*at] == Some(Column::Enabled) && row.filled().all(|(of, _)| of != *at)
+        })
+    }
+
     fn user(
         &self,
         row: &Row,
@@ -304,7 +311,7 @@ impl Layout {
                 Some(Column::Superuser) => user.superuser = flag(cell, at)?,
                 Some(Column::Disabled) => user.disabled |= flag(cell, at)?,
                 Some(Column::Enabled) => user.disabled |= !flag(cell, at)?,
-                Some(Column::Status) => user.disabled |= cells::is_out_of_use(cell),
+                Some(Column::Status) => user.disabled |= cells::is_out_of_use(cell)?,
                 Some(Column::Role) => add_links(intact(cell)?, &mut user.roles),
                 Some(Column::Group) => add_links(intact(cell)?, &mut user.groups),
                 Some(Column::Description) => user.text_description = cell.to_owned(),
@@ -318,6 +325,13 @@ impl Layout {
         }
         if user.name.is_empty() {
             return Err("the name is missing".to_owned().into());
+        }
+        if let Some(at) = self.empty_enabled_column(row).filter(|_| !user.disabled) {
+            return Err(format!(
+                "column {} is empty: write true if the user may log in",
+                at + 1
+            )
+            .into());
         }
         if user.name.contains(|c| matches!(c, '\u{300}'..='\u{36f}')) {
             let why = "the name has an accent as a character of its own (NFD). Clients must send it in that form";

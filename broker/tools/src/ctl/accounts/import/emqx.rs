@@ -152,15 +152,16 @@ fn user(
                 .map_err(|_| format!("{} is neither true nor false", name(&member.name)))
         };
         match column(&member.name, Some("user_id")).map(|(column, _)| column) {
-            _ if ["null", "\"\"", "[]"].contains(&value) || import.ignores(&member.name) => {}
+            _ if import.ignores(&member.name) => {}
+            Some(Column::Enabled) => user.disabled |= !flag()?,
+            _ if ["null", "\"\"", "[]"].contains(&value) => {}
             Some(Column::Name) => user.name = text()?,
             Some(Column::Password) => secrets[0] = secret()?,
             Some(Column::Hash) => secrets[1] = secret()?,
             Some(Column::Salt) => secrets[2] = secret()?,
             Some(Column::Superuser) => user.superuser = flag()?,
             Some(Column::Disabled) => user.disabled |= flag()?,
-            Some(Column::Enabled) => user.disabled |= !flag()?,
-            Some(Column::Status) => user.disabled |= cells::is_out_of_use(value.trim_matches('"')),
+            Some(Column::Status) => user.disabled |= cells::is_out_of_use(value.trim_matches('"'))?,
             Some(Column::ClientId) => user.client_id = text()?,
             _ if cells::restricts(&key) => {
                 return Err(Mistake::Options(unapplied(&format!(

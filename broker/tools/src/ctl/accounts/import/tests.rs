@@ -372,6 +372,15 @@ fn a_column_that_restricts_is_applied_or_stops_the_import() {
     for (file, heading) in [
         ("name,expires_at\na,\nb,2020-01-01", "expires_at"),
         ("name,pw_hash\na,00", "pw_hash"),
+        ("name,account_locked\na,Y", "account_locked"),
+        ("name,is_suspended\na,1", "is_suspended"),
+        ("name,banned_until\na,2099-01-01", "banned_until"),
+        ("name,user_status\na,blocked", "user_status"),
+        ("name,status\na,active\nb,pending", "status"),
+        (
+            r#"[{"user_id": "a", "password": "x", "enabled": null}]"#,
+            "enabled",
+        ),
         (
             r#"[{"user_id": "a", "password": "x", "acl": ["a"]}]"#,
             "acl",
@@ -380,6 +389,7 @@ fn a_column_that_restricts_is_applied_or_stops_the_import() {
         assert_refused("", file, heading);
         good(&format!("--ignore-column {heading}"), &[file.as_bytes()]);
     }
+    assert_refused("", "name,enabled\na,1\nb,", "column 2 is empty");
 }
 
 #[test]
