@@ -106,6 +106,24 @@ async fn a_list_rotates_without_a_disconnect_and_the_old_passwords_end_with_thei
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_list_rotates_with_the_options_of_its_import() {
+    let cluster = Cluster::start(1).await;
+    let ctl = Ctl::of(&cluster).await;
+    for (options, list) in [
+        (
+            "--name-column MAC --ignore-column expires",
+            "MAC,expires\na1,2099\n",
+        ),
+        ("--columns ,name", "hall,b1\n"),
+    ] {
+        for command in ["accounts import -", "user passwd --from -"] {
+            let ran = ctl.run(&format!("{command} {options}"), list).await;
+            assert_eq!(ran.code, Some(0), "{command} {options}: {ran:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_setting_requires_logins_before_any_command_and_against_each() {
     let setup = Setup::nodes(1).set("RAFTMQ_MQTT_REQUIRE_LOGIN", "true");
     let cluster = setup.start().await;

@@ -31,6 +31,15 @@ pub struct Passwd {
     /// A CSV file of names, as for 'accounts import'. A column 'password' has chosen passwords. - is standard input
     #[arg(long, value_name = "FILE", conflicts_with = "password_stdin")]
     from: Option<PathBuf>,
+    /// With --from: the heading of the column with the user names
+    #[arg(long, value_name = "HEADING", conflicts_with = "names")]
+    name_column: Option<String>,
+    /// With --from: leave out the column with this heading; can be repeated
+    #[arg(long, value_name = "HEADING", conflicts_with = "names")]
+    ignore_column: Vec<String>,
+    /// With --from: the columns of a file without a header, such as name,,password
+    #[arg(long, value_name = "LIST", value_delimiter = ',', conflicts_with_all = ["names", "name_column"])]
+    columns: Vec<String>,
     /// Keep the old password valid for this long, such as 7d. No client is disconnected until then
     #[arg(long, value_name = "TIME", value_parser = kept_seconds)]
     keep_old: Option<u64>,
@@ -80,7 +89,13 @@ impl Passwd {
             return catalog;
         };
         let files = [(file.display().to_string(), text_file::bytes(file))];
-        let mut catalog = Import::default().catalog(files.into_iter());
+        let import = Import {
+            name_column: self.name_column.clone(),
+            ignore_column: self.ignore_column.clone(),
+            columns: self.columns.clone(),
+            ..Import::default()
+        };
+        let mut catalog = import.catalog(files.into_iter());
         catalog.users.retain(|user| user.secret != Secret::None);
         catalog
     }
