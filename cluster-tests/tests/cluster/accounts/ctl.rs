@@ -91,6 +91,26 @@ fn last_word(text: &str) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_names_the_users_without_a_login_or_without_rights() {
+    let cluster = Cluster::start(1).await;
+    let ctl = Ctl::of(&cluster).await;
+    ctl.ok("role add device --allow dev/%u/#").await;
+    for (file, warning) in [
+        (
+            r#"{"clients": [{"username": "gate-1"}]}"#,
+            "give --certificate",
+        ),
+        ("name\nhall/1\n", "the rules with %u allow nothing"),
+    ] {
+        let ran = ctl.run("accounts import - --role device", file).await;
+        assert!(
+            ran.code == Some(0) && ran.stderr.contains(warning),
+            "{ran:?}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn four_commands_admit_a_device_close_the_cluster_and_remove_the_device() {
     let cluster = Cluster::start(3).await;
     let ctl = Ctl::of(&cluster).await;
