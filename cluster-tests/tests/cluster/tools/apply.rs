@@ -251,6 +251,28 @@ async fn a_run_with_a_loss_or_a_mistake_is_refused_whole() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_role_or_group_that_other_accounts_have_is_not_removed_without_consent() {
+    let cluster = Cluster::start(1).await;
+    let site = Site::of(&cluster);
+    let user = "[users.ann]\nby_certificate = true\n";
+    let file = format!(
+        "[roles.a]\n[roles.b]\n[groups.g]\nroles = ['b']\n{user}roles = ['a']\ngroups = ['g']"
+    );
+    site.apply(&file, "").await;
+    for (owned, holders) in [
+        ("roles = ['a']", "users"),
+        ("roles = ['b']", "groups"),
+        ("groups = ['g']", "users"),
+    ] {
+        let ran = site.try_apply(&format!("[owns]\n{owned}"), "").await;
+        let loss = format!("LOSES its links to {holders}");
+        assert!(ran.code == Some(1) && ran.stdout.contains(&loss), "{ran:?}");
+    }
+    site.assert_equals(&file).await;
+    site.apply(&format!("{OWNS_ALL}{user}"), "").await;
+}
+
 /// One object of each kind. The file owns everything.
 fn numbered(round: usize, url: &str) -> String {
     format!(

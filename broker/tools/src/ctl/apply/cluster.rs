@@ -116,10 +116,15 @@ async fn present(server: &Server, wanted: &Wanted) -> Result<Present, Setback> {
 pub async fn plan(server: &Server, wanted: &Wanted) -> Result<Vec<Step>, Setback> {
     let present = present(server, wanted).await?;
     let (of_accounts, mut refused) = accounts::compare(server, wanted).await?;
-    let steps = plan::plan(wanted, &present, of_accounts).unwrap_or_else(|found| {
+    let mut steps = plan::plan(wanted, &present, of_accounts).unwrap_or_else(|found| {
         refused.extend(found);
         Vec::new()
     });
+    for step in &mut steps {
+        if step.action == Action::Remove && matches!(step.kind, Kind::Role | Kind::Group) {
+            step.loss = loss_of_links(server, wanted, &present, step).await?;
+        }
+    }
     for step in steps.iter().filter(|it| it.kind == Kind::Connector) {
         let Some(declared) = wanted.get(step.kind, &step.name) else {
             continue;
@@ -144,6 +149,42 @@ pub async fn plan(server: &Server, wanted: &Wanted) -> Result<Vec<Step>, Setback
         true => Ok(steps),
         false => Err(mistakes(refused).into()),
     }
+}
+
+/// A removal takes a role or group from all accounts. No later run gives it back to those that the files do not declare.
+async fn loss_of_links(
+    server: &Server,
+    wanted: &Wanted,
+    present: &Present,
+    step: &Step,
+) -> Result<Option<String>, Setback> {
+    let is_outside = |kind: Kind, row: &Value| {
+        let name = row["name"].as_str().unwrap_or_default();
+        wanted.get(kind, name).is_none()
+            && !wanted.is_surplus(kind, name)
+            && plan::links(row).any(|it| it == (step.kind, step.name.as_str()))
+    };
+    let loss = |kind: Kind| format!("its links to {} outside the files", kind.section());
+    let path = Kind::User.path();
+    let parameters = vec![
+        (step.kind.word(), step.name.clone()),
+        ("_consistency", "leader".to_owned()),
+    ];
+    let holders = server.count(&path, &parameters).await;
+    // The count saves reading a whole fleet.
+    let inside_max = (wanted.objects.len() + present.rows.len()) as u64;
+    if holders.map_err(Setback::Passing)? > Some(inside_max) {
+        return Ok(Some(loss(Kind::User)));
+    }
+    let users = server.rows(&path, &parameters, Extent::All).await;
+    let users = users.map_err(Setback::Passing)?;
+    if users.iter().any(|it| is_outside(Kind::User, it)) {
+        return Ok(Some(loss(Kind::User)));
+    }
+    let all = Pattern::parse("*").map_err(Failure::Refused)?;
+    let groups = rows(server, Kind::Group, &all).await?;
+    let is_lost = groups.iter().any(|it| is_outside(Kind::Group, it));
+    Ok(is_lost.then(|| loss(Kind::Group)))
 }
 
 /// All fields, with null for each setting and secret that goes.

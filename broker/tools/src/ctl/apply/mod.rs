@@ -60,7 +60,7 @@ pub struct Apply {
     /// Check the files without a cluster, and without reading passwords
     #[arg(long, conflicts_with_all = ["dry_run", "wait"])]
     syntax_only: bool,
-    /// Also make changes that lose sessions or messages
+    /// Also make changes that lose sessions, messages, or the roles and groups of other accounts
     #[arg(long)]
     allow_loss: bool,
     /// Keep trying for this long while the cluster does not serve, such as 2m
