@@ -273,6 +273,24 @@ async fn a_role_or_group_that_other_accounts_have_is_not_removed_without_consent
     site.apply(&format!("{OWNS_ALL}{user}"), "").await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_says_when_a_new_connector_leaves_out_the_history_of_its_stream() {
+    let cluster = Cluster::start(1).await;
+    let (site, (_server, url)) = (Site::of(&cluster), http_target(&cluster).await);
+    for (name, start, warns) in [
+        ("a", "", false),
+        ("b", "", true),
+        ("c", "start = 'latest'", false),
+    ] {
+        let file = format!(
+            "[streams.s]\ntopics = ['a']\n[connectors.{name}]\nurl = '{url}'\nstream = 's'\n{start}"
+        );
+        let ran = site.try_apply(&file, "").await;
+        let has_warned = ran.stderr.contains("--to earliest");
+        assert_eq!((ran.code, has_warned), (Some(0), warns), "{ran:?}");
+    }
+}
+
 /// One object of each kind. The file owns everything.
 fn numbered(round: usize, url: &str) -> String {
     format!(

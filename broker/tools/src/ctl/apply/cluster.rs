@@ -203,6 +203,7 @@ pub async fn change(
     steps: &[Step],
     report: &mut Report,
 ) -> Result<(), Setback> {
+    report.note_new_streams(steps);
     let is_import = |step: &Step| step.kind >= Kind::Role && step.action != Action::Remove;
     for run in
         steps.chunk_by(|one, next| is_import(one) && is_import(next) && one.kind == next.kind)
@@ -220,7 +221,7 @@ pub async fn change(
                 }
                 continue;
             }
-            Some(declared) => put(server, step, declared, steps).await,
+            Some(declared) => put(server, step, declared, report).await,
         };
         let named =
             |why: Failure| Failure::Refused(format!("{}: {why}", step.kind.with(&step.name)));
@@ -252,21 +253,17 @@ async fn put(
     server: &Server,
     step: &Step,
     declared: &Declared,
-    steps: &[Step],
+    report: &Report,
 ) -> Result<(), Setback> {
+    let stream = declared.fields["stream"].as_str();
+    let is_new = stream.is_some_and(|it| report.is_new_stream(it));
+    let start = declared.start.as_deref().or(is_new.then_some("earliest"));
     let (mut body, list) = (body_of(step, declared), step.kind.path());
     let one = format!("{list}/{}", segment(&step.name));
     let (method, path) = match (step.kind, step.action) {
         (Kind::Stream, Action::Add) => ("POST", list),
         (Kind::Stream, _) => ("PUT", one),
         (_, Action::Add) => {
-            let is_its_stream = |it: &Step| {
-                (it.kind, it.action) == (Kind::Stream, Action::Add) && body["stream"] == it.name
-            };
-            let start = declared
-                .start
-                .as_deref()
-                .or(steps.iter().any(is_its_stream).then_some("earliest"));
             let parameters = start
                 .map(|it| ("from", it))
                 .into_iter()
@@ -281,5 +278,13 @@ async fn put(
     let row = call(server, method, &path, Some(&body)).await?;
     let warnings = row["warnings"].as_array().into_iter().flatten();
     warnings.for_each(|it| warn(&cell(it)));
+    // An interrupted run may have added the stream. Sending old messages cannot be undone, so the operator decides.
+    if step.action == Action::Add && stream.is_some() && start.is_none() {
+        warn(&format!(
+            "{} begins at the end of its stream. To send the earlier messages: raftmq ctl connector rewind {} --to earliest",
+            step.kind.with(&step.name),
+            step.name
+        ));
+    }
     Ok(())
 }

@@ -3,6 +3,7 @@
 use super::{
     Apply,
     plan::{Action, Step},
+    wanted::Kind,
 };
 use crate::ctl::{
     Failure, Format,
@@ -15,6 +16,8 @@ pub struct Report {
     format: Format,
     planned: Vec<Value>,
     made: Vec<Value>,
+    /// The streams that some attempt of this run has found missing.
+    new_streams: Vec<String>,
 }
 
 impl Report {
@@ -23,7 +26,23 @@ impl Report {
             format,
             planned: Vec::new(),
             made: Vec::new(),
+            new_streams: Vec::new(),
         }
+    }
+
+    /// Called before the steps are made, because a stream can be added although its answer is lost.
+    pub fn note_new_streams(&mut self, steps: &[Step]) {
+        for step in steps {
+            if (step.kind, step.action) == (Kind::Stream, Action::Add)
+                && !self.is_new_stream(&step.name)
+            {
+                self.new_streams.push(step.name.clone());
+            }
+        }
+    }
+
+    pub fn is_new_stream(&self, name: &str) -> bool {
+        self.new_streams.iter().any(|it| it == name)
     }
 
     /// A step that is not made.
