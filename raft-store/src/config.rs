@@ -74,6 +74,8 @@ pub struct Timing {
     /// A node that was asked to leave resumes serving if it is still a member after this time, or under a later
     /// leader. Must be longer than a removal takes. Default 40 s.
     pub recall: Duration,
+    /// The pause between two commits for [patient](crate::Urgency::Patient) publishers. Default 5 ms.
+    pub commit_delay: Duration,
 }
 
 impl Default for Timing {
@@ -88,6 +90,7 @@ impl Default for Timing {
             apply_lag: Duration::from_millis(1500),
             propose: Duration::from_secs(10),
             recall: Duration::from_secs(40),
+            commit_delay: Duration::from_millis(5),
         }
     }
 }
@@ -207,6 +210,14 @@ impl StoreConfig {
 }
 
 impl Timing {
+    /// A publisher that sends nothing for this long after its last acknowledgement is patient. The time exceeds the
+    /// delay, so a publisher never waits because of its own last commit.
+    #[must_use]
+    #[inline]
+    pub fn patient_after(commit_delay: Duration) -> Duration {
+        commit_delay + Duration::from_millis(5)
+    }
+
     /// How long a voter refuses other candidates after a message from the leader. Leases rely on this: a newly elected
     /// leader knows that no earlier leader has been in contact with a quorum for this long. Shorter than
     /// `election_min`, because followers do not receive a heartbeat at the same instant.

@@ -83,6 +83,8 @@ pub struct EngineSettings {
     pub disconnect_at_stop: bool,
     /// See `cluster.partition_grace`.
     pub partition_grace: Duration,
+    /// See `cluster.commit_delay`.
+    pub commit_delay: Duration,
     proxy_protocol: ProxyProtocol,
     proxy_trusted: Vec<ipnet::IpNet>,
     min_keep_alive_seconds: u16,
@@ -134,6 +136,7 @@ impl EngineSettings {
             bind_sessions_to_users: mqtt.bind_sessions_to_users,
             disconnect_at_stop: mqtt.send_disconnect_at_stop,
             partition_grace: config.cluster.partition_grace,
+            commit_delay: config.cluster.commit_delay,
             proxy_protocol: mqtt.proxy_protocol,
             proxy_trusted: mqtt.proxy_trusted.clone(),
             min_keep_alive_seconds: keep_alive(mqtt.min_keep_alive),

@@ -22,7 +22,7 @@ use crate::liveness::leader_duties::LeaderDuties;
 use crate::membership::local::LocalNode;
 use crate::membership::recall::Recall;
 use crate::membership::{Members, Mode, request};
-use crate::queue_log::{self, Urgency, health::Health};
+use crate::queue_log::{self, health::Health};
 use crate::raft::abdication::Served;
 use crate::raft::groups::Groups;
 use crate::raft::leader::LeaderSeen;
@@ -246,10 +246,7 @@ impl ServiceParts {
         let batch = EncodedBatch {
             entry: request.entry,
             ops: request.ops as usize,
-            urgency: match request.is_lazy {
-                true => Urgency::Lazy,
-                false => Urgency::Awaited,
-            },
+            may_wait: request.is_lazy,
         };
         let result = match group.leader.merger.submit(batch, 0).await {
             Ok(index) => Reply::CommittedIndex(index),

@@ -3,6 +3,7 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `proposals`, `sender` | from a proposal to the leader |
+//! | `cadence`, `gathering` | the waits that let proposals share a commit |
 //! | `state`, `offline` | the effect of a batch; snapshots and hashes; the same for a stopped node |
 //! | `replica` | applying on this node: the observer, answers, received snapshots |
 //! | `leadership`, `candidates` | forming the group, elections, heartbeats |
@@ -10,6 +11,7 @@
 //!
 //! The group's members are changed in `membership`, and its log is shortened in `compaction`.
 
+mod cadence;
 pub(crate) mod candidates;
 mod gathering;
 pub(crate) mod health;
@@ -25,9 +27,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+pub use self::cadence::Urgency;
 pub(crate) use self::candidates::describe;
 use self::health::Health;
-pub use self::proposals::{Proposer, RecordsLost, RecordsProposal, Urgency};
+pub use self::proposals::{Proposer, RecordsLost, RecordsProposal};
 pub use self::replica::QueueObserver;
 use self::replica::Replica;
 pub(crate) use self::state::read_streams;

@@ -13,22 +13,15 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use raftmq_proto::v1::QueueBatch;
 use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
 
+use super::cadence::Urgency;
 use crate::queues::{BatchId, Claim, Records};
 
 /// A larger proposal is sent in parts. A batch crosses a 10 Mbit/s link well within the timeout of a request.
 const BATCH_BYTES_MAX: usize = 512 << 10;
 /// Limit on the proposals of a batch, because they may be empty.
 const BATCH_PROPOSALS_MAX: usize = 16_384;
-
-/// Whether a packet waits for a proposal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Urgency {
-    /// The records go with the next batch.
-    Awaited,
-    /// The records may wait about 20 ms for others.
-    Lazy,
-}
 
 /// The node is not up, or its life has ended. The records may or may not count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -113,7 +106,7 @@ impl Proposer {
                 awaited,
             },
         ));
-        life.is_awaited |= urgency == Urgency::Awaited;
+        life.urgency = life.urgency.max(urgency);
         let is_news = match had < wanted {
             true => had + awaited >= wanted,
             false => life.urgency() != before,
@@ -164,17 +157,13 @@ struct Life {
     in_flight: Option<InFlight>,
     /// The unsent records of each proposal; `None` for a checkpoint.
     waiting: VecDeque<(Option<Bytes>, Answer)>,
-    is_awaited: bool,
+    /// The greatest among `waiting`.
+    urgency: Urgency,
 }
 
 impl Life {
     fn urgency(&self) -> Option<Urgency> {
-        let urgency = if self.is_awaited {
-            Urgency::Awaited
-        } else {
-            Urgency::Lazy
-        };
-        (!self.waiting.is_empty()).then_some(urgency)
+        (!self.waiting.is_empty()).then_some(self.urgency)
     }
 
     /// Moves waiting proposals into the batch, or a part of a large one. Returns the answers of the complete ones.
@@ -196,7 +185,11 @@ impl Life {
             batch.proposals.push(records);
             answers.push(answer);
         }
-        self.is_awaited = !self.waiting.is_empty();
+        batch.is_patient = self.urgency == Urgency::Patient;
+        self.urgency = match self.waiting.is_empty() {
+            true => Urgency::Idle,
+            false => Urgency::Awaited,
+        };
         answers
     }
 }
@@ -215,6 +208,8 @@ pub(crate) struct Proposals {
     awaited: AtomicU64,
     /// The value of `awaited` that the sender waits for, or 0.
     wanted: AtomicU64,
+    /// When this node last applied a patient batch of any node.
+    pub(super) last_patient: Mutex<Option<Instant>>,
 }
 
 impl Proposals {
@@ -230,7 +225,7 @@ impl Proposals {
             },
             in_flight: None,
             waiting: VecDeque::new(),
-            is_awaited: false,
+            urgency: Urgency::Idle,
         });
         self.is_up.store(true, Ordering::Release);
     }
@@ -280,22 +275,22 @@ impl Proposals {
         self.allowance_bytes.load(Ordering::Relaxed) < bytes
     }
 
-    /// Waits until a proposal has at least this urgency. Only one task may call it.
-    pub(super) async fn wait_for(&self, least: Urgency) {
+    /// Waits until the proposals are more urgent than `known`, and returns their urgency. Only one task may call it.
+    pub(super) async fn wait_above(&self, known: Option<Urgency>) -> Urgency {
         loop {
             let urgency = {
                 let life = self.life.lock();
                 self.wanted.store(0, Ordering::Relaxed);
                 life.as_ref().and_then(Life::urgency)
             };
-            if urgency == Some(Urgency::Awaited) || urgency == Some(least) {
-                return;
+            if let Some(urgency) = urgency.filter(|_| urgency > known) {
+                return urgency;
             }
             self.more_urgent.notified().await;
         }
     }
 
-    /// Waits until [`Answered::proposed`] would reach `wanted`. Only the task that calls `wait_for` may call it.
+    /// Waits until [`Answered::proposed`] would reach `wanted`. Only the task that calls `wait_above` may call it.
     pub(super) async fn wait_for_records(&self, wanted: u64) {
         {
             let _no_proposal = self.life.lock();
@@ -390,7 +385,7 @@ mod tests {
     #[test]
     fn an_awaited_proposal_takes_lazy_ones_along() {
         let (proposals, proposer) = up();
-        let mut awaited = Box::pin(proposals.wait_for(Urgency::Awaited));
+        let mut awaited = Box::pin(proposals.wait_above(Some(Urgency::Patient)));
         for (urgency, is_due) in [(Urgency::Lazy, false), (Urgency::Awaited, true)] {
             drop(propose(&proposer, urgency));
             assert_eq!(awaited.as_mut().now_or_never().is_some(), is_due);
@@ -403,7 +398,7 @@ mod tests {
     fn one_proposal_wakes_a_sender_that_has_given_up_waiting_for_many() {
         let (proposals, proposer) = up();
         assert!(proposals.wait_for_records(100).now_or_never().is_none());
-        let mut awaited = Box::pin(proposals.wait_for(Urgency::Awaited));
+        let mut awaited = Box::pin(proposals.wait_above(Some(Urgency::Patient)));
         assert!(awaited.as_mut().now_or_never().is_none());
         drop(propose(&proposer, Urgency::Awaited));
         assert!(awaited.now_or_never().is_some());

@@ -132,6 +132,9 @@ impl Replicated for Replica {
     fn apply(&self, index: u64, command: Bytes) -> io::Result<()> {
         let batches = QueueEntry::decode(command)?.batches;
         let is_checkpoint = batches.iter().any(|batch| batch.is_checkpoint);
+        if batches.iter().any(|batch| batch.is_patient) {
+            *self.proposals.last_patient.lock() = Some(tokio::time::Instant::now());
+        }
         let (mut observer, mut state) = (self.observer.lock(), self.state.write());
         let is_up = self.proposals.is_up();
         let mut observer = observer.as_deref_mut().filter(|_| is_up);

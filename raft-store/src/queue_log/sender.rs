@@ -1,22 +1,21 @@
 //! Sends this node's batches to the leader, and repeats each one until it is committed.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use prost::Message;
 use raftmq_proto::v1::QueueEntry;
+use tokio::time::Instant;
 
+use super::cadence::{Cadence, Urgency};
 use super::gathering::Gathering;
 use super::health::Health;
-use super::proposals::{Proposals, Urgency};
+use super::proposals::Proposals;
 use crate::clock::Moment;
 use crate::commands::batcher::EncodedBatch;
 use crate::liveness::lease::Lease;
 use crate::raft::leader::LeaderLink;
 
-/// The longest wait of lazy proposals for an awaited one, whose commit they share. A chosen bound: a longer wait saves
-/// more commits, but more deliveries are repeated if the node dies.
-const LINGER: Duration = Duration::from_millis(20);
 /// The pause after a refusal, unless the leader changes sooner.
 const RETRY: Duration = Duration::from_millis(20);
 
@@ -25,15 +24,14 @@ pub(crate) struct Sender {
     pub(crate) leader: LeaderLink,
     pub(crate) lease: Lease,
     pub(crate) health: Arc<Health>,
+    pub(crate) commit_delay: Duration,
 }
 
 impl Sender {
     pub(crate) async fn run(self) {
         let mut gathering = Gathering::default();
         loop {
-            self.proposals.wait_for(Urgency::Lazy).await;
-            let awaited = tokio::time::timeout(LINGER, self.proposals.wait_for(Urgency::Awaited));
-            let urgency = awaited.await.map_or(Urgency::Lazy, |()| Urgency::Awaited);
+            let may_wait = self.until_due().await;
             let Some((batch, mut over)) = self.proposals.next_batch() else {
                 continue;
             };
@@ -46,7 +44,7 @@ impl Sender {
             self.health.set_uncommitted(Some(Moment::now()));
             let answered = tokio::select! {
                 answered = &mut over => Some(answered),
-                () = self.commit(EncodedBatch { entry, ops: 1, urgency }) => None,
+                () = self.commit(EncodedBatch { entry, ops: 1, may_wait }) => None,
             };
             self.health.set_uncommitted(None);
             let answered = match answered {
@@ -62,6 +60,28 @@ impl Sender {
                 gathering.waited(begun.elapsed(), limit);
             }
         }
+    }
+
+    /// Waits until the next batch is due. Returns whether the leader may hold it for those of other nodes.
+    async fn until_due(&self) -> bool {
+        let mut urgency = self.proposals.wait_above(None).await;
+        let since = Instant::now();
+        while urgency != Urgency::Awaited {
+            let cadence = Cadence {
+                delay: self.commit_delay,
+                last_patient: *self.proposals.last_patient.lock(),
+                has_peers: !self.leader.is_only_voter(),
+            };
+            let (due, now) = (cadence.due(urgency, since), Instant::now());
+            if due <= now {
+                return cadence.expects_company(urgency, now);
+            }
+            match tokio::time::timeout_at(due, self.proposals.wait_above(Some(urgency))).await {
+                Ok(greater) => urgency = greater,
+                Err(_) => return cadence.expects_company(urgency, due),
+            }
+        }
+        false
     }
 
     /// Returns when the batch is committed, or when Raft has stopped.

@@ -17,7 +17,6 @@ use crate::membership::local::LocalNode;
 use crate::network::exchanges::Exchanges;
 use crate::network::pool::PeerPool;
 use crate::network::purpose_of;
-use crate::queue_log::Urgency;
 use crate::raft::types::{LogId, Member, Raft, StoredMembership, Vote};
 
 /// A forwarded batch that is neither committed nor refused within this time is resent.
@@ -279,7 +278,7 @@ impl LeaderLink {
             header: Some(header),
             entry: batch.entry,
             ops: batch.ops as u32,
-            is_lazy: batch.urgency == Urgency::Lazy,
+            is_lazy: batch.may_wait,
         };
         if let Some(open) = forwards.as_mut().filter(|open| open.to == to) {
             return open.stream.ask(request).await;

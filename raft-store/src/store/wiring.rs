@@ -362,6 +362,7 @@ impl Parts {
 
     fn queue_tasks(&self, commands: &ProposalQueue) -> [JoinHandle<()>; 3] {
         let sender = queue_log::sender::Sender {
+            commit_delay: self.config.timing.commit_delay,
             proposals: Arc::clone(&self.followers.queue_proposals),
             leader: self.queues.group.leader.clone(),
             health: Arc::clone(&self.queues.health),

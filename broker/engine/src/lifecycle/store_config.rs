@@ -42,6 +42,7 @@ pub fn store_config(config: &Config, rpc_address: SocketAddr, dialer: Dialer) ->
             election_max: cluster.election_max,
             lease: cluster.lease,
             down_after: cluster.down_after,
+            commit_delay: cluster.commit_delay,
             // These scale with the cluster's timing, because a slow network also delays lease renewal and applying.
             lease_renewal: cluster.heartbeat,
             apply_lag: cluster.lease.max(cluster.down_after),

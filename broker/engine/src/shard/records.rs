@@ -56,7 +56,7 @@ impl Default for RecordBuffer {
     fn default() -> RecordBuffer {
         RecordBuffer {
             staged: Records::default(),
-            urgency: Urgency::Lazy,
+            urgency: Urgency::Idle,
             proposed: 0,
             applied: 0,
             waits: VecDeque::new(),
@@ -71,14 +71,27 @@ impl Default for RecordBuffer {
 impl RecordBuffer {
     /// Stages a record. Nothing waits for `Done` or `Finished`, so those alone are not worth a commit.
     pub fn push(&mut self, record: &Record<'_>) {
-        if !matches!(
-            record,
+        let urgency = match record {
             Record::Done { .. }
-                | Record::Stream(raftmq_store::streams::StreamRecord::Finished { .. })
-        ) {
-            self.urgency = Urgency::Awaited;
-        }
+            | Record::Stream(raftmq_store::streams::StreamRecord::Finished { .. }) => Urgency::Lazy,
+            _ => Urgency::Awaited,
+        };
+        self.push_as(record, urgency);
+    }
+
+    #[inline]
+    pub fn push_as(&mut self, record: &Record<'_>, urgency: Urgency) {
+        self.urgency = self.urgency.max(urgency);
         self.staged.push(record);
+    }
+
+    pub fn urgency(&self) -> Urgency {
+        self.urgency
+    }
+
+    /// Notes that only a patient publisher waits for the records that have raised the urgency from `before`.
+    pub fn relax(&mut self, before: Urgency) {
+        self.urgency = self.urgency.min(before.max(Urgency::Patient));
     }
 
     /// Keeps the staged records from waiting for others.
@@ -149,7 +162,7 @@ impl RecordBuffer {
         }
         let next = Records::with_capacity(self.staged_bytes().min(CAPACITY_KEPT_BYTES));
         let records = std::mem::replace(&mut self.staged, next);
-        let urgency = std::mem::replace(&mut self.urgency, Urgency::Lazy);
+        let urgency = std::mem::replace(&mut self.urgency, Urgency::Idle);
         self.proposed += 1;
         self.frame.shrink_to(CAPACITY_KEPT_BYTES);
         self.targets.shrink_to(CAPACITY_KEPT_BYTES);
@@ -351,6 +364,21 @@ mod tests {
         assert!(records.pop_due().is_none());
         records.advance();
         assert!(matches!(records.pop_due(), Some(Wait::Task(_))));
+    }
+
+    #[test]
+    fn a_patient_publisher_holds_back_no_record_that_another_client_awaits() {
+        let mut records = RecordBuffer::default();
+        for (first, both) in [
+            (Urgency::Idle, Urgency::Patient),
+            (Urgency::Awaited, Urgency::Awaited),
+        ] {
+            records.push_as(&DONE, first);
+            let before = records.urgency();
+            records.hurry();
+            records.relax(before);
+            assert_eq!(propose(&mut records), both);
+        }
     }
 
     #[test]

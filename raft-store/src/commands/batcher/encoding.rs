@@ -12,8 +12,6 @@ use prost::encoding::{
 use prost::{DecodeError, Message};
 use raftmq_proto::v1::{Batch, Entry, Op};
 
-use crate::queue_log::Urgency;
-
 /// Field numbers in `table.proto`: `Entry.batches`, `Batch.node_id` and so on.
 const BATCHES: u32 = 1;
 const NODE_ID: u32 = 1;
@@ -40,7 +38,8 @@ pub(crate) struct EncodedBatch {
     pub(crate) entry: Bytes,
     /// Number of commands in the batch.
     pub(crate) ops: usize,
-    pub(crate) urgency: Urgency,
+    /// Whether the leader may hold the batch briefly, for those of other nodes.
+    pub(crate) may_wait: bool,
 }
 
 /// The log entry of a batch.

@@ -10,7 +10,6 @@ use tokio::time::Instant;
 
 use super::EncodedBatch;
 use crate::config::Limits;
-use crate::queue_log::Urgency;
 use crate::raft::types::{Command, Raft};
 
 /// Capacity of the merge queue. Each node has one batch in flight, but may have resent it.
@@ -19,9 +18,9 @@ const WAITING_MAX: usize = 64;
 const ENTRIES_UNDER_WAY: usize = 2;
 /// Raft may leave a write unanswered when leadership changes at the wrong moment.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
-/// A lazy batch waits for an awaited one until this long after the previous awaited one. On a busy leader the next one
-/// comes sooner, and both share a commit. On an idle leader nothing waits. An estimate.
-const LAZY_WAIT: Duration = Duration::from_millis(4);
+/// The wait of a batch for those of other nodes, if its node allows that. It covers the difference between the timers of
+/// nodes that send together.
+pub(crate) const COMPANY_WAIT: Duration = Duration::from_millis(1);
 
 /// Why the leader did not confirm a batch. The batch may still commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,8 +143,6 @@ struct Submissions {
     left_over: Option<Submission>,
     entry_ops: usize,
     entry_bytes: usize,
-    /// See [`LAZY_WAIT`].
-    lazy_until: Instant,
 }
 
 impl Submissions {
@@ -155,7 +152,6 @@ impl Submissions {
             left_over: None,
             entry_ops: limits.entry_ops,
             entry_bytes: limits.entry_bytes,
-            lazy_until: Instant::now(),
         }
     }
 
@@ -170,8 +166,8 @@ impl Submissions {
     async fn collect(&mut self, first: Submission) -> Vec<Submission> {
         let (mut ops, mut bytes) = (first.batch.ops, first.batch.entry.len());
         let bound = first.only_in_term != 0;
-        let mut merged = vec![first];
-        while !bound && let Some(next) = self.companion(urgency_of(&merged)).await {
+        let (mut merged, until) = (vec![first], Instant::now() + COMPANY_WAIT);
+        while !bound && let Some(next) = self.companion(&merged, until).await {
             ops += next.batch.ops;
             bytes += next.batch.entry.len();
             if next.only_in_term != 0 || ops > self.entry_ops || bytes > self.entry_bytes {
@@ -180,26 +176,16 @@ impl Submissions {
             }
             merged.push(next);
         }
-        if urgency_of(&merged) == Urgency::Awaited {
-            self.lazy_until = Instant::now() + LAZY_WAIT;
-        }
         merged
     }
 
-    /// Another batch for an entry with this urgency.
-    async fn companion(&mut self, urgency: Urgency) -> Option<Submission> {
-        if urgency == Urgency::Awaited || self.lazy_until <= Instant::now() {
+    /// Another batch for the entry of `merged`.
+    async fn companion(&mut self, merged: &[Submission], until: Instant) -> Option<Submission> {
+        if !merged.iter().all(|one| one.batch.may_wait) {
             return self.receiver.try_recv().ok();
         }
-        let next = tokio::time::timeout_at(self.lazy_until, self.receiver.recv());
+        let next = tokio::time::timeout_at(until, self.receiver.recv());
         next.await.ok().flatten()
-    }
-}
-
-fn urgency_of(merged: &[Submission]) -> Urgency {
-    match merged.iter().all(|one| one.batch.urgency == Urgency::Lazy) {
-        true => Urgency::Lazy,
-        false => Urgency::Awaited,
     }
 }
 
@@ -245,12 +231,18 @@ mod tests {
 
     use super::*;
 
-    fn submission(urgency: Urgency) -> Submission {
+    fn patient() -> Submission {
+        let mut submission = awaited();
+        submission.batch.may_wait = true;
+        submission
+    }
+
+    fn awaited() -> Submission {
         Submission {
             batch: EncodedBatch {
                 entry: Bytes::new(),
                 ops: 1,
-                urgency,
+                may_wait: false,
             },
             only_in_term: 0,
             reply: oneshot::channel().0,
@@ -258,19 +250,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_lazy_batch_waits_for_an_awaited_one_only_on_a_busy_leader() {
+    async fn batches_wait_for_each_other_until_one_may_not() {
         let (queue, receiver) = mpsc::channel(WAITING_MAX);
         let mut submissions = Submissions::new(receiver, &Limits::default());
-        let idle = submissions.lazy_until;
-        for urgency in [Urgency::Lazy, Urgency::Awaited] {
-            let alone = submissions.collect(submission(urgency)).now_or_never();
-            assert_eq!(alone.map(|merged| merged.len()), Some(1));
+        let alone = submissions.collect(awaited()).now_or_never();
+        assert_eq!(alone.map(|merged| merged.len()), Some(1));
+        assert_eq!(submissions.collect(patient()).await.len(), 1);
+        let mut merged = std::pin::pin!(submissions.collect(patient()));
+        for next in [patient(), awaited()] {
+            assert!(merged.as_mut().now_or_never().is_none());
+            queue.try_send(next).expect("room");
         }
-        assert!(submissions.lazy_until >= idle + LAZY_WAIT);
-        submissions.lazy_until += Duration::from_secs(60);
-        let mut merged = std::pin::pin!(submissions.collect(submission(Urgency::Lazy)));
-        assert!(merged.as_mut().now_or_never().is_none());
-        queue.try_send(submission(Urgency::Awaited)).expect("room");
-        assert_eq!(merged.now_or_never().map(|merged| merged.len()), Some(2));
+        assert_eq!(merged.now_or_never().map(|merged| merged.len()), Some(3));
     }
 }

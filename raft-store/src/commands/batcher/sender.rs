@@ -16,7 +16,6 @@ use super::queue::{Queued, Taker};
 use crate::config::Limits;
 use crate::error::ProposeError;
 use crate::membership::local::LocalNode;
-use crate::queue_log::Urgency;
 use crate::raft::leader::LeaderLink;
 
 /// This node normally applies a committed batch within about a heartbeat. After this time it resends the batch, in case
@@ -170,7 +169,7 @@ impl Sender {
         let encoded = EncodedBatch {
             entry: encoding::entry(id, &batch.encoded),
             ops: batch.ops.len(),
-            urgency: Urgency::Awaited,
+            may_wait: false,
         };
         let (only_in_term, has_part) = (batch.only_in_term, batch.has_part);
         let entry = encoded.entry.clone();

@@ -32,6 +32,16 @@ impl Queues {
         self.excess(queue, 1, 1, now_ms).is_some()
     }
 
+    /// Whether a queue of this state is so far from all limits that its acknowledged deliveries may stay for a while.
+    pub fn has_ample_room(&self, queue: &Queue) -> bool {
+        /// A chosen bound: a tenth of a second at an everyday rate.
+        const SHORT_BYTES: u64 = 64 << 10;
+        queue.limits().growth == super::Growth::Auto
+            && queue.bytes() < SHORT_BYTES
+            && queue.quota().is_none()
+            && !self.is_near_mark()
+    }
+
     /// Whether the publisher of a message of `bytes` for this queue must be refused.
     pub fn refuses(&self, queue: &Queue, bytes: u64, now_ms: u64) -> bool {
         queue.limits().policy == DropPolicy::Refuse

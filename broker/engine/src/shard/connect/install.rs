@@ -191,6 +191,7 @@ impl Installer<'_> {
             _counted: self.engine.gauges.counted(Stat::Connections),
             keep_alive_timeout_ms: settings.keep_alive_timeout_ms(request),
             received_at_ms: self.clock.wrapping_ms(),
+            answered_at_ms: self.clock.wrapping_ms() as u16,
             partial: rest,
             out: Vec::new(),
             sent: 0,

@@ -65,6 +65,9 @@ pub(crate) struct Connection {
     pub keep_alive_timeout_ms: u32,
     /// When the last byte came, in milliseconds of the shard's clock.
     pub received_at_ms: u32,
+    /// When the client got CONNACK, or its last acknowledgement that had to wait: the low bits of the same clock. After
+    /// an overflow a long pause can look short, which only costs a commit.
+    pub answered_at_ms: u16,
     /// Unhandled input: an incomplete packet, or the packets of a paused connection.
     pub partial: Vec<u8>,
     /// The out-buffer. The bytes from offset `sent` are not written yet.

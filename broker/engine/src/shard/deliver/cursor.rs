@@ -16,7 +16,10 @@ use raftmq_mqtt::{
     codec::{QoS, ReasonCode},
     session::{Acknowledged, Pumped},
 };
-use raftmq_store::queues::{Claim, Record};
+use raftmq_store::{
+    Urgency,
+    queues::{Claim, Record},
+};
 use std::cell::Cell;
 
 /// The shard's state of a persistent session. Each claim gets a new one.
@@ -35,6 +38,8 @@ pub(crate) struct Cursor {
     /// The position of the proposal that rule 2 waits for.
     stalled_until: u64,
     has_completed_any: Cell<bool>,
+    /// The urgency of `Done`, by the state of the queue at the last reading.
+    pub(super) done_urgency: Urgency,
 }
 
 impl Cursor {
@@ -48,6 +53,7 @@ impl Cursor {
             qos_0_upto: 0,
             stalled_until: 0,
             has_completed_any: Cell::new(false),
+            done_urgency: Urgency::Lazy,
         })
     }
 
@@ -62,11 +68,12 @@ impl Cursor {
 
     /// Records PUBACK or PUBCOMP.
     pub(super) fn done(&self, number: u64, records: &mut RecordBuffer) {
-        records.push(&Record::Done {
+        let done = Record::Done {
             claim: self.claim,
             first: number,
             last: number,
-        });
+        };
+        records.push_as(&done, self.done_urgency);
         // The queue accepts bursts only when it knows that the client acknowledges.
         if !self.has_completed_any.replace(true) {
             records.hurry();

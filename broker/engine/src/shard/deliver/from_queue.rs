@@ -23,6 +23,7 @@ use raftmq_mqtt::{
     session::{Delivery, DropReason, InflightState, Pumped, Session, Waiting},
 };
 use raftmq_plugin_api::{Extensions, NoticeKind};
+use raftmq_store::Urgency;
 use raftmq_store::queues::{self, Queue, Queues, Record, Stage};
 
 /// The parts of the shard that one connection needs while it reads its queue.
@@ -131,6 +132,10 @@ impl Deliverer<'_> {
         cursor.unread = match cursor.has_more {
             true => queue.after(cursor.read_upto).len(),
             false => 0,
+        };
+        cursor.done_urgency = match !cursor.has_more && queues.has_ample_room(queue) {
+            true => Urgency::Idle,
+            false => Urgency::Lazy,
         };
         drop(queues);
         self.end_dequeuing(key, dequeued);

@@ -30,8 +30,9 @@ use raftmq_mqtt::{
     codec::{QoS, ReasonCode, Version},
     session::AckTicket,
 };
+use raftmq_store::Timing;
 use raftmq_telemetry::counters::Metric;
-use std::sync::atomic::Ordering;
+use std::{sync::atomic::Ordering, time::Duration};
 
 /// Writes acknowledgements. It cannot route, deliver or end a connection.
 pub(super) struct Acknowledger<'s> {
@@ -39,6 +40,7 @@ pub(super) struct Acknowledger<'s> {
     output: &'s mut Output,
     sessions: &'s mut Sessions,
     counters: &'s ShardCounters,
+    now_ms: u32,
 }
 
 /// A publisher who can get neither an acknowledgement nor a refusal. The caller must disconnect it.
@@ -144,6 +146,7 @@ impl Acknowledger<'_> {
             }
             reason = NOT_STORED;
         }
+        connection.answered_at_ms = self.now_ms as u16;
         inbound.complete(ticket, reason, &mut connection.wire());
         self.output.mark_dirty(self.sessions, key);
         None
@@ -160,6 +163,7 @@ impl Publishing<'_> {
             output: self.deliverer.output,
             sessions: self.deliverer.sessions,
             counters: self.counters,
+            now_ms: self.clock.wrapping_ms(),
         }
     }
 
@@ -190,6 +194,20 @@ impl Publishing<'_> {
             ),
         };
         self.disconnector().close(key, reason, why);
+    }
+
+    /// Whether a client publishes at a pace of its own, so that a later acknowledgement does not slow it down.
+    pub(super) fn is_patient(&self, key: SessionKey) -> bool {
+        let entry = self.deliverer.sessions.get(key);
+        let answered = entry.filter(|it| it.session.inbound.deferred() == 0);
+        answered
+            .and_then(|it| it.connection.as_deref())
+            .is_some_and(|connection| {
+                let pause_ms =
+                    (self.clock.wrapping_ms() as u16).wrapping_sub(connection.answered_at_ms);
+                Duration::from_millis(pause_ms.into())
+                    >= Timing::patient_after(self.engine.settings.commit_delay)
+            })
     }
 
     /// Adds the condition that the record that was just staged is applied.

@@ -24,7 +24,7 @@ use raftmq_mqtt::{
     publication::Publication,
 };
 use raftmq_store::{
-    Pledge,
+    Pledge, Urgency,
     queues::{Claim, Source, Target},
 };
 use raftmq_telemetry::{
@@ -124,6 +124,9 @@ impl Publishing<'_> {
             return self.refuse_pending_ack(reply_to);
         }
         let publisher = self.persistent_publisher(&reply_to);
+        let urgency = self.deliverer.records.urgency();
+        let may_wait =
+            urgency != Urgency::Awaited && client.is_some_and(|key| self.is_patient(key));
         let open = self.acknowledger().defer(reply_to);
         let ack = open.id();
         if let Some(publisher) = publisher.filter(|_| publication.qos == QoS::ExactlyOnce) {
@@ -164,6 +167,9 @@ impl Publishing<'_> {
             let lanes = queued.map_or(&route.lanes, |queued| &queued.lanes);
             self.stage_for_lanes(publication, lanes, Some(ack));
             self.publish_to_groups(publication, route, source, Some(ack));
+        }
+        if may_wait {
+            self.deliverer.records.relax(urgency);
         }
         if publication.retain {
             self.retain(publication, client, Some(ack), pledge);
