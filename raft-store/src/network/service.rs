@@ -247,6 +247,7 @@ impl ServiceParts {
             entry: request.entry,
             ops: request.ops as usize,
             may_wait: request.is_lazy,
+            from: (header.group_id != TABLE_GROUP).then_some(header.from),
         };
         let result = match group.leader.merger.submit(batch, 0).await {
             Ok(index) => Reply::CommittedIndex(index),

@@ -41,10 +41,11 @@ impl Sender {
             }
             .encode_to_vec()
             .into();
+            let from = Some(self.leader.local.raft_id);
             self.health.set_uncommitted(Some(Moment::now()));
             let answered = tokio::select! {
                 answered = &mut over => Some(answered),
-                () = self.commit(EncodedBatch { entry, ops: 1, may_wait }) => None,
+                () = self.commit(EncodedBatch { entry, ops: 1, may_wait, from }) => None,
             };
             self.health.set_uncommitted(None);
             let answered = match answered {

@@ -40,6 +40,8 @@ pub(crate) struct EncodedBatch {
     pub(crate) ops: usize,
     /// Whether the leader may hold the batch briefly, for those of other nodes.
     pub(crate) may_wait: bool,
+    /// The Raft id of the node, for a batch of the queues. The table gains nothing by waiting for busy nodes.
+    pub(crate) from: Option<u64>,
 }
 
 /// The log entry of a batch.

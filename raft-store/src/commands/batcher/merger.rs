@@ -1,5 +1,7 @@
 //! The leader's side of batching: merges queued batches into one log entry.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,9 +20,12 @@ const WAITING_MAX: usize = 64;
 const ENTRIES_UNDER_WAY: usize = 2;
 /// Raft may leave a write unanswered when leadership changes at the wrong moment.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The wait of a batch for those of other nodes, if its node allows that. It covers the difference between the timers of
-/// nodes that send together.
+/// The wait of a batch for those of other nodes. It covers the difference between the timers of nodes that send together.
 pub(crate) const COMPANY_WAIT: Duration = Duration::from_millis(1);
+/// A batch of this size shows a busy node. A larger one spreads the cost of its commit alone. An estimate.
+const BUSY_BYTES: Range<usize> = 2 << 10..32 << 10;
+/// The time after such a batch in which the next one is expected: a few commits on a fast disk.
+const BUSY_TIME: Duration = Duration::from_millis(10);
 
 /// Why the leader did not confirm a batch. The batch may still commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +43,16 @@ struct Submission {
     batch: EncodedBatch,
     only_in_term: u64,
     reply: oneshot::Sender<Committed>,
+}
+
+impl Submission {
+    /// The sender of a batch with many awaited records.
+    fn busy_node(&self) -> Option<u64> {
+        let batch = &self.batch;
+        batch
+            .from
+            .filter(|_| !batch.may_wait && BUSY_BYTES.contains(&batch.entry.len()))
+    }
 }
 
 /// Hands batches to this node's Raft, which has to be the leader. Clones share the queue.
@@ -143,6 +158,8 @@ struct Submissions {
     left_over: Option<Submission>,
     entry_ops: usize,
     entry_bytes: usize,
+    /// The busy nodes, each with the time of its last entry.
+    busy: BTreeMap<u64, Instant>,
 }
 
 impl Submissions {
@@ -152,6 +169,7 @@ impl Submissions {
             left_over: None,
             entry_ops: limits.entry_ops,
             entry_bytes: limits.entry_bytes,
+            busy: BTreeMap::new(),
         }
     }
 
@@ -166,7 +184,9 @@ impl Submissions {
     async fn collect(&mut self, first: Submission) -> Vec<Submission> {
         let (mut ops, mut bytes) = (first.batch.ops, first.batch.entry.len());
         let bound = first.only_in_term != 0;
-        let (mut merged, until) = (vec![first], Instant::now() + COMPANY_WAIT);
+        let now = Instant::now();
+        self.busy.retain(|_, at| now < *at + BUSY_TIME);
+        let (mut merged, until) = (vec![first], now + COMPANY_WAIT);
         while !bound && let Some(next) = self.companion(&merged, until).await {
             ops += next.batch.ops;
             bytes += next.batch.entry.len();
@@ -176,12 +196,22 @@ impl Submissions {
             }
             merged.push(next);
         }
+        let busy = merged.iter().filter_map(Submission::busy_node);
+        self.busy.extend(busy.map(|node| (node, now)));
         merged
+    }
+
+    /// An entry waits if all its nodes allow that. Busy nodes wait only for each other, so a lone one never does.
+    fn expects_company(&self, merged: &[Submission]) -> bool {
+        let mut awaited = merged.iter().filter(|one| !one.batch.may_wait).peekable();
+        let is_missing = |node: &u64| merged.iter().all(|one| one.batch.from != Some(*node));
+        awaited.peek().is_none()
+            || (awaited.all(|one| one.busy_node().is_some()) && self.busy.keys().any(is_missing))
     }
 
     /// Another batch for the entry of `merged`.
     async fn companion(&mut self, merged: &[Submission], until: Instant) -> Option<Submission> {
-        if !merged.iter().all(|one| one.batch.may_wait) {
+        if !self.expects_company(merged) {
             return self.receiver.try_recv().ok();
         }
         let next = tokio::time::timeout_at(until, self.receiver.recv());
@@ -243,10 +273,28 @@ mod tests {
                 entry: Bytes::new(),
                 ops: 1,
                 may_wait: false,
+                from: None,
             },
             only_in_term: 0,
             reply: oneshot::channel().0,
         }
+    }
+
+    #[tokio::test]
+    async fn a_busy_node_waits_only_for_other_busy_nodes() {
+        let busy = |node| {
+            let mut submission = awaited();
+            submission.batch.entry = vec![0; BUSY_BYTES.start].into();
+            submission.batch.from = Some(node);
+            submission
+        };
+        let (_queue, receiver) = mpsc::channel(WAITING_MAX);
+        let mut submissions = Submissions::new(receiver, &Limits::default());
+        submissions.collect(busy(1)).await;
+        assert!(!submissions.expects_company(&[busy(1)]));
+        assert!(submissions.expects_company(&[busy(2)]));
+        assert!(!submissions.expects_company(&[busy(2), busy(1)]));
+        assert!(!submissions.expects_company(&[busy(2), awaited()]));
     }
 
     #[tokio::test]

@@ -170,6 +170,7 @@ impl Sender {
             entry: encoding::entry(id, &batch.encoded),
             ops: batch.ops.len(),
             may_wait: false,
+            from: None,
         };
         let (only_in_term, has_part) = (batch.only_in_term, batch.has_part);
         let entry = encoded.entry.clone();
