@@ -1,6 +1,7 @@
 //! Monitors the free space of this node's disk. The node refuses requests that need more space before the Raft log runs
 //! out of it.
 
+use raftmq_platform::clock::until_tick;
 pub use raftmq_store::free_bytes;
 use std::{
     path::Path,
@@ -29,7 +30,7 @@ impl DiskWatch {
     pub async fn run(&self, dir: &Path, mut ended: watch::Receiver<bool>) {
         while !*ended.borrow_and_update() {
             self.look(free_bytes(dir));
-            let _ = tokio::time::timeout(POLL, ended.changed()).await;
+            let _ = tokio::time::timeout(until_tick(POLL), ended.changed()).await;
         }
     }
 

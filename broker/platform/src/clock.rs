@@ -75,6 +75,13 @@ pub fn boot_time() -> Duration {
     }
 }
 
+/// The time until the next multiple of `period` on the boot clock. Periodic tasks that pause for it wake their thread
+/// together, and on a quiet node the wake-ups cost more than the tasks.
+pub fn until_tick(period: Duration) -> Duration {
+    let passed_ns = boot_time().as_nanos().checked_rem(period.as_nanos());
+    period - Duration::from_nanos(passed_ns.unwrap_or(0) as u64)
+}
+
 /// The machine's time since 1970, or zero if the clock shows an earlier time.
 #[inline]
 pub fn unix_time() -> Duration {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raftmq_platform::clock::steady_ms;
+use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1::{self as proto, Op, op::Kind};
 
 use crate::commands::batcher::ProposalQueue;
@@ -46,7 +47,7 @@ impl LifeCycle {
             // Only an applied entry can end this life.
             if (known == Some(own) && self.local.has_announced()) || self.local.is_up() {
                 // `is_up` changes just after `lives` and wakes nobody, so the wait needs a limit.
-                if let Ok(Err(_)) = tokio::time::timeout(RETRY, lives.changed()).await {
+                if let Ok(Err(_)) = tokio::time::timeout(until_tick(RETRY), lives.changed()).await {
                     return;
                 }
                 continue;

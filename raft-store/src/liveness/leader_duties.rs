@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use raftmq_platform::clock::steady_ms;
+use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1::{self as proto, Op, op::Kind};
 
 use crate::clock::Moment;
@@ -186,7 +187,7 @@ impl LeaderDuties {
         loop {
             let due = next.map_or(LOOK, |next: Moment| next.since(Moment::now()));
             tokio::select! {
-                () = tokio::time::sleep(due.min(LOOK)) => {}
+                () = tokio::time::sleep(due.min(until_tick(LOOK))) => {}
                 changed = metrics.changed() => if changed.is_err() { return },
             }
             next = self.run_due();

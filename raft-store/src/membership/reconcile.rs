@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ChangeMembers;
+use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1::{ForgetNode, Op, op::Kind};
 
 use super::{Members, MembershipError, is_committed, of_node, voters};
@@ -21,7 +22,7 @@ impl Members {
     pub(crate) async fn run(self: Arc<Self>) {
         let mut queues_were_led = Moment::now();
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(until_tick(LOOK)).await;
             let (leads, now) = (self.leader.leadership().is_some(), Moment::now());
             let contact = self.queues.quorum_contact();
             queues_were_led = queues_were_led.max(if leads {

@@ -13,6 +13,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use raftmq_platform::clock::until_tick;
+
 use crate::clock::Moment;
 use crate::queue_log::health::Health;
 use crate::raft::leader::Leadership;
@@ -62,7 +64,7 @@ impl Abdication {
         let first_grace = timing.answer() * 4;
         let mut grace = first_grace;
         loop {
-            tokio::time::sleep(timing.heartbeat).await;
+            tokio::time::sleep(until_tick(timing.heartbeat)).await;
             let now = Moment::now();
             let served = self.served.since(now - timing.lease);
             let Some(leadership) = self.transfer.leader.leadership() else {

@@ -23,6 +23,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::ServerState;
 use parking_lot::Mutex;
+use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1 as proto;
 
 use crate::clock::Moment;
@@ -198,7 +199,7 @@ impl Election {
         let (since, silence) = self.silence(wait);
         let left = self.patience().saturating_sub(silence);
         if !left.is_zero() || self.stands() {
-            return left.clamp(LOOK_MIN, LOOK);
+            return left.min(until_tick(LOOK)).max(LOOK_MIN);
         }
         let patience = since.max(wait.reassured) + self.timing.election_max;
         let is_first = match self.probe_members(patience, wait).await {

@@ -6,16 +6,14 @@
 use std::time::Duration;
 
 use openraft::ServerState;
-use tokio::time::MissedTickBehavior;
+use raftmq_platform::clock::until_tick;
 
 use crate::raft::leader::LeaderLink;
 
 /// Runs as long as the store.
 pub(crate) async fn run(leader: LeaderLink, interval: Duration) {
-    let mut ticks = tokio::time::interval(interval);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        ticks.tick().await;
+        tokio::time::sleep(until_tick(interval)).await;
         let leads = leader.raft.server_metrics().borrow().state == ServerState::Leader;
         // A leader sends no heartbeats during a leadership transfer.
         let speaks = leads && !leader.merger.is_closed();

@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use raftmq_platform::clock::until_tick;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -433,7 +434,7 @@ async fn warn_of_unlisted_members(raft: Raft, local: Arc<LocalNode>) {
 
 async fn expire_late_answers(followers: Arc<Followers>) {
     loop {
-        tokio::time::sleep(EXPIRE).await;
+        tokio::time::sleep(until_tick(EXPIRE)).await;
         followers.fence.expire(std::time::Instant::now());
     }
 }

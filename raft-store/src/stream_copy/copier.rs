@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use raftmq_platform::clock::until_tick;
 use raftmq_telemetry::log_limit::LogLimit;
 use tokio::sync::mpsc;
 
@@ -128,7 +129,7 @@ impl Copier {
                 true => LOOK,
                 false => LOOK_AT_GAPS,
             };
-            let order = tokio::time::timeout(pause, self.orders.recv()).await;
+            let order = tokio::time::timeout(until_tick(pause), self.orders.recv()).await;
             self.next_order = order.ok().flatten();
         }
     }

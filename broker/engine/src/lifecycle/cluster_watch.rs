@@ -1,6 +1,7 @@
 //! Tasks that follow the leader and the protocol version, which a node learns only at run time.
 
 use crate::engine::Engine;
+use raftmq_platform::clock::until_tick;
 use raftmq_proto::versions::{
     WITH_ACCOUNTS, WITH_BUDGETS, WITH_CALENDAR, WITH_CONNECTORS, WITH_HOLDERS, WITH_MISSED_JOBS,
     WITH_PUBLISHER_EPOCHS, WITH_SLICES, WITH_STREAMS, WITH_USER_GUARDS,
@@ -26,7 +27,7 @@ pub(super) async fn tell_leader(engine: Arc<Engine>) {
             told = Some((leader, status.term));
             tracing::info!(leader, term = status.term, "the cluster has a leader");
         }
-        let _ = tokio::time::timeout(LEADER_POLL, ended.changed()).await;
+        let _ = tokio::time::timeout(until_tick(LEADER_POLL), ended.changed()).await;
     }
 }
 

@@ -6,6 +6,7 @@
 use super::{Host, Inboxes, Link, cluster_log::ClusterLog, host::origin, sender};
 use crate::cluster_port::endpoint;
 use parking_lot::RwLock;
+use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1::{self, link_client::LinkClient};
 use raftmq_store::{PeerChannel, Store};
 use std::{
@@ -174,7 +175,7 @@ pub(crate) async fn follow_members(host: Arc<Host>) {
             host.links.place_of(*other);
         }
         look_at_nodes(&host);
-        let _ = tokio::time::timeout(MEMBERS_POLL, ended.changed()).await;
+        let _ = tokio::time::timeout(until_tick(MEMBERS_POLL), ended.changed()).await;
     }
 }
 

@@ -2,6 +2,7 @@
 //! position is part of the state, so a new leader continues there, and two leaders do no harm.
 
 use crate::{account::permitted, engine::Engine, router::BroadcastSlice, stored::publication_in};
+use raftmq_platform::clock::until_tick;
 use raftmq_store::{
     Store, Urgency,
     queues::{Message, Queues, Record, Records},
@@ -95,7 +96,7 @@ pub(super) async fn run(engine: Arc<Engine>, begun: Arc<Notify>) {
     let log = engine.store.queues();
     while !*engine.ended.borrow() {
         let Some(step) = Step::next(&log.read()) else {
-            let _ = tokio::time::timeout(IDLE_PAUSE, begun.notified()).await;
+            let _ = tokio::time::timeout(until_tick(IDLE_PAUSE), begun.notified()).await;
             continue;
         };
         if let Some(records) = step.record_of_leader(&engine)

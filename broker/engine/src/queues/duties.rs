@@ -12,6 +12,7 @@ use super::{
 };
 use crate::engine::Engine;
 use parking_lot::Mutex;
+use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1;
 use raftmq_store::{
     RecordsLost, Urgency,
@@ -163,7 +164,7 @@ pub(super) async fn run(engine: Arc<Engine>) {
     // `None` while this node is not on duty.
     let mut on_duty: Option<Work> = None;
     while !*engine.ended.borrow() {
-        let _ = tokio::time::timeout(PAUSE, duties.wake.notified()).await;
+        let _ = tokio::time::timeout(until_tick(PAUSE), duties.wake.notified()).await;
         let (mut hints, earlier) = (std::mem::take(&mut *duties.hints.lock()), on_duty.take());
         engine
             .streaming

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1 as proto;
 
 use crate::clock::Moment;
@@ -61,7 +62,7 @@ impl Renewal {
                 Ok(()) = lives.changed(), if !serves => continue,
             };
             let pause = match has_lease {
-                true => self.timing.lease_renewal,
+                true => until_tick(self.timing.lease_renewal),
                 false => retry.min(self.timing.lease_renewal),
             };
             retry = if has_lease { RETRY } else { pause * 2 };
