@@ -5,7 +5,7 @@
 //! * `dialer`: plain TCP, or the transport that the program supplies.
 //! * `peer_channel`: connects anew when an outdated name may have led to the wrong node.
 //! * `raft_client`: openraft's view of a peer; `append_size`: how much one request carries; `commit_notice`: which
-//!   requests need no reply.
+//!   requests need no reply; `known_entries`: which entries need no request.
 //! * `exchanges`: requests and replies over a long-lived gRPC stream.
 //! * `snapshot_stream`: a snapshot file as a stream, both ends.
 //! * `service`: the RPC handlers.
@@ -19,6 +19,7 @@ pub(crate) mod cause;
 mod commit_notice;
 pub(crate) mod dialer;
 pub(crate) mod exchanges;
+mod known_entries;
 pub(crate) mod peer_channel;
 pub(crate) mod peer_versions;
 pub(crate) mod pool;

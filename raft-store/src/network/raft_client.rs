@@ -24,6 +24,7 @@ use tonic::transport::Channel;
 use super::append_size::AppendSize;
 use super::commit_notice::{Confirmed, commits_with};
 use super::exchanges::Exchanges;
+use super::known_entries::KnownEntries;
 use super::pool::{PeerPool, Purpose};
 use super::process_exits::ProcessExits;
 use super::{purpose_of, snapshot_stream};
@@ -72,6 +73,7 @@ pub(crate) struct PeerClient {
     matched: Option<LogId>,
     /// The peer has lost that entry, and has not been told yet.
     has_lost_entries: bool,
+    known: KnownEntries,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -87,6 +89,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             confirmed: None,
             matched: None,
             has_lost_entries: false,
+            known: KnownEntries::default(),
         }
     }
 }
@@ -179,8 +182,43 @@ impl PeerClient {
         is_sent
     }
 
+    /// Answers a request whose first entries the peer is known to have.
+    async fn skip_known(
+        &mut self,
+        rpc: &AppendEntriesRequest<TypeConfig>,
+    ) -> Option<AppendEntriesResponse<u64>> {
+        let last = rpc.entries.last()?.log_id;
+        if self.known.should_ask(self.matched, rpc.leader_commit) {
+            let end = Box::pin(self.log_end()).await;
+            self.known.note(end, rpc.leader_commit);
+        }
+        let ids = rpc.entries.iter().map(|entry| entry.log_id);
+        let held = ids.take_while(|id| self.known.contains(*id)).last()?;
+        (self.matched, self.confirmed) = (Some(held), None);
+        Some(match held == last {
+            true => AppendEntriesResponse::Success,
+            false => AppendEntriesResponse::PartialSuccess(Some(held)),
+        })
+    }
+
+    /// The peer's last entry. Without a quick answer, the ordinary requests find it.
+    async fn log_end(&self) -> Option<LogId> {
+        let mut client = self.client(purpose_of(self.network.group)).ok()?;
+        let asked = client.probe(proto::ProbeRequest {
+            header: self.header(),
+        });
+        let reply = tokio::time::timeout(self.network.timing.heartbeat * 2, asked).await;
+        reply
+            .ok()?
+            .ok()?
+            .into_inner()
+            .last_log_id
+            .map(ToRaft::to_raft)
+    }
+
     /// Notes that the peer lacks the entry `previous`. If it had confirmed that one, openraft starts its search anew.
     fn note_conflict(&mut self, previous: Option<LogId>) {
+        self.known.forget();
         if previous <= self.matched {
             tracing::warn!(
                 node = self.member.node_id,
@@ -226,6 +264,9 @@ impl RaftNetwork<TypeConfig> for PeerClient {
     ) -> Result<AppendEntriesResponse<u64>, ClientError> {
         if self.announce(&rpc).await {
             return Ok(AppendEntriesResponse::Success);
+        }
+        if let Some(response) = self.skip_known(&rpc).await {
+            return Ok(response);
         }
         self.confirmed = None;
         let term = rpc.vote.leader_id.term;
