@@ -10,6 +10,9 @@ use std::time::Duration;
 /// The pause before the probe repeats a refused command.
 const RETRY: Duration = Duration::from_millis(10);
 
+/// Two elections with their probes and new connections, a lease, and two commits.
+const ROUND_TRIPS: u64 = 16;
+
 /// How the other nodes experience the loss of the leader.
 #[derive(Clone, Copy, Debug)]
 pub enum Loss {
@@ -40,13 +43,14 @@ pub fn expect(run: &mut Run, survivor: usize, loss: Loss) -> Result<(), Stuck> {
         }
     });
     let what = format!("the failover from a leader that is {loss:?}");
-    run.until(&what, loss.limit_ms(), |run| {
+    let on_lines_ms = ROUND_TRIPS * run.cluster.network.distance().round_trip_ms;
+    run.until(&what, loss.limit_ms() + on_lines_ms, |run| {
         let process = run.cluster.process(survivor);
         let has_given_up = |it: &Process| it.ask(|engine| engine.store.has_given_up());
         committed.get().is_some() || process.and_then(has_given_up) == Some(true)
     })?;
     // Exception: a survivor that needs a snapshot is declared down, too. The simulation's logs keep as little as 16 bytes.
-    run.until(&what, 2 * Loss::Silent.limit_ms(), |_| {
+    run.until(&what, 2 * Loss::Silent.limit_ms() + on_lines_ms, |_| {
         committed.get().is_some()
     })?;
     tracing::info!("{what} took {} ms", now_ms() - lost_at_ms);

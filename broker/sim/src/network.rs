@@ -80,7 +80,37 @@ struct Host {
     backlog: BTreeMap<usize, (VecDeque<usize>, Option<Waker>)>,
 }
 
+/// Lines between the nodes that are longer than those to the clients.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Distance {
+    pub round_trip_ms: u64,
+    /// `None`: all nodes are far from each other.
+    far_node: Option<usize>,
+}
+
+impl Distance {
+    /// Every eleventh seed has a distance. That number has no factor in common with the other turns of the seeds.
+    pub fn of(seed: u64) -> Distance {
+        let turn = (seed / 11) as usize;
+        Distance {
+            round_trip_ms: if seed % 11 == 10 {
+                [80, 30, 80][turn % 3]
+            } else {
+                0
+            },
+            far_node: [None, Some(1), None, Some(3)][turn % 4],
+        }
+    }
+
+    fn one_way_ms(self, hosts: [usize; 2]) -> u64 {
+        let is_far =
+            !hosts.contains(&CLIENTS) && self.far_node.is_none_or(|far| hosts.contains(&far));
+        u64::from(is_far) * self.round_trip_ms / 2
+    }
+}
+
 struct State {
+    distance: Distance,
     dice: StdRng,
     latency_ms: u64,
     hosts: Vec<Host>,
@@ -99,6 +129,7 @@ impl Network {
     pub fn new(nodes: usize, mut dice: StdRng) -> Network {
         Network(Arc::new(Mutex::new(State {
             latency_ms: [1, 1, 2, 5, 15][dice.random_range(0..5)],
+            distance: Distance::default(),
             dice,
             hosts: (0..=nodes).map(|_| Host::default()).collect(),
             connections: Vec::new(),
@@ -110,7 +141,20 @@ impl Network {
 
     /// Whether a commit takes tens of milliseconds even without a fault.
     pub fn is_slow(&self) -> bool {
-        self.0.lock().latency_ms > 5
+        let state = self.0.lock();
+        state.latency_ms > 5 || state.distance.round_trip_ms > 0
+    }
+
+    pub fn distance(&self) -> Distance {
+        self.0.lock().distance
+    }
+
+    /// A distance replaces the latency that the dice have chosen.
+    pub fn set_distance(&self, distance: Distance) {
+        if distance.round_trip_ms > 0 {
+            let mut state = self.0.lock();
+            (state.distance, state.latency_ms) = (distance, 1);
+        }
     }
 
     /// A checksum of all delivered bytes and their times.
@@ -239,6 +283,7 @@ impl State {
             _ => 0,
         });
         let due = now_ms()
+            + self.distance.one_way_ms([from, to])
             + delays.sum::<u64>()
             + self
                 .dice

@@ -61,11 +61,14 @@ impl fmt::Display for Report {
 
 pub fn run(seed: u64) -> Report {
     let mut cluster = Cluster::new(StdRng::seed_from_u64(!seed));
+    cluster
+        .network
+        .set_distance(crate::network::Distance::of(seed));
     // Each slice of a broadcast waits for a commit. If commits are slow, the clients' repeats and wills pile up.
     if outages::has_slow_commits(seed) || cluster.network.is_slow() {
         cluster.setup.broadcasts = Default::default();
     }
-    tracing::info!("{:?}", cluster.setup);
+    tracing::info!("{:?}, {:?}", cluster.setup, cluster.network.distance());
     let fleet = Fleet::new(cluster.setup.nodes, &mut cluster.dice);
     let mut run = Run {
         retained: RetainedWatch::new(&fleet),
