@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `run` | the phases of one run |
 //! | `cluster`, `node` | the machines with their operator; the real node on one of them |
-//! | `machine`, `disk`, `network` | the other side of the seams |
+//! | `machine`, `disk`, `network`, `distance` | the other side of the seams |
 //! | `faults`, `outages` | overlapping faults at random; one lasting fault that a majority must survive |
 //! | `failover` | the time in which a lost leader is replaced |
 //! | `accounts` | changes of users and rules |
@@ -21,6 +21,7 @@ mod client;
 mod cluster;
 mod connectors;
 mod disk;
+mod distance;
 mod failover;
 mod faults;
 mod fleet;

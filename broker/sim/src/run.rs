@@ -7,6 +7,7 @@ use crate::{
     cluster::{Cluster, Ending},
     connectors::{self, ConnectorOperator},
     disk::Condition,
+    distance::Distance,
     faults::Faults,
     fleet::Fleet,
     inspection::{self, RetainedWatch},
@@ -61,9 +62,7 @@ impl fmt::Display for Report {
 
 pub fn run(seed: u64) -> Report {
     let mut cluster = Cluster::new(StdRng::seed_from_u64(!seed));
-    cluster
-        .network
-        .set_distance(crate::network::Distance::of(seed));
+    cluster.network.set_distance(Distance::of(seed));
     // Each slice of a broadcast waits for a commit. If commits are slow, the clients' repeats and wills pile up.
     if outages::has_slow_commits(seed) || cluster.network.is_slow() {
         cluster.setup.broadcasts = Default::default();
