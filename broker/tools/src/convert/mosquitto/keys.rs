@@ -103,7 +103,9 @@ pub(crate) fn read(text: &str) -> Result<Read, Mistake> {
 
 fn refuse_other_formats(members: &[Member<'_>]) -> Result<(), Mistake> {
     let has = |key: &str| members.iter().any(|it| it.name.eq_ignore_ascii_case(key));
-    let why = if members.is_empty() || FILE.iter().any(|(key, _)| has(key)) {
+    // Other brokers have `roles` and `groups`, too.
+    let has_other_users = has("users") && !has("clients");
+    let why = if members.is_empty() || FILE.iter().any(|(key, _)| has(key)) && !has_other_users {
         return Ok(());
     } else if ["auth_mnesia", "acl_mnesia", "auth_username"]
         .into_iter()
@@ -116,7 +118,7 @@ fn refuse_other_formats(members: &[Member<'_>]) -> Result<(), Mistake> {
     } else if has("rabbit_version") || has("rabbitmq_version") {
         "these are definitions of RabbitMQ, which are not supported"
     } else {
-        "the format is unknown: the JSON has none of the keys of mosquitto's dynamic security"
+        "the format is unknown: the JSON does not have the keys of mosquitto's dynamic security"
     };
     Err((0, why.to_owned()))
 }

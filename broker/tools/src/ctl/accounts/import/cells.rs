@@ -14,8 +14,19 @@ const FIXED_FORMS: [(&str, usize); 5] = [
     ("AQAAAA", 84),
 ];
 
-/// Whether a text names the method of a hash, as `$2b$`, `{SSHA}` and `pbkdf2_sha256$` do.
+/// MD5 in hexadecimal digits.
+const HEX_DIGEST_CHARS_MIN: usize = 32;
+/// SHA-256 in Base64. Shorter runs of letters and digits are usual passwords.
+const BASE64_DIGEST_CHARS_MIN: usize = 43;
+
+/// Whether a text names the method of a hash, as `$2b$`, `{SSHA}` and `pbkdf2_sha256$` do. The hash may stand behind the
+/// `b'` of Python, or behind the `!` or `*` that locks an account.
 pub fn is_marked_hash(text: &str) -> bool {
+    let inner = text.strip_prefix("b'").unwrap_or(text);
+    begins_with_method(text) || begins_with_method(inner.trim_start_matches(['!', '*', '\'', '"']))
+}
+
+fn begins_with_method(text: &str) -> bool {
     let lower = text.to_ascii_lowercase();
     let method = lower.trim_start_matches(['$', '{']);
     let method = &method[..method.find(['$', '}', ':']).unwrap_or(0)];
@@ -51,6 +62,25 @@ pub fn is_digest(text: &str) -> bool {
     })
 }
 
+/// Whether a digest stands anywhere in a text. Tables join it with a salt, or wrap it, in too many ways for a list.
+pub fn has_digest(text: &str) -> bool {
+    let is_hex = |run: &str| run.len() >= HEX_DIGEST_CHARS_MIN;
+    let is_base64 = |run: &str| {
+        let is_exact = DIGEST_BYTES
+            .map(|it| (4 * it).div_ceil(3))
+            .contains(&run.len());
+        let is_mixed = run.contains(char::is_uppercase) && run.contains(char::is_lowercase);
+        // A passphrase has more separators than Base64, where they are one character in 32.
+        let has_words = run.matches(['-', '_']).count() * 8 > run.len();
+        let is_long = run.len() >= BASE64_DIGEST_CHARS_MIN && !has_words;
+        is_mixed && (is_long || is_exact && run.contains(['+', '/']))
+    };
+    let is_of_base64 = |it: char| it.is_ascii_alphanumeric() || "+/-_".contains(it);
+    text.split([':', '$', '.', '\'']).any(is_digest)
+        || text.split(|it: char| !it.is_ascii_hexdigit()).any(is_hex)
+        || text.split(|it| !is_of_base64(it)).any(is_base64)
+}
+
 /// Refuses the values that a spreadsheet writes in the place of a long number or a failed formula.
 pub fn intact(cell: &str) -> Result<&str, String> {
     let is_error = cell.starts_with('#') && cell.ends_with(['!', '?', '#']);
@@ -66,23 +96,17 @@ pub fn intact(cell: &str) -> Result<&str, String> {
 /// The same for a password, hash or salt. All users with such a cell would share one password that anybody can guess.
 pub fn intact_secret(cell: &str) -> Result<&str, String> {
     let text = cell.trim();
-    let is_absent = [
-        "null",
-        "\\n",
-        "none",
-        "nan",
-        "n/a",
-        "(null)",
-        "<null>",
-        "(hidden)",
-        "undefined",
-    ];
-    let is_masked = text.chars().count() > 2 && text.chars().all(|it| "*•●".contains(it));
+    let is_absent = ["null", "\\n", "none", "nan", "n/a", "undefined", "redacted"];
+    let word = text.trim_matches(['(', ')', '[', ']', '<', '>', '*']);
+    let is_remark = word.len() + 2 <= text.len() && word.chars().all(char::is_alphabetic);
+    let word = word.to_lowercase();
+    let is_hidden = is_remark && ["hidden", "masked", "removed", "empty"].contains(&&*word);
+    let is_masked = !text.is_empty() && text.chars().all(|it| "*•●!-–—?".contains(it));
     if is_destroyed(text) {
         Err("a spreadsheet has replaced a password, hash or salt with an error or a rounded number. Format the \
              column as text"
             .to_owned())
-    } else if is_masked || is_absent.contains(&&*text.to_lowercase()) {
+    } else if is_masked || is_hidden || is_absent.contains(&&*word) {
         Err("a password, hash or salt is only the mark of a missing or hidden value, such as NULL or ***".to_owned())
     } else {
         Ok(cell)
@@ -97,8 +121,7 @@ fn is_destroyed(cell: &str) -> bool {
                 .bytes()
                 .all(|it| it.is_ascii_digit() || b".,".contains(&it))
     };
-    let is_rounded = cell
-        .split_once("E+")
+    let is_rounded = (cell.split_once("E+").or(cell.split_once("e+")))
         .is_some_and(|(digits, power)| is_number(digits) && is_number(power));
     let word = cell
         .strip_prefix('#')
@@ -108,56 +131,11 @@ fn is_destroyed(cell: &str) -> bool {
             .all(|it| it.is_uppercase() || "#/0¡¿_".contains(it))
     });
     let is_code = cell.strip_prefix("Err:").is_some_and(is_number);
-    is_rounded || is_error || is_code || matches!(cell, "#N/A" | "#NV" | "#N/D")
+    let is_missing = cell == "#NV" || cell.len() == 4 && cell.starts_with("#N/");
+    is_rounded || is_error || is_code || is_missing
 }
 
-/// Whether a heading, in lower case and without punctuation, names a limit on a login that no import can take over.
-pub fn restricts(heading: &str) -> bool {
-    let beginnings = [
-        "validuntil",
-        "validto",
-        "validfrom",
-        "notafter",
-        "notbefore",
-        "acl",
-        "permission",
-        "allow",
-        "deny",
-        "denied",
-        "whitelist",
-        "blacklist",
-        "mountpoint",
-    ];
-    let states = [
-        "expir",
-        "disabled",
-        "deactivated",
-        "inactive",
-        "locked",
-        "lockout",
-        "blocked",
-        "banned",
-        "suspended",
-        "revoked",
-        "deleted",
-        "gesperrt",
-        "deaktiviert",
-        "gültig",
-        "ablauf",
-    ];
-    let is_state = |rest: &str| {
-        matches!(rest, "status" | "state" | "enabled" | "active" | "aktiv")
-            || states.iter().any(|it| rest.starts_with(it))
-    };
-    let subjects = ["", "is", "account", "password", "login", "user"];
-    let has_state = subjects
-        .iter()
-        .filter_map(|it| heading.strip_prefix(it))
-        .any(is_state);
-    has_state || heading.ends_with("acl") || beginnings.iter().any(|it| heading.starts_with(it))
-}
-
-/// Whether such a heading may be that of the passwords or their hashes.
+/// Whether a heading, in lower case and without punctuation, may be that of the passwords or their hashes.
 pub fn may_be_secret(heading: &str) -> bool {
     matches!(heading, "secret" | "token" | "accesstoken" | "credentials")
         || ["passw", "kennwort", "hash"]
@@ -165,52 +143,7 @@ pub fn may_be_secret(heading: &str) -> bool {
             .any(|it| heading.contains(it))
 }
 
-/// Whether the value of a column `status` says that the user must not log in. An unknown word may mean either.
-pub fn is_out_of_use(status: &str) -> Result<bool, String> {
-    let admitting = [
-        "active",
-        "activated",
-        "enabled",
-        "ok",
-        "online",
-        "offline",
-        "connected",
-        "disconnected",
-        "aktiv",
-        "1",
-        "true",
-        "yes",
-    ];
-    let refusing = [
-        "disabled",
-        "inactive",
-        "deactivated",
-        "locked",
-        "blocked",
-        "banned",
-        "deleted",
-        "revoked",
-        "suspended",
-        "expired",
-        "retired",
-        "decommissioned",
-        "stolen",
-        "0",
-        "false",
-        "no",
-        "inaktiv",
-        "gesperrt",
-    ];
-    match status.to_lowercase().as_str() {
-        word if admitting.contains(&word) => Ok(false),
-        word if refusing.contains(&word) => Ok(true),
-        _ => Err("the status or state does not say whether the user may log in. Write active or disabled, or give \
-                  --ignore-column"
-            .to_owned()),
-    }
-}
-
-/// Whether the first of these names is so unlike the others that it may be their heading.
+/// Whether the first of these names may be the heading of the others: a usual noun, or unlike them.
 pub fn is_odd_one(first: &str, others: &[&str]) -> bool {
     let traits: [fn(&str) -> bool; 3] = [
         |it| !it.contains(|c: char| c.is_ascii_digit()),
@@ -219,15 +152,29 @@ pub fn is_odd_one(first: &str, others: &[&str]) -> bool {
     ];
     let is_rare =
         |has: fn(&str) -> bool| others.iter().filter(|it| has(it)).count() * 5 < others.len();
-    traits[0](first) && traits.into_iter().any(|has| has(first) && is_rare(has))
+    let lower = first.to_lowercase();
+    let nouns =
+        "gerät geräte sensor sensoren sensors benutzer benutzername seriennummer mac deveui";
+    nouns.split(' ').any(|it| it == lower)
+        || traits[0](first) && traits.into_iter().any(|has| has(first) && is_rare(has))
 }
 
 /// Whether a line belongs to XML, YAML, SQL or a file of settings.
 pub fn is_of_other_format(line: &str) -> bool {
     let line = line.trim();
-    line.contains(['<', '{', '}'])
+    // Names can be the subjects of certificates, or end with the padding of Base64.
+    let is_setting = line.split_once('=').is_some_and(|(key, value)| {
+        !["", "CN"].contains(&key) && !value.trim_matches('=').is_empty()
+    });
+    is_setting
+        || is_section(line)
+        || line.contains(['<', '{', '}'])
         || line.starts_with("- ")
-        || [" = ", ": ", "INSERT INTO"]
-            .iter()
-            .any(|it| line.contains(it))
+        || [": ", "INSERT INTO"].iter().any(|it| line.contains(it))
+}
+
+/// Whether a line is the heading of a section, as in an INI file.
+pub fn is_section(line: &str) -> bool {
+    let name = line.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    name.is_some_and(|it| it.starts_with(char::is_alphabetic))
 }

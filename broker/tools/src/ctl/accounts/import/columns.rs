@@ -5,6 +5,7 @@ use super::{
     catalog::{Catalog, Link, Origin, Secret, User},
     cells::{self, intact, intact_secret},
     headings::{Column, column, header, is_common_word, is_title, simplified},
+    restrictions::{Table, is_out_of_use, restricts},
     sheet::{self, Row, SAMPLE_ROWS, Sheet},
 };
 use crate::ctl::output::{list, name};
@@ -19,8 +20,9 @@ struct Layout {
     columns: Vec<Option<Column>>,
     /// The positions that have a heading.
     headed: Vec<usize>,
-    /// The unused columns that seem to limit a login, with their headings.
-    restricting: Vec<(usize, String)>,
+    /// The columns with unknown headings, apart from those of `--ignore-column`.
+    unknown: Vec<(usize, String)>,
+    table: Table,
     /// The header's line, and its cells.
     header: Option<(usize, Vec<String>)>,
     /// The header has spaces around its separators, so those around a password are not part of it.
@@ -135,15 +137,15 @@ impl Layout {
             .filled()
             .filter(|(_, it)| !import.ignores(it) && column(it, for_name).is_none())
         {
-            match simplified(heading) {
-                it if cells::restricts(&it) => layout.restricting.push((at, name(heading))),
-                it if cells::may_be_secret(&it) && !has_secret => {
-                    let why = "may have the passwords, which would be replaced by generated ones. Call it password \
-                               or password_hash, or give --ignore-column";
-                    return Err((row.line, format!("the column {} {why}", name(heading))));
-                }
-                _ => {}
+            if cells::may_be_secret(&simplified(heading)) && !has_secret {
+                let why = "may have the passwords, which would be replaced by generated ones. Call it password \
+                           or password_hash, or give --ignore-column";
+                return Err((row.line, format!("the column {} {why}", name(heading))));
             }
+            layout.unknown.push((at, heading.to_owned()));
+        }
+        if has_secret {
+            layout.table = Table::OfLogins;
         }
         for title in &rows[..at] {
             catalog.findings.warning(
@@ -311,13 +313,16 @@ impl Layout {
                 Some(Column::Superuser) => user.superuser = flag(cell, at)?,
                 Some(Column::Disabled) => user.disabled |= flag(cell, at)?,
                 Some(Column::Enabled) => user.disabled |= !flag(cell, at)?,
-                Some(Column::Status) => user.disabled |= cells::is_out_of_use(cell)?,
+                Some(Column::Status) => user.disabled |= is_out_of_use(cell)?,
                 Some(Column::Role) => add_links(intact(cell)?, &mut user.roles),
                 Some(Column::Group) => add_links(intact(cell)?, &mut user.groups),
                 Some(Column::Description) => user.text_description = cell.to_owned(),
                 None if self.headed.contains(&at) => {
-                    if let Some((_, heading)) = self.restricting.iter().find(|(of, _)| *of == at) {
-                        return Err(Mistake::Options(unapplied(&format!("column {heading}"))));
+                    if let Some((_, heading)) = self.unknown.iter().find(|(of, _)| *of == at)
+                        && restricts(&simplified(heading), cell, self.table)
+                    {
+                        let column = format!("column {}", name(heading));
+                        return Err(Mistake::Options(unapplied(&column)));
                     }
                 }
                 None => return Err(format!("column {} has a value, but no heading", at + 1).into()),

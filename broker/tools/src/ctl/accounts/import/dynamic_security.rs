@@ -10,7 +10,7 @@ use crate::{
         dynamic_security::{File, Reference, Role, Version},
         keys,
     },
-    ctl::output::name,
+    ctl::{habits, output::name},
 };
 use raftmq_plugins::passwords::check_hash;
 use serde::Deserialize;
@@ -201,6 +201,9 @@ fn add_role(role: &Role, origin: Origin, version: Version, catalog: &mut Catalog
                 origin,
                 told(format!("the rule for {} {why}", name(&acl.topic))),
             );
+        }
+        if let Some(hint) = habits::hint(&acl.topic, habits::Use::Rule) {
+            catalog.findings.warning(origin, told(hint));
         }
         if version == Version::V2_0
             && !action.ends_with("literal")

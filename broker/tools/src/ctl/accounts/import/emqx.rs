@@ -6,6 +6,7 @@ use super::{
     cells,
     columns::{Mistake, flag, unapplied},
     headings::{Column, column, simplified},
+    restrictions::{Table, is_out_of_use, restricts},
 };
 use crate::{ctl::output::name, json_text};
 use clap::Args;
@@ -51,8 +52,7 @@ impl Hashing {
                 .bytes()
                 .all(|it| it.is_ascii_alphanumeric() || b"+/=-_".contains(&it));
         let is_marked = cells::is_marked_hash(password.trim());
-        // Some tables keep salt and digest in one cell.
-        let is_hash = is_marked || password.trim().split([':', '$']).any(cells::is_digest);
+        let is_hash = is_marked || cells::has_digest(password.trim());
         let hash = match (password, hash) {
             ("", hash) => hash,
             (_, "") if !salt.is_empty() => password,
@@ -161,9 +161,9 @@ fn user(
             Some(Column::Salt) => secrets[2] = secret()?,
             Some(Column::Superuser) => user.superuser = flag()?,
             Some(Column::Disabled) => user.disabled |= flag()?,
-            Some(Column::Status) => user.disabled |= cells::is_out_of_use(value.trim_matches('"'))?,
+            Some(Column::Status) => user.disabled |= is_out_of_use(value.trim_matches('"'))?,
             Some(Column::ClientId) => user.client_id = text()?,
-            _ if cells::restricts(&key) => {
+            _ if restricts(&key, value.trim_matches('"'), Table::OfLogins) => {
                 return Err(Mistake::Options(unapplied(&format!(
                     "key {}",
                     name(&member.name)

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `catalog` | users, groups and roles with their lines, and the findings about them |
 //! | `sheet`, `headings`, `columns`, `cells` | the rows of a CSV file; its header; the user in a row; misleading cells |
+//! | `restrictions` | cells that limit a login |
 //! | `emqx` | EMQX's hashes and JSON files |
 //! | `password_file`, `acl_file`, `dynamic_security` | mosquitto's files |
 //! | `check`, `upload` | the check by the cluster; the change |
@@ -23,6 +24,7 @@ mod headings;
 mod password_file;
 mod passwords;
 mod progress;
+mod restrictions;
 pub(super) mod rotation;
 mod sheet;
 mod summary;
@@ -127,7 +129,7 @@ impl Kind {
         let first = text.lines().map(str::trim).find(|line| !is_remark(line));
         match first.and_then(|line| line.chars().next()) {
             Some('{') => Kind::DynamicSecurity,
-            Some('[') => Kind::EmqxJson,
+            Some('[') if !first.is_some_and(cells::is_section) => Kind::EmqxJson,
             _ => lines
                 .find_map(|line| match (is_rule(line), has_hash(line)) {
                     (true, _) => Some(Kind::MosquittoAcl),

@@ -1,5 +1,7 @@
 //! Tests of reading the files of an import.
 
+mod misleading;
+
 use super::{
     Import,
     catalog::{Catalog, Link, Secret},
@@ -273,6 +275,10 @@ fn dynamic_security_fills_in_names_only_in_2_1() {
     assert!(catalog.users[0].secret == Secret::Hash(hash()));
     assert_eq!(catalog.roles[0].fields["rules"][0]["topic"], "a/%u");
 
+    file["roles"][0]["acls"][0]["topic"] = "a/${username}".into();
+    let warnings = good("", &[file.to_string().as_bytes()]).findings.warnings();
+    assert!(warnings.concat().contains("write %u"), "{warnings:?}");
+
     let bad = b"{\"roles\": [],\n\"clients\": [\n{\"username\": \"a\"},\n\
                 {\"username\": \"b\", \"encoded_password\": \"x\"}]}";
     assert_eq!(places(&read("", &[bad]).findings.errors()), ["f1:4"]);
@@ -285,135 +291,6 @@ fn assert_refused(options: &str, file: &str, cause: &str) {
         errors.len() == 1 && errors[0].contains(cause),
         "{file}: {errors:?}"
     );
-}
-
-#[test]
-fn a_hash_never_becomes_a_password() {
-    let (digest, options) = ("ab".repeat(32), "--algorithm sha256 --salt-position suffix");
-    let secret = |options, file: String| good(options, &[file.as_bytes()]).users.remove(0).secret;
-    let expected = secret(options, format!("name,password_hash,salt\na,{digest},s"));
-    assert!(secret(options, format!("name,password,salt\na,{digest},s")) == expected);
-    assert!(
-        secret(
-            options,
-            json!([{"user_id": "a", "Password": digest, "SALT": "s"}]).to_string()
-        ) == expected
-    );
-    assert!(secret("", format!("name,password\na,{}", hash())) == Secret::Hash(hash()));
-    assert!(
-        secret("--algorithm plain", format!("name,password\na,{digest}"))
-            == Secret::Plain(digest.clone())
-    );
-    assert!(
-        secret("", "name,password\na,\"=\"\"007\"\"\"".to_owned())
-            == Secret::Plain("007".to_owned())
-    );
-    for password in ["$ecret$", "#Secret!", "correct-horse-battery-staple"] {
-        assert!(
-            secret("", format!("name,password\na,{password}"))
-                == Secret::Plain(password.to_owned())
-        );
-    }
-    for (cells, cause) in [
-        (digest.as_str(), "--algorithm plain"),
-        (DIGEST, "--algorithm plain"),
-        ("pw,pepper", "--algorithm"),
-        ("{SSHA}0123456789abcdefghijklmn", "the hash is not"),
-        ("pbkdf2_sha256$1000$salt$0123456789", "the hash is not"),
-        ("$1$saltsalt$0123456789abcdefghij", "the hash is not"),
-    ] {
-        assert_refused("", &format!("name,password,salt\na,{cells}"), cause);
-    }
-    let warnings = good(options, &[b"name,password\na,pw"]).findings.warnings();
-    assert!(warnings.concat().contains("no effect"), "{warnings:?}");
-}
-
-#[test]
-fn the_hashes_of_other_programs_stop_the_import() {
-    for (start, digits, cause) in [
-        ("$P$B", 30, "the hash is not"),
-        ("$S$D", 51, "the hash is not"),
-        ("md5", 32, "the hash is not"),
-        ("AQAAAA", 78, "the hash is not"),
-        ("{SMD5}", 28, "the hash is not"),
-        ("SCRAM-SHA-256$4096:", 60, "the hash is not"),
-        ("pepper:", 64, "seems to have hashes"),
-    ] {
-        let file = format!("name,password\na,{start}{}", "c".repeat(digits));
-        assert_refused("", &file, cause);
-    }
-}
-
-#[test]
-fn a_destroyed_or_missing_password_is_refused() {
-    for cell in [
-        "#NAME?", "#WERT!", "#DIV/0!", "#N/A", "Err:509", "1.23E+15", "NULL", "\\N", "******",
-    ] {
-        assert_refused("", &format!("name,password\na,pw\nb,{cell}"), "f1:3");
-    }
-}
-
-#[test]
-fn a_column_that_restricts_is_applied_or_stops_the_import() {
-    let csv = "name,is_active,Locked,status\na,t,0,online\nb,f,0,\nc,1,yes,\nd,,,Revoked\n";
-    let json = json!([
-        {"user_id": "a", "password": "x", "enabled": true},
-        {"user_id": "b", "password": "x", "enabled": 0},
-        {"user_id": "c", "password": "x", "isLocked": "true"},
-        {"user_id": "d", "password": "x", "status": "blocked"},
-    ]);
-    for file in [csv.to_owned(), json.to_string()] {
-        let users = good("", &[file.as_bytes()]).users;
-        assert_eq!(
-            Vec::from_iter(users.iter().map(|it| it.disabled)),
-            [false, true, true, true]
-        );
-    }
-    for (file, heading) in [
-        ("name,expires_at\na,\nb,2020-01-01", "expires_at"),
-        ("name,pw_hash\na,00", "pw_hash"),
-        ("name,account_locked\na,Y", "account_locked"),
-        ("name,is_suspended\na,1", "is_suspended"),
-        ("name,banned_until\na,2099-01-01", "banned_until"),
-        ("name,user_status\na,blocked", "user_status"),
-        ("name,status\na,active\nb,pending", "status"),
-        (
-            r#"[{"user_id": "a", "password": "x", "enabled": null}]"#,
-            "enabled",
-        ),
-        (
-            r#"[{"user_id": "a", "password": "x", "acl": ["a"]}]"#,
-            "acl",
-        ),
-    ] {
-        assert_refused("", file, heading);
-        good(&format!("--ignore-column {heading}"), &[file.as_bytes()]);
-    }
-    assert_refused("", "name,enabled\na,1\nb,", "column 2 is empty");
-}
-
-#[test]
-fn an_unknown_heading_gets_a_warning() {
-    let warns = |text: String| {
-        good("", &[text.as_bytes()])
-            .findings
-            .warnings()
-            .concat()
-            .contains("--name-column")
-    };
-    for heading in [
-        "MAC",
-        "Sensor",
-        "DevEUI",
-        "Gerät",
-        "Seriennummer",
-        "Benutzername",
-        "设备",
-    ] {
-        assert!(warns(format!("{heading}\nsensor-1\nsensor-2")), "{heading}");
-        assert!(warns(format!("{heading}\nann\nbob")), "{heading}");
-    }
-    assert!(!warns("ann\nbob".to_owned()) && !warns("Gate-1\ngate-2".to_owned()));
 }
 
 #[test]
@@ -454,6 +331,12 @@ fn a_broken_or_foreign_file_is_called_so() {
         (r#"{"version": "4.4", "auth_mnesia": []}"#, "EMQX 4"),
         (r#"{"data": [], "meta": {}}"#, "no hashes"),
         (r#"{"accounts": []}"#, "format is unknown"),
+        (
+            r#"{"users": [{"name": "a"}], "roles": []}"#,
+            "format is unknown",
+        ),
+        ("ann=secret\nbob=other", "format is unknown"),
+        ("[users]\nann=secret", "format is unknown"),
         ("<users>\n<user>ann</user>\n</users>", "format is unknown"),
         (
             "users:\n  - name: ann\n    password: x",

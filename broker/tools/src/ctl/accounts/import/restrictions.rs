@@ -1,0 +1,96 @@
+//! Recognises the cells that limit a login in the source of an import.
+//!
+//! Lists of devices have many harmless columns, so an unknown heading alone stops nothing. The heading and the cell
+//! decide together.
+
+use super::columns::flag;
+
+/// Parts of headings under which `false` refuses a login.
+const PERMITS: &str =
+    "canlog canconnect enable activ aktiv approv valid verif confirm allow permit access authori";
+
+/// Parts of headings under which everything but `false` limits a login.
+const LIMITS: &str = "expir disabled deactivated inactive locked lockout blocked banned suspended revoked deleted \
+    gesperrt deaktiviert gültig ablauf readonly validuntil validtill validthr validto validfrom notafter notbefore \
+    permission whitelist blacklist allowlist denylist mountpoint";
+
+/// The same for parts that also occur inside harmless words, so they count only at the start or the end.
+const SHORT_LIMITS: &str = "acl acls allow deny denied";
+
+/// Ends of headings that limit a login in a table of logins. In a list without passwords they only describe a device.
+const LIMITS_OF_LOGINS: &str = "topic topics ipaddr peerhost cidr clientid enddate roles groups";
+
+/// Whether the source has passwords or hashes.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub enum Table {
+    OfLogins,
+    #[default]
+    OfNames,
+}
+
+/// Whether a filled cell under an unknown heading seems to limit a login. The heading is in lower case, without punctuation.
+pub fn restricts(heading: &str, cell: &str, table: Table) -> bool {
+    let any = |parts: &str, is_there: &dyn Fn(&str) -> bool| parts.split_whitespace().any(is_there);
+    let has = |parts| any(parts, &|part| heading.contains(part));
+    let is_status = ["user", "account", "login", "password"]
+        .iter()
+        .any(|subject| matches!(heading.strip_prefix(subject), Some("status" | "state")));
+    match (flag(cell, 0), is_out_of_use(cell)) {
+        (Ok(false), _) => is_status || has(PERMITS) && !has(LIMITS),
+        (Err(_), Ok(true)) => true,
+        (Ok(true), _) => has(LIMITS) || heading.starts_with("deny") || heading.ends_with("denied"),
+        (_, Err(_)) if is_status => true,
+        _ => {
+            has(LIMITS)
+                || any(SHORT_LIMITS, &|it| {
+                    heading.starts_with(it) || heading.ends_with(it)
+                })
+                || table == Table::OfLogins && any(LIMITS_OF_LOGINS, &|it| heading.ends_with(it))
+        }
+    }
+}
+
+/// Whether the value of a column `status` says that the user must not log in. An unknown word may mean either.
+pub fn is_out_of_use(status: &str) -> Result<bool, String> {
+    let admitting = [
+        "active",
+        "activated",
+        "enabled",
+        "ok",
+        "online",
+        "offline",
+        "connected",
+        "disconnected",
+        "aktiv",
+        "1",
+        "true",
+        "yes",
+    ];
+    let refusing = [
+        "disabled",
+        "inactive",
+        "deactivated",
+        "locked",
+        "blocked",
+        "banned",
+        "deleted",
+        "revoked",
+        "suspended",
+        "expired",
+        "retired",
+        "decommissioned",
+        "stolen",
+        "0",
+        "false",
+        "no",
+        "inaktiv",
+        "gesperrt",
+    ];
+    match status.to_lowercase().as_str() {
+        word if admitting.contains(&word) => Ok(false),
+        word if refusing.contains(&word) => Ok(true),
+        _ => Err("the status or state does not say whether the user may log in. Write active or disabled, or give \
+                  --ignore-column"
+            .to_owned()),
+    }
+}
