@@ -7,7 +7,7 @@ use super::output::{name, warn};
 pub enum Use {
     /// In the rule of a role, which fills in `%u` and `%c`.
     Rule,
-    /// In a stream or a connector.
+    /// In a stream, a connector or `sub`.
     Selection,
 }
 
@@ -20,7 +20,9 @@ pub fn hint(filter: &str, used: Use) -> Option<String> {
     let why = match used {
         Use::Rule if is_user => "write %u for the user name",
         Use::Rule if is_client => "write %c for the client identifier",
-        Use::Rule if has(&["${"]) => "a rule fills in only %u and %c",
+        Use::Rule if has(&["${"]) || levels().any(|it| matches!(it, "%U" | "%C")) => {
+            "a rule fills in only %u and %c"
+        }
         Use::Rule if filter.starts_with("eq ") => {
             "for EMQX's eq, use the action subscribe_literal of the HTTP API"
         }
@@ -39,6 +41,13 @@ pub fn warn_of(filter: &str, used: Use) {
     hint(filter, used).iter().for_each(|it| warn(it));
 }
 
+pub fn warn_of_user(user_name: &str) {
+    if is_no_level(user_name) {
+        let why = "has /, + or # in it, so a rule with %u allows it nothing";
+        warn(&format!("{} {why}", name(user_name)));
+    }
+}
+
 /// Whether `%u` allows nothing to a user of this name.
 pub fn is_no_level(user_name: &str) -> bool {
     user_name.contains(['/', '+', '#'])
@@ -54,6 +63,7 @@ mod tests {
             ("dev/${username}/#", Use::Rule, "write %u"),
             ("dev/${{clientId}}", Use::Rule, "write %c"),
             ("${cert_common_name}/a", Use::Rule, "only %u and %c"),
+            ("dev/%U/#", Use::Rule, "only %u and %c"),
             ("dev/*", Use::Rule, "+ stands for"),
             ("dev.>", Use::Selection, "+ stands for"),
             ("dev.*.temp", Use::Selection, "+ stands for"),

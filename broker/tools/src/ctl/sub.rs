@@ -4,6 +4,7 @@ use super::{
     Failure, Format,
     encoding::query,
     event_source::EventSource,
+    habits,
     missing_nodes::reason,
     output::{count, json, json_line, name, note, print, printable, shown_rfc3339, terminal, warn},
     request::{Server, typed},
@@ -58,6 +59,7 @@ struct Watching {
 
 impl Sub {
     pub(super) async fn run(self, server: &Server) -> Result<(), Failure> {
+        habits::warn_of(&self.filter, habits::Use::Selection);
         let mut watching = Watching {
             remaining: self.count.unwrap_or(u64::MAX),
             wish: self,

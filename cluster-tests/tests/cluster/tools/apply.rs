@@ -274,6 +274,43 @@ async fn a_role_or_group_that_other_accounts_have_is_not_removed_without_consent
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn habits_of_other_brokers_and_a_policy_that_opens_the_cluster_get_a_warning() {
+    let cluster = Cluster::start(1).await;
+    let site = Site::of(&cluster);
+    site.apply("[policy]\nrequire_login = true", "").await;
+    for (text, warning) in [
+        (
+            "[policy]\ndefaults.receive = 'deny'",
+            "stops requiring logins",
+        ),
+        ("[streams.s]\ntopics = ['dev.>']", "+ stands for"),
+        (
+            "[roles.r]\nrules = [{action = 'publish', topic = '${username}'}]",
+            "write %u",
+        ),
+        ("[users.'a/b']\nby_certificate = true", "allows it nothing"),
+    ] {
+        let ran = site.try_apply(text, "--dry-run").await;
+        assert!(
+            ran.code == Some(0) && ran.stderr.contains(warning),
+            "{text}: {ran:?}"
+        );
+    }
+    site.ok("publish dev/* x --retain").await;
+    for (line, warning) in [
+        ("role add r --allow dev/${username}/#", "write %u"),
+        ("stream add s --topic dev/*", "+ stands for"),
+        ("sub dev/* -C 1", "+ stands for"),
+    ] {
+        let ran = site.ctl(line).await;
+        assert!(
+            ran.code == Some(0) && ran.stderr.contains(warning),
+            "{line}: {ran:?}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_run_says_when_a_new_connector_leaves_out_the_history_of_its_stream() {
     let cluster = Cluster::start(1).await;
     let (site, (_server, url)) = (Site::of(&cluster), http_target(&cluster).await);

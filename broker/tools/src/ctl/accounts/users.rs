@@ -237,9 +237,7 @@ async fn add(server: &Server, users: &Add) -> Result<(), Failure> {
                 name(one)
             ));
         }
-        if habits::is_no_level(one) {
-            warn(&format!("{} has /, + or # in it, so a rule with %u allows it nothing", name(one)));
-        }
+        habits::warn_of_user(one);
         let text = told("Added", &user);
         Ok((answer, text))
     })

@@ -43,6 +43,9 @@ impl FieldParser<'_> {
         let none = Map::new();
         let given = given.as_object().or(given.is_null().then_some(&none));
         let given = given.ok_or_else(|| at("", "it needs a table of fields"))?;
+        if kind == Kind::User {
+            habits::warn_of_user(name);
+        }
         let (mut body, mut start, mut mistakes) = (json!({}), None, Vec::new());
         let base = match kind {
             Kind::Policy => json!({}),
@@ -137,7 +140,7 @@ impl FieldParser<'_> {
                         .transpose();
                     checked.map_err(|why| format!("{}: {why}", rule["topic"]))?;
                 }
-                (field, value.clone())
+                (field, with_integers(value))
             }
             (_, "topics") => {
                 let filters = value
@@ -287,20 +290,29 @@ fn explained(field: &str, value: &Value, why: String) -> String {
     format!("there is no field {field:?}{hint}")
 }
 
-/// A size or a time with its unit as a number. Helm writes each number as a float.
+/// A size or a time with its unit as a number.
 fn measured(key: &str, value: &Value) -> Result<Value, String> {
-    let number = match (value.as_str(), value.as_f64()) {
-        (Some(text), _) if key.ends_with("_bytes") => measures::size(text),
-        (Some(text), _) if key == KEEP_OLD => accounts::kept_seconds(text),
-        (Some(text), _) if key.ends_with("_seconds") => measures::age(text),
-        (_, Some(float)) if value.is_f64() && float >= 0.0 && float.fract() == 0.0 => {
-            Ok(float as u64)
-        }
-        _ => return Ok(value.clone()),
+    let number = match value.as_str() {
+        Some(text) if key.ends_with("_bytes") => measures::size(text),
+        Some(text) if key == KEEP_OLD => accounts::kept_seconds(text),
+        Some(text) if key.ends_with("_seconds") => measures::age(text),
+        _ => return Ok(with_integers(value)),
     };
     number
         .map(Value::from)
         .map_err(|why| format!("{key}: {why}"))
+}
+
+/// Helm writes each number as a float.
+fn with_integers(value: &Value) -> Value {
+    match (value, value.as_f64()) {
+        (Value::Array(list), _) => list.iter().map(with_integers).collect(),
+        (Value::Object(fields), _) => {
+            Value::from_iter(fields.iter().map(|(key, it)| (key, with_integers(it))))
+        }
+        (_, Some(float)) if value.is_f64() && float.fract() == 0.0 => (float as i64).into(),
+        _ => value.clone(),
+    }
 }
 
 /// The `settings` or `secrets` of a connector. No mistake quotes a value.

@@ -115,6 +115,15 @@ impl Apply {
         let server = Server::choose(clients.to_vec(), Format::Text).await;
         let server = server.map_err(Setback::Passing)?;
         let steps = cluster::plan(&server, wanted).await?;
+        let ends_logins = |step: &plan::Step| {
+            let change = step.fields.get("require_login");
+            change.is_some_and(|[old, _]| *old == true)
+        };
+        if steps.iter().any(ends_logins) {
+            warn(
+                "the policy stops requiring logins. To keep the cluster closed, write require_login = true",
+            );
+        }
         let losses = steps.iter().filter(|step| step.loss.is_some()).count();
         let is_refused = losses > 0 && !self.allow_loss;
         if !self.dry_run && !is_refused {

@@ -1,7 +1,8 @@
 //! Tests of reading the files, and of the plan. `cluster-tests` has those that need a node.
 
 use super::{
-    plan::{Present, plan},
+    losses::{loss_of_change, loss_of_removal},
+    plan::{Fields, Present, plan},
     wanted::{Kind, Passwords, Wanted},
 };
 use serde_json::{Value, json};
@@ -154,6 +155,69 @@ fn only_a_change_that_destroys_data_is_a_loss() {
             "{line}"
         );
     }
+}
+
+#[test]
+fn a_connector_loses_only_messages_that_it_still_holds() {
+    let definition = json!({"name": "c", "url": "http://h", "stream": "s", "topics": ["a", "b"]});
+    let row = |state: Value| {
+        let mut row = state;
+        row["definition"] = definition.clone();
+        row
+    };
+    let removal = |state| loss_of_removal(Kind::Connector, &row(state));
+    assert_eq!(removal(json!({})), None);
+    assert_eq!(
+        removal(json!({"dead_letters": 2})).as_deref(),
+        Some("2 dead letters")
+    );
+    for (field, sides, state, is_loss) in [
+        (
+            "when_full",
+            [json!("refuse"), json!("drop")],
+            json!({"is_full": true}),
+            true,
+        ),
+        (
+            "when_full",
+            [json!("refuse"), json!("drop")],
+            json!({"lag": 5}),
+            false,
+        ),
+        (
+            "topics",
+            [json!(["a", "b"]), json!(["a"])],
+            json!({"lag": 5}),
+            true,
+        ),
+        (
+            "topics",
+            [json!(["a", "b"]), json!(["a"])],
+            json!({}),
+            false,
+        ),
+        (
+            "topics",
+            [json!(["a", "b"]), json!([])],
+            json!({"lag": 5}),
+            false,
+        ),
+    ] {
+        let fields = Fields::from_iter([(field.to_owned(), sides)]);
+        let loss = loss_of_change(Kind::Connector, &row(state), &fields, 0);
+        assert_eq!(loss.is_some(), is_loss, "{fields:?}: {loss:?}");
+    }
+}
+
+#[test]
+fn a_whole_float_of_helm_is_an_integer_at_any_depth() {
+    let file = |number: &str| {
+        good(&format!(
+            "[roles.r]\nrules = [{{action = 'publish', topic = 'a', priority = -{number}}}]\n\
+             [groups.g]\nroles = [{{name = 'r', priority = {number}}}]"
+        ))
+    };
+    assert_eq!(bodies(&file("5.0")), bodies(&file("5")));
 }
 
 #[test]
