@@ -63,7 +63,8 @@ const AFTER_CREATION: &str = "\
 const OPEN: &str = "warning: anyone can connect to these nodes until you run 'raftmq ctl accounts require'. With \
     --require-login, they are closed from their first second.";
 
-const AFTER_RENEWAL: &str = "Copy the *.crt and *.key files of each machine to it. The nodes load them within seconds, without a restart.";
+const AFTER_RENEWAL: &str = "Copy the *.crt and *.key files of each machine to it. The nodes load them within seconds, without a restart.
+  --renew has changed neither the nodes' settings nor haproxy.cfg.";
 
 /// The arguments of the command.
 #[derive(Debug, clap::Args)]
