@@ -318,8 +318,8 @@ pub(super) fn headlines(report: &Report) -> Option<String> {
          | QoS 1 deliveries per second to other sessions \
          | 3 nodes, 1 publisher, 500 subscribers, 64 bytes; not stored | {} |\n\
          | time from the kill of the leader to the next SUBACK | 3 nodes, median | {:.1} s |\n\
-         | processor time of {other} for a delivery, compared with RaftMQ \
-         | 1 node, saturating load, no persistent sessions | {low:.1} to {high:.1} times |\n\
+         | processor time for a delivery | 1 node, full load, no persistent sessions \
+         | {other} needs {low:.1} to {high:.1} times as much |\n\
          | memory for a connection | 1 node | {} bytes; {other}: {} |\n",
         report.machine.raftmq,
         report.machine.cores,
@@ -501,7 +501,7 @@ mod tests {
         let text = headlines(&whole()).expect("all figures");
         for part in [
             "mosquitto 2.0.20",
-            "| 8.0 to 8.0 times |",
+            "needs 8.0 to 8.0 times as much |",
             "| 385,000 |",
             "| 60,000 to 70,000 |",
             "| 2,000 bytes; mosquitto 2.0.20: 700 |",
