@@ -70,7 +70,14 @@ impl LocalNode {
         reply.publisher_is_here = publisher.is_some();
         reply.publish = Some(match publisher {
             Some(judgement) => explain_access::told(judgement, "PUBLISH"),
-            None => explain_access::of_absent_publisher(&extensions, &question, account.as_ref()),
+            None => {
+                let account = account.as_ref();
+                let verdict = explain_access::of_absent_publisher(&extensions, &question, account);
+                match account {
+                    Some(_) => verdict,
+                    None => explain_access::without_account(engine, verdict),
+                }
+            }
         });
         Ok(reply)
     }

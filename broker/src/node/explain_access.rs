@@ -120,6 +120,23 @@ pub(super) fn of_absent_publisher(
     )
 }
 
+/// Corrects the verdict for an absent publisher that has no account. If logins are required, the real one has an account.
+pub(super) fn without_account(engine: &Engine, verdict: AclVerdict) -> AclVerdict {
+    let by_policy = engine
+        .store
+        .table()
+        .read()
+        .accounts()
+        .policy()
+        .requires_login;
+    match verdict.verdict == ALLOWED && (by_policy || engine.settings.requires_login) {
+        true => not_checked(
+            "logins are required, and the publisher's user is not known. Name a connected client, or an existing user",
+        ),
+        false => verdict,
+    }
+}
+
 /// The verdict for an offline subscriber.
 pub(super) fn of_absent_subscriber(extensions: &Extensions) -> AclVerdict {
     match !extensions.restricts_topics() && extensions.authenticators.is_empty() {

@@ -120,6 +120,8 @@ fn conclusions(explanation: &Explanation<'_>) -> Vec<String> {
         sentences.push(format!("The publisher may not publish there: {why}."));
     } else if explanation.acl.acl_role.is_some() {
         sentences.push(format!("The publisher may publish there: {why}."));
+    } else if explanation.acl.acl == "not_checked" {
+        sentences.push(format!("The publisher's rights are not checked: {why}."));
     }
     if let Some(other) = explanation.published_to {
         sentences.push(format!("The broker changes the topic to {}.", name(other)));

@@ -9,6 +9,18 @@ use crate::connectors::{add_connector, http_target};
 use crate::streams::add_stream;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn explain_does_not_take_an_absent_device_for_an_anonymous_one_where_logins_are_required() {
+    let setup = Setup::nodes(1).set("RAFTMQ_MQTT_REQUIRE_LOGIN", "true");
+    let cluster = setup.start().await;
+    add_role(&cluster, "device", "dev/%u/#").await;
+    add_user(&cluster, "sensor-1", &["device"]).await;
+    let line = "explain dev/sensor1/climate --client sensor-1";
+    prints(&cluster, line, &["rights are not checked"]).await;
+    let line = format!("{line} --username sensor-1");
+    prints(&cluster, &line, &["may not publish there"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn doctor_explain_and_trace_name_ten_causes() {
     let setup = Setup::nodes(3).set("RAFTMQ_NODE_STALL_AFTER", "2s");
     let cluster = setup.start().await;
