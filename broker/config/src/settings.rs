@@ -227,9 +227,9 @@ settings! {
     http: HttpConfig {
         /// Address and port of the HTTP API.
         addr: SocketAddr = any(6060);
-        /// Token that every `/api/v1` request must carry, as `Authorization: Bearer <token>`. Without this setting no
-        /// token is needed. Set it in the environment or in a file, because other users of the machine can see
-        /// command-line flags.
+        /// Token that every `/api/v1` request must carry, as `Authorization: Bearer <token>`. Without this setting and
+        /// without a named token, the API needs none. Set it in the environment or in a file, because other users of the
+        /// machine can see command-line flags.
         bearer_token: Option<Secret> = None, 1 => 4_096;
         /// Second token, for monitoring. It can change nothing, and it cannot read the settings of plugins. It needs
         /// `bearer_token`, and must differ from it.
