@@ -26,10 +26,14 @@ pub fn sync_data(file: &File) -> io::Result<()> {
     }
 }
 
+/// `O_DSYNC`. On Linux, the `OFlags::DSYNC` of rustix has the bits of `O_SYNC`. With those, each write also commits the
+/// file's time to the journal of the file system, which on ext4 takes three more blocks and a second flush.
+pub const DATA_SYNC: OFlags = OFlags::from_bits_retain(libc::O_DSYNC.cast_unsigned());
+
 /// The flags of a file whose writes are durable at once. Call [`written_through`] after each write.
 pub fn write_through_flags() -> OFlags {
     match SIMULATION.get() {
-        None => OFlags::DSYNC,
+        None => DATA_SYNC,
         Some(_) => OFlags::empty(),
     }
 }
@@ -62,4 +66,18 @@ pub fn total_bytes(dir: &Path) -> u64 {
         .ok()
         .filter(|disk| disk.f_blocks > 0 && SIMULATION.get().is_none());
     disk.map_or(u64::MAX, |disk| disk.f_blocks.saturating_mul(disk.f_frsize))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustix::fs::{Mode, fcntl_getfl, open};
+
+    #[test]
+    fn a_durable_write_waits_for_its_data_but_not_for_the_time_of_the_file() {
+        let flags = OFlags::WRONLY | write_through_flags();
+        let file = open("/dev/null", flags, Mode::empty()).expect("a file");
+        let flags = fcntl_getfl(file).expect("its flags").bits().cast_signed();
+        assert_eq!(flags & libc::O_SYNC, libc::O_DSYNC);
+    }
 }

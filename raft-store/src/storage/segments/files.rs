@@ -70,7 +70,7 @@ pub(super) fn write_through(file: &File, path: &Path, at: u64, bytes: &[u8]) -> 
     {
         super::fail_point::check_sync(path)?;
         // The simulation believes only what the file itself says.
-        if fcntl_getfl(file)?.contains(OFlags::DSYNC) {
+        if fcntl_getfl(file)?.contains(raftmq_platform::disk::DATA_SYNC) {
             record(|| Change::Sync(path.to_owned()));
         }
     }
