@@ -12,10 +12,13 @@ const PERMITS: &str =
 /// Parts of headings under which everything but `false` limits a login.
 const LIMITS: &str = "expir disabled deactivated inactive locked lockout blocked banned suspended revoked deleted \
     gesperrt deaktiviert gültig ablauf readonly validuntil validtill validthr validto validfrom notafter notbefore \
-    permission whitelist blacklist allowlist denylist mountpoint";
+    blacklist denylist";
+
+/// Parts of headings that name a user's rights. Every value limits a login, also `0`.
+const RIGHTS: &str = "permission whitelist allowlist mountpoint";
 
 /// The same for parts that also occur inside harmless words, so they count only at the start or the end.
-const SHORT_LIMITS: &str = "acl acls allow deny denied";
+const SHORT_LIMITS: &str = "allow deny denied";
 
 /// Ends of headings that limit a login in a table of logins. In a list without passwords they only describe a device.
 const LIMITS_OF_LOGINS: &str = "topic topics ipaddr peerhost cidr clientid enddate roles groups";
@@ -35,7 +38,9 @@ pub fn restricts(heading: &str, cell: &str, table: Table) -> bool {
     let is_status = ["user", "account", "login", "password"]
         .iter()
         .any(|subject| matches!(heading.strip_prefix(subject), Some("status" | "state")));
+    let is_acl = heading.starts_with("acl") || heading.trim_end_matches('s').ends_with("acl");
     match (flag(cell, 0), is_out_of_use(cell)) {
+        _ if is_acl || has(RIGHTS) => true,
         (Ok(false), _) => is_status || has(PERMITS) && !has(LIMITS),
         (Err(_), Ok(true)) => true,
         (Ok(true), _) => has(LIMITS) || heading.starts_with("deny") || heading.ends_with("denied"),
