@@ -209,9 +209,15 @@ pub fn survive_one(run: &mut Run, seed: u64) -> Result<(), Stuck> {
             }
         }
     }
-    // The leases have to run out first. A deaf leader may go on serving its own clients.
+    // The leases have to run out first.
     run.pass(1200)?;
-    let except = matches!(outage, Outage::LeaderIsDeaf).then_some(leader);
+    // These nodes stay ready, but are no part of the majority that must serve. A deaf leader may go on serving its own
+    // clients, and a tight disk makes its node refuse messages for streams.
+    let except = match outage {
+        Outage::LeaderIsDeaf => Some(leader),
+        Outage::NodesLagBesideTightDisk => Some(follower),
+        _ => None,
+    };
     run.await_acknowledgement(
         &format!("service in the outage {outage:?}"),
         RECOVERY_MS,
