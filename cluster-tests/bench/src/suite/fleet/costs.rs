@@ -28,16 +28,8 @@ pub(super) async fn quiet(run: &mut Run<'_, '_>, who: &Contender) -> Result<(), 
         brokers.push((nodes, who.start(nodes, None).await?));
     }
     run.rest().await;
-    let before = brokers.iter().map(|(_, running)| usage(running));
-    let before = before.collect::<Result<Vec<_>, _>>()?;
-    let time = run.time(5.0);
-    tokio::time::sleep(time).await;
-    for ((nodes, running), before) in brokers.iter().zip(before) {
-        let cores = (usage(running)?.cpu_s - before.cpu_s) / time.as_secs_f64() / f64::from(*nodes);
-        let figures = [
-            (format!("quiet_{nodes}_percent"), cores * 100.0),
-            (format!("quiet_{nodes}_mb"), largest_bytes(running)? / 1e6),
-        ];
+    for (nodes, running) in &brokers {
+        let figures = [(format!("quiet_{nodes}_mb"), largest_bytes(running)? / 1e6)];
         run.record(&table, who, &figures)?;
     }
     Ok(())
@@ -146,14 +138,12 @@ pub(super) async fn connections(run: &mut Run<'_, '_>, who: &Contender) -> Resul
         let (connect_us, _held) = connect(run, &running, &target, 0, devices).await?;
         let after = Memory::read(run, who, &running).await?;
         let each = |before: f64, after: f64| (after - before) / devices as f64;
-        let mut figures = vec![
-            (format!("{kind}_us"), connect_us),
-            (
-                format!("{kind}_bytes"),
-                each(before.resident_bytes, after.resident_bytes),
-            ),
-        ];
+        let mut figures = vec![(format!("{kind}_us"), connect_us)];
         if kind == "tls" {
+            figures.push((
+                "tls_bytes".into(),
+                each(before.resident_bytes, after.resident_bytes),
+            ));
             // Both ends of each connection are on this machine.
             figures.push((
                 "socket_bytes".into(),

@@ -8,10 +8,8 @@ use crate::suite::report::{Part, Report};
 
 /// The name and the label of each figure, in the order of the page.
 const ROWS: &[(&str, &str)] = &[
-    ("quiet_1_mb", "a single node: memory, MB"),
-    ("quiet_1_percent", "a single node: % of a core"),
-    ("quiet_3_mb", "one of three nodes: memory, MB"),
-    ("quiet_3_percent", "one of three nodes: % of a core"),
+    ("quiet_1_mb", "a single node: resident memory, MB"),
+    ("quiet_3_mb", "one of three nodes: resident memory, MB"),
     ("create_1_us", "a new device subscribes and leaves: CPU µs"),
     ("queue_1_us", "a message is queued for it: CPU µs"),
     ("return_1_us", "it returns for the message: CPU µs"),
@@ -22,7 +20,6 @@ const ROWS: &[(&str, &str)] = &[
     ),
     ("return_3_us", "a return, three nodes together: CPU µs"),
     ("tcp_us", "connect: CPU µs"),
-    ("tcp_bytes", "connection: bytes"),
     ("tls_us", "connect with a full handshake: CPU µs"),
     ("p384_us", "the same with the key exchange P-384: CPU µs"),
     ("tls_bytes", "connection with TLS: bytes"),

@@ -45,22 +45,26 @@ fn section(report: &Report, curve: &Curve) -> String {
     format!("\n### {}\n\n{}\n\n{table}", curve.title, curve.text)
 }
 
-/// The cost of connections and subscriptions against the nodes.
+/// The cost of connections and subscriptions against the nodes. The part `clients` has the absolute figures.
 fn clients(report: &Report) -> String {
     let mut headings = vec![NODES.unit];
     headings.extend(CLIENT_COLUMNS.map(|(heading, ..)| heading));
     let row = |&(nodes, _): &(usize, f64)| {
-        let cell = |(_, name, format)| {
-            NODES
-                .at(report, nodes, name)
-                .map_or_else(String::new, format)
+        let cell = |(_, name, _)| {
+            let pair = NODES.at(report, nodes, name).zip(NODES.at(report, 1, name));
+            pair.map_or_else(String::new, |(own, one)| {
+                format!("{} ×", precise(own / one))
+            })
         };
         let cells = CLIENT_COLUMNS.map(cell);
         [nodes.to_string()].into_iter().chain(cells).collect()
     };
+    let points = NODES.points(report, RAFTMQ, CPU);
+    let clusters = points.iter().filter(|(nodes, _)| *nodes > 1);
     format!(
-        "\nClients with {SUBSCRIPTIONS_PER_CLIENT} subscriptions each connect to all nodes, in one round. Processor time and memory are those of all nodes:\n\n{}",
-        grid(&headings, NODES.points(report, RAFTMQ, CPU).iter().map(row))
+        "\nClients with {SUBSCRIPTIONS_PER_CLIENT} subscriptions each connect to all nodes, in one round. Processor time and memory are those of all nodes.\n\
+         The factors compare with [one node](benchmarks.md#connections-and-subscriptions):\n\n{}",
+        grid(&headings, clusters.map(row))
     )
 }
 
@@ -76,7 +80,7 @@ mod tests {
         for part in [
             "| 100 | 4.00 | 8.00 (2.00 ×) | 50 |\n| 10,100 | 6.00 | 12.0 (2.00 ×) | 80 |\n",
             "| 10,000 | 50.0 | 100 (2.00 ×) |\n",
-            "| 3 | 10,000 | 180 | 3,200 | 80,000 | 30.0 | 1,700 |\n",
+            "| 3 | 1.00 × | 3.00 × | 1.33 × | 1.00 × | 3.00 × | 1.89 × |\n",
         ] {
             assert!(text.contains(part), "{part}: {text}");
         }
