@@ -11,16 +11,18 @@ use super::queue::{Queued, Taker};
 
 /// The sender waits only after a batch with this many commands. Fewer show a node that is not busy, and more already
 /// spread the cost of their commit. Both ends are estimates.
-const BATCH_OPS: Range<usize> = 8..256;
-/// The sender waits only after a commit that took this long. The wait is half a commit, and tokio's timers cannot wait
-/// less than 1 ms. After a faster commit, the wait costs more throughput than it gains.
-const COMMIT_MIN: Duration = Duration::from_millis(2);
+const BATCH_OPS: Range<usize> = 4..256;
+/// The shortest of tokio's timers.
+const WAIT_MIN: Duration = Duration::from_millis(1);
 /// The most that a wait adds to the latency of a command, however slow commits are. A chosen bound.
 const WAIT_MAX: Duration = Duration::from_millis(2);
 
-/// How long to wait after a batch of `ops` commands whose commit took `commit`.
+/// How long to wait after a batch of `ops` commands whose commit took `commit`. Only for a node with peers: the commits
+/// of a single node are so cheap that the wait costs it a quarter of its rate.
 pub(super) fn limit(ops: usize, commit: Duration) -> Option<Duration> {
-    (BATCH_OPS.contains(&ops) && commit >= COMMIT_MIN).then(|| WAIT_MAX.min(commit / 2))
+    BATCH_OPS
+        .contains(&ops)
+        .then(|| (commit / 2).clamp(WAIT_MIN, WAIT_MAX))
 }
 
 /// Moves commands to `waiting` until `ops` more have been proposed than are queued now. Cancelling it loses none.
@@ -47,11 +49,11 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn only_a_busy_node_with_slow_commits_waits() {
+    fn a_busy_node_waits_for_half_a_commit_within_bounds() {
         assert_eq!(limit(1, 10 * MS), None);
         assert_eq!(limit(1000, 10 * MS), None);
-        assert_eq!(limit(50, MS), None);
-        assert_eq!(limit(50, 2 * MS), Some(MS));
+        assert_eq!(limit(5, MS / 2), Some(MS));
+        assert_eq!(limit(50, 3 * MS), Some(MS * 3 / 2));
         assert_eq!(limit(50, 900 * MS), Some(2 * MS));
     }
 

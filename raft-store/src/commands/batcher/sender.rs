@@ -99,7 +99,9 @@ impl Sender {
     /// After a batch of `ops` commands, waits briefly for the next commands of the clients that it answers.
     async fn await_companions(&mut self, ops: usize, commit: Duration) {
         if self.large.is_empty() {
-            if let Some(limit) = linger::limit(ops, commit) {
+            if let Some(limit) = linger::limit(ops, commit)
+                && !self.leader.is_only_voter()
+            {
                 let more = linger::await_more(ops, &mut self.queue, &mut self.waiting);
                 let _ = tokio::time::timeout(limit, more).await;
             }
