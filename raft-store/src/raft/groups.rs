@@ -141,7 +141,11 @@ async fn start<M: Replicated>(
     let raft_id = network.local.raft_id;
     log.forget_leadership(raft_id);
     let raft = Raft::new(raft_id, Arc::new(config), network, log, state_machine).await;
-    raft.map_err(|error| OpenError::Raft(error.to_string()))
+    let raft = raft.map_err(|error| OpenError::Raft(error.to_string()))?;
+    // The metrics name no members until Raft's task has run, and any answers would count as those of all voters. Raft
+    // reports them before it takes a request. An error means that it has stopped, which ends the store.
+    let _ = raft.with_raft_state(|_| ()).await;
+    Ok(raft)
 }
 
 #[cfg(test)]
@@ -320,6 +324,24 @@ mod tests {
         assert_eq!(opened.replayed, b"one two ");
         say(&opened, "three").await?;
         assert_eq!(*opened.text.0.lock(), b"one two three");
+        close(opened).await
+    }
+
+    /// With one thread, Raft's task runs only if the start waits for it.
+    #[tokio::test]
+    async fn a_group_knows_its_voters_as_soon_as_it_has_started() -> TestResult {
+        let dir = tempfile::tempdir()?;
+        let config = fixtures::config(dir.path());
+        let opened = open(&config).await?;
+        let raft_id = opened.raft.metrics().borrow().id;
+        let members = BTreeMap::from([(raft_id, crate::raft::types::Member::default())]);
+        opened.raft.initialize(members).await?;
+        say(&opened, "one").await?;
+        close(opened).await?;
+
+        let opened = open(&config).await?;
+        let metrics = opened.raft.server_metrics().borrow().clone();
+        assert!(metrics.membership_config.voter_ids().eq([raft_id]));
         close(opened).await
     }
 
