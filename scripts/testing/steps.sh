@@ -40,11 +40,11 @@ run_lane() { # <lane>
     done
 }
 
-# The output of the second lane shows at once, and that of the first follows at the end. The lints yield the processor.
+# The output of the second lane shows at once, and that of the first follows at the end. The background yields the processor.
 # The pipe carries nothing: unlike a job in the background, both of its sides get Ctrl-C.
 run_side_by_side() { # <lane> <lane>
     {
-        if [ "$1" = lints ]; then renice -n 19 -p "$BASHPID" >/dev/null 2>&1 || true; fi
+        if [ "$1" = background ]; then renice -n 19 -p "$BASHPID" >/dev/null 2>&1 || true; fi
         run_lane "$1"
     } </dev/null >"$scratch/$1.log" 2>&1 | {
         exec </dev/null
