@@ -52,7 +52,13 @@ class Pods:
 
     def upgrade(self, objects: dict[str, Json]) -> None:
         """Follows an upgrade that changes only the files and the number of the pods."""
-        self.objects, upgraded = objects, objects["StatefulSet/raftmq"]["spec"]
+        # Helm deletes the objects that the new revision lacks, but a secret from a hook belongs to no revision.
+        kept = {
+            name: each
+            for name, each in self.objects.items()
+            if each["kind"] == "Secret" and "helm.sh/hook" in each["metadata"].get("annotations", {})
+        }
+        self.objects, upgraded = kept | objects, objects["StatefulSet/raftmq"]["spec"]
         assert upgraded["template"] == self.set["template"]
         self.ids = list(range(1, upgraded["replicas"] + 1))
         self._write_volumes()
