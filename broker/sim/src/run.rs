@@ -22,6 +22,9 @@ use std::fmt;
 pub const RECOVERY_MS: u64 = 90_000;
 /// The time without a delivery after which no more can come.
 const SILENCE_MS: u64 = 2500;
+/// The workers of a stream can still have all its messages before them. With the narrowest window, the two book at most six
+/// jobs at a time, and wait up to five round trips between the nodes for them.
+const ROUND_TRIPS_PER_JOB: u64 = 1;
 /// After this wait for an acknowledgement the clients stay, and choose a ready node. By chance they could otherwise leave
 /// before each answer, or keep a refusing queue full.
 const RESTLESS_MS: u64 = 5000;
@@ -304,7 +307,11 @@ impl Run {
 
     fn await_silence(&mut self, silence_ms: u64) -> Result<(), Stuck> {
         let mut since_ms = now_ms();
-        self.until("the last answers and deliveries", RECOVERY_MS / 3, |run| {
+        let stream = self.cluster.history.stream.as_ref();
+        let round_trips = ROUND_TRIPS_PER_JOB * stream.map_or(0, |it| it.next() - 1);
+        let limit_ms =
+            RECOVERY_MS / 3 + round_trips * self.cluster.network.distance().round_trip_ms;
+        self.until("the last answers and deliveries", limit_ms, |run| {
             let accounts = &run.cluster.history.accounts;
             let is_expected = |client: &&Client| {
                 accounts
