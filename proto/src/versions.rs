@@ -121,7 +121,8 @@ pub const VERSIONS: [Version; 15] = [
                   queues pass on the messages that end connections; traces; readers of streams have memory of their own, \
                   and groups know their members' rights; roles limit sessions, subscriptions, delayed messages and groups; \
                   nodes test connectors for each other; single dead letters; inbound connectors keep a bookmark; \
-                  a user keeps its old password for a while; a batch says whether its publishers are patient",
+                  a user keeps its old password for a while; a batch says whether its publishers are patient; \
+                  the first members of a cluster record the version that they all speak",
     },
 ];
 

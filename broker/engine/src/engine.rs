@@ -11,7 +11,6 @@ use crate::{
     link::{self, Links},
     metrics::{counters::Counters, gauges::Gauges, not_retained::NotRetainedLog},
     proposer::Proposer,
-    protocol::Protocol,
     router::{PendingSubscriptions, Resolver},
     shard::event_loop::mailbox::Mailbox,
     table_observer::Observed,
@@ -44,8 +43,6 @@ pub struct Engine {
     pub proposer: Proposer,
     /// What its events have changed on this node.
     pub observed: Observed,
-    /// The steps of the protocol that the cluster uses.
-    pub(crate) protocol: Arc<Protocol>,
     /// Limits and checks for new connections.
     pub entrance: Entrance,
     /// Readers, counts and the index of the streams.
@@ -154,7 +151,6 @@ impl Engine {
             cluster_port: self.cluster_port.clone(),
             links: self.links.clone(),
             moves: self.observed.moves.clone(),
-            protocol: self.protocol.clone(),
             stopping: self.stopping.clone(),
             ended: self.ended.clone(),
         })

@@ -28,7 +28,6 @@ pub mod local_client;
 mod metrics;
 mod moves;
 mod proposer;
-mod protocol;
 mod queues;
 mod quic;
 mod router;

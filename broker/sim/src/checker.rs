@@ -119,11 +119,6 @@ impl<'a> Checker<'a> {
         if role.work == Work::ReadLossy || self.history.has_little_room {
             return;
         }
-        // Exception: until a new cluster has settled its protocol, a queue drops messages instead of refusing them.
-        let since_ms = match role.work {
-            Work::ReadRefusing => since_ms.max(self.first_settled_connack_ms(reader)),
-            _ => since_ms,
-        };
         let received: BTreeSet<_> = deliveries.iter().map(|delivery| delivery.item).collect();
         for from in self
             .publishers()
@@ -158,13 +153,6 @@ impl<'a> Checker<'a> {
                 }
             }
         }
-    }
-
-    fn first_settled_connack_ms(&self, client: ClientIndex) -> u64 {
-        let mut connections = self.record(client).connections.iter();
-        let first = connections
-            .find(|it| it.is_accepted && Some(it.opened_at_ms) > self.history.settled_at_ms);
-        first.map_or(u64::MAX, |connection| connection.answered_at_ms)
     }
 
     /// The acknowledged messages that were first sent after this time, and that the reader must get.
@@ -310,12 +298,7 @@ impl<'a> Checker<'a> {
                     .get(&from)
                     .is_some_and(|latest| self.sent(from, *latest).connection > number),
             };
-            // Exception: a new cluster orders the connections of a client only when its protocol is settled.
-            let (from, connection) = match item {
-                Item::Message(from, number) => (from, self.sent(from, number).connection),
-                Item::Will(from, number) => (from, number),
-            };
-            if is_late && self.history.is_ordered(from, connection) {
+            if is_late {
                 self.report("G6", reader, "has, behind a newer message,", item);
             }
         }

@@ -8,7 +8,7 @@ use crate::{
     network::{self, Network},
     node::{Process, Setup},
 };
-use raftmq_proto::{v1, versions::WITH_HOLDERS};
+use raftmq_proto::{v1, versions::Spoken};
 use raftmq_store::Mode;
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use std::{
@@ -403,8 +403,12 @@ impl Cluster {
         self.history.served(id, now_ms(), "/ready");
         let version =
             |process: &Process| process.ask(|engine| engine.store.table().read().protocol_in_use());
-        if self.process(id).and_then(version) >= Some(WITH_HOLDERS) {
-            self.history.settled_at_ms.get_or_insert(now_ms());
+        if let Some(version) = self.process(id).and_then(version)
+            && version < Spoken::OWN.newest
+        {
+            self.history.violation(format!(
+                "G9: node {id} serves by the rules of protocol version {version}"
+            ));
         }
     }
 

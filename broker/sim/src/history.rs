@@ -228,8 +228,6 @@ pub struct History {
     pub has_lacked_space: bool,
     /// Any queue may have dropped messages.
     pub has_little_room: bool,
-    /// A time at which the new cluster had begun to use the protocol that orders connections and moves, and lets queues refuse.
-    pub settled_at_ms: Option<u64>,
     /// The time of the latest delivery.
     pub delivered_at_ms: u64,
     /// For each node, the time of sending the latest message that it has acknowledged.
@@ -268,13 +266,6 @@ impl History {
     pub fn violation(&mut self, text: String) {
         tracing::error!("{text}");
         self.violations.push(format!("{text} (at {} ms)", now_ms()));
-    }
-
-    /// Whether the cluster keeps the output of this connection before that of the client's next one. A new cluster
-    /// does so only when its protocol is settled.
-    pub fn is_ordered(&self, client: ClientIndex, connection: u32) -> bool {
-        let opened_at_ms = self.clients[&client].connections[connection as usize].opened_at_ms;
-        Some(opened_at_ms) > self.settled_at_ms
     }
 
     /// The node has no contact with a majority during this time.

@@ -48,7 +48,7 @@ impl RetainedWatch {
                     [number, before].map(|number| &history.clients[&from].sent[number as usize]);
                 // Exception: a persistent session repeats all its unacknowledged messages.
                 let is_repeat = old.is_repeated && new.is_repeated;
-                if number < before && !is_repeat && history.is_ordered(from, old.connection) {
+                if number < before && !is_repeat {
                     history.violation(format!(
                         "G6: on node {id}, {number} has replaced {before} as {topic}"
                     ));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use raftmq_platform::clock::steady_ms;
 use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1::{self as proto, Op, op::Kind};
+use raftmq_proto::versions::WITH_PUBLISHER_EPOCHS;
 
 use crate::commands::batcher::ProposalQueue;
 use crate::liveness::live_nodes::{Life, LivesView};
@@ -23,14 +24,15 @@ pub(crate) struct LifeCycle {
 }
 
 impl LifeCycle {
-    /// Runs as long as the store. `formed` resolves when the node is part of a cluster. A life begins only after
-    /// `catch_up` has confirmed that both groups are up to date, so the table shows all earlier lives.
+    /// Runs as long as the store. `formed` resolves when the node is part of a cluster, to the protocol version of its
+    /// founders. A life begins only after `catch_up` has confirmed that both groups are up to date, so the table shows
+    /// all earlier lives.
     pub(crate) async fn run<C: Future<Output = bool>>(
         self,
-        formed: impl Future<Output = ()>,
+        formed: impl Future<Output = u32>,
         mut catch_up: impl FnMut() -> C,
     ) {
-        formed.await;
+        let founding_version = formed.await;
         let mut lives = self.lives.subscribe();
         let mut has_caught_up = false;
         while !self.local.is_leaving() && self.failure.reason().is_none() {
@@ -57,7 +59,7 @@ impl LifeCycle {
                 has_caught_up = catch_up().await;
                 continue;
             }
-            if let Err(error) = self.announce(known).await {
+            if let Err(error) = self.announce(known, founding_version).await {
                 self.failure
                     .set(&format!("the identity cannot be written: {error}"));
                 return;
@@ -65,7 +67,7 @@ impl LifeCycle {
         }
     }
 
-    async fn announce(&self, known: Option<Life>) -> std::io::Result<()> {
+    async fn announce(&self, known: Option<Life>, founding_version: u32) -> std::io::Result<()> {
         // Declared down, or the directory was restored from an old copy.
         if let Some(life) = known.filter(|life| life.incarnation >= self.local.incarnation()) {
             // The new incarnation is flushed, and a slow disk must not delay this thread's heartbeats.
@@ -75,11 +77,21 @@ impl LifeCycle {
             tracing::debug!(incarnation, "this node begins a new life");
         }
         self.local.announces();
-        let announced = self
-            .queue
-            .propose(self.announcement(), self.local.incarnation());
-        let _ = tokio::time::timeout(RETRY, announced).await;
+        let mut ops = vec![self.announcement()];
+        ops.extend(self.first_protocol(founding_version));
+        let announced = self.queue.propose_all(ops, self.local.incarnation());
+        let _ = tokio::time::timeout(RETRY, announced.outcomes()).await;
         Ok(())
+    }
+
+    /// The command that shares an entry with the first life of a new cluster, so that no client meets older rules. A
+    /// version without new rules is left out: it would only close the way back.
+    fn first_protocol(&self, version: u32) -> Option<Op> {
+        let is_due =
+            version >= WITH_PUBLISHER_EPOCHS && !self.local.peer_versions.is_in_use(version);
+        is_due.then_some(Op {
+            kind: Some(Kind::UseProtocol(proto::UseProtocol { version })),
+        })
     }
 
     fn announcement(&self) -> Op {
@@ -128,7 +140,7 @@ mod tests {
             queue: queue.clone(),
             failure: Failure::new(),
         };
-        let mut task = Box::pin(cycle.run(std::future::ready(()), || std::future::ready(true)));
+        let mut task = Box::pin(cycle.run(std::future::ready(0), || std::future::ready(true)));
         let mut poll_task = || assert!(task.as_mut().now_or_never().is_none());
         let incarnation = local.incarnation();
         let up = Life {

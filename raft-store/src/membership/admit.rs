@@ -219,6 +219,7 @@ impl Members {
             address: address.into(),
             disk_id: reply.disk_id,
             address_is_fixed: true,
+            founding_version: 0,
         };
         tracing::info!(node = reply.node_id, address, "a node joins as a learner");
         let added = self.leader.raft.add_learner(reply.raft_id, member, false);

@@ -251,6 +251,7 @@ impl Forming {
             address: peer.address.clone(),
             disk_id: reply.disk_id,
             address_is_fixed: false,
+            founding_version: reply.newest_version,
         };
         Ok((reply.raft_id, member))
     }
@@ -295,7 +296,13 @@ impl Forming {
         }
     }
 
-    async fn initialize(&self, members: BTreeMap<u64, Member>) {
+    async fn initialize(&self, mut members: BTreeMap<u64, Member>) {
+        // Only now is each member sure to have answered. Each carries the result, because any other can be removed.
+        let spoken = members.values().map(|member| member.founding_version);
+        let common = spoken.min().unwrap_or(0);
+        for member in members.values_mut() {
+            member.founding_version = common;
+        }
         let cluster_id = match self.local.cluster_id() {
             Some(cluster_id) => cluster_id.to_owned(),
             None => uuid::Uuid::new_v4().to_string(),

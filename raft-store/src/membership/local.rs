@@ -240,6 +240,7 @@ impl LocalNode {
             address: self.address.clone(),
             disk_id: self.disk_id.clone(),
             address_is_fixed: false,
+            founding_version: self.peer_versions.own().newest_version,
         }
     }
 

@@ -50,6 +50,12 @@ impl PeerVersions {
         self.in_use.fetch_max(version, Ordering::Relaxed);
     }
 
+    /// Whether the cluster has begun to use this version. Unlike the table, this needs no lock.
+    #[inline]
+    pub(crate) fn is_in_use(&self, version: u32) -> bool {
+        self.in_use.load(Ordering::Relaxed) >= version
+    }
+
     /// Checks that this node can read commands and snapshots of this version.
     pub(crate) fn understands(&self, version: u32) -> Result<(), String> {
         if version <= self.own.versions.newest {

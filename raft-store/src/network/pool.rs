@@ -144,6 +144,7 @@ mod tests {
             address: "first:1".into(),
             disk_id: "disk".into(),
             address_is_fixed: false,
+            founding_version: 0,
         };
         assert_eq!(pool.address_of(&member), "listed:1");
         (member.address, member.address_is_fixed) = ("given:1".into(), true);

@@ -215,6 +215,7 @@ impl ServiceParts {
         Ok(proto::HelloReply {
             wanted_hash,
             is_drained,
+            newest_version: local.peer_versions.own().newest_version,
             cluster_id: local.cluster_id().unwrap_or_default().to_owned(),
             raft_id: local.raft_id,
             node_id: local.node_id,

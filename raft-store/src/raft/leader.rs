@@ -165,6 +165,13 @@ impl LeaderLink {
         Arc::clone(&self.raft.server_metrics().borrow().membership_config)
     }
 
+    /// See [`Member::founding_version`].
+    pub(crate) fn founding_version(&self) -> u32 {
+        let stored = self.membership();
+        let versions = stored.nodes().map(|(_, member)| member.founding_version);
+        versions.max().unwrap_or(0)
+    }
+
     pub(crate) fn is_voter(&self, raft_id: u64) -> bool {
         self.membership().voter_ids().any(|id| id == raft_id)
     }

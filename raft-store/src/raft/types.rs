@@ -57,6 +57,8 @@ pub(crate) struct Member {
     pub(crate) disk_id: String,
     /// Whether an operator set the address at run time. It then overrides the configured lists of peers.
     pub(crate) address_is_fixed: bool,
+    /// The newest protocol version that all first members of the cluster spoke. 0: unknown, or this one joined later.
+    pub(crate) founding_version: u32,
 }
 
 // openraft asks for serde, although entries are stored and sent as protobuf (`wire`).

@@ -101,6 +101,7 @@ fn member_to_proto(raft_id: u64, member: &Member) -> proto::RaftMember {
         address: member.address.clone(),
         disk_id: member.disk_id.clone(),
         address_is_fixed: member.address_is_fixed,
+        founding_version: member.founding_version,
     }
 }
 
@@ -128,6 +129,7 @@ fn member_from_proto(member: proto::RaftMember) -> Member {
         address: member.address,
         disk_id: member.disk_id,
         address_is_fixed: member.address_is_fixed,
+        founding_version: member.founding_version,
     }
 }
 
@@ -211,6 +213,7 @@ mod tests {
             address: format!("host-{node_id}:7000"),
             disk_id: format!("disk-{node_id}"),
             address_is_fixed: node_id.is_multiple_of(2),
+            founding_version: 15,
         }
     }
 

@@ -169,6 +169,7 @@ fn member(identity: &Identity, replayed: &Replayed) -> Member {
         address: known.map(|known| known.address.clone()).unwrap_or_default(),
         disk_id: identity.disk_id.clone(),
         address_is_fixed: false,
+        founding_version: 0,
     }
 }
 

@@ -6,9 +6,15 @@ use super::Store;
 use crate::table::Outcome;
 
 impl Store {
+    /// Whether the cluster uses at least this version, which is then final. The caller may hold the table's lock.
+    #[inline]
+    pub fn uses_protocol(&self, version: u32) -> bool {
+        self.inner.local.peer_versions.is_in_use(version)
+    }
+
     /// Makes the cluster use at least this version for good. Call it before proposing a command of that version.
     ///
-    /// It takes the highest version that all members speak. If a node failed between two steps, a new cluster would run
+    /// It takes the highest version that all members speak. If a node failed between two steps, the cluster would run
     /// without the later rules until that node returns.
     ///
     /// # Errors

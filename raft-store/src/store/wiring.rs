@@ -327,10 +327,12 @@ impl Parts {
             fence: Arc::clone(&self.followers.fence),
         });
         let time = Arc::clone(&self.time);
+        let leader = self.table.leader.clone();
         let formed = async move {
             let _ = formed.wait_for(|state| *state == Formation::Formed).await;
             // The announcement ends the connections of the earlier life, whose expiry counts from its time.
             time.known().await;
+            leader.founding_version()
         };
         let catch_up = CatchUp {
             table: self.table.clone(),

@@ -10,7 +10,7 @@ use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use crate::harness::{Cluster, TestResult, until};
+use crate::harness::{Cluster, Condition, TestResult, until};
 
 /// Errors in the logs of all nodes of this process.
 static ERRORS: Mutex<Vec<String>> = Mutex::new(Vec::new());
@@ -89,6 +89,30 @@ async fn nodes_with_a_common_version_form_a_cluster_and_both_know_the_version() 
             versions.common(there).filter(|version| *version == 2)
         })
         .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_cluster_serves_with_the_version_of_all_founders_though_one_is_never_up() -> TestResult
+{
+    let Spoken { oldest, newest } = Spoken::OWN;
+    for (of_third, expected) in [(newest, newest), (newest - 1, newest - 1), (5, 0)] {
+        let mut cluster = Cluster::new(3).await?;
+        cluster.protocol.insert(3, spoken(oldest, of_third));
+        // Node 3 answers node 1, but cannot announce its life.
+        cluster.set_all(|(from, _)| from == 3, Condition::Cut);
+        for id in 1..=3 {
+            cluster.start(id).await?;
+        }
+        let in_use = until("the first node is up", || async {
+            let table = cluster.store(2).table().read();
+            table.nodes().next().map(|_| table.protocol_in_use())
+        })
+        .await?;
+        assert_eq!(in_use, expected, "node 3 speaks {of_third}");
+        cluster.heal_all();
+        cluster.all_serve().await?;
     }
     Ok(())
 }

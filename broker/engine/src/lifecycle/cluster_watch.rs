@@ -2,14 +2,8 @@
 
 use crate::engine::Engine;
 use raftmq_platform::clock::until_tick;
-use raftmq_proto::versions::{
-    WITH_ACCOUNTS, WITH_BUDGETS, WITH_CALENDAR, WITH_CONNECTORS, WITH_HOLDERS, WITH_MISSED_JOBS,
-    WITH_PUBLISHER_EPOCHS, WITH_SLICES, WITH_STREAMS, WITH_USER_GUARDS,
-};
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use raftmq_proto::versions::{Spoken, WITH_PUBLISHER_EPOCHS};
+use std::{sync::Arc, time::Duration};
 
 /// Polling interval for the current leader.
 const LEADER_POLL: Duration = Duration::from_millis(100);
@@ -31,7 +25,7 @@ pub(super) async fn tell_leader(engine: Arc<Engine>) {
     }
 }
 
-/// Makes the cluster use each version that changes the meaning of commands or records, as soon as all members speak it.
+/// Makes the cluster use each version with new rules, as soon as all members speak it.
 pub(super) async fn raise_protocol(engine: Arc<Engine>) {
     let store = &engine.store;
     let raise_to = async |version: u32| {
@@ -43,22 +37,9 @@ pub(super) async fn raise_protocol(engine: Arc<Engine>) {
         }
     };
     let raising = async {
-        raise_to(WITH_PUBLISHER_EPOCHS).await;
-        engine
-            .protocol
-            .names_publishers
-            .store(true, Ordering::Relaxed);
-        raise_to(WITH_BUDGETS).await;
-        engine.protocol.uses_budgets.store(true, Ordering::Relaxed);
-        raise_to(WITH_USER_GUARDS).await;
-        raise_to(WITH_ACCOUNTS).await;
-        raise_to(WITH_STREAMS).await;
-        raise_to(WITH_CONNECTORS).await;
-        raise_to(WITH_SLICES).await;
-        raise_to(WITH_MISSED_JOBS).await;
-        raise_to(WITH_HOLDERS).await;
-        engine.protocol.names_holders.store(true, Ordering::Relaxed);
-        raise_to(WITH_CALENDAR).await;
+        for version in WITH_PUBLISHER_EPOCHS..=Spoken::OWN.newest {
+            raise_to(version).await;
+        }
         let version = store.table().read().protocol_in_use();
         tracing::info!(
             version,

@@ -119,7 +119,6 @@ impl Lifecycle {
                 memory: Arc::new(Account::new(budget.stage_bytes(COMMANDS_BYTES_MAX))),
             },
             observed,
-            protocol: Arc::default(),
             entrance: Entrance {
                 admission: ConnectionLimit::new(connections_max(config)),
                 gates: Gates::new(shards),

@@ -14,7 +14,7 @@ use crate::{
 };
 use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::publication::{FrameError, FrameSeries, Origin};
-use raftmq_proto::v1;
+use raftmq_proto::{v1, versions::WITH_PUBLISHER_EPOCHS};
 use std::sync::{Arc, atomic::Ordering};
 
 /// The distribution of one stream.
@@ -56,7 +56,7 @@ impl Distribution {
             // An older node claims a session without waiting for the links, so even timely messages would seem late.
             let may_be_late = batch.owned_at > 0
                 && self.host.moves.has_any_after(batch.owned_at)
-                && self.host.protocol.names_publishers();
+                && self.host.store.uses_protocol(WITH_PUBLISHER_EPOCHS);
             let frames = match may_be_late {
                 true => {
                     timely = self.drop_late(batch)?;

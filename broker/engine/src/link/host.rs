@@ -1,7 +1,7 @@
 //! What the links need from the rest of their node.
 
 use super::{BatchGate, Links};
-use crate::{cluster_port::ClusterPort, moves::Moves, protocol::Protocol, visit_budget::Budget};
+use crate::{cluster_port::ClusterPort, moves::Moves, visit_budget::Budget};
 use futures::future::BoxFuture;
 use raftmq_proto::v1;
 use raftmq_store::Store;
@@ -39,7 +39,6 @@ pub(crate) struct Host {
     pub cluster_port: Arc<ClusterPort>,
     pub links: Arc<Links>,
     pub moves: Arc<Moves>,
-    pub protocol: Arc<Protocol>,
     pub stopping: watch::Receiver<bool>,
     pub ended: watch::Receiver<bool>,
 }

@@ -6,31 +6,22 @@ use raftmq_mqtt::session::{OutboundLimits, QueueDrop};
 use raftmq_net::engine_settings::EngineSettings;
 use raftmq_proto::versions::WITH_BUDGETS;
 use raftmq_store::queues::{DropPolicy, Growth, QueueLimits, Room, WAITING_MAX_BEFORE_AUTO};
-use std::{sync::atomic::Ordering, time::Duration};
+use std::time::Duration;
 
 // A claim of an earlier protocol version states this number in the place of `auto`.
 const _: () =
     assert!(raftmq_net::engine_settings::AUTO_QUEUE_MESSAGES_MIN == WAITING_MAX_BEFORE_AUTO);
 
-/// A new cluster needs two polls of 100 ms and two commits to set its room.
+/// A new cluster needs one commit to set its room.
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(2);
 const ROOM_POLL: Duration = Duration::from_millis(10);
 
 /// Holds the first persistent sessions of a new cluster until the queues know their room. They would otherwise drop
-/// messages by the rules of the earlier protocol. A process waits once, and not if a member is older or down.
+/// messages by the rules of the earlier protocol. A process waits once, and not while that protocol is in use.
 pub(crate) async fn await_room(engine: &Engine) {
     let store = &engine.store;
-    let is_expected = || {
-        let versions = store.peer_versions();
-        let may_speak = |node: u64| {
-            let is_up = store.table().read().is_node_up(node.into());
-            is_up && versions.common(node).is_none_or(|it| it >= WITH_BUDGETS)
-        };
-        let is_set = store.queues().read().room().is_some();
-        !is_set
-            && versions.own().newest_version >= WITH_BUDGETS
-            && store.members().into_keys().all(may_speak)
-    };
+    let is_expected =
+        || store.uses_protocol(WITH_BUDGETS) && store.queues().read().room().is_none();
     let waiting = async {
         while is_expected() {
             engine.queue_duties.wake();
@@ -51,7 +42,7 @@ pub(crate) fn queue_limits(
     limits: OutboundLimits,
     window: u16,
 ) -> QueueLimits {
-    let is_stated = engine.protocol.uses_budgets();
+    let is_stated = engine.store.uses_protocol(WITH_BUDGETS);
     QueueLimits {
         waiting_max: limits.queue_messages_max,
         window,
@@ -68,17 +59,6 @@ pub(crate) fn queue_limits(
     }
 }
 
-/// Sets `Protocol::uses_budgets` as soon as the table allows it. Its task only polls, and a client of a new cluster can
-/// be faster. The caller must not hold the table's lock.
-pub(crate) fn notice_protocol(engine: &Engine) -> bool {
-    let is_used = engine.store.table().read().protocol_in_use() >= WITH_BUDGETS;
-    engine
-        .protocol
-        .uses_budgets
-        .fetch_or(is_used, Ordering::Relaxed);
-    is_used
-}
-
 /// The room that this node sets while it leads; `None` while an earlier protocol version is in use.
 pub(super) fn room(engine: &Engine) -> Option<Room> {
     let own = engine.settings.outbound_limits;
@@ -91,7 +71,7 @@ pub(super) fn room(engine: &Engine) -> Option<Room> {
         WAITING_MAX_BEFORE_AUTO => own.grows,
         _ => listeners.any(|limits| limits.grows),
     };
-    notice_protocol(engine).then(|| Room {
+    engine.store.uses_protocol(WITH_BUDGETS).then(|| Room {
         bytes: engine.budget.of(Part::Queues).limit_bytes(),
         grows,
         refuses: engine.settings.refuses_when_full,

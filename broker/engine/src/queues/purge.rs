@@ -1,6 +1,7 @@
 //! Empties the queue of a persistent session for an operator. The session and its subscriptions stay.
 
 use crate::engine::Engine;
+use raftmq_proto::versions::WITH_BUDGETS;
 use raftmq_store::{
     Urgency,
     queues::{Record, Records},
@@ -39,7 +40,7 @@ pub async fn purge(engine: &Engine, client_id: &str) -> Result<u64, PurgeError> 
     let log = engine.store.queues();
     let last = log.read().queue(session).map(|queue| queue.last_number());
     let last = last.ok_or(PurgeError::NoQueue)?;
-    if !engine.protocol.uses_budgets() {
+    if !engine.store.uses_protocol(WITH_BUDGETS) {
         return Err(PurgeError::NotUpgraded);
     }
     let (mut removed, mut upto) = (0, 0);

@@ -136,7 +136,7 @@ impl StreamChecker<'_, '_> {
 
     /// No message is in the stream twice, although refused, or behind a newer one.
     fn content(&mut self) {
-        let (history, roles) = (self.checker.history, self.checker.roles);
+        let roles = self.checker.roles;
         let (mut seen, mut latest) = (BTreeSet::new(), BTreeMap::new());
         for (sequence, item) in self.items.clone() {
             let is_new = seen.insert(item);
@@ -155,7 +155,7 @@ impl StreamChecker<'_, '_> {
                         && (self.checker.may_have_refused()
                             || sent.at_ms <= self.stream.created_at_ms()
                             || self.items.len() as u64 + 1 < self.stream.next());
-                    let is_late = number < *latest && history.is_ordered(from, sent.connection);
+                    let is_late = number < *latest;
                     match () {
                         () if !is_new && !may_repeat => "a repeat",
                         () if is_new && is_late && !may_be_late => "behind a newer message",

@@ -174,15 +174,6 @@ async fn a_bound_session_belongs_to_its_user_until_it_ends() {
     assert!(ann.closed().is_none());
     ann.disconnect().await;
     site.by(2, "bob", "device").open().await;
-    for node in site.cluster.nodes() {
-        eventually("the newest protocol is in use", SOON, async || {
-            let is_settled = node
-                .log_text()
-                .contains("the protocol between nodes is settled");
-            is_settled.then_some(()).ok_or_else(String::new)
-        })
-        .await;
-    }
     // Two nodes that both see no session: only the table can decide.
     for round in 0..20 {
         let id = format!("race-{round}");

@@ -5,25 +5,15 @@ use std::time::Duration;
 use raftmq_cluster_tests::{Client, Cluster, LinkState, SOON, START, Setup, Will, eventually};
 use serde_json::Value;
 
-/// The cluster raises its protocol version a moment after its first start.
-async fn settled(setup: Setup) -> Cluster {
+async fn linked(setup: Setup) -> Cluster {
     let cluster = setup.start().await;
-    for node in cluster.nodes() {
-        eventually("the protocol is settled", START, async || {
-            let log = node.log_text();
-            log.contains("the protocol between nodes is settled")
-                .then_some(())
-                .ok_or(log)
-        })
-        .await;
-    }
     cluster.links_up().await;
     cluster
 }
 
 /// The leader and two followers. No node is declared down because the machine is busy.
 async fn patient_cluster(setup: Setup) -> (Cluster, [u64; 3]) {
-    let cluster = settled(setup.linked().set("RAFTMQ_CLUSTER_LEASE", "5s")).await;
+    let cluster = linked(setup.linked().set("RAFTMQ_CLUSTER_LEASE", "5s")).await;
     let roles = cluster.roles().await;
     (
         cluster,
@@ -196,7 +186,7 @@ async fn a_client_that_leaves_at_once_for_another_node_loses_nothing_on_a_slow_l
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_wills_of_restarted_nodes_are_retained_before_their_clients_can_return() {
-    let mut cluster = settled(Setup::nodes(3)).await;
+    let mut cluster = linked(Setup::nodes(3)).await;
     let ids = Vec::from_iter((0..12).map(|number| format!("device-{number}")));
     let mut clients = Vec::new();
     for id in &ids {

@@ -149,6 +149,7 @@ mod tests {
             address: "one:5363".into(),
             disk_id: "disk".into(),
             address_is_fixed: true,
+            founding_version: 0,
         };
         let members = BTreeMap::from([(9, member)]);
         let payloads = [

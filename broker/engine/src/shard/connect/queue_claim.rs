@@ -75,7 +75,6 @@ pub(super) async fn claim_queue(
         return Ok(());
     };
     crate::queues::await_room(&engine).await;
-    crate::queues::notice_protocol(&engine);
     let window = request.receive_maximum.min(settings.max_inflight);
     let limits = crate::queues::queue_limits(&engine, settings, settings.outbound_limits, window);
     let quota = quota_records(&engine, client_id, claim);

@@ -17,6 +17,7 @@ use raftmq_mqtt::{
     session::{Delivery, DropReason, Offer, QueuedQos0, Session, Waiting},
 };
 use raftmq_net::connect_request::{DELETION_COPY, RAISED_MESSAGE, is_reserved};
+use raftmq_proto::versions::WITH_HOLDERS;
 use raftmq_store::queues::{Claim, Options, Path, SessionId, Source, Target};
 use raftmq_telemetry::counters::LossReason;
 
@@ -140,7 +141,7 @@ fn has_later_claim(engine: &Engine, claim: Claim) -> bool {
 
 /// The source of QoS 0 messages for this node's offline sessions whose claims are not later than `epoch_max`.
 pub(super) fn holder(epoch_max: u64, engine: &Engine) -> Source {
-    match engine.protocol.names_holders() {
+    match engine.store.uses_protocol(WITH_HOLDERS) {
         true => Source::Holder { epoch_max },
         false => Source::Unchecked,
     }

@@ -57,7 +57,7 @@ use broadcast::OpenBroadcasts;
 use parked::Parked;
 use pending_acks::PendingAcks;
 use raftmq_plugin_api::Extensions;
-use raftmq_proto::v1;
+use raftmq_proto::{v1, versions::WITH_PUBLISHER_EPOCHS};
 use route::{Route, Routes};
 use std::sync::Arc;
 
@@ -108,7 +108,7 @@ impl Publishing<'_> {
     /// The publisher's session, if its commands and records may name its connection.
     #[inline(always)]
     fn named_publisher(&self, client: Option<SessionKey>) -> Option<&SessionEntry> {
-        let key = client.filter(|_| self.engine.protocol.names_publishers())?;
+        let key = client.filter(|_| self.engine.store.uses_protocol(WITH_PUBLISHER_EPOCHS))?;
         self.deliverer.sessions.get(key)
     }
 

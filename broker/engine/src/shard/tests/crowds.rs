@@ -182,8 +182,6 @@ fn a_node_that_knows_only_an_earlier_claim_does_not_queue_qos_0() {
 #[test]
 fn qos_0_messages_that_a_later_claim_has_overtaken_are_counted_as_dropped() {
     let (rig, present) = crowd(0, true);
-    let engine = rig.engine().clone();
-    present.task(|_| async move { until(|| engine.protocol.names_holders()).await });
     turn_on(rig.engine().mailbox_of("sleeper-00"), |shard| {
         let (client_id, mut deliverer) = ("sleeper-00", shard.deliverer());
         let store = &deliverer.engine.store;

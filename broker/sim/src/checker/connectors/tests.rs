@@ -36,7 +36,6 @@ fn row(generation: u64, sequence: u64) -> Row {
 /// Message 2 was sent again, and message 4 waits as a dead letter.
 fn found(change: impl FnOnce(&mut ConnectorHistory)) -> String {
     let mut history = History::default();
-    history.settled_at_ms = Some(0);
     for client in 0..ROLES.len() {
         let connection = Connection {
             opened_at_ms: 2,

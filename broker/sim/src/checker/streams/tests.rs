@@ -37,7 +37,7 @@ fn roles() -> [Role; 5] {
 /// The meter's message `n` is in the stream as `n + 1`, and each reader has all five.
 fn sound() -> History {
     let mut history = History::default();
-    (history.nodes, history.settled_at_ms) = (3, Some(0));
+    history.nodes = 3;
     history.stream = Some(StreamHistory {
         definition: v1::Stream {
             max_bytes: MAX_BYTES,
