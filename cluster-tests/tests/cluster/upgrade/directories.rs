@@ -40,7 +40,10 @@ async fn the_backups_are_imported_without_loss() {
     let files = ["1-sigkill", "3-sigkill", "3-mixed"].map(archives).concat();
     let mut unpacked: Vec<_> = files.iter().map(|file| Archive::open(file)).collect();
     unpacked.retain(|archive| archive.backup().exists());
-    assert!(unpacked.len() >= 2, "127ce49f has two backups");
+    assert!(
+        unpacked.len() >= 4,
+        "127ce49f and 0dd0e25c have two backups each"
+    );
     for archive in unpacked {
         let released: Released = archive.expected();
         let cluster = with_backup(&archive).await;

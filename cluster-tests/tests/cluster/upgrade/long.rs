@@ -35,7 +35,7 @@ enum Program {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_of_34d1315_loses_nothing() {
-    let mut upgrade = Upgrade::from("34d1315").await;
+    let mut upgrade = Upgrade::from("34d1315", "0.2.0").await;
     let mut load = Load::start(&upgrade.cluster).await;
     upgrade.roll(async |_, _| _ = load.flows().await).await;
     load.finish(&upgrade.cluster).await;
@@ -44,7 +44,15 @@ async fn a_cluster_of_34d1315_loses_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_of_127ce49f_with_accounts_streams_and_connectors_loses_nothing() {
-    let mut upgrade = Upgrade::from("127ce49f").await;
+    with_all_features(Upgrade::from("127ce49f", "0.2.0").await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_of_0dd0e25c_with_accounts_streams_and_connectors_loses_nothing() {
+    with_all_features(Upgrade::from("0dd0e25c", "0.3.0").await).await;
+}
+
+async fn with_all_features(mut upgrade: Upgrade) {
     let mut features = Features::add(&upgrade.cluster).await;
     let mut load = Load::start(&upgrade.cluster).await;
     Features::add_readers(&upgrade.cluster, &mut load).await;
@@ -61,13 +69,15 @@ async fn a_cluster_of_127ce49f_with_accounts_streams_and_connectors_loses_nothin
 struct Upgrade {
     cluster: Cluster,
     released: PathBuf,
+    /// The version that the released program reports.
+    version: &'static str,
     /// For each node, the length of its log at its latest start, bytes.
     log_starts: BTreeMap<u64, usize>,
 }
 
 impl Upgrade {
     /// Starts three nodes of this commit.
-    async fn from(commit: &str) -> Self {
+    async fn from(commit: &str, version: &'static str) -> Self {
         let released = released_program(commit);
         // The queue of the offline subscriber must hold the whole run.
         let setup = Setup::nodes(3).set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "1000000");
@@ -81,6 +91,7 @@ impl Upgrade {
         Self {
             cluster,
             released,
+            version,
             log_starts: BTreeMap::new(),
         }
     }
@@ -92,7 +103,7 @@ impl Upgrade {
         for (id, program) in STEPS {
             println!("node {id} gets the program {program:?}");
             if id == 3 {
-                doctor_names_the_last_old_node(cluster).await;
+                doctor_names_the_last_old_node(cluster, self.version).await;
             }
             let exit = cluster.node_mut(id).sigterm_and_wait(START).await;
             assert_eq!(exit.code, Some(0), "node {id}");
@@ -136,11 +147,11 @@ impl Upgrade {
     }
 }
 
-async fn doctor_names_the_last_old_node(cluster: &Cluster) {
+async fn doctor_names_the_last_old_node(cluster: &Cluster, version: &str) {
     let expected = json!([
         {"node_id": 1, "value": TODAY},
         {"node_id": 2, "value": TODAY},
-        {"node_id": 3, "value": "0.2.0"},
+        {"node_id": 3, "value": version},
     ]);
     eventually(
         "the finding version_differs",
