@@ -90,10 +90,9 @@ function legend({ isLost, leader, term }) {
 function sums(live) {
   const { nodes, samples, isLost } = live;
   const now = isLost ? {} : newest(samples);
-  // With unreachable nodes, the totals are lower bounds.
+  // The queues of clean sessions on unreachable nodes are unknown.
   const atLeast = nodes.some((node) => node.error) ? "≥ " : "";
-  const known = (/** @type {string} */ key) => nodes.filter((node) => !node.error && node.stats).map((node) => node.stats[key]);
-  const total = (/** @type {string} */ key) => (known(key).length ? known(key).reduce((sum, value) => sum + value, 0) : null);
+  const total = (/** @type {string} */ key) => live.totals?.[key] ?? null;
   const tile = (/** @type {string} */ title, /** @type {string} */ value, /** @type {string} */ unit = "", /** @type {string} */ href = "") => h("div", {},
     h("dt", {}, href ? h("a", { href }, title) : title), h("dd", {}, value, unit && h("small", {}, unit)));
   // Every node has the replicated queues of all sessions.
@@ -104,10 +103,9 @@ function sums(live) {
     lossTile(live, now),
     tile("Queued", atLeast + count(queued), "", `#/clients${query({ _sort: "-mqueue_len" })}`),
     tile("Connections", count(total("connections.count")), "", `#/clients${query({ connected: true })}`),
-    tile("Sessions", atLeast + count(total("sessions.count")), "", "#/clients"),
-    tile("Subscriptions", atLeast + count(total("subscriptions.count")), "", "#/subscriptions"),
-    // Every node holds all retained messages.
-    tile("Retained", count(known("retained.count").length ? Math.max(...known("retained.count")) : null), "", "#/retained"),
+    tile("Sessions", count(total("sessions.count")), "", "#/clients"),
+    tile("Subscriptions", count(total("subscriptions.count")), "", "#/subscriptions"),
+    tile("Retained", count(total("retained.count")), "", "#/retained"),
   ];
 }
 

@@ -30,6 +30,7 @@ const PATIENCE_MS = 15_000;
  * @property {Service | null} service `null`: not known yet.
  * @property {Stall[]} stalls The consumers that stand still or fall behind.
  * @property {number | null} queued The messages in the replicated queues, which each node knows.
+ * @property {Record<string, number> | null} totals The gauges of the whole cluster.
  * @property {number | null} leader
  * @property {number | null} term
  * @property {number | null} answeredAt When this page's node last answered. Everything here is as old as that.
@@ -39,7 +40,7 @@ const PATIENCE_MS = 15_000;
  */
 
 /** @type {Live} */
-export const live = { nodes: [], service: null, stalls: [], queued: null, leader: null, term: null, answeredAt: null, isLost: false, problem: null, samples: [] };
+export const live = { nodes: [], service: null, stalls: [], queued: null, totals: null, leader: null, term: null, answeredAt: null, isLost: false, problem: null, samples: [] };
 
 /**
  * The stream that a stalled consumer reads, if it is a reader or a group.
@@ -88,7 +89,7 @@ async function recall() {
 const known = [];
 
 async function poll() {
-  const questions = ["/cluster", "/nodes", "/stats", "/metrics"];
+  const questions = ["/cluster", "/nodes", "/stats", "/metrics", "/stats/sum"];
   const answers = await Promise.allSettled(questions.map((path) => ask(path, { patience: PATIENCE_MS })));
   const errors = answers.flatMap((answer) => (answer.status === "rejected" ? [answer.reason] : []));
   // HTTP errors count too: a load balancer without a serving node responds itself.
@@ -101,6 +102,7 @@ async function poll() {
   live.service = known[0] ? known[0].service : null;
   live.stalls = known[0]?.stalls ?? [];
   live.queued = known[0]?.queues?.messages ?? null;
+  live.totals = known[4]?.stats ?? null;
   // Without a majority, the last leader still believes that it leads.
   live.leader = live.service?.available ? known[0].leader_id : null;
   live.term = known[0]?.term ?? null;

@@ -43,6 +43,8 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn nodes(&self) -> Vec<KnownNode>;
     /// The sizes and last changes of the lists.
     fn lists(&self) -> Lists;
+    /// The number of messages that wait in the queues of all offline sessions.
+    fn queued_for_offline(&self) -> u64;
     /// The number of subscriptions in a scope.
     fn subscription_count(&self, scope: &SubscriptionScope) -> usize;
     /// One client's session.

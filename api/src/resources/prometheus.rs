@@ -152,6 +152,7 @@ async fn all(State(api): State<Api>) -> Response {
             }
         }
     }
+    super::stats::count_replicated(&api, &mut together.stats);
     together.tell(&mut exposition, "all");
     tell_findings(&mut exposition, &api);
     tell_accounts(&mut exposition, &api);
@@ -183,7 +184,7 @@ async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Res
 }
 
 async fn sum(State(api): State<Api>) -> Response {
-    let (mut stats, mut metrics) = (Stats::default(), Metrics::default());
+    let mut metrics = Metrics::default();
     let (mut nodes, mut up, mut ready) = (0, 0, 0);
     let mut qualifiers = Qualifiers::default();
     let mut together = Series::default();
@@ -195,7 +196,6 @@ async fn sum(State(api): State<Api>) -> Response {
         };
         up += 1;
         ready += u32::from(told.vitals.not_ready.is_empty());
-        stats.add(&told.stats);
         metrics.add(&told.metrics);
         together.add(&told.machine, &told.stats, &told.metrics);
     }
@@ -207,7 +207,8 @@ async fn sum(State(api): State<Api>) -> Response {
     ] {
         exposition.gauge(name, help, Vec::new(), f64::from(count));
     }
-    tell_stats(&mut exposition, &Vec::new(), &stats);
+    super::stats::count_replicated(&api, &mut together.stats);
+    tell_stats(&mut exposition, &Vec::new(), &together.stats);
     tell_metrics(&mut exposition, &Vec::new(), &metrics);
     together.tell(&mut exposition, "all");
     qualifiers.attach(answer(exposition))

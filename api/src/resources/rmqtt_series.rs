@@ -19,7 +19,7 @@ pub(super) struct Series {
     /// Nodes that answer.
     running: u32,
     machine: Machine,
-    stats: Stats,
+    pub(super) stats: Stats,
     metrics: Metrics,
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::extract::State;
 use axum::response::Response;
 use raftmq_api_types::{NodeStats, Row, StatsNode};
-use raftmq_telemetry::counters::Stats;
+use raftmq_telemetry::counters::{Stat, Stats};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -179,5 +179,20 @@ async fn sum(State(api): State<Api>) -> Response {
             },
         );
     }
+    count_replicated(&api, &mut sum.stats);
     qualifiers.attach(reply::json(&sum))
+}
+
+/// Corrects the sum of the nodes' gauges by this node's replicated state, from which the lists come, too. Without a
+/// quorum no node is declared down, so no other node counts the sessions of a silent one.
+pub(super) fn count_replicated(api: &Api, sum: &mut Stats) {
+    let lists = api.replicated().lists();
+    sum.set(Stat::Sessions, lists.sessions as u64);
+    sum.set(Stat::Subscriptions, lists.subscriptions as u64);
+    sum.set(Stat::SubscriptionsShared, lists.shared_subscriptions as u64);
+    let reported = sum.count[Stat::MessageQueues as usize];
+    sum.set(
+        Stat::MessageQueues,
+        reported.max(api.replicated().queued_for_offline()),
+    );
 }

@@ -76,6 +76,7 @@ async fn sums_cover_reachable_nodes_and_name_the_others() {
     let stats = stats.json();
     assert_eq!(stats["stats"]["connections.count"], 4);
     assert_eq!(stats["stats"]["routes.count"], 7);
+    assert_eq!(stats["stats"]["sessions.count"], 5, "also those of 3 and 4");
     assert_eq!(stats["nodes"]["2"]["status"], "Running");
     assert!(stats["nodes"]["3"]["error"].is_string());
 }

@@ -132,14 +132,24 @@ impl ReplicatedView for View {
     }
     fn lists(&self) -> Lists {
         let sessions = self.sessions.lock().unwrap().len();
+        let subscriptions = self.subscriptions.values().flatten();
         Lists {
             sessions,
+            subscriptions: subscriptions.clone().count(),
+            shared_subscriptions: subscriptions
+                .filter(|(_, share, ..)| share.is_some())
+                .count(),
             routes: self.routes().len(),
             bans: self.bans.lock().unwrap().len(),
             // Requests can only delete messages.
             retained_changed_at: u64::MAX - self.retained.lock().unwrap().len() as u64,
             delayed_changed_at: 0,
         }
+    }
+    fn queued_for_offline(&self) -> u64 {
+        let sessions = self.sessions.lock().unwrap();
+        let offline = sessions.values().filter(|session| !session.row.connected);
+        offline.map(|session| session.row.queue).sum()
     }
     fn subscription_count(&self, scope: &SubscriptionScope) -> usize {
         self.subscriptions_in(scope).len()

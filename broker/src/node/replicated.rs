@@ -109,6 +109,15 @@ impl ReplicatedView for TableView {
         self.engine.store.table().read().lists()
     }
 
+    fn queued_for_offline(&self) -> u64 {
+        self.engine
+            .store
+            .queues()
+            .read()
+            .offline_on(|_| true)
+            .waiting
+    }
+
     fn subscription_count(&self, scope: &SubscriptionScope) -> usize {
         let table = self.engine.store.table().read();
         table.subscriptions_counted(listing::scope(scope))
@@ -179,20 +188,12 @@ impl ReplicatedView for TableView {
         after: Option<&(String, u64)>,
         count: usize,
     ) -> Vec<(String, u64)> {
-        let mut after = after.map(|(filter, node)| (Arc::<str>::from(&**filter), (*node).into()));
-        let mut routes = Vec::new();
-        loop {
-            let from = after.as_ref().map(|(filter, node)| (&**filter, *node));
-            let table = self.engine.store.table().read();
-            let (found, next) = table.routes_listed(direction, from, count - routes.len());
-            drop(table);
-            let found = found.into_iter();
-            routes.extend(found.map(|(filter, node)| (filter.to_string(), u64::from(node))));
-            if next.is_none() {
-                return routes;
-            }
-            after = next;
-        }
+        let after = after.map(|(filter, node)| (filter.as_str(), (*node).into()));
+        let table = self.engine.store.table().read();
+        let routes = table.routes_from(direction, after).take(count);
+        routes
+            .map(|(filter, node)| (filter.to_string(), node.into()))
+            .collect()
     }
 
     fn routes_matching(

@@ -157,7 +157,7 @@ fn filter_of(key: ReaderKey<'_>) -> &str {
     filter
 }
 
-/// The filters that connected clients have for a stream, each with its part behind the stream's name.
+/// The filters that clients have for a stream, each with its part behind the stream's name.
 fn subscribed_filters(table: &Table, stream: StreamId) -> Vec<(Arc<str>, String)> {
     let Some(name) = table.stream_by_id(stream).map(|it| it.name.as_str()) else {
         return Vec::new();

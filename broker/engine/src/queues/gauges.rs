@@ -37,12 +37,7 @@ impl OfflineWatch {
 /// Updates the gauges. Both states are locked meanwhile, so concurrent callers find the same values.
 pub fn count_offline(engine: &Engine, queues: &Queues) {
     let table = engine.store.table().read();
-    let up = table.nodes().filter(|(_, node)| node.is_up);
-    let is_lowest = up.map(|(id, _)| u64::from(id)).min() == Some(engine.node_id);
-    let is_counted = |node: u64| match table.is_node_up(node.into()) {
-        true => node == engine.node_id,
-        false => is_lowest,
-    };
+    let is_counted = |node: u64| u64::from(table.counting_node(node.into())) == engine.node_id;
     let all = queues.offline_on(is_counted);
     let of_others = queues.offline_on(|node| node != engine.node_id && is_counted(node));
     for (stat, value) in [

@@ -66,10 +66,6 @@ impl Table {
             owns_content: false,
         }
     }
-
-    pub(super) fn sessions_on(&self, node: NodeId) -> usize {
-        self.sessions.on_node(node)
-    }
 }
 
 impl Run<'_> {

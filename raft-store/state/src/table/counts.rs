@@ -3,15 +3,15 @@ use super::{NodeId, Table};
 /// Sizes of the table's collections, for one node and for the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Sessions of the node.
+    /// The sessions that the node [counts](Table::counting_node).
     pub sessions: usize,
-    /// Subscriptions of the node's sessions, shared ones included.
+    /// Subscriptions of these sessions, shared ones included.
     pub subscriptions: usize,
-    /// Shared subscriptions of the node's sessions.
+    /// Shared subscriptions of these sessions.
     pub shared_subscriptions: usize,
     /// Distinct topic filters in the cluster.
     pub topics: usize,
-    /// (topic filter, node) pairs in the cluster, counting only nodes that are up.
+    /// (topic filter, node) pairs in the cluster.
     pub routes: usize,
     /// Retained messages in the cluster.
     pub retained: usize,
@@ -24,6 +24,10 @@ pub struct Counts {
 pub struct Lists {
     /// Sessions of all nodes.
     pub sessions: usize,
+    /// Subscriptions of all nodes, shared ones included.
+    pub subscriptions: usize,
+    /// Shared subscriptions of all nodes.
+    pub shared_subscriptions: usize,
     /// See [`Counts::routes`].
     pub routes: usize,
     /// Bans.
@@ -37,32 +41,54 @@ pub struct Lists {
 impl Table {
     /// The sizes and last changes of the lists.
     pub fn lists(&self) -> Lists {
+        let all = self.counts_on(|_| true);
         Lists {
-            sessions: self.sessions.len(),
-            routes: self.route_count(),
+            sessions: all.sessions,
+            subscriptions: all.subscriptions,
+            shared_subscriptions: all.shared_subscriptions,
+            routes: all.routes,
             bans: self.bans.len(),
             retained_changed_at: self.retained.changed_at.unwrap_or(self.applied_index),
             delayed_changed_at: self.delayed.changed_at.unwrap_or(self.applied_index),
         }
     }
 
-    fn route_count(&self) -> usize {
-        let up = self.nodes.iter().filter(|(_, entry)| entry.is_up);
-        up.map(|(id, _)| self.subscribers.numbers(*id).routes).sum()
+    /// The node whose gauges count the sessions of `owner`. While `owner` is down or removed, that is the lowest node
+    /// that is up. So the gauges of the running nodes add up to the whole cluster.
+    pub fn counting_node(&self, owner: NodeId) -> NodeId {
+        if self.is_node_up(owner) {
+            return owner;
+        }
+        let lowest_up = self.nodes().find(|(_, entry)| entry.is_up);
+        lowest_up.map_or(owner, |(node, _)| node)
     }
 
     /// The counts for `node` and for the cluster.
     pub fn counts(&self, node: NodeId) -> Counts {
-        let own = self.subscribers.numbers(node);
-        Counts {
-            sessions: self.sessions_on(node),
-            subscriptions: own.subscriptions,
-            shared_subscriptions: own.shared,
+        self.counts_on(|owner| self.counting_node(owner) == node)
+    }
+
+    /// The counts for the sessions whose owner is selected, and for the cluster.
+    pub fn counts_on(&self, is_selected: impl Fn(NodeId) -> bool) -> Counts {
+        let selected = self
+            .sessions
+            .on_nodes()
+            .filter(|(owner, _)| is_selected(*owner));
+        let mut counts = Counts {
+            sessions: selected.map(|(_, count)| count).sum(),
             topics: self.subscribers.filters(),
-            routes: self.route_count(),
             retained: self.retained.len(),
             delayed: self.delayed.len(),
+            ..Counts::default()
+        };
+        for (owner, numbers) in self.subscribers.numbers() {
+            counts.routes += numbers.routes;
+            if is_selected(owner) {
+                counts.subscriptions += numbers.subscriptions;
+                counts.shared_subscriptions += numbers.shared;
+            }
         }
+        counts
     }
 
     /// Sessions of all nodes.

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use super::direction::Directed;
 use super::subscribers::Entry;
 use super::{Direction, NodeId, Session, Subscription, Table};
-use crate::Slice;
 
 /// Which subscriptions are listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,9 +53,6 @@ impl Listed<'_> {
         }
     }
 }
-
-/// A topic filter, and a node that has subscribers of it.
-type Route = (Arc<str>, NodeId);
 
 /// One page of a list.
 #[derive(Debug, Default)]
@@ -249,34 +245,6 @@ impl Table {
             session,
             subscription: &session.subscriptions[at],
         })
-    }
-
-    /// At most `count` of [`Table::routes_from`], from one slice of the filters. Also returns the cursor for the
-    /// missing ones, if the slice ended first: the filters of a node that is down have no routes.
-    pub fn routes_listed(
-        &self,
-        direction: Direction,
-        after: Option<(&str, NodeId)>,
-        count: usize,
-    ) -> (Vec<Route>, Option<Route>) {
-        let (mut routes, mut slice) = (Vec::new(), Slice::default());
-        let from = after.map(|(filter, _)| filter);
-        for entry in self.subscribers.entries_from(direction, from) {
-            let of_entry = self.routes_of(entry, direction, after);
-            let missing = count - routes.len();
-            routes.extend(of_entry.take(missing).map(|(it, node)| (it.clone(), node)));
-            if routes.len() == count {
-                break;
-            }
-            if !slice.admit(1) {
-                let last_node = match direction {
-                    Direction::Ascending => NodeId(u64::MAX),
-                    Direction::Descending => NodeId(0),
-                };
-                return (routes, Some((entry.filter.clone(), last_node)));
-            }
-        }
-        (routes, None)
     }
 
     /// The first `count` routes following `after` whose filter matches `topic`, ordered by (filter, node).

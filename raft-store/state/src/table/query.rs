@@ -261,25 +261,24 @@ impl Table {
             .flat_map(move |session| session.subscriptions.iter_from(direction, is_reached))
     }
 
-    /// The routes following `after`, ordered by (filter, node): one for each filter and node that is up and has a
-    /// subscriber.
+    /// The routes following `after`, ordered by (filter, node): one for each filter and node that has a subscriber.
+    /// A persistent session keeps its routes while its node is down or removed, because its queue still takes messages.
     pub fn routes_from<'a>(
         &'a self,
         direction: Direction,
         after: Option<(&'a str, NodeId)>,
     ) -> impl Iterator<Item = (&'a Arc<str>, NodeId)> {
         let entries = (self.subscribers).entries_from(direction, after.map(|(filter, _)| filter));
-        entries.flat_map(move |entry| self.routes_of(entry, direction, after))
+        entries.flat_map(move |entry| Self::routes_of(entry, direction, after))
     }
 
     /// The routes of one filter that follow `after`.
-    pub(super) fn routes_of<'a>(
-        &'a self,
+    fn routes_of<'a>(
         entry: Entry<'a>,
         direction: Direction,
         after: Option<(&'a str, NodeId)>,
     ) -> impl Iterator<Item = (&'a Arc<str>, NodeId)> {
-        let nodes = direction.walk(self.up_nodes_of(entry).into_iter());
+        let nodes = direction.walk(Self::nodes_of(entry).into_iter());
         let routes = nodes.map(move |node| (entry.filter, node));
         routes.filter(move |(filter, node)| {
             after.is_none_or(|after| direction.of((&***filter, *node).cmp(&after)).is_gt())
@@ -289,15 +288,14 @@ impl Table {
     /// Routes whose filter matches a topic name, in no particular order.
     pub fn for_each_route_matching(&self, topic: &str, mut visit: impl FnMut(&Arc<str>, NodeId)) {
         self.for_each_routed(topic, |entry| {
-            for node in self.up_nodes_of(entry) {
+            for node in Self::nodes_of(entry) {
                 visit(entry.filter, node);
             }
         });
     }
 
-    fn up_nodes_of(&self, entry: Entry<'_>) -> Vec<NodeId> {
-        let nodes = entry.nodes().map(|(node, _)| node);
-        let mut nodes: Vec<_> = nodes.filter(|node| self.is_node_up(*node)).collect();
+    fn nodes_of(entry: Entry<'_>) -> Vec<NodeId> {
+        let mut nodes: Vec<_> = entry.nodes().map(|(node, _)| node).collect();
         nodes.sort_unstable();
         nodes
     }

@@ -293,9 +293,9 @@ impl Sessions {
         Some(session)
     }
 
-    /// Number of sessions of a node.
-    pub fn on_node(&self, node: NodeId) -> usize {
-        self.on_nodes.get(&node).copied().unwrap_or(0)
+    /// The number of sessions of each node, also of nodes that were removed.
+    pub fn on_nodes(&self) -> impl Iterator<Item = (NodeId, usize)> {
+        self.on_nodes.iter().map(|(node, count)| (*node, *count))
     }
 
     /// Number of persistent sessions.

@@ -443,7 +443,8 @@ impl Subscribers {
             .sum()
     }
 
-    pub fn numbers(&self, node: NodeId) -> NodeNumbers {
-        self.numbers.get(&node).copied().unwrap_or_default()
+    /// The numbers of each node, also of nodes that were removed.
+    pub fn numbers(&self) -> impl Iterator<Item = (NodeId, NodeNumbers)> {
+        self.numbers.iter().map(|(node, numbers)| (*node, *numbers))
     }
 }

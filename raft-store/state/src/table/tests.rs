@@ -395,7 +395,7 @@ fn a_life_that_is_not_up_is_refused_and_an_older_life_does_not_come_back() {
 }
 
 #[test]
-fn node_down_removes_routes_and_keeps_only_persistent_sessions() {
+fn node_down_keeps_only_persistent_sessions_with_their_routes() {
     let mut world = World::with_nodes(&[1, 2]);
     for (client, expiry) in [("short", 0), ("long", 60)] {
         let (epoch, ..) = world.claim_with_will(2, client, true, expiry, Some(0));
@@ -403,7 +403,13 @@ fn node_down_removes_routes_and_keeps_only_persistent_sessions() {
     }
     let events = world.down(1, 2);
     assert_eq!(wills(&events), 2);
-    assert_eq!(world.routes(), []);
+    assert_eq!(world.routes(), [("long/t".to_owned(), 2)]);
+    let counted = world.table.counts(NodeId(1));
+    assert_eq!(
+        (counted.sessions, counted.subscriptions, counted.routes),
+        (1, 1, 1)
+    );
+    assert_eq!(world.table.counts(NodeId(2)).sessions, 0);
     assert!(world.table.session("short").is_none());
     assert!(
         world
@@ -751,9 +757,7 @@ fn check_against_sessions(table: &Table) -> Result<(), TestCaseError> {
     for session in table.sessions_from(None) {
         for subscription in table.subscriptions_of(&session.client_id) {
             subscriptions += 1;
-            if table.is_node_up(session.node) {
-                routes.insert((subscription.filter.to_string(), session.node.0));
-            }
+            routes.insert((subscription.filter.to_string(), session.node.0));
         }
     }
     let listed: Vec<_> = table

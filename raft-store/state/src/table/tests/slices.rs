@@ -157,27 +157,3 @@ fn no_connection_outlasts_the_return_or_removal_of_its_node_or_a_recovery() {
         assert_eq!(world.table.connected().count(), 0);
     }
 }
-
-#[test]
-fn a_piece_of_the_routes_skips_at_most_one_slice_of_a_dead_nodes_filters() {
-    let mut world = sleeping_fleet(WITH_SLICES);
-    let (epoch, ..) = world.claim(1, "alive", false, 60);
-    for filter in ["a", "z"] {
-        world.subscribe(1, "alive", epoch, filter, "");
-    }
-    world.down(1, 2);
-    for (direction, expected) in [
-        (Direction::Ascending, ["a", "z"]),
-        (Direction::Descending, ["z", "a"]),
-    ] {
-        let (mut found, mut next) = world.table.routes_listed(direction, None, 10);
-        let mut pieces = 1;
-        while let Some((filter, node)) = next {
-            let (more, after) = (world.table).routes_listed(direction, Some((&*filter, node)), 10);
-            found.extend(more);
-            (next, pieces) = (after, pieces + 1);
-        }
-        assert!(found.iter().map(|(filter, _)| &**filter).eq(expected));
-        assert_eq!(pieces, 4);
-    }
-}
