@@ -24,6 +24,7 @@ export function open(view, parameters) {
     label: "Routes",
     read: byCursor("/routes"),
     draw: ({ rows }) => routeTable(rows, list),
+    lost: "Persistent sessions there are still listed, and keep their messages.",
     empty: () => h("p", {}, "There is no route, because no client subscribes to anything."),
   });
   show(view, heading("Routes", "Type a topic to see who gets a message on it, and why. Nothing is published."),

@@ -29,6 +29,7 @@ export function open(view, parameters) {
     label: "Subscriptions",
     read: byCursor("/subscriptions"),
     draw: ({ rows }, remark) => subscriptionTable(rows, remark, list),
+    lost: "Persistent sessions there are still listed, and keep their messages.",
     empty: (isFiltered) => (isFiltered ? nothingMatches("No subscription matches this filter.", () => form) : h("p", {}, "No client subscribes to anything.")),
   });
   const add = adminButton("Subscribe a client…", () => askToSubscribe(valuesOf(form).clientid, (said) => list.say(0, said)), { "data-action": "subscribe" });

@@ -8,6 +8,20 @@ use crate::cluster::Cluster;
 use crate::wait::eventually;
 
 impl Cluster {
+    /// Waits until the other nodes serve, and name this one as absent.
+    pub async fn declared_down(&self, id: u64) {
+        for other in self.others(id) {
+            let http = self.node(other).http();
+            eventually("the node is declared down", crate::START, async || {
+                http.try_json("/api/v1/health/check").await?;
+                let answer = http.try_get("/api/v1/routes").await?;
+                let is_named = answer.header("x-unreachable-nodes") == Some(&id.to_string());
+                is_named.then_some(()).ok_or(format!("{answer:?}"))
+            })
+            .await;
+        }
+    }
+
     /// The routes that node `asked` reports, as (topic filter, node), in response order.
     ///
     /// # Errors

@@ -2,6 +2,7 @@
 
 pub(crate) mod bookmarks;
 pub(crate) mod followers;
+mod probes;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -13,6 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use self::bookmarks::Bookmarks;
 use self::followers::Followers;
+use self::probes::Probes;
 use crate::config::ApiConfig;
 use crate::error::ApiError;
 use crate::node::{Identity, Node, NodeError, PeerNode};
@@ -67,6 +69,7 @@ struct Inner {
     address: String,
     local: Arc<dyn Node>,
     peers: Mutex<BTreeMap<u64, Arc<PeerNode>>>,
+    probes: Probes,
     phase: watch::Receiver<Phase>,
     /// One permit for each `/tail` listener.
     listeners: Arc<Semaphore>,
@@ -118,8 +121,11 @@ impl Member {
     ) -> Result<T, NodeError> {
         let node = self.node.clone()?;
         let answer = tokio::time::timeout(deadline, question(node)).await;
-        let late = || format!("{} did not answer in {deadline:?}", self.name);
-        answer.unwrap_or_else(|_| Err(NodeError::Unreachable(late())))
+        answer.unwrap_or_else(|_| Err(self.late(deadline)))
+    }
+
+    fn late(&self, deadline: Duration) -> NodeError {
+        NodeError::Unreachable(format!("{} did not answer in {deadline:?}", self.name))
     }
 }
 
@@ -142,6 +148,7 @@ impl Api {
             address: parts.address,
             local: parts.local,
             peers: Mutex::new(peers.collect()),
+            probes: Probes::default(),
             phase: parts.phase,
             comparing: Semaphore::new(1),
             findings: Mutex::default(),
@@ -267,6 +274,7 @@ impl Api {
         if consistency == Consistency::Local {
             return Ok(());
         }
+        self.require_quorum()?;
         let limit = self.config().peer_timeout;
         let barrier = tokio::time::timeout(limit, self.replicated().read_barrier()).await;
         let failed = match barrier {
@@ -367,13 +375,18 @@ impl Api {
         })
     }
 
-    /// Asks one node.
+    /// Asks one node. Does not wait for a node that is down and silent.
     pub(crate) async fn ask<T>(
         &self,
         member: &Member,
         question: impl FnOnce(Arc<dyn Node>) -> Asked<T>,
     ) -> Result<T, NodeError> {
-        member.ask(self.config().peer_timeout, question).await
+        let deadline = self.config().peer_timeout;
+        tokio::select! {
+            biased;
+            silence = self.silence_of(member.id) => Err(silence),
+            answer = member.ask(deadline, question) => answer,
+        }
     }
 
     /// Asks all nodes at the same time; answers are in ascending order of node identifier.

@@ -120,7 +120,7 @@ pub(crate) async fn collect(
     }
     all.sort_by(|a, b| a.definition.name.cmp(&b.definition.name));
     let asking = members.iter().map(|member| async move {
-        let answer = evidence::ask(api, member, |node| {
+        let answer = api.ask(member, |node| {
             Box::pin(async move { node.connectors().await })
         });
         (member.id, answer.await.ok())

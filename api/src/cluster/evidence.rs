@@ -7,14 +7,9 @@ use futures::future::join_all;
 use raftmq_api_types::{NOT_ASKED, NOT_JOINED};
 use raftmq_proto::versions::REMEDY;
 
-use crate::api::{Api, Asked, Member};
+use crate::api::{Api, Member};
 use crate::node::{InspectReply, MemberState, Node, NodeError};
 
-/// Timeout for a node that the cluster has declared down. It applies to all peers when the asked node has no majority:
-/// they are probably down then, and no leader can declare it.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// Polling interval for checking whether a node has been declared down meanwhile.
-const LOOK: Duration = Duration::from_millis(100);
 /// Timeout for resolving a host name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 /// One node of the cluster.
@@ -52,7 +47,6 @@ impl Silence {
         const LATE: &str = " did not answer in ";
         let reason = self.reason.as_str();
         if let Some((_, time)) = reason.split_once(LATE) {
-            let time = time.split(',').next().unwrap_or_default();
             return format!("no answer in {time}");
         }
         let words = reason.rsplit_once("Unavailable: ");
@@ -93,25 +87,20 @@ impl ClockReading {
     }
 }
 
-/// Asks a node. It has the usual deadline, and a shorter one when it is down.
-pub(crate) async fn ask<T>(
-    api: &Api,
-    member: &Member,
-    question: impl FnOnce(Arc<dyn Node>) -> Asked<T>,
-) -> Result<T, NodeError> {
-    tokio::select! {
-        biased;
-        answer = api.ask(member, question) => answer,
-        () = given_up(api, member.id) => {
-            let reason = format!("{} did not answer in {PATIENCE:?}, and is down", member.name);
-            Err(NodeError::Unreachable(reason))
-        }
-    }
-}
-
 /// Asks all nodes at the same time.
 pub(crate) async fn collect(api: &Api) -> Vec<NodeEvidence> {
     join_all(api.members().into_iter().map(|member| inspect(api, member))).await
+}
+
+/// Like [`collect`], and also looks up the names of the silent nodes. That can wait for a name server.
+pub(crate) async fn collect_for_doctor(api: &Api) -> Vec<NodeEvidence> {
+    let look_up = |mut node: NodeEvidence| async move {
+        if let Err(silence) = &mut node.answer {
+            silence.unresolved = unresolved(&node.name).await;
+        }
+        node
+    };
+    join_all(collect(api).await.into_iter().map(look_up)).await
 }
 
 /// Makes each node record on its disk that there are tokens. It does so whenever it is inspected.
@@ -120,13 +109,12 @@ pub(crate) async fn announce_tokens(api: &Api) {
 }
 
 async fn inspect(api: &Api, member: Member) -> NodeEvidence {
-    let answer = ask(api, &member, |node| Box::pin(question(node))).await;
+    let answer = api.ask(&member, |node| Box::pin(question(node))).await;
     let (clock, answer) = match answer {
         Ok((clock, answer)) => (clock, Ok(answer)),
         Err(error) => {
             let is_member = api.knows_its_cluster().is_ok();
-            let silence = silence(is_member, &member.name, error.to_string());
-            (None, Err(silence.await))
+            (None, Err(silence(is_member, error.to_string())))
         }
     };
     NodeEvidence {
@@ -137,25 +125,7 @@ async fn inspect(api: &Api, member: Member) -> NodeEvidence {
     }
 }
 
-/// Resolves when it is not worth waiting for the node any longer.
-async fn given_up(api: &Api, id: u64) {
-    if id == api.own_id() {
-        return std::future::pending().await;
-    }
-    tokio::time::sleep(PATIENCE).await;
-    loop {
-        let nodes = api.replicated().nodes();
-        let is_down = nodes.iter().any(|node| node.id == id && !node.is_up);
-        let own = nodes.iter().find(|node| node.id == api.own_id());
-        let is_draining = own.is_some_and(|node| node.drain.is_some());
-        if is_down || (!is_draining && api.replicated().readiness().is_err()) {
-            return;
-        }
-        tokio::time::sleep(LOOK).await;
-    }
-}
-
-async fn silence(asker_is_member: bool, name: &str, reason: String) -> Silence {
+fn silence(asker_is_member: bool, reason: String) -> Silence {
     let cause = match asker_is_member {
         false => SilenceCause::AskerNotJoined,
         true if reason.contains(NOT_JOINED) => SilenceCause::NotJoined,
@@ -169,7 +139,7 @@ async fn silence(asker_is_member: bool, name: &str, reason: String) -> Silence {
     Silence {
         cause,
         reason,
-        unresolved: unresolved(name).await,
+        unresolved: None,
     }
 }
 
@@ -271,7 +241,7 @@ mod tests {
                 "tcp connect error",
             ),
             ("node 3 at c:1 did not answer in 5s", "no answer in 5s"),
-            ("3@c:1 did not answer in 1s, and is down", "no answer in 1s"),
+            ("3@c:1 did not answer in 1s", "no answer in 1s"),
             ("connection refused", "connection refused"),
         ] {
             let silence = Silence {

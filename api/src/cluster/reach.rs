@@ -7,7 +7,6 @@ use raftmq_api_types::ConnectorState;
 use raftmq_connector_api::Definition;
 use tokio::time::Instant;
 
-use super::evidence;
 use crate::api::{Api, Member};
 use crate::cluster::connectors::connector_state;
 use crate::node::{ClaimConnector, ConnectorTestReply, NodeError};
@@ -35,7 +34,7 @@ pub(crate) async fn test(
     claim: Option<ClaimConnector>,
 ) -> Result<ConnectorTestReply, NodeError> {
     // A node that is down must not cost the whole time of a test.
-    evidence::ask(api, member, |node| {
+    api.ask(member, |node| {
         Box::pin(async move { node.connectors().await })
     })
     .await?;

@@ -9,7 +9,6 @@ use futures::future::join_all;
 use raftmq_api_types::Code;
 use tokio::sync::SemaphorePermit;
 
-use super::evidence;
 use crate::api::{Api, Asked, Member};
 use crate::error::ApiError;
 use crate::node::Node;
@@ -67,7 +66,7 @@ pub(crate) async fn compare(api: &Api, replica: Replica) -> Result<Comparison, A
                 }
             })
         };
-        let hash = evidence::ask(api, &member, question).await;
+        let hash = api.ask(&member, question).await;
         (member.id, hash.map_err(|error| error.to_string()))
     };
     let nodes = join_all(api.members().into_iter().map(hash)).await;
@@ -75,6 +74,7 @@ pub(crate) async fn compare(api: &Api, replica: Replica) -> Result<Comparison, A
 }
 
 async fn checkpoint(api: &Api, replica: Replica) -> Result<u64, ApiError> {
+    api.require_quorum()?;
     let limit = api.config().peer_timeout;
     let (states, writing) = match replica {
         Replica::Table => ("tables", api.replicated().checkpoint()),

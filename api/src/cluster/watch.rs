@@ -29,7 +29,7 @@ async fn examine(api: Api) {
     loop {
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
-        let nodes = evidence::collect(&api).await;
+        let nodes = evidence::collect_for_doctor(&api).await;
         let connectors = connectors::of_answering(&api, &nodes).await;
         let findings = diagnose(&Evidence {
             nodes,

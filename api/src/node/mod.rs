@@ -41,6 +41,7 @@ pub use history::{HistoryQuery, decode_samples, encode_next_sample, encode_sampl
 pub use order::{Direction, Order, OrderField};
 pub(crate) use page::merge;
 pub use page::{ClientPage, PageBuilder};
+pub(crate) use peer::PROBE_TIMEOUT;
 pub use peer::PeerNode;
 pub use plugin::{PluginCommand, PluginNotice, PluginNoticeKind, PluginRow};
 pub use query::ClientQuery;

@@ -24,6 +24,9 @@ use raftmq_telemetry::event::EventFilter;
 /// payload up to the maximum packet size).
 pub(super) const MESSAGE_BYTES_MAX: usize = 288 * 1024 * 1024;
 
+/// The least time for a probe, which decides whether a peer runs at all. A busy node answers well within it.
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Another node, queried at its rpc address.
 #[derive(Debug)]
 pub struct PeerNode {
@@ -38,7 +41,7 @@ pub struct PeerNode {
 
 impl PeerNode {
     /// A peer at `address` ("host:port"). Nothing is resolved or connected before the first
-    /// query. `deadline` bounds each query as a whole.
+    /// query. `deadline` bounds each query as a whole, but leaves time for a probe.
     ///
     /// # Errors
     /// When `address` is not of that form.
@@ -48,6 +51,7 @@ impl PeerNode {
         address: &str,
         deadline: Duration,
     ) -> Result<Self, NodeError> {
+        let deadline = deadline.max(PROBE_TIMEOUT);
         let bad = |e| NodeError::Failed(format!("'{address}' is not the address of a peer: {e}"));
         let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(bad)?;
         let endpoint = endpoint.connect_timeout(deadline).tcp_nodelay(true);

@@ -199,6 +199,8 @@ pub trait ReplicatedView: Send + Sync + 'static {
         file: BackupFile,
         expiry: SessionExpiry,
     ) -> BoxFuture<'_, Result<ImportReport, ImportError>>;
+    /// Whether this node holds its lease, which shows that a quorum works and that its table is current.
+    fn has_lease(&self) -> bool;
     /// Whether this node may serve, else why not.
     fn readiness(&self) -> Result<(), String>;
 }

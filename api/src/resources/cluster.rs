@@ -237,7 +237,7 @@ async fn consistency(State(api): State<Api>) -> Result<Response, ApiError> {
 
 /// Asks all nodes, and compares their states if the cluster serves.
 async fn examine(api: &Api) -> Evidence {
-    let nodes = evidence::collect(api).await;
+    let nodes = evidence::collect_for_doctor(api).await;
     let permit = match service(&nodes).available {
         true => turn(api).await.map_err(|error| error.message),
         false => Err("the cluster is out of service".to_owned()),

@@ -46,6 +46,8 @@ async fn live() -> Response {
 /// Readiness for new clients: the listeners are up, and the node is not draining, holds its lease, has caught up, and
 /// answers the other nodes' queries.
 async fn ready(State(api): State<Api>) -> Result<Response, ApiError> {
+    // Load balancers ask every second, so the probes have an outcome before an operator needs it.
+    api.start_probes();
     let own = |node: &KnownNode| node.id == api.own_id() && node.drain.is_some();
     let code = match api.replicated().nodes().iter().any(own) {
         true => Code::Draining,

@@ -3,20 +3,16 @@
 //! The status is always 200, and the result is in the body. Load balancers use `/ready`, which reports it in the
 //! status.
 
-use std::sync::Arc;
-
 use axum::extract::State;
 use axum::response::Response;
-use futures::future::join_all;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::api::{Api, Asked, Member};
-use crate::cluster::evidence;
+use crate::api::{Api, Member};
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
 use crate::http::segment::NodeSegment;
-use crate::node::{Node, NodeError, VitalsReply};
+use crate::node::{NodeError, VitalsReply};
 use crate::openapi::Operation;
 use crate::reply;
 
@@ -87,14 +83,8 @@ fn why_not(nodes: &[NodeHealth]) -> Option<String> {
 }
 
 async fn all(State(api): State<Api>) -> Response {
-    let health = async |member: Member| {
-        let question = |node: Arc<dyn Node>| -> Asked<VitalsReply> {
-            Box::pin(async move { node.vitals().await })
-        };
-        let answer = evidence::ask(&api, &member, question).await;
-        NodeHealth::new((member, answer))
-    };
-    let nodes = join_all(api.members().into_iter().map(health)).await;
+    let answers = api.ask_all(|node| Box::pin(async move { node.vitals().await }));
+    let nodes: Vec<_> = answers.await.into_iter().map(NodeHealth::new).collect();
     let descr = why_not(&nodes);
     reply::json(&Health {
         running: descr.is_none(),

@@ -29,7 +29,8 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             .paged()
             .sorted::<RouteField>()
             .consistent()
-            .header(Header::AppliedIndex),
+            .header(Header::AppliedIndex)
+            .header(Header::UnreachableNodes),
         )
         .get(
             "/routes/{topic}",
@@ -43,7 +44,8 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             .sorted::<RouteField>()
             .consistent()
             .fails([Code::InvalidTopic])
-            .header(Header::AppliedIndex),
+            .header(Header::AppliedIndex)
+            .header(Header::UnreachableNodes),
         )
 }
 
@@ -105,7 +107,7 @@ async fn answer(api: &Api, query: &Parameters, topic: Option<&str>) -> Result<Re
         applied_index,
         next_cursor: page.next_cursor,
         total: page.total,
-        ..Default::default()
+        unreachable: api.absent_nodes(),
     };
     let write: WriteRow<(String, u64)> = |route, out| serde_json::to_writer(out, &route_row(route));
     Ok(qualifiers.attach(rows(page.rows, write)))

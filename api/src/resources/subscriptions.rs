@@ -39,7 +39,8 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             .sorted::<SubscriptionField>()
             .consistent()
             .fails([Code::InvalidTopic])
-            .header(Header::AppliedIndex),
+            .header(Header::AppliedIndex)
+            .header(Header::UnreachableNodes),
         )
         .get(
             "/subscriptions/{clientid}",
@@ -53,7 +54,8 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             .sorted::<SubscriptionField>()
             .consistent()
             .fails([Code::InvalidTopic, Code::UnknownClient])
-            .header(Header::AppliedIndex),
+            .header(Header::AppliedIndex)
+            .header(Header::UnreachableNodes),
         )
 }
 
@@ -285,7 +287,7 @@ impl Question {
             applied_index,
             next_cursor: page.next_cursor,
             total: page.total,
-            ..Default::default()
+            unreachable: api.absent_nodes(),
         };
         let write: WriteRow<KnownSubscription> =
             |row, out| serde_json::to_writer(out, &SubscriptionRow::from(row));

@@ -265,6 +265,33 @@ async fn a_list_larger_than_one_message_arrives_whole() {
     assert_eq!(reply.header("x-unreachable-nodes"), None);
 }
 
+/// The timeout for peers is longer than the test, so a request that waits for the silent node fails it.
+#[tokio::test]
+async fn a_node_that_is_declared_down_is_shown_if_it_runs_and_skipped_if_it_is_silent() {
+    const DEADLINE: Duration = Duration::from_secs(30);
+    let mut setup = setup().await;
+    setup.config.peer_timeout = 100 * DEADLINE;
+    let down = |(id, address): &(u64, String)| KnownNode {
+        id: *id,
+        rpc_address: address.clone(),
+        is_up: false,
+        drain: None,
+    };
+    Arc::get_mut(&mut setup.view).unwrap().nodes = setup.peers.iter().map(down).collect();
+    let world = setup.start().await;
+    let asking = async {
+        while world.get("/api/v1/nodes").await.column("running")
+            != ["true", "true", "false", "false"]
+        {}
+        for path in ["clients", "stats/sum", "metrics/prometheus", "routes"] {
+            let reply = world.get(&format!("/api/v1/{path}")).await;
+            let named = reply.header("x-unreachable-nodes").unwrap();
+            assert!(named.ends_with("3,4"), "{path}: {named}");
+        }
+    };
+    tokio::time::timeout(DEADLINE, asking).await.unwrap();
+}
+
 mod long {
     use super::*;
 

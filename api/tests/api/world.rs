@@ -474,6 +474,9 @@ impl ReplicatedView for View {
     fn unimported_sessions(&self, _: u64) -> BoxFuture<'_, u64> {
         Box::pin(async { self.unimported_sessions })
     }
+    fn has_lease(&self) -> bool {
+        self.not_ready.is_none()
+    }
     fn readiness(&self) -> Result<(), String> {
         let drains = self.drains.lock().unwrap();
         let own = drains.get(&1).copied().flatten();

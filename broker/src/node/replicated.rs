@@ -436,6 +436,10 @@ impl ReplicatedView for TableView {
         Box::pin(queue_view::unimported_sessions(&self.engine, node_id))
     }
 
+    fn has_lease(&self) -> bool {
+        self.engine.lease.is_held()
+    }
+
     fn readiness(&self) -> Result<(), String> {
         vitals::readiness(&self.engine)
     }

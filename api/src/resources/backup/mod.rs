@@ -81,6 +81,7 @@ async fn export(
     };
     // The export takes the table of a moment between the two checks.
     may_export(&api, &caller)?;
+    api.require_quorum()?;
     let file = api.replicated().export(extent).await;
     let file = file.map_err(|error| ApiError::new(Code::NoLeader, error.0))?;
     may_export(&api, &caller)?;

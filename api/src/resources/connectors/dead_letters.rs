@@ -127,6 +127,8 @@ async fn read(
     };
     freshen(&api, parameters.consistency()?).await?;
     find(&api, &name)?;
+    // A leader has to confirm this read.
+    api.require_quorum()?;
     let unreadable = |why: String| {
         let message = format!("This node cannot read the dead letters: {why}. Ask another node.");
         ApiError::new(Code::StreamUnreadable, message)

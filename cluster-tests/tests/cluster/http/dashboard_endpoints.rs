@@ -160,8 +160,13 @@ async fn offline_sessions_of_all_nodes_are_ended_from_any_node_also_those_of_a_k
         .await;
     }
     cluster.node_mut(3).kill9();
-    // The route of node 3 disappears when the node is declared down.
-    let left = [("offline/1", 1), ("offline/2", 2), ("online", 2)];
+    cluster.declared_down(3).await;
+    let left = [
+        ("offline/1", 1),
+        ("offline/2", 2),
+        ("offline/3", 3),
+        ("online", 2),
+    ];
     cluster.routes_become(&[1, 2], &left, SOON).await;
     let ended = cluster.node(1).http().delete(path).await;
     let ended = ended.json();

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt, stream};
-use raftmq_cluster_tests::{Answer, Cluster, START, Setup};
+use raftmq_cluster_tests::{Answer, Cluster, Setup};
 use serde_json::{Value, json};
 
 /// How long a node waits for the others here.
@@ -14,7 +14,7 @@ const ASKED_AT_ONCE: usize = 6;
 const ABSENT: u64 = 3;
 
 /// Endpoints that need only the local table or local state, so their responses stay complete.
-const COMPLETE: [&str; 23] = [
+const COMPLETE: [&str; 19] = [
     "/accounts",
     "/accounts/audit",
     "/accounts/groups",
@@ -28,10 +28,6 @@ const COMPLETE: [&str; 23] = [
     "/connectors",
     "/openapi.json",
     "/clients/{clientid}/online",
-    "/subscriptions",
-    "/subscriptions/{clientid}",
-    "/routes",
-    "/routes/{topic}",
     "/retains",
     "/backup",
     "/banned",
@@ -127,7 +123,7 @@ mod timed {
 
         cluster.node(ABSENT).sigstop().await;
         // Once the node is declared down, changes of the table no longer wait for it.
-        cluster.routes_become(&[1, 2], &[("a", 1)], START).await;
+        cluster.declared_down(ABSENT).await;
         all_answer(&cluster, &endpoints).await;
         cluster.node_mut(ABSENT).kill9();
         all_answer(&cluster, &endpoints).await;
