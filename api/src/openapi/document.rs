@@ -87,7 +87,6 @@ fn bounded(schema: &mut Schema) {
 }
 
 fn components(mut shapes: Shapes) -> Map<String, Value> {
-    shapes.written.subschema_for::<ErrorBody>();
     let mut all = shapes.written.take_definitions(true);
     all.extend(shapes.read.take_definitions(true));
     all
@@ -136,7 +135,11 @@ fn responses(operation: &Operation, shapes: &mut Shapes) -> Map<String, Value> {
     let mut responses = Map::new();
     responses.insert("200".into(), good(operation, shapes));
     for (status, codes) in by_status {
-        responses.insert(status.as_str().into(), failure(status, &codes));
+        let body = match operation.unavailable {
+            Some(shape) if status == StatusCode::SERVICE_UNAVAILABLE => shape(&mut shapes.written),
+            _ => shapes.written.subschema_for::<ErrorBody>(),
+        };
+        responses.insert(status.as_str().into(), failure(status, &codes, &body));
     }
     responses
 }
@@ -183,7 +186,7 @@ fn good(operation: &Operation, shapes: &mut Shapes) -> Value {
     json
 }
 
-fn failure(status: StatusCode, codes: &[Code]) -> Value {
+fn failure(status: StatusCode, codes: &[Code], body: &Schema) -> Value {
     let meanings = codes.iter().map(|code| {
         let (name, meaning) = (code.name(), code.meaning().trim());
         format!("`{name}`: {meaning}")
@@ -191,7 +194,7 @@ fn failure(status: StatusCode, codes: &[Code]) -> Value {
     let meanings: Vec<_> = meanings.collect();
     let names: Vec<_> = codes.iter().map(|code| code.name()).collect();
     let schema = json!({
-        "allOf": [{"$ref": "#/components/schemas/Error"}],
+        "allOf": [body],
         "properties": {"code": {"enum": names}},
     });
     let mut json = json!({

@@ -119,6 +119,8 @@ pub(crate) struct Operation {
     pub(super) query: Vec<Parameter>,
     refused: Vec<&'static str>,
     pub(super) body: Option<Shape>,
+    /// The body of status 503, if it has more fields than other errors.
+    pub(super) unavailable: Option<Shape>,
     pub(super) headers: BTreeSet<Header>,
     pub(super) codes: BTreeSet<Code>,
     pub(super) needs_token: bool,
@@ -154,6 +156,7 @@ impl Operation {
             query: Vec::new(),
             refused: Vec::new(),
             body: None,
+            unavailable: None,
             headers: [Header::Access, Header::IgnoredParameters].into(),
             codes: EVERYWHERE.into(),
             needs_token: true,
@@ -175,6 +178,12 @@ impl Operation {
     /// May answer with these errors, too.
     pub(crate) fn fails(mut self, codes: impl IntoIterator<Item = Code>) -> Self {
         self.codes.extend(codes);
+        self
+    }
+
+    /// Answers status 503 with this type, which has the fields of an error and more.
+    pub(crate) fn unavailable_with<T: JsonSchema>(mut self) -> Self {
+        self.unavailable = Some(shape::<T>);
         self
     }
 

@@ -1,10 +1,10 @@
 //! `/health/check`: whether the cluster serves, as seen from this node, and whether each node does.
 //!
-//! The status is always 200, and the result is in the body. Load balancers use `/ready`, which reports it in the
-//! status.
+//! The status is 200 if `running` is true, and otherwise 503 with the same fields, because probes read only the status.
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_api_types::Code;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -24,12 +24,14 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             Operation::json::<Health>(
                 "check_health",
                 "Check whether the cluster and each of its nodes serve",
-            ),
+            )
+            .unavailable_with::<Unhealthy>(),
         )
         .get(
             "/health/check/{node}",
             one,
-            Operation::json::<Health>("check_node_health", "Check whether one node serves"),
+            Operation::json::<Health>("check_node_health", "Check whether one node serves")
+                .unavailable_with::<Unhealthy>(),
         )
 }
 
@@ -38,7 +40,37 @@ struct Health {
     running: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     descr: Option<String>,
+    /// Only in the check of one node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node_id: Option<u64>,
+    /// Only in the check of one node: the leader that it knows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leader_id: Option<u64>,
     nodes: Vec<NodeHealth>,
+}
+
+/// An error, with the result of the check if the check has run.
+#[derive(Debug, Serialize, JsonSchema)]
+struct Unhealthy {
+    code: &'static str,
+    message: String,
+    #[serde(flatten)]
+    health: Option<Health>,
+}
+
+impl Health {
+    fn respond(self, failure: Code) -> Response {
+        let Some(message) = self.descr.clone() else {
+            return reply::json(&self);
+        };
+        let mut response = reply::json(&Unhealthy {
+            code: failure.name(),
+            message,
+            health: Some(self),
+        });
+        *response.status_mut() = failure.status();
+        response
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
@@ -86,11 +118,14 @@ async fn all(State(api): State<Api>) -> Response {
     let answers = api.ask_all(|node| Box::pin(async move { node.vitals().await }));
     let nodes: Vec<_> = answers.await.into_iter().map(NodeHealth::new).collect();
     let descr = why_not(&nodes);
-    reply::json(&Health {
+    let health = Health {
         running: descr.is_none(),
         descr,
+        node_id: None,
+        leader_id: None,
         nodes,
-    })
+    };
+    health.respond(Code::NotReady)
 }
 
 async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Response, ApiError> {
@@ -98,12 +133,19 @@ async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Res
     let answer = api
         .ask(&member, |node| Box::pin(async move { node.vitals().await }))
         .await;
+    let failure = match answer {
+        Ok(_) => Code::NotReady,
+        Err(_) => Code::NodeUnreachable,
+    };
     let node = NodeHealth::new((member, answer));
-    Ok(reply::json(&Health {
+    let health = Health {
         running: node.running,
         descr: node.descr.clone(),
+        node_id: Some(id),
+        leader_id: node.leader_id,
         nodes: vec![node],
-    }))
+    };
+    Ok(health.respond(failure))
 }
 
 #[cfg(test)]

@@ -61,7 +61,9 @@ async fn a_cluster_with_a_majority_and_a_leader_runs_and_names_the_nodes_that_do
 #[tokio::test]
 async fn a_cluster_without_a_majority_or_without_a_leader_does_not_run() {
     let cut_off = world(node("no lease", Some(1)), vec![None, None]).await;
-    let health = cut_off.get("/api/v1/health/check").await.json();
+    let reply = cut_off.get("/api/v1/health/check").await;
+    assert_eq!(reply.status, 503);
+    let health = reply.json();
     assert_eq!(health["running"], false);
     assert!(
         health["descr"].as_str().unwrap().contains("0 of 3"),
@@ -94,7 +96,7 @@ async fn the_health_of_one_node_is_reported_whether_it_answers_or_not() {
     };
     assert_eq!(
         health(1).await.json(),
-        json!({"running": true, "nodes": [{"node_id": 1, "running": true, "leader_id": 1}]})
+        json!({"running": true, "node_id": 1, "leader_id": 1, "nodes": [{"node_id": 1, "running": true, "leader_id": 1}]})
     );
     let draining = health(2).await.json();
     assert_eq!(
@@ -102,7 +104,11 @@ async fn the_health_of_one_node_is_reported_whether_it_answers_or_not() {
         (&json!(false), &json!("draining"))
     );
     let dead = health(3).await;
-    assert_eq!(dead.status, 200);
+    assert_eq!(
+        [health(1).await.status, health(2).await.status, dead.status],
+        [200, 503, 503]
+    );
+    assert_eq!(dead.json()["code"], "node_unreachable");
     assert_eq!(dead.json()["running"], false);
     assert_eq!(dead.json()["descr"], dead.json()["nodes"][0]["descr"]);
     assert_eq!(health(9).await.code(), "unknown_node");

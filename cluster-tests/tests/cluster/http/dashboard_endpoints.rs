@@ -49,15 +49,15 @@ async fn every_node_reports_the_health_of_all_and_names_a_killed_node() {
         let one = cluster
             .node(asked)
             .http()
-            .json("/api/v1/health/check/3")
+            .get("/api/v1/health/check/3")
             .await;
-        assert_eq!(one["running"], false, "{one}");
+        is_error(&one, 503, "node_unreachable");
+        assert_eq!(one.json()["running"], false, "{one:?}");
     }
     cluster.node_mut(2).kill9();
-    becomes(&cluster, 1, "/api/v1/health/check", |health| {
-        health["running"] == false && health["descr"].is_string()
-    })
-    .await;
+    let all = cluster.node(1).http().get("/api/v1/health/check").await;
+    is_error(&all, 503, "not_ready");
+    assert_eq!(all.json()["running"], false, "{all:?}");
 }
 
 /// The expected conflict when only node 2 has this value for the feature.
