@@ -121,6 +121,7 @@ function nodeTable(live, say) {
     { title: "State", kind: "fixed", phone: "side", cell: (node) => badge(stateOf(node, live).kind, stateOf(node, live).word) },
     { title: "Role", kind: "fixed", cell: (node) => roleOf(node, live) || "–" },
     { title: "Connections", kind: "number", cell: whenKnown("machine", (row) => count(row.connections)) },
+    { title: "Memory", kind: "fixed", cell: whenKnown("machine", (row) => (row.node_memory_budget ? `${bytes(row.node_memory_used)} of ${bytes(row.node_memory_budget)}` : "–")) },
     { title: "Address", phone: "hidden", cell: addressOf },
     { title: "Uptime", kind: "fixed", cell: whenKnown("machine", (row) => uptime(row.uptime)) },
     { title: "Version", kind: "fixed", phone: "hidden", only: "wide", cell: whenKnown("machine", (row) => row.version.replace(/^raftmq\//, "")) },
@@ -157,7 +158,7 @@ function machineTable({ nodes }) {
   const columns = [
     { title: "Node", kind: "fixed", phone: "lead", cell: (node) => h("strong", {}, `Node ${node.id}`) },
     { title: "Load (1, 5, 15 min)", kind: "fixed", phone: "side", cell: whenKnown("machine", (row) => [row.load1, row.load5, row.load15].map((load) => load.toFixed(2)).join("  ")) },
-    { title: "Memory used", kind: "fixed", cell: whenKnown("machine", (row) => `${bytes(row.memory_used)} of ${bytes(row.memory_total)}`) },
+    { title: "Machine memory", kind: "fixed", cell: whenKnown("machine", (row) => `${bytes(row.memory_used)} of ${bytes(row.memory_total)}`) },
     { title: "Disk free", kind: "fixed", cell: whenKnown("machine", (row) => `${bytes(row.disk_free)} of ${bytes(row.disk_total)}`) },
     { title: "Queues", kind: "fixed", phone: "hidden", only: "widest", cell: whenKnown("member", (row) => `${bytes(row.queues?.bytes)} of ${bytes(row.queues?.max_bytes)}`) },
     { title: "Raft log", kind: "number", phone: "hidden", only: "wide", cell: whenKnown("member", (row) => bytes(row.disk?.log)) },

@@ -1,4 +1,6 @@
-//! `/nodes`: the machine statistics and the number of clients of each node.
+//! `/nodes`: the readiness, the memory, the clients and the machine of each node.
+
+use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
@@ -6,11 +8,11 @@ use raftmq_api_types::{NodeStatus, Row, SilentNode};
 
 use super::RUNNING;
 use super::row_of;
-use crate::api::{Api, Member};
+use crate::api::{Api, Asked, Member};
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
 use crate::http::segment::NodeSegment;
-use crate::node::NodeReply;
+use crate::node::{Node, NodeReply, VitalsReply};
 use crate::openapi::Operation;
 use crate::replicated::KnownNode;
 use crate::reply;
@@ -33,7 +35,15 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         )
 }
 
-fn node_status(member: &Member, reply: NodeReply, known: &[KnownNode]) -> NodeStatus<'static> {
+fn question(node: Arc<dyn Node>) -> Asked<(NodeReply, VitalsReply)> {
+    Box::pin(async move { futures::try_join!(node.node(), node.vitals()) })
+}
+
+fn node_status(
+    member: &Member,
+    (reply, vitals): (NodeReply, VitalsReply),
+    known: &[KnownNode],
+) -> NodeStatus<'static> {
     let drains = |node: &KnownNode| node.id == member.id && node.drain.is_some();
     let machine = reply.machine.unwrap_or_default();
     let used = machine
@@ -53,8 +63,12 @@ fn node_status(member: &Member, reply: NodeReply, known: &[KnownNode]) -> NodeSt
         memory_total: machine.memory_total_bytes,
         memory_used: used,
         node_id: member.id,
+        node_memory_budget: vitals.memory.map_or(0, |memory| memory.budget_bytes),
+        node_memory_used: vitals.resident_memory_bytes,
         node_name: member.name.clone(),
         node_status: RUNNING,
+        ready: vitals.not_ready.is_empty(),
+        reason: Some(vitals.not_ready).filter(|reason| !reason.is_empty()),
         running: true,
         rustc_version: reply.rustc_version,
         uptime: time::uptime(reply.uptime_seconds),
@@ -63,9 +77,7 @@ fn node_status(member: &Member, reply: NodeReply, known: &[KnownNode]) -> NodeSt
 }
 
 async fn list(State(api): State<Api>) -> Response {
-    let answers = api
-        .ask_all(|node| Box::pin(async move { node.node().await }))
-        .await;
+    let answers = api.ask_all(question).await;
     let known = api.replicated().nodes();
     let row = |member: &Member, answer| node_status(member, answer, &known);
     let rows: Vec<_> = answers
@@ -77,9 +89,7 @@ async fn list(State(api): State<Api>) -> Response {
 
 async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Response, ApiError> {
     let member = api.known_member(id)?;
-    let answer = api
-        .ask(&member, |node| Box::pin(async move { node.node().await }))
-        .await?;
+    let answer = api.ask(&member, question).await?;
     let known = api.replicated().nodes();
     Ok(reply::json(&node_status(&member, answer, &known)))
 }

@@ -77,12 +77,22 @@ pub struct NodeStatus<'a> {
     pub load1: f64,
     pub load15: f64,
     pub load5: f64,
+    /// Bytes of the whole machine, as `memory_total` and `memory_used`.
     pub memory_free: u64,
     pub memory_total: u64,
     pub memory_used: u64,
     pub node_id: u64,
+    /// The bytes that the node may use: `node.max_memory`, or else the limit of its container or machine. 0: unknown.
+    pub node_memory_budget: u64,
+    /// The resident memory of the node's process, in bytes. 0: unknown.
+    pub node_memory_used: u64,
     pub node_name: String,
     pub node_status: &'a str,
+    /// Whether the node accepts clients, as in `/ready`.
+    pub ready: bool,
+    /// Why the node is not ready, such as the lack of a quorum.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
     pub running: bool,
     /// Version of the compiler that built the node; empty when the node does not say it.
     pub rustc_version: String,

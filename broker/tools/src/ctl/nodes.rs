@@ -28,6 +28,7 @@ fn table(rows: &[Row<NodeStatus<'_>, SilentNode>]) -> String {
         "disk free GiB",
         "version",
         "uptime",
+        "node memory MiB",
     ]);
     for row in rows {
         table.row(match row {
@@ -40,6 +41,7 @@ fn table(rows: &[Row<NodeStatus<'_>, SilentNode>]) -> String {
                 "",
                 "",
                 "",
+                "",
                 ""
             ],
             Row::Answer(it) => cells![
@@ -47,6 +49,8 @@ fn table(rows: &[Row<NodeStatus<'_>, SilentNode>]) -> String {
                 it.node_name,
                 if it.draining {
                     "Draining"
+                } else if it.reason.is_some() {
+                    "Not ready"
                 } else {
                     it.node_status
                 },
@@ -56,10 +60,25 @@ fn table(rows: &[Row<NodeStatus<'_>, SilentNode>]) -> String {
                 gib(it.disk_free),
                 it.version,
                 short(&it.uptime),
+                own_memory(it),
             ],
         });
     }
-    table.render()
+    let mut text = table.render();
+    for node in rows.iter().filter_map(Row::answer) {
+        if let Some(reason) = node.reason.as_ref().filter(|_| !node.draining) {
+            text += &format!("Node {} is not ready: {reason}\n", node.node_id);
+        }
+    }
+    text
+}
+
+/// The memory of the process, and its budget. Older versions do not report them.
+fn own_memory(node: &NodeStatus<'_>) -> String {
+    match node.node_memory_budget {
+        0 => String::new(),
+        budget => format!("{} of {}", node.node_memory_used >> 20, budget >> 20),
+    }
 }
 
 /// Keeps the two most significant units: `5 days 23 hours, 16 minutes, 3 seconds` becomes `5 days 23 hours`.
@@ -91,6 +110,15 @@ mod tests {
             ("", ""),
         ] {
             assert_eq!(short(uptime), expected);
+        }
+    }
+
+    #[test]
+    fn a_node_shows_its_own_memory_and_why_it_is_not_ready() {
+        let row = json!({"node_id": 1, "node_memory_used": 20 << 20, "node_memory_budget": 256 << 20, "reason": "no quorum"});
+        let text = table(&[sample(&row)]);
+        for part in ["Not ready", "20 of 256", "\nNode 1 is not ready: no quorum"] {
+            assert!(text.contains(part), "{text}");
         }
     }
 

@@ -138,6 +138,11 @@ async fn a_page_that_is_opened_in_an_outage_shows_all_queues_and_no_wrong_past()
     page.wait_for_text(".alarm.bad", "Out of service", POLLED)
         .await;
     page.wait_for_text(queued, "5", POLLED).await;
+    // The only subscriber was last on node 3.
+    page.wait_for_text("dt:has(a[href='#/subscriptions']) + dd", "1", POLLED)
+        .await;
+    page.wait_for_text("tr[data-node='1']", "B of ", POLLED)
+        .await;
     view(&page, "rates").await;
     page.wait_for_text(
         "[data-series=in] .tint:not([hidden])",
