@@ -35,9 +35,9 @@ pub use replicated::cleanup::{CleanupError, KnownQueued, OfflineChange, QueuePie
 pub use replicated::{BackupFile, ImportError};
 pub use replicated::{
     BackupStream, BanRefusal, DrainOrder, DrainRefusal, KnownDelayed, KnownDrain, KnownNode,
-    KnownRetained, KnownSession, KnownSubscription, PIECE_RETAINED, PIECE_ROWS, PIECE_SESSIONS,
-    ReplicatedView, ReplicationError, RetainedPiece, SessionPiece, Subscribing, SubscriptionPiece,
-    SubscriptionPlace, SubscriptionScope, TokenKnowledge,
+    KnownRetained, KnownSession, KnownSubscription, PIECE_RETAINED, PIECE_ROWS, ReplicatedView,
+    ReplicationError, RetainedPiece, Subscribing, SubscriptionPiece, SubscriptionPlace,
+    SubscriptionScope, TokenKnowledge,
 };
 pub use replicated::{connectors, streams};
 pub use resources::{check_account, check_stream};

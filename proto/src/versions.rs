@@ -22,7 +22,7 @@ pub struct Version {
 }
 
 /// All versions, the latest last.
-pub const VERSIONS: [Version; 15] = [
+pub const VERSIONS: [Version; 16] = [
     Version {
         number: 1,
         since: "0.1.0",
@@ -123,6 +123,11 @@ pub const VERSIONS: [Version; 15] = [
                   nodes test connectors for each other; single dead letters; inbound connectors keep a bookmark; \
                   a user keeps its old password for a while; a batch says whether its publishers are patient; \
                   the first members of a cluster record the version that they all speak",
+    },
+    Version {
+        number: 16,
+        since: "0.4.0",
+        changes: "a query for clients can name the sessions to examine",
     },
 ];
 
@@ -280,7 +285,7 @@ impl Spoken {
     /// The versions that this program speaks.
     pub const OWN: Self = Self {
         oldest: 4,
-        newest: 15,
+        newest: 16,
     };
     /// The versions of a node that announces none.
     pub const FIRST: Self = Self {

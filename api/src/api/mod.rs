@@ -394,20 +394,11 @@ impl Api {
         &self,
         question: impl Fn(Arc<dyn Node>) -> Asked<T>,
     ) -> Vec<(Member, Result<T, NodeError>)> {
-        self.ask_members(self.members(), question).await
-    }
-
-    /// Asks these nodes at the same time; answers are in their order.
-    pub(crate) async fn ask_members<T>(
-        &self,
-        members: Vec<Member>,
-        question: impl Fn(Arc<dyn Node>) -> Asked<T>,
-    ) -> Vec<(Member, Result<T, NodeError>)> {
         let question = &question;
         let ask = |member: Member| async move {
             let answer = self.ask(&member, question).await;
             (member, answer)
         };
-        join_all(members.into_iter().map(ask)).await
+        join_all(self.members().into_iter().map(ask)).await
     }
 }

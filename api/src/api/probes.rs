@@ -6,19 +6,19 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use raftmq_api_types::Code;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Api, Member};
+use super::{Api, Asked, Member};
 use crate::error::ApiError;
-use crate::node::{NodeError, PROBE_TIMEOUT};
+use crate::node::{Node, NodeError, PROBE_TIMEOUT};
 
 /// The pause between two probes of a peer.
-pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// A refused connection takes less time than this, also between distant sites. It is also the timeout of the first
 /// probe of a node that is declared down, because that node has been silent for a whole lease already.
 const PROMPT: Duration = Duration::from_millis(250);
@@ -101,7 +101,7 @@ impl Api {
     }
 
     /// Asks a node a question that costs it no work.
-    pub(super) async fn probe(&self, member: &Member) -> Result<(), NodeError> {
+    async fn probe(&self, member: &Member) -> Result<(), NodeError> {
         let deadline = self.config().peer_timeout.max(PROBE_TIMEOUT);
         let answer = member.ask(deadline, |node| {
             Box::pin(async move { node.broker().await })
@@ -122,6 +122,29 @@ impl Api {
             if contact.changed().await.is_err() {
                 sleep(DOUBT_INTERVAL).await;
             }
+        }
+    }
+
+    /// Asks a question that can take long, such as a search. The node is unreachable only if it fails a probe
+    /// meanwhile. Otherwise the time limit of the whole request applies.
+    pub(crate) async fn ask_while_alive<T>(
+        &self,
+        member: &Member,
+        question: impl FnOnce(Arc<dyn Node>) -> Asked<T>,
+    ) -> Result<T, NodeError> {
+        let failed_probe = async {
+            loop {
+                sleep(PROBE_INTERVAL).await;
+                if let Err(error) = self.probe(member).await {
+                    return error;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            silence = self.silence_of(member.id) => Err(silence),
+            answer = question(member.node.clone()?) => answer,
+            error = failed_probe => Err(error),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use super::order::{Order, OrderField};
-use super::{ClientPlace, ClientRow, shown_username};
+use super::{ClientFacts, ClientPlace, ClientRow, shown_username};
 
 /// A field by which clients can be sorted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -60,10 +60,10 @@ impl ClientOrder {
         matches!(self.field, Inflight | Queue | Dropped)
     }
 
-    fn value(self, row: &ClientRow) -> Value<'_> {
+    fn value<'a>(self, row: &ClientFacts<'a>) -> Value<'a> {
         match self.field {
-            ClientField::ClientId => Value(0, &row.client_id),
-            ClientField::Username => Value(0, shown_username(row)),
+            ClientField::ClientId => Value(0, row.client_id),
+            ClientField::Username => Value(0, shown_username(row.username)),
             ClientField::NodeId => Value(row.node_id, ""),
             ClientField::ConnectedAt => Value(row.connected_at_ms, ""),
             ClientField::CreatedAt => Value(row.created_at_ms, ""),
@@ -78,7 +78,7 @@ impl ClientOrder {
 
     /// The row's position in the list.
     pub fn place(self, row: &ClientRow) -> ClientPlace {
-        let Value(number, text) = self.value(row);
+        let Value(number, text) = self.value(&row.into());
         ClientPlace {
             number,
             text: text.to_owned(),
@@ -88,13 +88,18 @@ impl ClientOrder {
 
     /// Which of two rows comes first.
     pub fn compare(self, a: &ClientRow, b: &ClientRow) -> Ordering {
+        self.compare_facts(&a.into(), &b.into())
+    }
+
+    /// Which of two sessions comes first.
+    pub fn compare_facts(self, a: &ClientFacts<'_>, b: &ClientFacts<'_>) -> Ordering {
         let values = self.value(a).cmp(&self.value(b));
-        let ids = || a.client_id.cmp(&b.client_id);
+        let ids = || a.client_id.cmp(b.client_id);
         self.direction.of(values).then_with(ids)
     }
 
     /// Compares a row with a position in the list.
-    pub fn compare_place(self, row: &ClientRow, place: &ClientPlace) -> Ordering {
+    pub fn compare_place(self, row: &ClientFacts<'_>, place: &ClientPlace) -> Ordering {
         let values = self.value(row).cmp(&Value(place.number, &place.text));
         let ids = || row.client_id.cmp(&place.client_id);
         self.direction.of(values).then_with(ids)
@@ -150,9 +155,10 @@ mod tests {
     fn a_position_divides_the_list() {
         let order = ClientOrder::parse("-mqueue_len").unwrap();
         let place = order.place(&row("b", 5));
-        assert_eq!(order.compare_place(&row("z", 9), &place), Ordering::Less);
-        assert_eq!(order.compare_place(&row("b", 5), &place), Ordering::Equal);
-        assert_eq!(order.compare_place(&row("c", 5), &place), Ordering::Greater);
-        assert_eq!(order.compare_place(&row("a", 1), &place), Ordering::Greater);
+        let compare = |row: ClientRow| order.compare_place(&(&row).into(), &place);
+        assert_eq!(compare(row("z", 9)), Ordering::Less);
+        assert_eq!(compare(row("b", 5)), Ordering::Equal);
+        assert_eq!(compare(row("c", 5)), Ordering::Greater);
+        assert_eq!(compare(row("a", 1)), Ordering::Greater);
     }
 }

@@ -12,6 +12,7 @@ mod page;
 mod peer;
 mod plugin;
 mod query;
+mod search;
 mod service;
 
 use std::net::IpAddr;
@@ -46,6 +47,7 @@ pub use peer::PeerNode;
 pub use plugin::{PluginCommand, PluginNotice, PluginNoticeKind, PluginRow};
 pub use query::ClientQuery;
 pub(crate) use query::{shown_username, split_address};
+pub use search::{ClientFacts, Owners, PIECE_SESSIONS, Piece, Search, Sessions, Visitor};
 pub use service::query_server;
 
 use raftmq_telemetry::counters::{Metrics, Sample, Stats};

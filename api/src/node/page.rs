@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 
 use prost::Message;
 
-use super::{ClientOrder, ClientQuery, ClientRow};
+use super::{ClientFacts, ClientOrder, ClientQuery, ClientRow};
 
 /// Approximate memory limit for the rows of one page, regardless of the row limit (a Will may be large). A page that
 /// reaches it sets `more`, and the cursor continues from there.
@@ -55,13 +55,31 @@ impl PageBuilder {
 
     /// Offers a row. The page keeps it if it matches and sorts among the first.
     pub fn offer(&mut self, row: ClientRow) {
-        if !self.query.selects(&row) {
-            return;
+        if self.admits(&(&row).into()) {
+            self.insert(row);
+        }
+    }
+
+    /// Like [`offer`](Self::offer), but builds the row only if the page keeps it for now.
+    pub fn offer_with(&mut self, facts: &ClientFacts<'_>, row: impl FnOnce() -> ClientRow) {
+        if self.admits(facts) {
+            self.insert(row());
+        }
+    }
+
+    /// Counts a matching session, and returns whether it can be on the page.
+    fn admits(&mut self, facts: &ClientFacts<'_>) -> bool {
+        if !self.query.selects(facts) {
+            return false;
         }
         self.selected += 1;
-        if !self.query.is_in_range(&row) {
-            return;
-        }
+        let end = self.rows.peek().filter(|_| self.more);
+        let is_before = |end: &Ordered| end.order.compare_facts(facts, &(&*end.row).into()).is_lt();
+        end.is_none_or(is_before) && self.query.is_in_range(facts)
+    }
+
+    fn insert(&mut self, row: ClientRow) {
+        let row = Box::new(row);
         self.bytes += weight(&row);
         let order = self.query.order;
         self.rows.push(Ordered { row, order });
@@ -85,7 +103,7 @@ impl PageBuilder {
     pub fn finish(self) -> ClientPage {
         let rows = self.rows.into_sorted_vec().into_iter();
         ClientPage {
-            rows: rows.map(|ordered| ordered.row).collect(),
+            rows: rows.map(|ordered| *ordered.row).collect(),
             more: self.more,
             total: self.query.count_all.then_some(self.selected),
         }
@@ -99,7 +117,8 @@ fn weight(row: &ClientRow) -> usize {
 /// A row that is compared by its position in the list.
 #[derive(Debug)]
 struct Ordered {
-    row: ClientRow,
+    /// Boxed, because the heap moves its elements often.
+    row: Box<ClientRow>,
     order: ClientOrder,
 }
 
@@ -145,7 +164,7 @@ pub(crate) fn merge(pages: Vec<ClientPage>, order: ClientOrder, limit: u32) -> C
         rows.sort_by(|a, b| order.compare(a, b));
     }
     if let Some(end) = end {
-        rows.retain(|row| order.compare_place(row, &end) != Ordering::Greater);
+        rows.retain(|row| order.compare_place(&row.into(), &end) != Ordering::Greater);
     }
     if rows.len() > limit as usize {
         more = true;
@@ -193,6 +212,27 @@ mod tests {
         let page = builder.finish();
         assert_eq!(ids(&page), ["a", "b"]);
         assert!(page.more);
+    }
+
+    #[test]
+    fn rows_are_built_for_the_page_and_not_for_the_total() {
+        let mut query = ClientQuery {
+            limit: 2,
+            count_all: true,
+            ..Default::default()
+        };
+        query.filter.like_client_id = Some("7".into());
+        let mut builder = PageBuilder::new(query);
+        let mut built = 0;
+        for session in (0..100).map(|number| row(&format!("{number:02}"))) {
+            builder.offer_with(&(&session).into(), || {
+                built += 1;
+                session.clone()
+            });
+        }
+        let page = builder.finish();
+        assert_eq!((ids(&page), page.total), (vec!["07", "17"], Some(19)));
+        assert_eq!(built, 3, "the page, and the row that overflows it");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The gRPC client for a peer. Every query has a deadline. The client connects lazily and reconnects after a failure,
+//! The gRPC client for a peer. Every short query has a deadline. The client connects lazily and reconnects after a failure,
 //! so it can be created before the peer's name resolves.
 
 use std::future::Future;
@@ -203,13 +203,15 @@ impl Node for PeerNode {
                 origin: Some(self.origin()?),
                 filter: Some(query.filter),
                 after,
-                until: query.until,
+                client_ids: query.client_ids,
                 limit: query.limit,
                 sort,
                 after_place,
                 count_all: query.count_all,
             };
-            let answer = self.within_deadline(self.stream_clients(request)).await?;
+            // A search can take long, so its caller decides when to give up.
+            let answer = self.stream_clients(request).await;
+            *self.unanswered_since() = None;
             answer.map_err(|status| self.error(&status))
         })
     }

@@ -2,7 +2,9 @@
 
 use std::cmp::Ordering;
 
-use super::{ClientFilter, ClientOrder, ClientPlace, ClientRow, Direction};
+use raftmq_store::table::PeerAddress;
+
+use super::{ClientFacts, ClientFilter, ClientOrder, ClientPlace, Direction};
 
 /// The placeholder for a missing username, in responses and in filters.
 pub(crate) const NO_USERNAME: &str = "undefined";
@@ -16,8 +18,8 @@ pub struct ClientQuery {
     pub order: ClientOrder,
     /// Only rows after this position.
     pub after: Option<ClientPlace>,
-    /// No rows after this client identifier. Only for lists in the order of the table.
-    pub until: Option<String>,
+    /// The only sessions to examine; empty: all.
+    pub client_ids: Vec<String>,
     /// Maximum number of rows; at least 1.
     pub limit: u32,
     /// Whether all rows that match are counted, also those outside of the page.
@@ -26,7 +28,7 @@ pub struct ClientQuery {
 
 impl ClientQuery {
     /// Whether the row meets all conditions.
-    pub fn selects(&self, row: &ClientRow) -> bool {
+    pub fn selects(&self, row: &ClientFacts<'_>) -> bool {
         let filter = &self.filter;
         self.may_select(row)
             && filter.connected.is_none_or(|v| v == row.connected)
@@ -35,18 +37,16 @@ impl ClientQuery {
 
     /// Like `selects`, without the conditions that only the session's node can evaluate: whether the client is
     /// connected, and the length of the queue.
-    pub fn may_select(&self, row: &ClientRow) -> bool {
+    pub fn may_select(&self, row: &ClientFacts<'_>) -> bool {
         names_match(&self.filter, row)
             && flags_match(&self.filter, row)
             && times_match(&self.filter, row)
     }
 
-    /// Whether the row is after the start of the page and not after its end, if it has one.
-    pub fn is_in_range(&self, row: &ClientRow) -> bool {
+    /// Whether the row is after the start of the page.
+    pub fn is_in_range(&self, row: &ClientFacts<'_>) -> bool {
         let is_behind = |after| self.order.compare_place(row, after) == Ordering::Greater;
-        let until = self.until.as_deref();
         self.after.as_ref().is_none_or(is_behind)
-            && until.is_none_or(|until| row.client_id.as_str() <= until)
     }
 
     /// The client identifier after which to read the table; `None`: from the beginning.
@@ -66,7 +66,7 @@ impl ClientQuery {
     }
 
     /// Whether the conditions or the order need live state from the sessions' nodes.
-    pub(crate) fn needs_queues(&self) -> bool {
+    pub fn needs_queues(&self) -> bool {
         self.order.is_live() || self.filters_queues()
     }
 
@@ -76,20 +76,23 @@ impl ClientQuery {
     }
 }
 
-fn names_match(filter: &ClientFilter, row: &ClientRow) -> bool {
-    let username = shown_username(row);
+fn names_match(filter: &ClientFilter, row: &ClientFacts<'_>) -> bool {
+    let username = shown_username(row.username);
     let is = |wanted: &Option<String>, value: &str| wanted.as_deref().is_none_or(|w| w == value);
     let has =
         |wanted: &Option<String>, value: &str| wanted.as_deref().is_none_or(|w| value.contains(w));
-    is(&filter.client_id, &row.client_id)
+    is(&filter.client_id, row.client_id)
         && is(&filter.username, username)
-        && is(&filter.ip_address, split_address(&row.peer_address).0)
-        && is(&filter.listener, &row.listener)
-        && has(&filter.like_client_id, &row.client_id)
+        && filter
+            .ip_address
+            .as_deref()
+            .is_none_or(|wanted| has_ip(row.peer_address, wanted))
+        && is(&filter.listener, row.listener)
+        && has(&filter.like_client_id, row.client_id)
         && has(&filter.like_username, username)
 }
 
-fn flags_match(filter: &ClientFilter, row: &ClientRow) -> bool {
+fn flags_match(filter: &ClientFilter, row: &ClientFacts<'_>) -> bool {
     filter.clean_start.is_none_or(|v| v == row.clean_start)
         && filter
             .session_present
@@ -103,7 +106,7 @@ fn within(from: Option<u64>, to: Option<u64>, value: u64) -> bool {
     from.is_none_or(|v| value >= v) && to.is_none_or(|v| value <= v)
 }
 
-fn times_match(filter: &ClientFilter, row: &ClientRow) -> bool {
+fn times_match(filter: &ClientFilter, row: &ClientFacts<'_>) -> bool {
     within(
         filter.created_from_ms,
         filter.created_to_ms,
@@ -116,11 +119,18 @@ fn times_match(filter: &ClientFilter, row: &ClientRow) -> bool {
 }
 
 /// The username as the API shows it.
-pub(crate) fn shown_username(row: &ClientRow) -> &str {
-    if row.username.is_empty() {
+pub(crate) fn shown_username(username: &str) -> &str {
+    if username.is_empty() {
         NO_USERNAME
     } else {
-        &row.username
+        username
+    }
+}
+
+fn has_ip(address: PeerAddress<'_>, wanted: &str) -> bool {
+    match address {
+        PeerAddress::V4(ip) => wanted.parse() == Ok(ip),
+        PeerAddress::Text(text) => split_address(text).0 == wanted,
     }
 }
 
@@ -138,6 +148,7 @@ pub(crate) fn split_address(address: &str) -> (&str, u16) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::ClientRow;
 
     #[test]
     fn addresses_of_both_families_are_split() {
@@ -342,7 +353,7 @@ mod tests {
                 limit: 1,
                 ..Default::default()
             };
-            assert_eq!(query.selects(&row), expected, "{filter:?}");
+            assert_eq!(query.selects(&(&row).into()), expected, "{filter:?}");
         }
     }
 }

@@ -164,7 +164,7 @@ impl NodeQuery for QueryService {
             filter: r.filter.unwrap_or_default(),
             order,
             after: r.after_place.or(after),
-            until: r.until,
+            client_ids: r.client_ids,
             limit: r.limit,
             count_all: r.count_all,
         };

@@ -1,13 +1,13 @@
 //! The replicated table as the handlers read it.
 //!
-//! Lists are read in pieces ([`PIECE_SESSIONS`], [`PIECE_ROWS`]) and the task yields between them: a list of a
+//! Lists are read in pieces ([`PIECE_ROWS`]) and the task yields between them: a list of a
 //! million subscriptions must hold up neither the table's writer nor the runtime.
 
 pub(crate) mod cleanup;
 pub mod connectors;
 pub mod streams;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{Read, Seek};
 use std::sync::Arc;
 
@@ -21,11 +21,9 @@ use raftmq_store::{
     table::{Ban, BanOf, Direction, Lists},
 };
 
-use crate::node::{ClientRow, PublishProperties};
+use crate::node::{ClientRow, PublishProperties, Sessions};
 use crate::replicated::cleanup::{CleanupError, OfflineChange, QueuePiece};
 
-/// Sessions read per piece.
-pub const PIECE_SESSIONS: usize = 512;
 /// Subscriptions or routes read per piece.
 pub const PIECE_ROWS: usize = 512;
 
@@ -49,21 +47,8 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn subscription_count(&self, scope: &SubscriptionScope) -> usize;
     /// One client's session.
     fn session(&self, client_id: &str) -> Option<KnownSession>;
-    /// At most `count` sessions following `after`, in order of client identifier.
-    fn sessions_after(
-        &self,
-        direction: Direction,
-        after: Option<&str>,
-        count: usize,
-    ) -> Vec<KnownSession>;
-    /// Scans `count` sessions following `after`, in the same order, and returns the ones that are not on `nodes`.
-    fn sessions_elsewhere(
-        &self,
-        nodes: &BTreeSet<u64>,
-        direction: Direction,
-        after: Option<&str>,
-        count: usize,
-    ) -> SessionPiece;
+    /// All sessions, for a search.
+    fn sessions(&self) -> &dyn Sessions;
     /// At most `count` subscriptions following `after`, in order of (client identifier, filter, share group).
     /// A short piece need not be the last: check [`SubscriptionPiece::next`].
     fn subscriptions_after(
@@ -294,15 +279,6 @@ pub struct KnownSession {
     pub local_address: String,
     /// The epoch of the session's claim.
     pub epoch: u64,
-}
-
-/// The matches in one piece of the sessions.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct SessionPiece {
-    /// In order of client identifier.
-    pub found: Vec<KnownSession>,
-    /// The client identifier after which the next piece begins; `None` for the last piece.
-    pub next: Option<String>,
 }
 
 /// The matches in one piece of the retained messages.

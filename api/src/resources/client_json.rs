@@ -78,7 +78,7 @@ impl<'a> From<&'a ShownClient> for ClientJson<'a> {
             session_present: row.session_present,
             subscriptions_cnt: row.subscriptions,
             superuser: row.superuser,
-            username: shown_username(row),
+            username: shown_username(&row.username),
         }
     }
 }

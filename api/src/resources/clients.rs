@@ -8,7 +8,7 @@ use raftmq_api_types::{ClientJson, Code};
 
 use super::client_json::ShownClient;
 use super::listing;
-use crate::api::{Api, Member};
+use crate::api::Api;
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
 use crate::http::page::{Value, encode_cursor};
@@ -190,7 +190,7 @@ pub(super) async fn page(
         after: after(parameters, order)?,
         limit: parameters.limit()?,
         count_all: parameters.total()?,
-        until: None,
+        client_ids: Vec::new(),
     };
     api.freshen(parameters.consistency()?).await?;
     let page = listing::read(api, query).await;
@@ -276,11 +276,12 @@ fn unanswered(row: ClientRow) -> ShownClient {
 }
 
 async fn ask_owner(api: &Api, known: &ClientRow) -> Result<Option<ClientRow>, NodeError> {
-    let members = api.members();
-    let owner: Option<&Member> = members.iter().find(|member| member.id == known.node_id);
-    let unknown = || NodeError::Unreachable(format!("node {} is not known here", known.node_id));
+    // The table knows all about the sessions of a removed node.
+    let Ok(owner) = api.known_member(known.node_id) else {
+        return Ok(None);
+    };
     let client_id = known.client_id.clone();
-    api.ask(owner.ok_or_else(unknown)?, |node| {
+    api.ask_while_alive(&owner, |node| {
         Box::pin(async move { node.client(client_id).await })
     })
     .await
@@ -339,7 +340,7 @@ async fn kick(State(api): State<Api>, Segment(client_id): Segment) -> Result<Res
 /// `{node}@{local ip:port}/{remote ip:port}/{clientid}/{username}`.
 fn connection_id(session: &KnownSession) -> String {
     let (row, local_address) = (&session.row, &session.local_address);
-    let username = shown_username(row);
+    let username = shown_username(&row.username);
     format!(
         "{}@{local_address}/{}/{}/{username}",
         row.node_id, row.peer_address, row.client_id

@@ -7,16 +7,17 @@
 //! The sessions of an unreachable node come from the table. Their clients count as disconnected regardless of the
 //! table, which cannot record a disconnect without a majority. This node has the queues of the persistent ones.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
+
+use futures::future::join_all;
 
 use super::client_json::ShownClient;
 use crate::api::{Api, Asked, Member};
 use crate::node::{
-    ClientFilter, ClientOrder, ClientPage, ClientPlace, ClientQuery, ClientRow, Direction, Node,
-    PageBuilder, merge,
+    ClientFilter, ClientPage, ClientPlace, ClientQuery, ClientRow, Node, Owners, PIECE_SESSIONS,
+    PageBuilder, Search, merge,
 };
-use crate::replicated::{PIECE_SESSIONS, SessionPiece};
 
 /// A page, and where the next one begins.
 pub(super) struct Listing {
@@ -32,7 +33,7 @@ pub(super) struct Listing {
 /// The page that the query asks for.
 pub(super) async fn read(api: &Api, query: ClientQuery) -> Listing {
     // A node without a majority may have a table that is out of date.
-    let may_be_wrong = query.filter.connected.is_some() && api.replicated().readiness().is_err();
+    let may_be_wrong = query.filter.connected.is_some() && !api.replicated().has_lease();
     match query.needs_queues() || may_be_wrong {
         true => by_nodes(api, &query, api.members()).await,
         false => by_table(api, query).await,
@@ -46,12 +47,19 @@ async fn by_table(api: &Api, query: ClientQuery) -> Listing {
         count_all: query.count_all && !is_counted,
         ..query.clone()
     };
-    let page = page_from_table(api, &of_table, &Sessions::All).await;
+    let page = page_from_table(api, &of_table, Owners::All).await;
     let last = page.rows.last();
     let next = last.filter(|_| page.more).map(|row| query.order.place(row));
-    let live = live_query(api, &query, &page.rows);
-    let answers = ask(api, &live, api.members()).await;
-    if !answers.unreachable.is_empty() && query.filter.connected.is_some() {
+    let answers = ask(api, api.members(), |node_id| {
+        live_query(&query, &page.rows, node_id)
+    })
+    .await;
+    // The table has ended the connections of a node that is declared down, but not yet those of another silent one.
+    let is_table_behind = answers
+        .unreachable
+        .iter()
+        .any(|id| !api.is_declared_down(*id));
+    if is_table_behind && query.filter.connected.is_some() {
         return by_nodes(api, &query, answers.answering).await;
     }
     let live = answers.pages.into_iter().flat_map(|page| page.rows);
@@ -59,12 +67,11 @@ async fn by_table(api: &Api, query: ClientQuery) -> Listing {
         .map(|row| ((row.node_id, row.client_id.clone()), row))
         .collect();
     let is_wanted = |row: &ClientRow| query.filter.connected.is_none_or(|v| v == row.connected);
-    let answering = ids(&answers.answering);
     let rows = page.rows.into_iter().map(|mut row| {
         if let Some(live) = live.get(&(row.node_id, row.client_id.clone())) {
             complete(&mut row, live);
         }
-        shown(row, &answering)
+        shown(row, &answers.unreachable)
     });
     Listing {
         rows: rows.filter(|client| is_wanted(&client.row)).collect(),
@@ -74,40 +81,28 @@ async fn by_table(api: &Api, query: ClientQuery) -> Listing {
     }
 }
 
-/// The query for the live state of `rows`. It names their range where the order has one, so that no node reads beyond.
-fn live_query(api: &Api, query: &ClientQuery, rows: &[ClientRow]) -> ClientQuery {
-    let mut live = ClientQuery {
+/// The query for the live state of the `rows` that a node owns; `None` if it owns none.
+fn live_query(query: &ClientQuery, rows: &[ClientRow], node_id: u64) -> Option<ClientQuery> {
+    let owned = rows.iter().filter(|row| row.node_id == node_id);
+    let client_ids: Vec<_> = owned.map(|row| row.client_id.clone()).collect();
+    (!client_ids.is_empty()).then(|| ClientQuery {
+        client_ids,
         count_all: false,
         ..query.clone()
-    };
-    // An empty page requests no rows, but the query still finds the unreachable nodes.
-    let id = |row: Option<&ClientRow>| row.map_or_else(String::new, |row| row.client_id.clone());
-    match query.order.in_table() {
-        Some(Direction::Ascending) => live.until = Some(id(rows.last())),
-        // Nodes of older versions understand a range only in ascending order.
-        Some(Direction::Descending) => {
-            let below =
-                (api.replicated()).sessions_after(Direction::Descending, Some(&id(rows.last())), 1);
-            live.order = ClientOrder::default();
-            live.after = below.first().map(|session| live.order.place(&session.row));
-            live.until = Some(id(rows.first()));
-        }
-        None => {}
-    }
-    live
+    })
 }
 
 /// Lets the nodes select the rows, because only they know the queues of connected clients. Omits sessions
 /// that have ended in the table.
 async fn by_nodes(api: &Api, query: &ClientQuery, members: Vec<Member>) -> Listing {
-    let mut answers = ask(api, query, members).await;
-    let answering = ids(&answers.answering);
+    let mut answers = ask(api, members, |_| Some(query.clone())).await;
+    let answering: Vec<_> = answers.answering.iter().map(|member| member.id).collect();
     let all = api.members().into_iter().map(|member| member.id);
-    let unreachable = all.filter(|id| !answering.contains(id)).collect();
-    let elsewhere = Sessions::Elsewhere(&answering);
+    let unreachable: Vec<_> = all.filter(|id| !answering.contains(id)).collect();
+    let elsewhere = Owners::Except(&answering);
     answers
         .pages
-        .push(page_from_table(api, query, &elsewhere).await);
+        .push(page_from_table(api, query, elsewhere).await);
     let page = merge(answers.pages, query.order, query.limit);
     let last = page.rows.last().filter(|_| page.more);
     let next = last.map(|row| query.order.place(row));
@@ -118,7 +113,9 @@ async fn by_nodes(api: &Api, query: &ClientQuery, members: Vec<Member>) -> Listi
             rows.extend(session.and_then(|session| {
                 let mut row = session.row;
                 complete(&mut row, live);
-                query.selects(&row).then(|| shown(row, &answering))
+                query
+                    .selects(&(&row).into())
+                    .then(|| shown(row, &unreachable))
             }));
         }
         tokio::task::yield_now().await;
@@ -131,8 +128,8 @@ async fn by_nodes(api: &Api, query: &ClientQuery, members: Vec<Member>) -> Listi
     }
 }
 
-fn shown(mut row: ClientRow, answering: &BTreeSet<u64>) -> ShownClient {
-    let node_answers = answering.contains(&row.node_id);
+fn shown(mut row: ClientRow, unreachable: &[u64]) -> ShownClient {
+    let node_answers = !unreachable.contains(&row.node_id);
     row.connected &= node_answers;
     ShownClient { row, node_answers }
 }
@@ -186,21 +183,33 @@ struct Answers {
     unreachable: Vec<u64>,
 }
 
-fn ids(members: &[Member]) -> BTreeSet<u64> {
-    members.iter().map(|member| member.id).collect()
-}
-
-async fn ask(api: &Api, query: &ClientQuery, members: Vec<Member>) -> Answers {
-    let question = |node: Arc<dyn Node>| -> Asked<ClientPage> {
-        let query = query.clone();
-        Box::pin(async move { node.clients(query).await })
-    };
+/// Sends each node its query. A node without one only shows that it answers.
+async fn ask(
+    api: &Api,
+    members: Vec<Member>,
+    query_for: impl Fn(u64) -> Option<ClientQuery>,
+) -> Answers {
+    let asking = members.into_iter().map(|member| {
+        let query = query_for(member.id);
+        let question = |node: Arc<dyn Node>| -> Asked<ClientPage> {
+            Box::pin(async move {
+                match query {
+                    Some(query) => node.clients(query).await,
+                    None => node.broker().await.map(|_| ClientPage::default()),
+                }
+            })
+        };
+        async move {
+            let answer = api.ask_while_alive(&member, question).await;
+            (member, answer)
+        }
+    });
     let mut answers = Answers {
         pages: Vec::new(),
         answering: Vec::new(),
         unreachable: Vec::new(),
     };
-    for (member, answer) in api.ask_members(members, question).await {
+    for (member, answer) in join_all(asking).await {
         match answer {
             Ok(page) => {
                 answers.pages.push(page);
@@ -212,60 +221,23 @@ async fn ask(api: &Api, query: &ClientQuery, members: Vec<Member>) -> Answers {
     answers
 }
 
-/// Sessions of the table.
-enum Sessions<'a> {
-    All,
-    /// Sessions that are not on these nodes, shown as disconnected.
-    Elsewhere(&'a BTreeSet<u64>),
-}
-
-impl Sessions<'_> {
-    fn take(&self, mut row: ClientRow, query: &ClientQuery) -> Option<ClientRow> {
-        match self {
-            Self::All => Some(row),
-            Self::Elsewhere(nodes) if nodes.contains(&row.node_id) => None,
-            // An unknown length meets no condition on lengths.
-            Self::Elsewhere(_) if query.filters_queues() && !row.queue_is_replicated => None,
-            Self::Elsewhere(_) => {
-                row.connected = false;
-                Some(row)
-            }
-        }
-    }
-
-    /// The piece of the table following `after`.
-    fn piece(&self, api: &Api, direction: Direction, after: Option<&str>) -> SessionPiece {
-        let table = api.replicated();
-        match self {
-            Self::All => {
-                let found = table.sessions_after(direction, after, PIECE_SESSIONS);
-                let last = found.last().filter(|_| found.len() == PIECE_SESSIONS);
-                let next = last.map(|session| session.row.client_id.clone());
-                SessionPiece { found, next }
-            }
-            Self::Elsewhere(nodes) => {
-                table.sessions_elsewhere(nodes, direction, after, PIECE_SESSIONS)
-            }
-        }
-    }
-}
-
-async fn page_from_table(api: &Api, query: &ClientQuery, sessions: &Sessions<'_>) -> ClientPage {
+/// With [`Owners::Except`], the page stands in for nodes that do not answer, so their clients count as disconnected.
+async fn page_from_table(api: &Api, query: &ClientQuery, owners: Owners<'_>) -> ClientPage {
+    let stands_in = matches!(owners, Owners::Except(_));
     let mut page = PageBuilder::new(query.clone()).within(&api.config().budget);
-    if let Some(client_id) = &query.filter.client_id {
-        let session = api.replicated().session(client_id);
-        let row = session.and_then(|session| sessions.take(session.row, query));
-        row.into_iter().for_each(|row| page.offer(row));
-        return page.finish();
-    }
-    let mut after = query.read_after().map(str::to_owned);
+    let mut search = Search::new(api.replicated().sessions(), query, owners);
     loop {
-        let piece = sessions.piece(api, query.direction(), after.as_deref());
-        let rows = piece.found.into_iter();
-        let rows = rows.filter_map(|session| sessions.take(session.row, query));
-        rows.for_each(|row| page.offer(row));
-        after = piece.next;
-        if after.is_none() || page.is_complete() {
+        let has_more = search.advance(&mut |facts, row| {
+            facts.connected &= !stands_in;
+            // An unknown length meets no condition on lengths.
+            if facts.queue_is_replicated || !query.filters_queues() {
+                page.offer_with(facts, || ClientRow {
+                    connected: facts.connected,
+                    ..row()
+                });
+            }
+        });
+        if !has_more || page.is_complete() {
             return page.finish();
         }
         tokio::task::yield_now().await;

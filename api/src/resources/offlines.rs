@@ -16,9 +16,9 @@ use crate::api::Api;
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
 use crate::http::parameters::Parameters;
-use crate::node::{ClientField, ClientFilter, ClientQuery, Direction};
+use crate::node::{ClientField, ClientFilter, ClientQuery, Owners, Search};
 use crate::openapi::{Header, Operation};
-use crate::replicated::{KnownSession, PIECE_SESSIONS, ReplicationError};
+use crate::replicated::{KnownSession, ReplicationError};
 use crate::reply::{self, Qualifiers};
 
 /// Sessions that one request ends at the same time: enough to fill entries of the log, few enough to
@@ -94,17 +94,20 @@ async fn end(State(api): State<Api>, parameters: Parameters) -> Result<Response,
     }
     let until = Instant::now() + api.config().request_timeout;
     let mut ended = Ended::default();
-    let mut after: Option<String> = None;
+    let mut search = Search::new(api.replicated().sessions(), &query, Owners::All);
     loop {
-        let sessions =
-            api.replicated()
-                .sessions_after(Direction::Ascending, after.as_deref(), PIECE_SESSIONS);
-        let is_last_piece = sessions.len() < PIECE_SESSIONS;
-        after = sessions.last().map(|session| session.row.client_id.clone());
-        let matching = sessions.into_iter().filter(|s| query.selects(&s.row));
+        let mut client_ids = Vec::new();
+        ended.has_more = search.advance(&mut |facts, _| {
+            if query.selects(facts) {
+                client_ids.push(facts.client_id.to_owned());
+            }
+        });
+        let sessions = client_ids
+            .iter()
+            .filter_map(|id| api.replicated().session(id));
+        let matching = sessions.filter(|session| query.selects(&(&session.row).into()));
         ended.count += end_all(&api, matching.collect()).await?;
-        ended.has_more = !is_last_piece;
-        if is_last_piece || Instant::now() >= until {
+        if !ended.has_more || Instant::now() >= until {
             break;
         }
         tokio::task::yield_now().await;

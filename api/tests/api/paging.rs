@@ -138,3 +138,18 @@ async fn pages_of_clients_routes_and_messages_read_each_row_a_few_times_in_both_
         assert!(rows.iter().enumerate().all(is_in_place), "{path}");
     }
 }
+
+#[tokio::test]
+async fn a_search_for_connected_clients_reads_no_offline_session() {
+    let mut view = with_clients(ROWS);
+    for (id, session) in view.sessions.get_mut().unwrap() {
+        session.row.connected = id.ends_with("000");
+    }
+    let (view, world) = started(view).await;
+    let page = world
+        .get("/api/v1/clients?connected=true&_total=true&_limit=2")
+        .await;
+    assert_eq!(page.column("clientid"), ["c0000", "c1000"]);
+    assert_eq!(page.header("x-total-count"), Some("6"));
+    assert_eq!(*view.rows_read.lock().unwrap(), 6);
+}

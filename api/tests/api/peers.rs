@@ -292,6 +292,35 @@ async fn a_node_that_is_declared_down_is_shown_if_it_runs_and_skipped_if_it_is_s
     tokio::time::timeout(DEADLINE, asking).await.unwrap();
 }
 
+#[tokio::test]
+async fn a_slow_search_gets_its_rows_or_an_error_and_blames_no_node() {
+    for (search_seconds, request_seconds, status) in [(3, 60, 200), (600, 1, 503)] {
+        let slow = |row| {
+            Arc::new(TestNode {
+                search_time: Duration::from_secs(search_seconds),
+                ..TestNode::with_rows(vec![row])
+            })
+        };
+        let mut setup = setup().await;
+        setup.local = slow(row(1, "a"));
+        setup.peers = vec![(2, serve_peer(2, slow(row(2, "b"))).await)];
+        setup.config.request_timeout = Duration::from_secs(request_seconds);
+        assert!(setup.local.search_time > setup.config.peer_timeout);
+        let world = setup.start().await;
+        let reply = world
+            .get("/api/v1/clients?connected=true&_sort=mqueue_len")
+            .await;
+        assert_eq!(
+            (reply.status, reply.header("x-unreachable-nodes")),
+            (status, None)
+        );
+        match status {
+            200 => assert_eq!(reply.column("clientid"), ["a", "b"]),
+            _ => assert_eq!(reply.code(), "answer_timeout"),
+        }
+    }
+}
+
 mod long {
     use super::*;
 

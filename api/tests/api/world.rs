@@ -1,6 +1,6 @@
 //! A cluster as the API sees it: this node, peers behind real gRPC, and replicated state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use raftmq_api::{
     Api, ApiConfig, ApiParts, BanRefusal, CleanupError, DrainOrder, DrainRefusal, Identity,
     KnownDelayed, KnownDrain, KnownNode, KnownQueued, KnownRetained, KnownSession,
     KnownSubscription, Node, NodeError, OfflineChange, PeerNode, Phase, QueuePiece, ReplicatedView,
-    ReplicationError, RetainedPiece, SessionPiece, Subscribing, SubscriptionPiece,
-    SubscriptionPlace, SubscriptionScope, TokenKnowledge, query_server, serve,
+    ReplicationError, RetainedPiece, Subscribing, SubscriptionPiece, SubscriptionPlace,
+    SubscriptionScope, TokenKnowledge, query_server, serve,
 };
 use raftmq_store::table::{Ban, BanOf, Lists};
 use raftmq_store::{MembershipChange, MembershipError, Mode};
@@ -113,6 +113,48 @@ fn following<R, K: Ord>(
     direction.walk(rows).filter(is_behind)
 }
 
+impl Sessions for View {
+    fn count(&self, owners: Owners<'_>) -> usize {
+        let sessions = self.sessions.lock().unwrap();
+        sessions
+            .values()
+            .filter(|session| owners.include(session.row.node_id))
+            .count()
+    }
+    fn connected(&self, owners: Owners<'_>, _: usize) -> Option<Vec<Arc<str>>> {
+        let sessions = self.sessions.lock().unwrap();
+        let rows = sessions.values().rev().map(|session| &session.row);
+        let connected = rows.filter(|row| row.connected && owners.include(row.node_id));
+        Some(connected.map(|row| row.client_id.as_str().into()).collect())
+    }
+    fn visit(
+        &self,
+        query: &ClientQuery,
+        owners: Owners<'_>,
+        piece: Piece<'_>,
+        visitor: &mut Visitor<'_>,
+    ) -> Option<String> {
+        let sessions = self.sessions.lock().unwrap();
+        let piece = match piece {
+            Piece::Named(ids) => self.handed_out(ids.iter().filter_map(|id| sessions.get(&**id))),
+            Piece::After(after) => {
+                let behind = following(sessions.values(), query.direction(), after, |s| {
+                    &*s.row.client_id
+                });
+                self.handed_out(behind.take(PIECE_SESSIONS))
+            }
+        };
+        for KnownSession { row, .. } in &piece {
+            if owners.include(row.node_id) {
+                visitor(&mut row.into(), &|| row.clone());
+            }
+        }
+        piece
+            .get(PIECE_SESSIONS - 1)
+            .map(|last| last.row.client_id.clone())
+    }
+}
+
 impl ReplicatedView for View {
     fn applied_index(&self) -> u64 {
         42
@@ -157,33 +199,8 @@ impl ReplicatedView for View {
     fn session(&self, client_id: &str) -> Option<KnownSession> {
         self.sessions.lock().unwrap().get(client_id).cloned()
     }
-    fn sessions_after(
-        &self,
-        direction: Direction,
-        after: Option<&str>,
-        count: usize,
-    ) -> Vec<KnownSession> {
-        let sessions = self.sessions.lock().unwrap();
-        let rows = following(sessions.values(), direction, after, |s| &*s.row.client_id);
-        self.handed_out(rows.take(count).cloned())
-    }
-    fn sessions_elsewhere(
-        &self,
-        nodes: &BTreeSet<u64>,
-        direction: Direction,
-        after: Option<&str>,
-        _: usize,
-    ) -> SessionPiece {
-        // Pieces of one row check that the caller continues after an empty piece.
-        let looked_at = self.sessions_after(direction, after, 1);
-        let next = looked_at
-            .last()
-            .map(|session| session.row.client_id.clone());
-        let is_elsewhere = |session: &KnownSession| !nodes.contains(&session.row.node_id);
-        SessionPiece {
-            found: looked_at.into_iter().filter(is_elsewhere).collect(),
-            next,
-        }
+    fn sessions(&self) -> &dyn Sessions {
+        self
     }
     fn subscriptions_after(
         &self,
@@ -555,6 +572,8 @@ impl View {
 #[derive(Default)]
 pub struct TestNode {
     pub rows: Vec<ClientRow>,
+    /// How long a search for clients takes.
+    pub search_time: Duration,
     pub stats: Stats,
     pub metrics: Metrics,
     pub told: Mutex<Vec<String>>,
@@ -656,7 +675,10 @@ impl Node for TestNode {
     fn clients(&self, query: ClientQuery) -> Answer<'_, ClientPage> {
         let mut page = PageBuilder::new(query);
         self.rows.iter().for_each(|row| page.offer(row.clone()));
-        now(Ok(page.finish()))
+        Box::pin(async {
+            tokio::time::sleep(self.search_time).await;
+            Ok(page.finish())
+        })
     }
     fn client(&self, client_id: String) -> Answer<'_, Option<ClientRow>> {
         now(Ok(self.row(&client_id)))

@@ -54,7 +54,7 @@ pub struct ClientJson<'a> {
     pub mqueue_known: bool,
     /// Messages that wait for the client. Has no meaning while `mqueue_known` is false.
     pub mqueue_len: u64,
-    /// Whether the node of the session answers.
+    /// False while the node of the session is a member and does not answer.
     #[serde(default = "nodes_of_0_1_answer")]
     #[schemars(!default)]
     pub node_answers: bool,

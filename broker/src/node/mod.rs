@@ -37,6 +37,7 @@ mod reload;
 mod replicated;
 mod retained;
 mod sampling;
+mod sessions;
 mod start;
 mod start_error;
 mod stop;

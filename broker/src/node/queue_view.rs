@@ -38,17 +38,9 @@ pub(super) fn state(engine: &Engine) -> QueuesState {
     }
 }
 
-/// Fills in the counts of persistent sessions. The caller must not hold the table's lock.
-pub(super) fn complete_rows<'r>(
-    engine: &Engine,
-    rows: impl IntoIterator<Item = &'r mut ClientRow>,
-) {
-    let queues = engine.store.queues().read();
-    let table = engine.store.table().read();
-    for row in rows {
-        let Some(queue) = queue_of(&queues, &table, &row.client_id) else {
-            continue;
-        };
+/// Fills in the counts of a persistent session.
+pub(super) fn complete_row(row: &mut ClientRow, queue: Option<&Queue>) {
+    if let Some(queue) = queue {
         let counts = queue.counts();
         (row.inflight, row.queue) = (counts.in_flight, counts.waiting);
         if is_complete(queue) {
@@ -119,6 +111,6 @@ fn queue_of<'q>(queues: &'q Queues, table: &Table, client_id: &str) -> Option<&'
 }
 
 /// A queue that awaits its import lacks its limits and its older messages.
-fn is_complete(queue: &Queue) -> bool {
+pub(super) fn is_complete(queue: &Queue) -> bool {
     queue.epoch() != 0
 }

@@ -3,34 +3,30 @@
 use super::{
     accounts, api_tokens::TokenWatch, bans, cleanup, client_row, connectors::NodeConnectors,
     connectors_view::NodeConnectorsView, drain, listing, offline_subscriptions, queue_view,
-    retained, streams::NodeStreams, vitals,
+    retained, sessions::TableSessions, streams::NodeStreams, vitals,
 };
 use futures::future::BoxFuture;
 use raftmq_accounts::{Accounts, Directory};
 use raftmq_api::{
     BanRefusal, CleanupError, DrainOrder, DrainRefusal, KnownDelayed, KnownDrain, KnownNode,
     KnownRetained, KnownSession, OfflineChange, QueuePiece, ReplicatedView, ReplicationError,
-    RetainedPiece, SessionPiece, SubscriptionPiece, SubscriptionPlace, SubscriptionScope,
-    TokenKnowledge,
+    RetainedPiece, SubscriptionPiece, SubscriptionPlace, SubscriptionScope, TokenKnowledge,
 };
 use raftmq_engine::Engine;
 use raftmq_proto::v1;
 use raftmq_store::{
     MembershipChange, MembershipError, Mode,
-    table::{Ban, BanOf, Direction, Lists, Outcome, Session},
+    table::{Ban, BanOf, Direction, Lists, Outcome},
 };
 use raftmq_telemetry::clock::{from_calendar, on_calendar};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::Path,
-    sync::Arc,
-};
+use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 /// Reads the store of this node.
 pub(super) struct TableView {
     engine: Arc<Engine>,
     directory: Arc<dyn Directory>,
     tokens: TokenWatch,
+    sessions: TableSessions,
     streams: NodeStreams,
     connectors: NodeConnectorsView,
 }
@@ -40,31 +36,10 @@ impl TableView {
         TableView {
             directory: accounts::directory(&engine),
             tokens: TokenWatch::start(&engine, data_dir),
+            sessions: TableSessions(engine.clone()),
             streams: NodeStreams(engine.clone()),
             connectors: NodeConnectorsView::new(engine.clone(), connectors),
             engine,
-        }
-    }
-}
-
-impl TableView {
-    fn with_queues(&self, mut sessions: Vec<KnownSession>) -> Vec<KnownSession> {
-        queue_view::complete_rows(
-            &self.engine,
-            sessions.iter_mut().map(|known| &mut known.row),
-        );
-        sessions
-    }
-
-    fn known(&self, session: &Session) -> KnownSession {
-        KnownSession {
-            row: client_row::from_table(
-                session,
-                &self.engine,
-                raftmq_telemetry::clock::steady_ms(),
-            ),
-            local_address: session.attributes().local_address,
-            epoch: session.epoch.into(),
         }
     }
 }
@@ -124,48 +99,21 @@ impl ReplicatedView for TableView {
     }
 
     fn session(&self, client_id: &str) -> Option<KnownSession> {
-        let mut known = self.known(self.engine.store.table().read().session(client_id)?);
-        queue_view::complete_rows(&self.engine, [&mut known.row]);
-        Some(known)
+        let queues = self.engine.store.queues().read();
+        let table = self.engine.store.table().read();
+        let session = table.session(client_id)?;
+        let now_ms = raftmq_telemetry::clock::steady_ms();
+        let mut row = client_row::from_table(session, &self.engine, now_ms);
+        queue_view::complete_row(&mut row, queues.queue(session.id));
+        Some(KnownSession {
+            row,
+            local_address: session.attributes().local_address,
+            epoch: session.epoch.into(),
+        })
     }
 
-    fn sessions_after(
-        &self,
-        direction: Direction,
-        after: Option<&str>,
-        count: usize,
-    ) -> Vec<KnownSession> {
-        let table = self.engine.store.table().read();
-        let sessions = table.sessions_behind(direction, after).take(count);
-        let found = sessions.map(|session| self.known(session)).collect();
-        drop(table);
-        self.with_queues(found)
-    }
-
-    fn sessions_elsewhere(
-        &self,
-        nodes: &BTreeSet<u64>,
-        direction: Direction,
-        after: Option<&str>,
-        count: usize,
-    ) -> SessionPiece {
-        let table = self.engine.store.table().read();
-        let mut piece = SessionPiece::default();
-        for (looked_at, session) in table
-            .sessions_behind(direction, after)
-            .take(count)
-            .enumerate()
-        {
-            if !nodes.contains(&u64::from(session.node)) {
-                piece.found.push(self.known(session));
-            }
-            if looked_at + 1 == count {
-                piece.next = Some(session.client_id.to_string());
-            }
-        }
-        drop(table);
-        piece.found = self.with_queues(piece.found);
-        piece
+    fn sessions(&self) -> &dyn raftmq_api::node::Sessions {
+        &self.sessions
     }
 
     fn subscriptions_after(

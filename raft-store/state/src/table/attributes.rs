@@ -1,7 +1,7 @@
 //! Compact storage of client attributes. A broker has many clients, and most share their connection settings.
 
 // `core::net` has the address types without the sockets of `std`.
-use core::net::{IpAddr, SocketAddr, SocketAddrV4};
+use core::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -149,6 +149,45 @@ impl Attributes {
                 Some(address.ip().to_canonical())
             }
         }
+    }
+}
+
+/// The address of a client, in the form in which it is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerAddress<'a> {
+    /// An IPv4 address, without its port.
+    V4(Ipv4Addr),
+    /// Any address as "ip:port".
+    Text(&'a str),
+}
+
+/// Single attributes, for searches that cannot afford a copy of all.
+impl super::Session {
+    /// The address of its latest connection.
+    #[inline]
+    pub fn peer_address(&self) -> PeerAddress<'_> {
+        match self.attributes.peer_address {
+            Address::V4 { ip, .. } => PeerAddress::V4(ip.into()),
+            Address::Text { start } => PeerAddress::Text(&self.attributes.texts[start as usize..]),
+        }
+    }
+
+    /// The listener of its latest connection.
+    #[inline]
+    pub fn listener(&self) -> &str {
+        &self.attributes.kind.listener
+    }
+
+    /// The protocol level of its latest connection: 3, 4 or 5.
+    #[inline]
+    pub fn protocol_version(&self) -> u32 {
+        self.attributes.kind.protocol_version
+    }
+
+    /// The start of its latest connection, Unix milliseconds.
+    #[inline]
+    pub fn connected_at_ms(&self) -> u64 {
+        self.attributes.connected_at_ms
     }
 }
 

@@ -57,6 +57,20 @@ impl Table {
         nodes.any(|clients| clients.contains_key(&epoch))
     }
 
+    /// The identifiers of the connected clients of the selected nodes; `None` if there are more than `count_max`.
+    pub fn connected_ids(
+        &self,
+        is_selected: impl Fn(NodeId) -> bool,
+        count_max: usize,
+    ) -> Option<Vec<Arc<str>>> {
+        let nodes = self.sessions.connections.by_node.iter();
+        let selected = nodes
+            .filter(|(node, _)| is_selected(**node))
+            .map(|(_, clients)| clients);
+        let count: usize = selected.clone().map(BTreeMap::len).sum();
+        (count <= count_max).then(|| selected.flat_map(BTreeMap::values).cloned().collect())
+    }
+
     /// The connected sessions of a node, the oldest claim first.
     pub(super) fn connected_on(&self, node: NodeId) -> impl Iterator<Item = &Session> {
         let clients = self.sessions.connections.by_node.get(&node);

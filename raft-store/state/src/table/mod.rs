@@ -72,6 +72,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub use attributes::PeerAddress;
 pub use bans::{BANS_MAX, Ban, BanOf, Suspect};
 pub use broadcasts::BroadcastSizes;
 pub use connectors::{CONNECTOR_BYTES_MAX, CONNECTORS_MAX, check_connector};
