@@ -8,8 +8,7 @@ use axum::routing::{MethodFilter, MethodRouter, on};
 use axum::{Extension, Router};
 
 use crate::api::Api;
-use crate::http::parameters::{Declared, name_ignored};
-use crate::http::{access, metered};
+use crate::http::{access, metered, unknown_input};
 use crate::openapi::{BASE, Endpoint, Operation};
 
 /// Endpoints, served and described.
@@ -76,11 +75,14 @@ impl Endpoints {
         if endpoint.method != Method::GET {
             endpoint.operation = endpoint.operation.needs_full_token();
         }
-        let names = endpoint.operation.query_names();
-        let is_list = names.iter().any(|name| matches!(*name, "_limit" | "limit"));
-        let declared = Declared::from(names);
-        let ignored = from_fn_with_state(declared.clone(), name_ignored);
-        let mut route = route.route_layer(ignored);
+        if endpoint.method == Method::DELETE || endpoint.operation.takes("dry_run") {
+            endpoint.operation = endpoint.operation.destructive();
+        }
+        let has_limit = endpoint.operation.takes("_limit") || endpoint.operation.takes("limit");
+        let is_list = has_limit && endpoint.method == Method::GET;
+        let known = endpoint.operation.known_input();
+        let declared = known.parameters.clone();
+        let mut route = route.route_layer(from_fn_with_state(known, unknown_input::check));
         if is_list {
             route = route.route_layer(from_fn_with_state(self.api.clone(), metered::admit_list));
         }

@@ -68,6 +68,11 @@ pub(crate) fn text(text: impl Into<Body>) -> Response {
     typed("text/plain; charset=utf-8", text.into())
 }
 
+/// The text that a dry run has in the place of `ok`.
+pub(crate) fn forecast(amounts: &str) -> Response {
+    text(format!("dry run: would delete {amounts}"))
+}
+
 pub(crate) fn typed(content_type: &'static str, body: Body) -> Response {
     (
         [(header::CONTENT_TYPE, HeaderValue::from_static(content_type))],

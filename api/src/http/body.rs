@@ -15,6 +15,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::places::Place;
+use super::unknown_input::Ignored;
 use crate::api::Api;
 use crate::error::ApiError;
 
@@ -84,6 +85,7 @@ pub(crate) struct Arriving {
     /// `None` after the end, and if the client waits for permission to send.
     stream: Option<BodyDataStream>,
     place: Arc<Place>,
+    ignored: Ignored,
     announced: u64,
     received: u64,
     limit: u64,
@@ -99,6 +101,7 @@ impl Arriving {
         // A client that sent `Expect` (RFC 9110 §10.1.1) has not sent the body, and will not.
         let is_withheld = announced > limit && request.headers().contains_key(header::EXPECT);
         let body = Arriving {
+            ignored: request.extensions().get().cloned().unwrap_or_default(),
             stream: (!is_withheld).then(|| request.into_body().into_data_stream()),
             place,
             announced,
@@ -158,7 +161,14 @@ impl Arriving {
         bytes: usize,
     ) -> Result<T, ApiError> {
         self.place.work_with(bytes as u64).await;
-        serde_json::from_slice(text).map_err(|e| ApiError::new(Code::InvalidJson, e.to_string()))
+        let mut parser = serde_json::Deserializer::from_slice(text);
+        // The path has the step `?` for each `Option`.
+        let value = serde_ignored::deserialize(&mut parser, |path| {
+            self.ignored.add(&path.to_string().replace(".?", ""))
+        });
+        value
+            .and_then(|value| parser.end().map(|()| value))
+            .map_err(|e| ApiError::new(Code::InvalidJson, e.to_string()))
     }
 }
 

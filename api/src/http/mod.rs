@@ -25,3 +25,4 @@ pub(crate) mod rows;
 pub(crate) mod segment;
 pub(crate) mod server;
 mod stall;
+pub(crate) mod unknown_input;

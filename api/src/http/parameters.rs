@@ -1,15 +1,12 @@
 //! Query strings. Every value is checked; a parameter given twice is refused rather than one of its
-//! values chosen; parameters that an endpoint does not know are ignored, as RMQTT does, and named in a header of
-//! the answer.
+//! values chosen. [`unknown_input`](super::unknown_input) handles the parameters that an endpoint does not know.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use axum::extract::{FromRequestParts, Request, State};
+use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::middleware::Next;
-use axum::response::Response;
 use percent_encoding::percent_decode_str;
 use raftmq_api_types::Code;
 use serde::de::DeserializeOwned;
@@ -18,7 +15,6 @@ use super::page::{Value, decode_cursor};
 use crate::api::Consistency;
 use crate::error::ApiError;
 use crate::node::{Order, OrderField};
-use crate::reply;
 use crate::time;
 use crate::{api::Api, config::ApiConfig};
 
@@ -32,33 +28,11 @@ impl From<Vec<&'static str>> for Declared {
     }
 }
 
-/// Lists unknown parameters in a header of a successful response. Otherwise a misspelt parameter would go unnoticed.
-pub(crate) async fn name_ignored(
-    State(declared): State<Declared>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let query = request.uri().query().unwrap_or_default();
-    let ignored = ignored(query, &declared.0).join(",");
-    let response = next.run(request).await;
-    match response.status().is_success() && !ignored.is_empty() {
-        true => reply::with_ignored(response, &ignored),
-        false => response,
+impl Declared {
+    pub(crate) fn names(&self) -> &[&'static str] {
+        &self.0
     }
 }
-
-/// The unknown names, still percent-encoded and therefore valid in a header.
-fn ignored<'q>(query: &'q str, declared: &[&str]) -> Vec<&'q str> {
-    let pairs = query.split('&').filter(|pair| !pair.is_empty());
-    let names = pairs.map(|pair| pair.split_once('=').map_or(pair, |(name, _)| name));
-    names
-        .filter(|name| decode(name).is_ok_and(|name| !declared.contains(&name.as_str())))
-        .take(IGNORED_NAMED_MAX)
-        .collect()
-}
-
-/// Maximum number of ignored parameters listed.
-const IGNORED_NAMED_MAX: usize = 16;
 
 /// The parameters of one request, decoded (`application/x-www-form-urlencoded`: `+` is a space).
 #[derive(Debug)]
@@ -187,6 +161,11 @@ impl Parameters {
             .unwrap_or(max))
     }
 
+    /// `dry_run`: whether a deletion only counts.
+    pub(crate) fn dry_run(&self) -> Result<bool, ApiError> {
+        Ok(self.boolean("dry_run")?.unwrap_or(false))
+    }
+
     /// `_total`: whether the rows of all pages are counted.
     pub(crate) fn total(&self) -> Result<bool, ApiError> {
         Ok(self.boolean("_total")?.unwrap_or(false))
@@ -313,16 +292,6 @@ mod tests {
         ] {
             assert_eq!(parse(query).text("t").as_deref(), Some(text), "{query}");
         }
-    }
-
-    #[test]
-    fn parameters_that_an_endpoint_does_not_know_are_named() {
-        let declared = ["topic", "_limit"];
-        assert_eq!(ignored("topic=a&_limit=1&%74opic=b&", &declared), [""; 0]);
-        assert_eq!(
-            ignored("topc=a&x%20y&_limit=", &declared),
-            ["topc", "x%20y"]
-        );
     }
 
     #[test]

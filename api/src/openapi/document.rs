@@ -16,7 +16,7 @@ use crate::openapi::Endpoint;
 const ABOUT: &str = "Every node answers for the whole cluster. Path segments are split on `/` first and \
     percent-decoded then, so `/routes/foo%2F1` is about the topic `foo/1`. What answers GET answers HEAD, \
     too. Query parameters that an endpoint does not know are ignored, and the header \
-    X-Ignored-Parameters names them; one that is given twice is refused. A \
+    X-Ignored-Parameters names them; a bulk deletion refuses them. One that is given twice is refused. A \
     method that a path does not answer is 405 with the header Allow. Times without a zone are in the zone of the node that answers \
     (YYYY-MM-DD HH:MM:SS); a field beside them that ends in _ms has the same time as Unix milliseconds. Every error has the body `{\"code\", \"message\"}`; programs may rely on \
     `code` and status. A node that does not answer never makes an answer silently shorter: arrays have a row \

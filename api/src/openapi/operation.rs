@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::parameter::{Parameter, query};
 use crate::http::access::Admitted;
+use crate::http::unknown_input::{KnownInput, Refuses};
 use crate::node::OrderField;
 
 /// Generates the schema of a type.
@@ -58,7 +59,7 @@ impl Header {
             Self::IgnoredParameters => (
                 "X-Ignored-Parameters",
                 json!({
-                    "description": "Parameters of the query string that the endpoint does not know, with commas \
+                    "description": "Parameters and fields of the body that the endpoint does not know, with commas \
                         between; absent when it knows all.",
                     "schema": {"type": "string"},
                 }),
@@ -103,6 +104,12 @@ pub(crate) enum Text {
     Prometheus,
 }
 
+impl Text {
+    /// The answer of a deletion that has a dry run.
+    pub(crate) const OK_OR_FORECAST: Text =
+        Text::Line("`ok`; in a dry run, `dry run: would delete` with the amounts.");
+}
+
 pub(super) enum Answer {
     Json(Shape),
     Text(Text),
@@ -117,7 +124,7 @@ pub(crate) struct Operation {
     pub(super) detail: Option<&'static str>,
     pub(super) answer: Answer,
     pub(super) query: Vec<Parameter>,
-    refused: Vec<&'static str>,
+    refuses: Refuses,
     pub(super) body: Option<Shape>,
     /// The body of status 503, if it has more fields than other errors.
     pub(super) unavailable: Option<Shape>,
@@ -154,7 +161,7 @@ impl Operation {
             detail: None,
             answer,
             query: Vec::new(),
-            refused: Vec::new(),
+            refuses: Refuses::Nothing,
             body: None,
             unavailable: None,
             headers: [Header::Access, Header::IgnoredParameters].into(),
@@ -228,10 +235,22 @@ impl Operation {
         ])
     }
 
-    /// Knows these parameters, and refuses a request that has one.
-    pub(crate) fn refuses(mut self, names: impl IntoIterator<Item = &'static str>) -> Self {
-        self.refused.extend(names);
-        self
+    /// Refuses a request for a dry run that it does not understand. The router adds this to every DELETE.
+    pub(crate) fn destructive(mut self) -> Self {
+        self.refuses = self.refuses.max(Refuses::DryRun);
+        self.fails([Code::InvalidParameter])
+    }
+
+    /// Refuses all unknown input that could select something.
+    pub(crate) fn strict(mut self) -> Self {
+        self.refuses = Refuses::Everything;
+        self.fails([Code::InvalidParameter])
+    }
+
+    /// Deletes many things at once. So it is [strict](Self::strict), and its handler must obey `dry_run`.
+    pub(crate) fn bulk_deletion(self) -> Self {
+        let dry_run = query::boolean("dry_run", "true: only count, and delete nothing.");
+        self.strict().query([dry_run.default(false)])
     }
 
     /// Adds pagination: `_limit`, a cursor to the next page, and the total number of rows.
@@ -297,9 +316,18 @@ impl Operation {
             .fails(some(of_plugin, &[Code::UnknownPlugin]))
     }
 
-    /// The names of the query parameters that the handler reads.
-    pub(crate) fn query_names(&self) -> Vec<&'static str> {
-        let taken = self.query.iter().map(|parameter| parameter.name);
-        taken.chain(self.refused.iter().copied()).collect()
+    /// Whether the query string can have this parameter.
+    pub(crate) fn takes(&self, name: &str) -> bool {
+        self.query.iter().any(|parameter| parameter.name == name)
+    }
+
+    /// The input that the handler reads.
+    pub(crate) fn known_input(&self) -> KnownInput {
+        let names: Vec<_> = self.query.iter().map(|parameter| parameter.name).collect();
+        KnownInput {
+            parameters: names.into(),
+            has_body: self.body.is_some(),
+            refuses: self.refuses,
+        }
     }
 }

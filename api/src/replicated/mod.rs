@@ -110,6 +110,8 @@ pub trait ReplicatedView: Send + Sync + 'static {
     ) -> Result<QueuePiece, CleanupError>;
     /// Deletes the queued messages of a persistent session, and returns their number.
     fn purge_queue<'a>(&'a self, client_id: &'a str) -> BoxFuture<'a, Result<u64, CleanupError>>;
+    /// The number of messages that [`purge_queue`](Self::purge_queue) would delete.
+    fn purgeable(&self, client_id: &str) -> Result<u64, CleanupError>;
     /// Changes an offline session. Returns for each filter whether it is subscribed now, or whether it was removed.
     fn change_offline<'a>(
         &'a self,

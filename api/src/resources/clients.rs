@@ -147,7 +147,7 @@ pub(super) fn queue_parameters() -> [Parameter; 2] {
     ]
 }
 
-/// Parses [`parameters`] and [`queue_parameters`] into a filter.
+/// Parses [`parameters`] into a filter.
 pub(super) fn filter(query: &Parameters) -> Result<ClientFilter, ApiError> {
     Ok(ClientFilter {
         client_id: query.text("clientid"),
@@ -164,8 +164,8 @@ pub(super) fn filter(query: &Parameters) -> Result<ClientFilter, ApiError> {
         created_to_ms: query.upper_ms("_lte_created_at")?,
         connected_from_ms: query.lower_ms("_gte_connected_at")?,
         connected_to_ms: query.upper_ms("_lte_connected_at")?,
-        queue_from: query.number("_gte_mqueue_len")?,
-        queue_to: query.number("_lte_mqueue_len")?,
+        queue_from: None,
+        queue_to: None,
     })
 }
 
@@ -177,7 +177,7 @@ async fn list(State(api): State<Api>, parameters: Parameters) -> Result<Response
     page(&api, &parameters, filter).await
 }
 
-/// A page of the clients that match the filter.
+/// A page of the clients that match the filter and the [`queue_parameters`].
 pub(super) async fn page(
     api: &Api,
     parameters: &Parameters,
@@ -185,7 +185,11 @@ pub(super) async fn page(
 ) -> Result<Response, ApiError> {
     let order = parameters.sort()?;
     let query = ClientQuery {
-        filter,
+        filter: ClientFilter {
+            queue_from: parameters.number("_gte_mqueue_len")?,
+            queue_to: parameters.number("_lte_mqueue_len")?,
+            ..filter
+        },
         order,
         after: after(parameters, order)?,
         limit: parameters.limit()?,

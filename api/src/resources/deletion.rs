@@ -34,11 +34,8 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let operation = |id, summary| {
         Operation::json::<DeletedMessages>(id, summary)
             .detail(DETAIL)
-            .query([
-                query::pattern("topic_filter", TOPIC_FILTER, "Topic filter.").required(),
-                query::boolean("dry_run", "true: count the messages, and delete none.")
-                    .default(false),
-            ])
+            .query([query::pattern("topic_filter", TOPIC_FILTER, "Topic filter.").required()])
+            .bulk_deletion()
             .fails([Code::InvalidTopic, Code::NoLeader])
     };
     endpoints
@@ -72,7 +69,7 @@ impl Deletion {
     async fn begin(api: &Api, parameters: &Parameters) -> Result<Deletion, ApiError> {
         let filter = parameters.required("topic_filter")?;
         plain_filter(&filter)?;
-        let dry_run = parameters.boolean("dry_run")?.unwrap_or(false);
+        let dry_run = parameters.dry_run()?;
         api.freshen(Consistency::Leader).await?;
         Ok(Deletion {
             filter,

@@ -2,31 +2,38 @@
 //!
 //! A client whose identifier is `offlines` is at `/client?clientid=offlines`.
 
+use std::ops::Range;
 use std::time::Instant;
 
 use axum::extract::State;
 use axum::response::Response;
 use futures::future::join_all;
 use raftmq_api_types::{ClientJson, Code};
+use raftmq_net::connect_request::RESERVED_PREFIX;
+use raftmq_telemetry::event::administrator;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::clients::{filter, page, parameters, queue_parameters};
-use crate::api::Api;
+use crate::api::{Api, Consistency};
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::node::{ClientField, ClientFilter, ClientQuery, Owners, Search};
-use crate::openapi::{Header, Operation};
-use crate::replicated::{KnownSession, ReplicationError};
+use crate::openapi::{Header, Operation, query};
+use crate::replicated::ReplicationError;
 use crate::reply::{self, Qualifiers};
 
 /// Sessions that one request ends at the same time: enough to fill entries of the log, few enough to
 /// leave capacity for the clients' proposals.
 const ENDED_AT_ONCE: usize = 128;
 
-const END_DETAIL: &str = "A client that comes back in between keeps its session. Sessions cannot \
-    be ended by the lengths of their queues: _gte_mqueue_len and _lte_mqueue_len are 400.";
+/// The Unix seconds of the years 1973 to 5138. A larger number is in a finer unit, and a smaller one is a duration or
+/// a date without its hyphens.
+const PLAUSIBLE_SECONDS: Range<u64> = 100_000_000..100_000_000_000;
+
+const END_DETAIL: &str = "A client that comes back in between keeps its session, and so does a bridge of this cluster \
+    unless the query names it. The length of a queue is no condition, because a message can arrive at any moment.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints
@@ -53,7 +60,15 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             )
             .detail(END_DETAIL)
             .query(parameters())
-            .refuses(["_gte_mqueue_len", "_lte_mqueue_len"])
+            .query([
+                query::boolean("connected", "Only false is accepted."),
+                query::number(
+                    "_limit",
+                    u64::MAX,
+                    "The most sessions to end, in the order of their client identifiers; 0: all.",
+                ),
+            ])
+            .bulk_deletion()
             .fails([Code::NoLeader])
             .header(Header::AppliedIndex),
         )
@@ -73,44 +88,116 @@ async fn list(State(api): State<Api>, parameters: Parameters) -> Result<Response
 #[derive(Debug, Default, Serialize, JsonSchema)]
 #[schemars(rename = "EndedSessions")]
 struct Ended {
-    /// Sessions ended.
+    /// The sessions that were ended, or would be.
     count: u64,
-    /// The time of a request was up before all had been looked at: ask again for the rest.
+    /// The time of a request or `_limit` was reached: ask again for the rest.
     has_more: bool,
+    /// Present in a dry run, which deletes nothing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    dry_run: bool,
+}
+
+/// Refuses the values that would select far more sessions than the caller meant.
+fn check_conditions(parameters: &Parameters) -> Result<(), ApiError> {
+    let refuse = |why: &str| {
+        Err(ApiError::new(
+            Code::InvalidParameter,
+            format!("Nothing was changed: {why}."),
+        ))
+    };
+    if parameters.boolean("connected")? == Some(true) {
+        return refuse("this request ends only offline sessions, so 'connected' cannot be true");
+    }
+    for name in ["_like_clientid", "_like_username"] {
+        if parameters.text(name).is_some_and(|part| part.is_empty()) {
+            return refuse(&format!("'{name}' is empty, and would match every session"));
+        }
+    }
+    for name in [
+        "_gte_created_at",
+        "_lte_created_at",
+        "_gte_connected_at",
+        "_lte_connected_at",
+    ] {
+        let Some(number) = parameters
+            .text(name)
+            .and_then(|text| text.parse::<u64>().ok())
+        else {
+            continue;
+        };
+        // A small upper bound selects nothing, and the lower bounds 0 and 1 are ways to write "ever".
+        let is_too_small =
+            name.starts_with("_gte") && (2..PLAUSIBLE_SECONDS.start).contains(&number);
+        if is_too_small || number >= PLAUSIBLE_SECONDS.end {
+            return refuse(&format!(
+                "'{name}' is {number}, but takes Unix seconds or YYYY-MM-DD HH:MM:SS, not milliseconds or a duration"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The session of a stopped bridge holds its unsent messages, so a clean-up of devices must not end it.
+fn names_bridges(filter: &ClientFilter) -> bool {
+    let names = [
+        &filter.client_id,
+        &filter.like_client_id,
+        &filter.username,
+        &filter.like_username,
+    ];
+    let mut names = names.into_iter().flatten();
+    names.any(|name| name.starts_with("$bridge")) || filter.listener.is_some()
 }
 
 /// Ends the matching sessions through the table, whichever node owns them and even if that node is down. A client that
-/// reconnects meanwhile keeps its session. `_limit` does not apply.
+/// reconnects meanwhile keeps its session.
 async fn end(State(api): State<Api>, parameters: Parameters) -> Result<Response, ApiError> {
+    check_conditions(&parameters)?;
     let query = ClientQuery {
         filter: offline(&parameters)?,
-        limit: u32::MAX,
         ..Default::default()
     };
-    // The table ends a session without knowing its queue, which may have got a message since it was selected.
-    if query.filters_queues() {
-        let message = "Sessions cannot be ended by the length of their queues. Leave out _gte_mqueue_len and _lte_mqueue_len.";
-        return Err(ApiError::new(Code::InvalidParameter, message));
-    }
+    let ends_bridges = names_bridges(&query.filter);
+    let limit = parameters.number::<u64>("_limit")?;
+    let mut allowed = limit.filter(|limit| *limit > 0).unwrap_or(u64::MAX);
+    let mut ended = Ended {
+        dry_run: parameters.dry_run()?,
+        ..Ended::default()
+    };
     let until = Instant::now() + api.config().request_timeout;
-    let mut ended = Ended::default();
+    api.freshen(Consistency::Leader).await?;
     let mut search = Search::new(api.replicated().sessions(), &query, Owners::All);
     loop {
         let mut client_ids = Vec::new();
-        ended.has_more = search.advance(&mut |facts, _| {
-            if query.selects(facts) {
+        let has_more = search.advance(&mut |facts, _| {
+            if query.selects(facts)
+                && (ends_bridges || !facts.client_id.starts_with(RESERVED_PREFIX))
+            {
                 client_ids.push(facts.client_id.to_owned());
             }
         });
-        let sessions = client_ids
-            .iter()
-            .filter_map(|id| api.replicated().session(id));
-        let matching = sessions.filter(|session| query.selects(&(&session.row).into()));
-        ended.count += end_all(&api, matching.collect()).await?;
-        if !ended.has_more || Instant::now() >= until {
+        if client_ids.len() as u64 > allowed {
+            client_ids.truncate(allowed as usize);
+            ended.has_more = true;
+        }
+        allowed -= client_ids.len() as u64;
+        ended.count += match ended.dry_run {
+            true => client_ids.len() as u64,
+            false => end_all(&api, &query, &client_ids).await?,
+        };
+        ended.has_more |= has_more && Instant::now() >= until;
+        if ended.has_more || !has_more {
             break;
         }
         tokio::task::yield_now().await;
+    }
+    if !ended.dry_run {
+        let by = administrator().map(tracing::field::display);
+        tracing::info!(
+            count = ended.count,
+            by,
+            "an administrator ended offline sessions"
+        );
     }
     let applied_index = Some(api.replicated().applied_index());
     Ok(Qualifiers {
@@ -120,13 +207,14 @@ async fn end(State(api): State<Api>, parameters: Parameters) -> Result<Response,
     .attach(reply::json(&ended)))
 }
 
-/// Returns the number of sessions ended.
-async fn end_all(api: &Api, sessions: Vec<KnownSession>) -> Result<u64, ApiError> {
+/// Ends those of the sessions that still match, and returns their number.
+async fn end_all(api: &Api, query: &ClientQuery, client_ids: &[String]) -> Result<u64, ApiError> {
     let mut count = 0;
-    for batch in sessions.chunks(ENDED_AT_ONCE) {
-        let ending = batch.iter().map(|session| {
-            let client_id = &session.row.client_id;
-            api.replicated().end_offline(client_id, session.epoch)
+    for batch in client_ids.chunks(ENDED_AT_ONCE) {
+        let ending = batch.iter().filter_map(|client_id| {
+            let session = api.replicated().session(client_id)?;
+            let matches = query.selects(&(&session.row).into());
+            matches.then(|| api.replicated().end_offline(client_id, session.epoch))
         });
         for outcome in join_all(ending).await {
             count += u64::from(outcome.map_err(failed)?);

@@ -48,7 +48,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     )
     .detail(PURGE_DETAIL)
     .query([query::clientid()])
-    .refuses(["dry_run"])
+    .bulk_deletion()
     .fails([
         Code::UnknownClient,
         Code::NoQueue,
@@ -76,8 +76,11 @@ fn queued_message(message: KnownQueued) -> QueuedMessage {
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "PurgedMessages")]
 struct Purged {
-    /// The messages that were deleted.
+    /// The messages that were deleted, or would be.
     count: u64,
+    /// Present in a dry run, which deletes nothing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    dry_run: bool,
 }
 
 async fn read(
@@ -106,16 +109,16 @@ async fn purge(
     Named(client_id): Named,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    // Ignoring it would delete the messages.
-    if parameters.text("dry_run").is_some() {
-        let message = "This request has no dry run. GET of the same path counts the messages.";
-        return Err(ApiError::new(Code::InvalidParameter, message));
-    }
+    let dry_run = parameters.dry_run()?;
     session(&api, &client_id)?;
+    if dry_run {
+        let count = api.replicated().purgeable(&client_id)?;
+        return Ok(reply::json(&Purged { count, dry_run }));
+    }
     let count = api.replicated().purge_queue(&client_id).await?;
     let by = administrator().map(tracing::field::display);
     tracing::info!(client_id, count, by, "an administrator emptied a queue");
-    Ok(reply::json(&Purged { count }))
+    Ok(reply::json(&Purged { count, dry_run }))
 }
 
 impl From<CleanupError> for ApiError {

@@ -40,4 +40,5 @@ mod streams;
 mod tail;
 mod tls;
 mod tokens;
+mod unknown_input;
 mod world;

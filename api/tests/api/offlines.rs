@@ -93,7 +93,23 @@ async fn a_client_that_is_called_offlines_is_reached_with_an_escape() {
 #[tokio::test]
 async fn wrong_queries_end_nothing() {
     let world = world().await;
-    for query in ["proto_ver=x", "_gte_mqueue_len=1", "clientid=a&clientid=b"] {
+    for query in [
+        "proto_ver=x",
+        "_gte_mqueue_len=1",
+        "clientid=a&clientid=b",
+        "client_id=a1",
+        "like_clientid=a",
+        "dryrun=true",
+        "dry_run",
+        "dry_run=1",
+        "node_id=2",
+        "_cursor=ImEi",
+        "connected=true",
+        "_like_clientid=",
+        "_lte_connected_at=1659176048000",
+        "_gte_created_at=86400",
+        "%ff=1",
+    ] {
         let reply = world.delete(&format!("{PATH}?{query}")).await;
         assert_eq!(reply.status, 400, "{query}: {}", reply.body);
         reply.code();
@@ -111,4 +127,46 @@ async fn without_a_leader_nothing_is_ended() {
     };
     let reply = world_of(view).await.delete(PATH).await;
     assert_eq!((reply.status, reply.code().as_str()), (503, "no_leader"));
+}
+
+#[tokio::test]
+async fn a_dry_run_only_counts_and_a_limit_holds() {
+    let world = world().await;
+    for (query, answer) in [
+        (
+            "dry_run=true",
+            json!({"count": 4, "has_more": false, "dry_run": true}),
+        ),
+        (
+            "_limit=1&_=17&connected=false",
+            json!({"count": 1, "has_more": true}),
+        ),
+        (
+            "_limit=3&_lte_connected_at=9999999999",
+            json!({"count": 3, "has_more": false}),
+        ),
+    ] {
+        assert_eq!(
+            world.delete(&format!("{PATH}?{query}")).await.json(),
+            answer,
+            "{query}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_session_of_a_bridge_ends_only_if_the_query_names_it() {
+    let mut view = View::default();
+    let mut bridge = row(1, "$bridge:stream:b:up");
+    bridge.connected = false;
+    view.sessions
+        .get_mut()
+        .unwrap()
+        .insert(bridge.client_id.clone(), session(bridge));
+    let world = world_of(view).await;
+    assert_eq!(world.delete(PATH).await.json()["count"], 4);
+    let named = world
+        .delete(&format!("{PATH}?_like_clientid=$bridge"))
+        .await;
+    assert_eq!(named.json()["count"], 1);
 }

@@ -452,6 +452,9 @@ impl ReplicatedView for View {
     fn purge_queue<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<u64, CleanupError>> {
         Box::pin(async { Ok(self.replicated().map(|()| 1)?) })
     }
+    fn purgeable(&self, _: &str) -> Result<u64, CleanupError> {
+        Ok(1)
+    }
     fn change_offline<'a>(
         &'a self,
         _: &'a str,

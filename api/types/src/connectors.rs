@@ -135,6 +135,9 @@ pub struct DeadLetter<'a> {
 pub struct DeadLetterCount {
     /// The number of dead letters concerned.
     pub count: u64,
+    /// Present in a dry run, which deletes nothing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]

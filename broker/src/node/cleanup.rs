@@ -75,6 +75,20 @@ pub(super) fn queue_after(
     Ok(piece)
 }
 
+pub(super) fn purgeable(engine: &Engine, client_id: &str) -> Result<u64, CleanupError> {
+    let session = engine
+        .store
+        .table()
+        .read()
+        .session(client_id)
+        .map(|session| session.id);
+    let queues = engine.store.queues().read();
+    let queue = session
+        .and_then(|session| queues.queue(session))
+        .ok_or(CleanupError::NoQueue)?;
+    Ok(queue.removable(1..=queue.last_number()).count() as u64)
+}
+
 pub(super) async fn purge_queue(engine: &Engine, client_id: &str) -> Result<u64, CleanupError> {
     let purged = raftmq_engine::purge(engine, client_id).await;
     purged.map_err(|error| match error {

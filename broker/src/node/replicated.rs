@@ -344,6 +344,10 @@ impl ReplicatedView for TableView {
         Box::pin(cleanup::purge_queue(&self.engine, client_id))
     }
 
+    fn purgeable(&self, client_id: &str) -> Result<u64, CleanupError> {
+        cleanup::purgeable(&self.engine, client_id)
+    }
+
     fn change_offline<'a>(
         &'a self,
         client_id: &'a str,

@@ -47,6 +47,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     .detail(DETAIL)
     .for_accounts_tokens()
     .body::<Body>()
+    .destructive()
     .changes_accounts()
     .fails([Code::AccountExists]);
     endpoints.post("/accounts/import", import, importing)

@@ -34,6 +34,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     )
     .detail(REWINDING)
     .body::<Rewind>()
+    .destructive()
     .fails([Code::InvalidParameter]);
     endpoints
         .post(

@@ -22,8 +22,6 @@ use crate::{
 
 /// A page takes no further dead letter once their stored bytes have this size.
 const PAGE_BYTES_MAX: usize = 512 << 10;
-/// Parameters that would seem to select some of the dead letters.
-const NARROWING: [&str; 5] = ["dry_run", "from", "until", "limit", "number"];
 
 const PAGING: &str = "Pass `next` as `from` until `at_end` is true.";
 const RESENDING: &str = "They are sent beside the new messages, with the present definition. One that fails again \
@@ -51,7 +49,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             Code::InvalidQuery,
         ];
         Operation::json::<DeadLetterCount>(id, summary)
-            .refuses(NARROWING)
+            .strict()
             .fails(FAILURES)
             .fails(of_query)
     };
@@ -63,10 +61,12 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let discarding = of_all(
         "discard_dead_letters",
         "Delete all dead letters of a connector",
-    );
+    )
+    .bulk_deletion();
     let of_some = |id, summary| {
         Operation::json::<DeadLetterCount>(id, summary)
             .body::<Chosen>()
+            .destructive()
             .fails(FAILURES)
     };
     let resending_some = of_some(
@@ -168,12 +168,7 @@ async fn read(
     }))
 }
 
-async fn resend(
-    operator: Operator,
-    Segment(name): Segment,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
-    refuse_narrowing(&parameters)?;
+async fn resend(operator: Operator, Segment(name): Segment) -> Result<Response, ApiError> {
     let action = format!("sent the dead letters of connector {name:?} again");
     order(
         &operator,
@@ -189,7 +184,13 @@ async fn discard(
     Segment(name): Segment,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    refuse_narrowing(&parameters)?;
+    if parameters.dry_run()? {
+        let count = find(&operator.api, &name)?.dead_letters;
+        return Ok(reply::json(&DeadLetterCount {
+            count,
+            dry_run: true,
+        }));
+    }
     let action = format!("discarded the dead letters of connector {name:?}");
     order(
         &operator,
@@ -233,16 +234,8 @@ async fn order(
     action: String,
 ) -> Result<Response, ApiError> {
     let count = operator.make(name, change, action).await?;
-    Ok(reply::json(&DeadLetterCount { count }))
-}
-
-/// Ignoring one of these parameters would concern more dead letters than the caller meant.
-fn refuse_narrowing(parameters: &Parameters) -> Result<(), ApiError> {
-    let given = NARROWING
-        .into_iter()
-        .find(|name| parameters.text(name).is_some());
-    given.map_or(Ok(()), |name| {
-        let message = format!("This request concerns all dead letters, so it takes no '{name}'.");
-        Err(ApiError::new(Code::InvalidParameter, message))
-    })
+    Ok(reply::json(&DeadLetterCount {
+        count,
+        dry_run: false,
+    }))
 }

@@ -61,7 +61,9 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .query([query::text("from", FROM).default("latest")])
         .fails([Code::ConnectorExists]);
     let summary = "Remove a connector with its unsent messages and dead letters";
-    let removing = Operation::text("delete_connector", summary, Text::Ok).fails(FAILURES);
+    let removing = Operation::text("delete_connector", summary, Text::OK_OR_FORECAST)
+        .bulk_deletion()
+        .fails(FAILURES);
     endpoints
         .get("/connectors", list, listing)
         .post("/connectors", add, adding)
@@ -239,7 +241,19 @@ async fn tested(
     })
 }
 
-async fn remove(operator: Operator, Segment(name): Segment) -> Result<Response, ApiError> {
+async fn remove(
+    operator: Operator,
+    Segment(name): Segment,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    if parameters.dry_run()? {
+        let known = find(&operator.api, &name)?;
+        let amounts = format!(
+            "{} unsent messages and {} dead letters",
+            known.lag, known.dead_letters
+        );
+        return Ok(reply::forecast(&amounts));
+    }
     let known = operator
         .api
         .replicated()

@@ -46,8 +46,8 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             query::text("filter", FILTER),
         ]
     };
-    let order = |id, summary| {
-        let operation = Operation::text(id, summary, Text::Ok).query(group());
+    let order = |id, summary, answer| {
+        let operation = Operation::text(id, summary, answer).query(group());
         operation.fails(change::FAILURES).fails(failures)
     };
     let limiting = Operation::text(
@@ -80,11 +80,15 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let resending = order(
         "resend_stream_dead_letters",
         "Give the dead letters of a group to its members again",
-    );
+        Text::Ok,
+    )
+    .destructive();
     let discarding = order(
         "discard_stream_dead_letters",
         "Discard the dead letters of a group",
-    );
+        Text::OK_OR_FORECAST,
+    )
+    .bulk_deletion();
     endpoints
         .put("/streams/{name}/delivery-limit", limit, limiting)
         .get("/streams/{name}/dead-letters", list, listing)
@@ -114,6 +118,13 @@ fn group_in(parameters: &Parameters) -> Result<ReaderChoice, ApiError> {
         parameters.required("group")?,
         parameters.text("filter"),
     ))
+}
+
+fn unknown_group(group: &ReaderChoice) -> ApiError {
+    ApiError::new(
+        Code::UnknownReader,
+        format!("The stream has no {}.", title(group)),
+    )
 }
 
 async fn limit(
@@ -153,13 +164,9 @@ async fn list(
     );
     freshen(&api, parameters.consistency()?).await?;
     let (stream, streams) = (find(&api, &name)?.id, api.replicated().streams());
-    let unknown = || {
-        ApiError::new(
-            Code::UnknownReader,
-            format!("The stream has no {}.", title(&group)),
-        )
-    };
-    let numbers = streams.dead_letters(stream, &group).ok_or_else(unknown)?;
+    let numbers = streams
+        .dead_letters(stream, &group)
+        .ok_or_else(|| unknown_group(&group))?;
     let (mut page, mut bytes) = (StreamDeadLetters::default(), 0);
     page.count = numbers.len() as u64;
     for number in numbers.into_iter().filter(|number| *number >= from) {
@@ -241,12 +248,14 @@ async fn discard(
     Segment(stream): Segment,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    order(
-        &api,
-        caller,
-        &stream,
-        group_in(&parameters)?,
-        LetterOrder::Discard,
-    )
-    .await
+    let group = group_in(&parameters)?;
+    if parameters.dry_run()? {
+        let letters = api
+            .replicated()
+            .streams()
+            .dead_letters(find(&api, &stream)?.id, &group);
+        let count = letters.ok_or_else(|| unknown_group(&group))?.len();
+        return Ok(reply::forecast(&format!("{count} dead letters")));
+    }
+    order(&api, caller, &stream, group, LetterOrder::Discard).await
 }

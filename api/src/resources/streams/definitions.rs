@@ -33,7 +33,6 @@ const EMPTYING: &str = "The sequence numbers go on, and the readers stay.";
 const REPAIRING: &str = "A wrong clock can leave the time of a stream in the future, and all further messages then get \
     that time. This gives the present time to those messages, in all streams and in those of connectors. No message \
     is lost.";
-const NARROWING: [&str; 4] = ["dry_run", "from", "until", "topic"];
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let listing =
@@ -51,18 +50,14 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         Operation::json::<StreamRow>("change_stream", "Change the filters or limits of a stream")
             .detail(CHANGING)
             .body::<Settings>()
+            .destructive()
             .fails(change::FAILURES)
             .fails([Code::InvalidStream, Code::UnknownStream]);
     let removal = |id, summary| {
-        Operation::text(id, summary, Text::Ok)
-            .refuses(NARROWING)
+        Operation::text(id, summary, Text::OK_OR_FORECAST)
+            .bulk_deletion()
             .fails(change::FAILURES)
-            .fails([
-                Code::UnknownStream,
-                Code::InvalidParameter,
-                Code::DuplicateParameter,
-                Code::InvalidQuery,
-            ])
+            .fails([Code::UnknownStream])
     };
     let deleting = removal(
         "delete_stream",
@@ -238,7 +233,14 @@ async fn delete(
     Segment(name): Segment,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    refuse_narrowing(&parameters)?;
+    if parameters.dry_run()? {
+        let stream = find(&api, &name)?;
+        let messages = stream.next - stream.first;
+        return Ok(reply::forecast(&format!(
+            "{messages} messages and {} readers",
+            stream.readers
+        )));
+    }
     let action = format!("deleted stream {name:?}");
     change::make(&api, caller, &name, StreamChange::Delete, action).await?;
     Ok(reply::text("ok"))
@@ -250,7 +252,13 @@ async fn empty(
     Segment(name): Segment,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    refuse_narrowing(&parameters)?;
+    if parameters.dry_run()? {
+        let stream = find(&api, &name)?;
+        return Ok(reply::forecast(&format!(
+            "{} messages",
+            stream.next - stream.first
+        )));
+    }
     let action = format!("emptied stream {name:?}");
     change::make(&api, caller, &name, StreamChange::Empty, action).await?;
     Ok(reply::text("ok"))
@@ -263,20 +271,4 @@ async fn repair_times(
     let action = "repaired the times of the streams".to_owned();
     change::make(&api, caller, "", StreamChange::RepairTimes, action).await?;
     Ok(reply::text("ok"))
-}
-
-/// Ignoring one of these parameters would delete more than the caller meant.
-fn refuse_narrowing(parameters: &Parameters) -> Result<(), ApiError> {
-    match NARROWING
-        .into_iter()
-        .find(|name| parameters.text(name).is_some())
-    {
-        None => Ok(()),
-        Some(name) => {
-            let message = format!(
-                "This request deletes all messages of the stream, so it takes no '{name}'."
-            );
-            Err(ApiError::new(Code::InvalidParameter, message))
-        }
-    }
 }

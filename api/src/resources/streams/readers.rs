@@ -61,6 +61,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     )
     .detail(SEEKING)
     .body::<Move>()
+    .destructive()
     .fails(change::FAILURES)
     .fails(failures)
     .fails([Code::InvalidParameter, Code::InvalidTopic]);
@@ -74,6 +75,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         query::text("name", "The client identifier, or the name of the group.").required(),
         query::text("filter", FILTER),
     ])
+    .strict()
     .fails(change::FAILURES)
     .fails(failures);
     endpoints

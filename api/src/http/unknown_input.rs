@@ -1,0 +1,167 @@
+//! Parameters and fields that an endpoint does not know.
+//!
+//! Most endpoints ignore them, as RMQTT does, and name them in a header of the answer. For a deletion that header would
+//! come too late, because the unknown input may have been meant to narrow it. So a deletion refuses it.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use raftmq_api_types::Code;
+use raftmq_mqtt::text::{Keep, shortened};
+use serde_json::Value;
+
+use super::parameters::Declared;
+use crate::error::ApiError;
+use crate::reply;
+
+/// The header has at most this many names of this many characters, because proxies limit its size.
+const NAMES_MAX: usize = 16;
+const NAME_CHARS_MAX: usize = 64;
+/// The characters that are percent-encoded in the header.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-').remove(b'.');
+/// A body of an endpoint that takes none is examined up to this size.
+const STRAY_BODY_BYTES_MAX: usize = 4096;
+/// Parameters that tools add to every request, and that select nothing.
+const HARMLESS: [&str; 8] = [
+    "_",
+    "_consistency",
+    "_total",
+    "format",
+    "nocache",
+    "pretty",
+    "request_id",
+    "trace_id",
+];
+
+/// The unknown input that an endpoint refuses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Refuses {
+    Nothing,
+    /// A request for a dry run that the endpoint would miss. For changes that name their one object.
+    DryRun,
+    /// All that is not known to be harmless. For bulk deletions.
+    Everything,
+}
+
+/// The input that an endpoint knows, and its rule for the rest.
+#[derive(Debug, Clone)]
+pub(crate) struct KnownInput {
+    pub(crate) parameters: Declared,
+    pub(crate) has_body: bool,
+    pub(crate) refuses: Refuses,
+}
+
+/// The ignored names of one request, percent-encoded. The parser of the body finds it in the request's extensions.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Ignored(Arc<Mutex<Vec<String>>>);
+
+impl Ignored {
+    pub(crate) fn add(&self, name: &str) {
+        let mut names = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if names.len() < NAMES_MAX {
+            let name = shortened(name, Keep::Chars(NAME_CHARS_MAX), "");
+            names.push(utf8_percent_encode(&name, ENCODED).to_string());
+        }
+    }
+
+    fn header(&self) -> String {
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .join(",")
+    }
+}
+
+/// Refuses unknown input before the handler runs, or names it in a successful answer.
+pub(crate) async fn check(
+    State(known): State<KnownInput>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let ignored = Ignored::default();
+    let query = request.uri().query().unwrap_or_default();
+    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        let name = percent_decode_str(name).decode_utf8_lossy();
+        if !known.parameters.names().contains(&&*name) {
+            known.check_parameter(&name, value)?;
+            ignored.add(&name);
+        }
+    }
+    if known.refuses != Refuses::Nothing && !known.has_body {
+        known
+            .check_stray_body(std::mem::take(request.body_mut()), &ignored)
+            .await?;
+    }
+    request.extensions_mut().insert(ignored.clone());
+    let response = next.run(request).await;
+    let names = ignored.header();
+    Ok(match response.status().is_success() && !names.is_empty() {
+        true => reply::with_ignored(response, &names),
+        false => response,
+    })
+}
+
+impl KnownInput {
+    fn check_parameter(&self, name: &str, value: &str) -> Result<(), ApiError> {
+        let is_refused = match self.refuses {
+            Refuses::Nothing => false,
+            _ if means_dry_run(name) => !value.eq_ignore_ascii_case("false"),
+            Refuses::DryRun => false,
+            Refuses::Everything => !HARMLESS.contains(&name),
+        };
+        if !is_refused {
+            return Ok(());
+        }
+        let name = shortened(name, Keep::Chars(NAME_CHARS_MAX), "");
+        Err(self.refusal(&format!("'{name}'")))
+    }
+
+    /// Many HTTP clients send `{}` or `null` for no body.
+    async fn check_stray_body(&self, body: Body, ignored: &Ignored) -> Result<(), ApiError> {
+        let text = axum::body::to_bytes(body, STRAY_BODY_BYTES_MAX).await;
+        let text = text.map_err(|_| self.refusal("body"))?;
+        let text = String::from_utf8_lossy(&text);
+        let fields: Vec<(String, String)> = match serde_json::from_str(&text) {
+            Ok(Value::Null) => Vec::new(),
+            Ok(Value::Object(fields)) => fields
+                .into_iter()
+                .map(|(name, value)| (name, value.to_string()))
+                .collect(),
+            // A form, as `curl -d` sends it.
+            _ => {
+                let pairs = text.trim().split_terminator('&');
+                let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+                pairs
+                    .map(|(name, value)| (name.into(), value.into()))
+                    .collect()
+            }
+        };
+        for (name, value) in fields {
+            self.check_parameter(&name, &value)
+                .map_err(|_| self.refusal("body"))?;
+            ignored.add(&name);
+        }
+        Ok(())
+    }
+
+    fn refusal(&self, input: &str) -> ApiError {
+        let mut message = format!("Nothing was changed: this request takes no {input}.");
+        if !self.parameters.names().is_empty() {
+            message += &format!(
+                " Its query string takes: {}.",
+                self.parameters.names().join(", ")
+            );
+        }
+        ApiError::new(Code::InvalidParameter, message)
+    }
+}
+
+/// Also `dryRun`, `dry-run` and `_dry_run`.
+fn means_dry_run(name: &str) -> bool {
+    name.replace(['_', '-'], "").eq_ignore_ascii_case("dryrun")
+}

@@ -1,0 +1,67 @@
+//! Parameters and fields that an endpoint does not know: deletions refuse them, and other requests name them.
+
+use crate::contract::all;
+use crate::world::Setup;
+
+/// A new DELETE endpoint is covered without further work.
+#[tokio::test]
+async fn no_deletion_overlooks_a_dry_run_and_no_bulk_deletion_a_condition() {
+    let world = Setup::default().start().await;
+    let document = world.get("/api/v1/openapi.json").await.json();
+    let variable = regex::Regex::new(r"\{\w+\}").unwrap();
+    let mut bulk_deletions = 0;
+    for (path, _, operation) in all(&document).filter(|(_, method, _)| *method == "delete") {
+        let mut parameters = operation["parameters"].as_array().into_iter().flatten();
+        let mut inputs = vec![
+            ("dryRun=true", ""),
+            ("dry-run", ""),
+            ("", r#"{"dry_run": true}"#),
+            ("", "dry_run=true"),
+        ];
+        if !parameters.any(|parameter| parameter["name"] == "dry_run") {
+            inputs.push(("dry_run=true", ""));
+        } else if operation["operationId"] != "delete_cluster_node" {
+            bulk_deletions += 1;
+            inputs.extend([
+                ("older_than=1h", ""),
+                ("", r#"{"clientid": "a"}"#),
+                ("", "[1]"),
+                ("", "[]"),
+            ]);
+        }
+        for (query, body) in inputs {
+            let url = format!("{}{}?{query}", world.base, variable.replace_all(path, "1"));
+            let reply = world.send(world.http.delete(url).body(body)).await;
+            let is_refused = reply.status == 400 && reply.body.contains("this request takes no");
+            assert!(is_refused, "{path}?{query} {body}: {}", reply.body);
+        }
+    }
+    assert_eq!(bulk_deletions, 9);
+}
+
+#[tokio::test]
+async fn a_bulk_deletion_accepts_input_that_selects_nothing() {
+    let world = Setup::default().start().await;
+    for body in ["", "\n", "{ }", "null"] {
+        let url = format!("{}/api/v1/clients/offlines?_=1&pretty", world.base);
+        let reply = world.send(world.http.delete(url).body(body)).await;
+        assert_eq!(
+            reply.header("x-ignored-parameters"),
+            Some("_,pretty"),
+            "{body}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn other_requests_name_unknown_parameters_and_fields_as_text() {
+    let world = Setup::default().start().await;
+    let body =
+        r#"{"topic": "a", "payload": "p", "QoS": 1, "properties": {"ttl": 5}, "a,\r\nä": 0}"#;
+    let reply = world.post("/api/v1/mqtt/publish?x%20y=1", body).await;
+    assert_eq!(reply.text(), "ok");
+    assert_eq!(
+        reply.header("x-ignored-parameters"),
+        Some("x%20y,QoS,properties.ttl,a%2C%0D%0A%C3%A4")
+    );
+}
