@@ -94,7 +94,7 @@ impl Endpoints {
             endpoint.operation.admitted,
             access::require,
         ));
-        self.router = self.router.route(&endpoint.full_path(), route);
+        self.router = self.router.route(&endpoint.route_pattern(), route);
         self.list.push(endpoint);
         self
     }

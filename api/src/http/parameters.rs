@@ -18,6 +18,9 @@ use crate::node::{Order, OrderField};
 use crate::time;
 use crate::{api::Api, config::ApiConfig};
 
+/// The parameters whose value is a topic name or a topic filter.
+const TOPIC_PARAMETERS: [&str; 4] = ["topic", "topic_filter", "_match_topic", "filter"];
+
 /// The parameters that the description of an endpoint names.
 #[derive(Debug, Clone)]
 pub(crate) struct Declared(Arc<[&'static str]>);
@@ -38,6 +41,8 @@ impl Declared {
 #[derive(Debug)]
 pub(crate) struct Parameters {
     values: BTreeMap<String, String>,
+    /// The parameters whose whole value was `+`.
+    lone_plus: Vec<String>,
     max_row_limit: u32,
     /// The approximate memory limit for the rows of a page.
     pub(crate) page_bytes: usize,
@@ -61,9 +66,17 @@ impl FromRequestParts<Api> for Parameters {
 impl Parameters {
     pub(crate) fn parse(query: &str, max_row_limit: u32) -> Result<Self, ApiError> {
         let mut values = BTreeMap::new();
+        let mut lone_plus = Vec::new();
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let (name, value) = (decode(name)?, decode(value)?);
+            let name = decode(name)?;
+            if value == "+" {
+                lone_plus.push(name.clone());
+            }
+            let value = match TOPIC_PARAMETERS.contains(&name.as_str()) && value != "+" {
+                true => decode_topic(value)?,
+                false => decode(value)?,
+            };
             if values.contains_key(&name) {
                 let message = format!("The parameter '{name}' is given twice.");
                 return Err(ApiError::new(Code::DuplicateParameter, message));
@@ -72,6 +85,7 @@ impl Parameters {
         }
         Ok(Self {
             values,
+            lone_plus,
             max_row_limit,
             page_bytes: usize::MAX,
             declared: None,
@@ -91,6 +105,15 @@ impl Parameters {
     /// A string, not validated.
     pub(crate) fn text(&self, name: &str) -> Option<String> {
         self.value(name).cloned()
+    }
+
+    /// A topic filter of a request that only reads. A lone `+` could also be a space, so only such a request takes it
+    /// for the wildcard.
+    pub(crate) fn filter_to_read(&self, name: &str) -> Option<String> {
+        match self.lone_plus.iter().any(|lone| lone == name) {
+            true => Some("+".to_owned()),
+            false => self.text(name),
+        }
     }
 
     /// A string that must be given.
@@ -239,6 +262,15 @@ impl Parameters {
     }
 }
 
+/// Reads a level `+` as the wildcard that a person has typed. A program that writes `+` for a space also encodes the
+/// slashes around it, so its level stays a space.
+fn decode_topic(text: &str) -> Result<String, ApiError> {
+    let levels = text
+        .split('/')
+        .map(|level| if level == "+" { "%2B" } else { level });
+    decode(&levels.collect::<Vec<_>>().join("/"))
+}
+
 fn decode(text: &str) -> Result<String, ApiError> {
     let spaced = text.replace('+', " ");
     let decoded = percent_decode_str(&spaced).decode_utf8();
@@ -291,6 +323,24 @@ mod tests {
             ("%74=x", "x"),
         ] {
             assert_eq!(parse(query).text("t").as_deref(), Some(text), "{query}");
+        }
+    }
+
+    #[test]
+    fn a_typed_plus_is_a_wildcard_and_an_encoded_space_is_not() {
+        assert_eq!(parse("topic=+").filter_to_read("topic").unwrap(), "+");
+        for (value, topic) in [
+            ("dev/+/alarm", "dev/+/alarm"),
+            ("+/+/%23", "+/+/#"),
+            ("+", " "),
+            ("living+room/+", "living room/+"),
+            ("a%2F+%2Fb", "a/ /b"),
+            ("a/%20/b", "a/ /b"),
+        ] {
+            assert_eq!(
+                parse(&format!("topic={value}")).text("topic").unwrap(),
+                topic
+            );
         }
     }
 

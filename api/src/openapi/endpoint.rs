@@ -21,6 +21,14 @@ impl Endpoint {
         format!("{}{}", self.base, self.path)
     }
 
+    /// The path for the router. A topic or a network takes the rest of the path, because people type its slashes as
+    /// they are, and some proxies decode `%2F`.
+    pub(crate) fn route_pattern(&self) -> String {
+        self.full_path()
+            .replace("{topic}", "{*topic}")
+            .replace("{who}", "{*who}")
+    }
+
     /// Whether it is below `/api/v1`, and not that path itself.
     pub(crate) fn is_listed(&self) -> bool {
         self.base == BASE && !self.path.is_empty()

@@ -82,13 +82,13 @@ fn segment(name: &str) -> Option<Parameter> {
                 "enum": ["clientid", "username", "peerhost", "peerhost_net"],
             }))
             .such_as("clientid"),
-        "who" => text("who", "Whom; a slash in it is written as %2F.").such_as("sensor-1"),
+        "who" => text("who", "Whom; a slash in it may be written as %2F.").such_as("sensor-1"),
         "name" => text("name", "Its name; a slash in it is written as %2F.").such_as("sensor-1"),
         "plugin" => text("plugin", "Name of a plugin.").such_as("rmqtt-acl"),
         "topic" => Parameter::new(
             "path",
             "topic",
-            "Topic name; a slash in it is written as %2F.",
+            "Topic name; a slash in it may be written as %2F.",
         )
         .of(json!({"type": "string", "pattern": super::TOPIC_NAME}))
         .such_as("sensors/1/temperature"),

@@ -98,7 +98,9 @@ async fn watch(
 }
 
 fn filter(parameters: &Parameters) -> Result<String, ApiError> {
-    let filter = parameters.required("topic")?;
+    let filter = parameters
+        .filter_to_read("topic")
+        .map_or_else(|| parameters.required("topic"), Ok)?;
     let why = match topic::validate_filter(&filter) {
         Err(error) => format!("'topic' is no topic filter: {error}."),
         Ok(()) if filter.starts_with("$share/") => {

@@ -196,8 +196,8 @@ impl PageBuilder {
 
 async fn list(State(api): State<Api>, parameters: Parameters) -> Result<Response, ApiError> {
     let filter = parameters
-        .text("topic_filter")
-        .or_else(|| parameters.text("topic"))
+        .filter_to_read("topic_filter")
+        .or_else(|| parameters.filter_to_read("topic"))
         .unwrap_or_else(|| "#".into());
     plain_filter(&filter)?;
     let offset = parameters.number("offset")?.unwrap_or(0);

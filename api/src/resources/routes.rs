@@ -4,7 +4,7 @@ use axum::extract::State;
 use axum::response::Response;
 use raftmq_api_types::{Code, Route};
 
-use super::topics::topic_name;
+use super::topics::{plain_filter, topic_name};
 use crate::api::Api;
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
@@ -12,10 +12,13 @@ use crate::http::page::{Page, Value};
 use crate::http::parameters::Parameters;
 use crate::http::rows::{WriteRow, rows};
 use crate::http::segment::Segment;
-use crate::node::OrderField;
-use crate::openapi::{Header, Operation};
+use crate::node::{Direction, OrderField};
+use crate::openapi::{Header, Operation, TOPIC_FILTER, query};
 use crate::replicated::PIECE_ROWS;
 use crate::reply::Qualifiers;
+
+const TOPIC: &str = "A topic name selects the routes that it takes, and a filter with wildcards the routes of exactly \
+    that filter.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints
@@ -26,6 +29,8 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                 "get_routes",
                 "Return all routes of the cluster",
             )
+            .query([query::pattern("topic", TOPIC_FILTER, TOPIC)])
+            .fails([Code::InvalidTopic])
             .paged()
             .sorted::<RouteField>()
             .consistent()
@@ -71,6 +76,25 @@ impl OrderField for RouteField {
     ];
 }
 
+/// The routes of exactly this filter that follow `after`. There is one for each node, so they fit into a piece.
+fn routes_of_filter(
+    api: &Api,
+    filter: &str,
+    direction: Direction,
+    after: Option<&(String, u64)>,
+) -> Vec<(String, u64)> {
+    let end = (filter.to_owned(), u64::MAX);
+    let before = api
+        .replicated()
+        .routes_after(Direction::Descending, Some(&end), PIECE_ROWS);
+    let is_behind =
+        |route: &(String, u64)| after.is_none_or(|after| direction.of(route.cmp(after)).is_gt());
+    let routes = direction.walk(before.into_iter().rev());
+    routes
+        .filter(|route| route.0 == filter && is_behind(route))
+        .collect()
+}
+
 /// Responds with one page of all routes, or of those that match `topic`, and the next cursor.
 async fn answer(api: &Api, query: &Parameters, topic: Option<&str>) -> Result<Response, ApiError> {
     let order = query.sort::<RouteField>()?;
@@ -85,6 +109,9 @@ async fn answer(api: &Api, query: &Parameters, topic: Option<&str>) -> Result<Re
     loop {
         let routes = match topic {
             None => table.routes_after(direction, after.as_ref(), PIECE_ROWS),
+            Some(filter) if filter.contains(['+', '#']) => {
+                routes_of_filter(api, filter, direction, after.as_ref())
+            }
             Some(topic) => table.routes_matching(topic, direction, after.as_ref(), PIECE_ROWS),
         };
         let is_last = routes.len() < PIECE_ROWS;
@@ -114,7 +141,13 @@ async fn answer(api: &Api, query: &Parameters, topic: Option<&str>) -> Result<Re
 }
 
 async fn list(State(api): State<Api>, query: Parameters) -> Result<Response, ApiError> {
-    answer(&api, &query, None).await
+    let topic = query.filter_to_read("topic");
+    answer(
+        &api,
+        &query,
+        topic.as_deref().map(plain_filter).transpose()?,
+    )
+    .await
 }
 
 async fn of_topic(

@@ -221,7 +221,7 @@ impl Filter {
         match_topic.as_deref().map(topic_name).transpose()?;
         Ok(Self {
             client_id: None,
-            topic: query.text("topic"),
+            topic: query.filter_to_read("topic"),
             qos: query.qos("qos")?,
             share: query.text("share"),
             match_topic,

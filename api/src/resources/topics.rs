@@ -27,9 +27,15 @@ pub(super) fn plain_filter(filter: &str) -> Result<&str, ApiError> {
 
 fn invalid(what: &str, text: &str, error: &TopicError) -> ApiError {
     let shown = shortened(text, Keep::Chars(100), "");
+    // curl and browsers cut a URL at `#`.
+    let hint = if text.is_empty() {
+        ". In a URL, write # as %23"
+    } else {
+        ""
+    };
     ApiError::new(
         Code::InvalidTopic,
-        format!("'{shown}' is not a valid {what}: {error}"),
+        format!("'{shown}' is not a valid {what}: {error}{hint}"),
     )
 }
 

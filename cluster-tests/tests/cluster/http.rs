@@ -8,3 +8,4 @@ mod messages;
 mod openapi;
 mod publish;
 mod rows;
+mod typed_topics;

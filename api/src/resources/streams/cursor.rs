@@ -74,7 +74,7 @@ impl Selection {
         parameters: &Parameters,
         login: Login,
     ) -> Result<Selection, ApiError> {
-        let filter = parameters.text("topic");
+        let filter = parameters.filter_to_read("topic");
         filter.as_deref().map(plain_filter).transpose()?;
         let selection = Selection {
             name: name.to_owned(),

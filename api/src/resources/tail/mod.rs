@@ -114,7 +114,7 @@ fn filter(parameters: &Parameters) -> Result<EventFilter, ApiError> {
 
 /// The client and the topic filter.
 fn subject(parameters: &Parameters) -> Result<EventFilter, ApiError> {
-    let topic = parameters.text("topic");
+    let topic = parameters.filter_to_read("topic");
     if let Some(Err(error)) = topic.as_deref().map(topic::validate_filter) {
         let message = format!("'topic' is no topic filter: {error}.");
         return Err(ApiError::new(Code::InvalidTopic, message));
