@@ -2,7 +2,8 @@
 # Sends valid and invalid requests, generated from the OpenAPI document, to a cluster of three real nodes. Every
 # response, including any 5xx, must be described in the document. The cluster holds clients, subscriptions, an offline
 # session and retained messages. Then the script kills one node and sends fewer requests to a different node than
-# before, so that every cluster-wide response lacks one node.
+# before, so that every cluster-wide response lacks one node. A client that openapi-python-client generates from the
+# document must work in that state, too.
 #
 # schemathesis generates the requests from a seed, which is printed; the same seed gives the same
 # requests on every machine. The status is 0 only when there was no finding; the last line says so.
@@ -189,6 +190,20 @@ ask_everything() { # <node> <examples> <phases>
         --config-file "$here/schemathesis.toml" run "${options[@]}" "${left_out[@]}" "$scratch/openapi.json")
 }
 
+is_declared_down() { api GET /api/v1/routes -o /dev/null -D - | grep -qi "^x-unreachable-nodes: $1"; }
+serves() { api GET /api/v1/cluster/consistency -f && api GET /api/v1/health/check -f; }
+
+generated_client_works() {
+    say 'a generated client'
+    # The hooks only format the code.
+    printf 'post_hooks: []\n' >"$scratch/generator.yaml"
+    "$environment/bin/openapi-python-client" generate --path "$scratch/openapi.json" --config "$scratch/generator.yaml" \
+        --meta none --fail-on-warning --output-path "$scratch/generated"
+    await 'node 3 declared down' 60 is_declared_down 3
+    await 'two nodes serve' 60 serves
+    PYTHONPATH=$scratch "$environment/bin/python" "$here/test_generated_client.py" "http://127.0.0.1:$http_port" "$token"
+}
+
 # The table that `dev` prints has the process id of each node in its last column.
 kill_node() { # <node>
     say "node $1 is killed"
@@ -234,7 +249,9 @@ main() {
     messages_tell
     ask_everything 1 "$examples" examples,coverage,fuzzing
     nodes_are_well 1 2 3
+    timeout 20 mosquitto_sub -p $((mqtt_port + 2)) -i generated -c -q 1 -t 'generated/#' -E
     kill_node 3
+    generated_client_works
     ask_everything 2 2 examples,fuzzing
     nodes_are_well 1 2
 }

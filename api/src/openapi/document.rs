@@ -10,7 +10,7 @@ use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use super::operation::{Answer, Operation, Text};
-use super::parameter;
+use super::{parameter, portable};
 use crate::openapi::Endpoint;
 
 const ABOUT: &str = "Every node answers for the whole cluster. Path segments are split on `/` first and \
@@ -40,7 +40,7 @@ pub(crate) fn document(endpoints: &[Endpoint]) -> Value {
         SchemaSettings::draft2020_12().with(|settings| {
             settings.definitions_path = "/components/schemas".into();
             settings.meta_schema = None;
-            settings.transforms = vec![Box::new(RecursiveTransform(bounded))];
+            settings.transforms = vec![Box::new(RecursiveTransform(portable::rewrite))];
         })
     };
     let mut shapes = Shapes {
@@ -73,17 +73,6 @@ pub(crate) fn document(endpoints: &[Endpoint]) -> Value {
             },
         },
     })
-}
-
-/// Adds an explicit maximum to unsigned integer formats, which not every tool knows.
-fn bounded(schema: &mut Schema) {
-    let max = match schema.get("format").and_then(Value::as_str) {
-        Some("uint32") => u64::from(u32::MAX),
-        Some("uint64") => u64::MAX,
-        _ => return,
-    };
-    let schema = schema.ensure_object();
-    schema.entry("maximum").or_insert_with(|| max.into());
 }
 
 fn components(mut shapes: Shapes) -> Map<String, Value> {
@@ -156,7 +145,7 @@ fn good(operation: &Operation, shapes: &mut Shapes) -> Value {
         }
         Answer::Text(Text::File) => (
             "A file.",
-            json!({"application/octet-stream": {"schema": {"type": "string"}}}),
+            json!({"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}}),
         ),
         Answer::Text(Text::Ok) => ("Done.", text(json!({"type": "string", "const": "ok"}))),
         Answer::Text(Text::Line(what)) => (*what, text(json!({"type": "string"}))),

@@ -10,6 +10,7 @@ mod document;
 mod endpoint;
 mod operation;
 mod parameter;
+mod portable;
 mod topics;
 
 pub(crate) use document::document;

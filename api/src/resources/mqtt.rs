@@ -97,7 +97,7 @@ async fn publish(
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-#[schemars(rename = "SubscribeRequest", extend("anyOf" = one_topic()))]
+#[schemars(rename = "SubscribeRequest", extend("dependentSchemas" = {"clientid": one_topic()}))]
 struct SubscribeBody {
     /// Topic filter, which may begin with `$share/<group>/`. Spaces around it do not count.
     #[schemars(regex(pattern = format!("^$|{TOPIC_FILTER}")))]

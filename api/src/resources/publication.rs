@@ -27,7 +27,7 @@ const DEFAULT_PUBLISHER: &str = "system";
 #[derive(Debug, Deserialize, JsonSchema)]
 #[schemars(
     rename = "Publication",
-    extend("anyOf" = one_topic()),
+    extend("dependentSchemas" = {"payload": one_topic()}),
     extend("if" = is_base64(), "then" = {"properties": {"payload": {"pattern": BASE64}}})
 )]
 pub(super) struct PublishBody {
@@ -93,13 +93,14 @@ const NO_NULL: &str = r"^[^\u0000]*$";
 /// Topic names. [`one_topic`] requires that there is at least one.
 const NO_WILDCARD: &str = r"^[^+#\u0000]*$";
 
-/// At least one topic is named in `topic` or `topics`.
+/// At least one topic is named in `topic` or `topics`. A schema attaches this to a required field, because generators
+/// of clients drop the properties beside a union.
 pub(super) fn one_topic() -> Value {
     let named = |field: &str, pattern: &str| {
         let schema = json!({"type": "string", "pattern": pattern});
         json!({"required": [field], "properties": {field: schema}})
     };
-    json!([named("topic", r"\S"), named("topics", r"[^\s,]")])
+    json!({"anyOf": [named("topic", r"\S"), named("topics", r"[^\s,]")]})
 }
 
 fn is_base64() -> Value {
