@@ -224,6 +224,27 @@ everything_is_made_anew() {
 from_keep() { timeout 10 mosquitto_sub -h 127.0.0.1 -p "$MQTT_PORT" -t keep/# -q 1 -C 1 "$@"; }
 kept_for_session() { from_keep -c -i keeper; }
 
+status_of() { curl -s -m 4 -o /dev/null -w '%{http_code}' "http://127.0.0.1:$HTTP_PORT/$1"; }
+http_backend() { curl -sS -m 4 "http://127.0.0.1:$STATISTICS_PORT/;csv" | awk -F, '$1 == "http" && $2 == "BACKEND" {print $18}'; }
+ready_nodes() { api nodes | jq -c 'map(select(.running) | .ready)'; }
+
+the_quorum_is_lost() {
+    say "the API through the load balancer, after one kill and after two"
+    local owner other
+    timeout 10 mosquitto_sub -h 127.0.0.1 -p "$MQTT_PORT" -c -i meter -q 1 -t cmd/meter -E
+    owner=$(api clients/meter | jq .node_id)
+    other=$((owner % 3 + 1))
+    docker kill "$(container "raftmq$owner")" >/dev/null
+    check_within 30 "health check of node $owner" 503 status_of "api/v1/health/check/$owner"
+    check_within 30 "readiness of the other nodes" '[true,true]' ready_nodes
+    check_within 10 "routes of its offline session" "[$owner]" route_nodes cmd/meter "$HTTP_PORT"
+    docker kill "$(container "raftmq$other")" >/dev/null
+    check_within 30 "the load balancer has no ready node" DOWN http_backend
+    check_within 30 "readiness of the last node" '[false]' ready_nodes
+    check_within 10 "routes without a quorum" "[$owner]" route_nodes cmd/meter "$HTTP_PORT"
+    check_within 10 "dashboard without a quorum" 200 status_of dashboard/
+}
+
 # --- main -----------------------------------------------------------------------------------------
 
 show_logs() {
@@ -266,6 +287,7 @@ main() {
     a_node_dies
     everything_stops
     everything_is_made_anew
+    the_quorum_is_lost
 }
 
 main

@@ -114,6 +114,28 @@ impl Http {
             .unwrap_or_else(|error| panic!("GET {path}: {error}"))
     }
 
+    /// GET of endless events. Only a refusal has its body.
+    ///
+    /// # Panics
+    /// When no answer came.
+    pub async fn get_events(&self, path: &str) -> Answer {
+        let request = self.authorized(self.client.get(format!("{}{path}", self.base)));
+        let response = request
+            .send()
+            .await
+            .unwrap_or_else(|error| panic!("GET {path}: {error}"));
+        let status = response.status().as_u16();
+        let body = match status {
+            200 => String::new(),
+            _ => response.text().await.expect("a body"),
+        };
+        Answer {
+            status,
+            headers: Vec::new(),
+            body,
+        }
+    }
+
     /// GET of JSON with status 200.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 mod clients;
 mod dashboard_endpoints;
 mod errors;
+mod incidents;
 mod large_responses;
 mod messages;
 mod openapi;

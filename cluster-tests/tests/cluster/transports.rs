@@ -1,6 +1,7 @@
 //! MQTT over TLS, WebSocket, Unix sockets and QUIC. Clients exchange messages across transports.
 
 mod certificates;
+pub(crate) mod haproxy;
 mod haproxy_failover;
 mod listener_limits;
 mod load_balancer;
