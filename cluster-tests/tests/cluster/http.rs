@@ -2,6 +2,7 @@
 
 mod clients;
 mod dashboard_endpoints;
+mod dry_runs;
 mod errors;
 mod incidents;
 mod large_responses;
