@@ -6,6 +6,7 @@ use std::time::Duration;
 use raftmq_proto::versions::Spoken;
 
 use crate::clock::millis;
+use crate::dialer::Dialer;
 use crate::queues::IdSpace;
 use crate::storage::segments::SEGMENT_BYTES;
 use crate::table::BroadcastSizes;
@@ -43,7 +44,7 @@ pub struct StoreConfig {
     /// If set, the node never forms a cluster and waits to be admitted to one. No effect on a member.
     pub joins: bool,
     /// Makes the channels to the other nodes.
-    pub dialer: crate::Dialer,
+    pub dialer: Dialer,
     /// Intervals and timeouts. The defaults suit machines in one datacentre.
     pub timing: Timing,
     /// Limits on sizes and queues.
@@ -306,7 +307,7 @@ mod tests {
                 })
                 .collect(),
             joins: false,
-            dialer: crate::Dialer::default(),
+            dialer: Dialer::default(),
             timing: Timing::default(),
             limits: Limits::default(),
         }

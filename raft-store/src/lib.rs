@@ -14,17 +14,21 @@
 
 mod clock;
 mod commands;
+mod compaction;
 mod config;
+mod dialer;
 mod error;
 #[cfg(test)]
 mod fixtures;
 mod liveness;
 mod membership;
 mod network;
+mod node;
 mod operation_errors;
 mod queue_log;
 mod raft;
 mod rollback;
+mod service;
 mod status;
 mod stopped;
 mod storage;
@@ -32,25 +36,26 @@ mod store;
 mod stream_copy;
 pub mod stream_files;
 mod time;
+mod types;
 
 pub use commands::applied::{Observer, Phase};
 pub use commands::batcher::{Proposal, Proposals, client_of};
 pub use commands::checkpoints::NoTableHash;
 pub use commands::settled::Pledge;
 pub use config::{Limits, Peer, StoreConfig, Timing};
+pub use dialer::Dialer;
 pub use error::{OpenError, ProposeError, ReadError};
 pub use liveness::lease::Lease;
 pub use membership::{MembershipChange, MembershipError, Mode, manage::WantedMembers};
 pub use network::cause::{NAME_UNRESOLVED, cause};
-pub use network::dialer::Dialer;
 pub use network::peer_channel::PeerChannel;
 pub use network::peer_versions::PeerVersions;
-pub use network::service::RaftService;
 pub use operation_errors::{ConnectorError, StreamError};
 pub use queue_log::{
     Proposer, QueueLog, QueueObserver, QueuesStatus, RecordsLost, RecordsProposal, Urgency,
 };
 pub use raftmq_state::{Slice, queues, streams, table};
+pub use service::RaftService;
 pub use status::{ClusterStatus, LOG_DOUBTED, MemberStatus, Readiness, Role};
 pub use stopped::{LogEnd, RecoverableDir, Recovered, StoppedDir, StoppedError, StoppedNode};
 pub use storage::identity::{Identity, IdentityError};

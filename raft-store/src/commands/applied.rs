@@ -21,11 +21,11 @@ use crate::commands::progress::Progress;
 use crate::commands::settled::Settled;
 use crate::error::ProposeError;
 use crate::liveness::lease::Lease;
-use crate::liveness::live_nodes::{Life, Lives, LivesView};
-use crate::membership::local::LocalNode;
+use crate::node::live_nodes::{Life, Lives, LivesView};
+use crate::node::local::LocalNode;
 use crate::queue_log::proposals::Proposals;
-use crate::raft::replicated::Replicated;
 use crate::table::{Applied, Counts, Drain, Frozen, Outcome, SharedTable, Table, TableEvent};
+use crate::types::replicated::Replicated;
 
 /// Whether the observer has to act on the events of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

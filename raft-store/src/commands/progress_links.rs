@@ -10,9 +10,9 @@ use tokio::task::JoinHandle;
 use crate::commands::fence::Fence;
 use crate::commands::progress::Progress;
 use crate::commands::settled::{Reach, Settled};
-use crate::membership::local::LocalNode;
 use crate::network::pool::{PeerPool, Purpose};
-use crate::raft::types::{Member, Raft};
+use crate::node::local::LocalNode;
+use crate::types::{Member, Raft};
 
 /// Pause before a broken stream is opened again.
 const RETRY: Duration = Duration::from_millis(50);

@@ -9,8 +9,8 @@ use raftmq_proto::v1::{self as proto, Op, op::Kind};
 use raftmq_proto::versions::WITH_PUBLISHER_EPOCHS;
 
 use crate::commands::batcher::ProposalQueue;
-use crate::liveness::live_nodes::{Life, LivesView};
-use crate::membership::local::LocalNode;
+use crate::node::live_nodes::{Life, LivesView};
+use crate::node::local::LocalNode;
 use crate::storage::failure::Failure;
 
 /// An announcement that had no effect is repeated after this time.
@@ -119,7 +119,7 @@ mod tests {
     use crate::config::Limits;
     use crate::error::ProposeError;
     use crate::fixtures;
-    use crate::liveness::live_nodes::Lives;
+    use crate::node::live_nodes::Lives;
 
     type TestResult = Result<(), Box<dyn std::error::Error>>;
 

@@ -4,7 +4,6 @@
 //! | --- | --- |
 //! | `lease` | the time-limited permission to serve |
 //! | `incarnation` | announces this node in the table, at its start and after it was declared down |
-//! | `live_nodes` | the nodes that the local table shows as up |
 //! | `leader_duties` | the leader grants leases, and declares silent nodes down |
 //! | `catch_up` | waits until this node has applied all committed entries |
 
@@ -12,4 +11,3 @@ pub(crate) mod catch_up;
 pub(crate) mod incarnation;
 pub(crate) mod leader_duties;
 pub(crate) mod lease;
-pub(crate) mod live_nodes;

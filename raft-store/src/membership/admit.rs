@@ -11,7 +11,7 @@ use super::{
     unavailable, voters,
 };
 use crate::network::pool::Purpose;
-use crate::raft::types::{Member, Membership};
+use crate::types::{Member, Membership};
 
 /// Number of `Hello` attempts before a joining node counts as unreachable.
 const GREETINGS: u32 = 3;

@@ -4,7 +4,7 @@
 //! form the cluster, and only after every listed peer has confirmed that it has the same list and has never been part
 //! of a cluster. So a single node decides, and never while a peer is missing. The initial membership names each node's
 //! data directory. The other nodes become members with the first Raft request that names their directory
-//! (`network::admission`).
+//! (`service::admission`).
 //!
 //! A node with an empty directory whose peers already form a cluster is new, or has lost its disk. Its empty log must
 //! not vote in place of a lost one. So it reports the reason and waits until an operator admits it (`membership`).
@@ -24,10 +24,10 @@ use tokio::sync::watch;
 
 use crate::clock::Moment;
 use crate::config::{Peer, Timing};
-use crate::membership::local::LocalNode;
 use crate::network::cause::cause;
 use crate::network::pool::{PeerPool, Purpose};
-use crate::raft::types::{Member, Raft};
+use crate::node::local::LocalNode;
+use crate::types::{Member, Raft};
 use waiting_log::WaitingLog;
 
 const RETRY_FIRST: Duration = Duration::from_millis(50);

@@ -10,8 +10,8 @@ use raftmq_proto::v1 as proto;
 
 use super::{ChangeRequest, Members, Mode, is_committed, of_node, voters};
 use crate::config::{Peer, hash_of};
-use crate::raft::types::Membership;
 use crate::store::Store;
+use crate::types::Membership;
 
 const LOOK: Duration = Duration::from_secs(1);
 

@@ -13,7 +13,6 @@
 //! The leader may die after any step, so the current leader completes unfinished changes (`reconcile`).
 //!
 //! - `formation`: the first members of a new cluster.
-//! - `local`: this node's identity and status flags.
 //! - `request`: forwards requests to the leader.
 //! - `admit`, `remove`: the leader's checks and first steps.
 //! - `reconcile`: the leader's later steps.
@@ -26,7 +25,6 @@
 
 mod admit;
 pub(crate) mod formation;
-pub(crate) mod local;
 pub(crate) mod manage;
 mod queues;
 pub(crate) mod recall;
@@ -46,14 +44,14 @@ use raftmq_proto::v1 as proto;
 
 use crate::clock::Moment;
 use crate::commands::batcher::ProposalQueue;
-use crate::liveness::live_nodes::LivesView;
-use crate::membership::local::LocalNode;
+use crate::node::live_nodes::LivesView;
+use crate::node::local::LocalNode;
 use crate::raft::groups::Group;
 use crate::raft::leader::LeaderLink;
 use crate::raft::leadership_transfer::LeadershipTransfer;
-use crate::raft::types::{Member, Membership, RaftMetrics};
 use crate::stream_copy::StreamCopy;
 use crate::table::SharedTable;
+use crate::types::{Member, Membership, RaftMetrics};
 
 /// Timeout for a leadership transfer.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(5);

@@ -11,7 +11,7 @@ use super::{
     Members, MembershipError, STEP_TIMEOUT, confirmed, holds_within, is_committed, voters,
 };
 use crate::clock::Moment;
-use crate::raft::types::Member;
+use crate::types::Member;
 
 impl Members {
     /// Copies the table's membership, if that is possible now. `reconcile` calls it periodically.

@@ -11,7 +11,7 @@ use raftmq_proto::v1::{ForgetNode, Op, op::Kind};
 
 use super::{Members, MembershipError, is_committed, of_node, voters};
 use crate::clock::Moment;
-use crate::raft::types::{Membership, RaftMetrics};
+use crate::types::{Membership, RaftMetrics};
 
 /// Polling interval for unfinished changes.
 const LOOK: Duration = Duration::from_millis(200);

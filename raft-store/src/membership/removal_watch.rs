@@ -8,10 +8,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use raftmq_proto::v1 as proto;
 
-use crate::liveness::live_nodes::LivesView;
 use crate::network::pool::Purpose;
+use crate::node::live_nodes::LivesView;
 use crate::raft::leader::LeaderLink;
-use crate::raft::types::Member;
+use crate::types::Member;
 
 /// The pause between two rounds, and the timeout of a question.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ use super::{
     voters,
 };
 use crate::network::pool::Purpose;
-use crate::raft::types::{Member, Membership};
+use crate::types::{Member, Membership};
 
 /// How long to wait until the table shows a node that has stopped serving as down.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(10);

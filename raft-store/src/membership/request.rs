@@ -6,8 +6,8 @@ use raftmq_proto::v1::{self as proto, membership_reply::Result as Reply, members
 
 use super::{ChangeRequest, MembershipChange, MembershipError, Mode};
 use crate::raft::leader::Leader;
-use crate::raft::types::Member;
 use crate::store::Store;
+use crate::types::Member;
 
 /// Timeouts for finding a leader and for its answer.
 const FIND_TIMEOUT: Duration = Duration::from_secs(10);

@@ -22,8 +22,8 @@ use raftmq_proto::v1::{AppendRequest, ProbeReply};
 
 use super::Members;
 use crate::queue_log::candidates::{Candidates, describe, log_end, vote};
-use crate::raft::types::{LogEntry, LogId, Membership, TypeConfig, Vote};
-use crate::raft::wire::ToWire;
+use crate::types::wire::ToWire;
+use crate::types::{LogEntry, LogId, Membership, TypeConfig, Vote};
 
 impl Members {
     /// Does nothing unless the rescue is needed and safe. `reconcile` repeats it while the group has no quorum.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{Members, MembershipChange, MembershipError, refused, voters};
 use crate::clock::Moment;
-use crate::raft::types::Membership;
+use crate::types::Membership;
 
 /// Fewer voters cannot spare any, so waiting would not help.
 const VOTERS_MIN: usize = 3;

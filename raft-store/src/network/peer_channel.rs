@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tonic::transport::{Channel, Endpoint};
 
-use super::dialer::Dialer;
+use crate::dialer::Dialer;
 
 /// Limits the lookups and handshakes for a peer that keeps refusing.
 const BETWEEN_REDIALS: Duration = Duration::from_secs(1);

@@ -8,10 +8,10 @@ use raftmq_proto::v1::raft_client::RaftClient;
 use tonic::transport::{Channel, Endpoint};
 
 use super::MESSAGE_BYTES_MAX;
-use super::dialer::Dialer;
 use super::peer_channel::PeerChannel;
 use crate::config::{Peer, Timing};
-use crate::raft::types::Member;
+use crate::dialer::Dialer;
+use crate::types::Member;
 
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);

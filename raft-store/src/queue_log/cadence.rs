@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::commands::batcher::merger::COMPANY_WAIT;
+use crate::raft::merger::COMPANY_WAIT;
 
 /// The wait of lazy records. A chosen bound: until their commit, the deliveries count against the limits of their queue.
 const LAZY_WAIT: Duration = Duration::from_millis(20);

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftmq_proto::v1::ProbeReply;
 
 use crate::raft::leader::LeaderLink;
-use crate::raft::types::{LogId, Vote};
-use crate::raft::wire::{ToRaft, ToWire};
+use crate::types::wire::{ToRaft, ToWire};
+use crate::types::{LogId, Vote};
 
 /// This node's answer to a probe. The vote is read first, so the log is at least as recent.
 pub(crate) fn describe(link: &LeaderLink) -> ProbeReply {

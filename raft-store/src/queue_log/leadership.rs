@@ -29,9 +29,9 @@ use crate::config::Timing;
 use crate::membership::voters;
 use crate::raft::groups::Group;
 use crate::raft::leader::{Leader, LeaderLink};
-use crate::raft::types::{LogEntry, LogId, Member, Membership, Vote};
-use crate::raft::wire::{ToRaft, ToWire};
 use crate::storage::failure::Failure;
+use crate::types::wire::{ToRaft, ToWire};
+use crate::types::{LogEntry, LogId, Member, Membership, Vote};
 
 /// The interval between two checks while the groups have different leaders.
 const LOOK: Duration = Duration::from_millis(10);

@@ -40,9 +40,9 @@ use crate::queues::Queues;
 use crate::raft::groups::Group;
 use crate::raft::leader::{Leader, LeaderLink};
 use crate::raft::read_index::Scope;
-use crate::raft::types::QUEUES_GROUP;
 use crate::stream_copy::{StreamCopy, StreamCopyProgress, StreamRepairs};
 use crate::stream_files::StreamFiles;
+use crate::types::QUEUES_GROUP;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 

@@ -18,10 +18,10 @@ use super::state::{State, id_of};
 use crate::commands::applied::Followers;
 use crate::commands::checkpoints::Checkpoints;
 use crate::liveness::lease::Lease;
-use crate::membership::local::LocalNode;
+use crate::node::local::LocalNode;
 use crate::queues::{BatchId, Claim, Effects, IdSpace, Queues};
-use crate::raft::replicated::Replicated;
 use crate::stream_files::StreamFiles;
+use crate::types::replicated::Replicated;
 
 /// The estimated size of an empty queue in a snapshot.
 const QUEUE_BYTES: u64 = 128;

@@ -32,8 +32,8 @@ use crate::liveness::leader_duties::LeaderDuties;
 use crate::network::pool::Purpose;
 use crate::network::process_exits::{Sign, sign};
 use crate::raft::leader::LeaderLink;
-use crate::raft::types::{LogId, Member, TABLE_GROUP, Vote};
-use crate::raft::wire::ToRaft;
+use crate::types::wire::ToRaft;
+use crate::types::{LogId, Member, TABLE_GROUP, Vote};
 
 /// The usual pause between two pre-vote rounds.
 const LOOK: Duration = Duration::from_millis(50);

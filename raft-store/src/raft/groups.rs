@@ -12,18 +12,18 @@ use raftmq_proto::v1::RaftHeader;
 use tonic::Status;
 
 use crate::clock::Moment;
-use crate::commands::batcher::merger::Merger;
 use crate::config::Limits;
 use crate::error::OpenError;
-use crate::liveness::lease::quorum::QuorumContact;
-use crate::network::raft_client::Network;
+use crate::raft::client::Network;
 use crate::raft::leader::{LeaderLink, LeaderSeen};
+use crate::raft::merger::Merger;
+use crate::raft::quorum::QuorumContact;
 use crate::raft::read_index::ReadIndex;
-use crate::raft::replicated::Replicated;
 use crate::raft::state_machine::StateMachine;
-use crate::raft::types::{Raft, RaftMetrics};
 use crate::storage::log::LogStore;
 use crate::storage::snapshot::DurableSnapshot;
+use crate::types::replicated::Replicated;
+use crate::types::{Raft, RaftMetrics};
 
 /// The log and the snapshot of a group, opened and checked.
 pub(crate) struct Storage<M> {
@@ -160,14 +160,14 @@ mod tests {
     use super::*;
     use crate::config::{StoreConfig, Timing};
     use crate::fixtures;
-    use crate::membership::local::LocalNode;
     use crate::network::pool::PeerPool;
-    use crate::raft::types::Command;
+    use crate::node::local::LocalNode;
     use crate::storage::failure::Failure;
     use crate::storage::identity::DataDir;
     use crate::storage::log::{self, LogConfig};
     use crate::storage::reserve::Reserve;
     use crate::storage::segments::Owner;
+    use crate::types::Command;
 
     type TestResult = Result<(), Box<dyn std::error::Error>>;
 
@@ -259,7 +259,7 @@ mod tests {
             leader_seen: crate::raft::leader::LeaderSeen::default(),
             timing: crate::config::Timing::default(),
         };
-        let raft_config = crate::store::raft_config(&Timing::default())?;
+        let raft_config = crate::raft::config::raft_config(&Timing::default())?;
         let raft = start(raft_config, network, log.clone(), state_machine).await?;
         raft.runtime_config().elect(true);
         Ok(Opened {
@@ -306,7 +306,7 @@ mod tests {
         let dir = tempfile::tempdir()?;
         let config = fixtures::config(dir.path());
         let opened = open(&config).await?;
-        let member = crate::raft::types::Member::default();
+        let member = crate::types::Member::default();
         let raft_id = opened.raft.metrics().borrow().id;
         let members = std::collections::BTreeMap::from([(raft_id, member)]);
         opened.raft.initialize(members).await?;
@@ -334,7 +334,7 @@ mod tests {
         let config = fixtures::config(dir.path());
         let opened = open(&config).await?;
         let raft_id = opened.raft.metrics().borrow().id;
-        let members = BTreeMap::from([(raft_id, crate::raft::types::Member::default())]);
+        let members = BTreeMap::from([(raft_id, crate::types::Member::default())]);
         opened.raft.initialize(members).await?;
         say(&opened, "one").await?;
         close(opened).await?;

@@ -12,12 +12,12 @@ use tonic::{Status, Streaming};
 
 use crate::clock::Moment;
 use crate::commands::batcher::EncodedBatch;
-use crate::commands::batcher::merger::{Merger, SubmitError};
-use crate::membership::local::LocalNode;
 use crate::network::exchanges::Exchanges;
 use crate::network::pool::PeerPool;
 use crate::network::purpose_of;
-use crate::raft::types::{LogId, Member, Raft, StoredMembership, Vote};
+use crate::node::local::LocalNode;
+use crate::raft::merger::{Merger, SubmitError};
+use crate::types::{LogId, Member, Raft, StoredMembership, Vote};
 
 /// A forwarded batch that is neither committed nor refused within this time is resent.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(3);

@@ -11,12 +11,12 @@ use raftmq_proto::v1 as proto;
 
 use crate::clock::Moment;
 use crate::config::Timing;
-use crate::liveness::lease::quorum::QuorumContact;
-use crate::membership::local::LocalNode;
 use crate::network::pool::Purpose;
+use crate::node::local::LocalNode;
 use crate::raft::leader::{Leader, LeaderLink};
-use crate::raft::types::Member;
+use crate::raft::quorum::QuorumContact;
 use crate::table::SharedTable;
+use crate::types::Member;
 
 /// Transfers this node's leadership to another node.
 pub(crate) struct LeadershipTransfer {

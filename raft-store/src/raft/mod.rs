@@ -2,24 +2,27 @@
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | `groups` | the Raft of each group |
-//! | `types`, `runtime`, `wire` | openraft's type parameters, its runtime, and its types as protobuf messages |
-//! | `state_machine`, `replicated` | openraft's state machine; the interface of the state behind it |
+//! | `groups`, `config` | the Raft of each group; its configuration |
+//! | `state_machine` | openraft's state machine |
+//! | `client`, `snapshot_stream` | openraft's requests to a peer; a snapshot file as a stream, both ends |
 //! | `election`, `heartbeats`, `abdication` | the timers of group 0, the table |
 //! | `leader`, `leadership_transfer` | requests to the current leader; changing the leader on purpose |
+//! | `merger` | the leader merges batches into log entries |
+//! | `quorum` | when a quorum last acknowledged the leader |
 //! | `read_index` | linearizable reads |
 //! | `silence` | how long a Raft has taken no request |
 
 pub(crate) mod abdication;
+pub(crate) mod client;
+pub(crate) mod config;
 pub(crate) mod election;
 pub(crate) mod groups;
 pub(crate) mod heartbeats;
 pub(crate) mod leader;
 pub(crate) mod leadership_transfer;
+pub(crate) mod merger;
+pub(crate) mod quorum;
 pub(crate) mod read_index;
-pub(crate) mod replicated;
-pub(crate) mod runtime;
 pub(crate) mod silence;
+pub(crate) mod snapshot_stream;
 pub(crate) mod state_machine;
-pub(crate) mod types;
-pub(crate) mod wire;

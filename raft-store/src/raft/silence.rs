@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::types::Raft;
 use crate::clock::Moment;
+use crate::types::Raft;
 
 pub(crate) struct Silence {
     raft: Raft,

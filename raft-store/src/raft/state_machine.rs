@@ -16,15 +16,15 @@ use openraft::{
 use parking_lot::Mutex;
 
 use crate::error::OpenError;
-use crate::raft::replicated::Replicated;
-use crate::raft::types::{
-    Command, LogEntry, LogId, Member, Snapshot, SnapshotMeta, StorageError, StoredMembership,
-    TypeConfig,
-};
 use crate::storage::failure::Failure;
 use crate::storage::loading::Loading;
 use crate::storage::log::{LogStore, entry_bytes};
 use crate::storage::snapshot::{self, DurableSnapshot, SnapshotFile};
+use crate::types::replicated::Replicated;
+use crate::types::{
+    Command, LogEntry, LogId, Member, Snapshot, SnapshotMeta, StorageError, StoredMembership,
+    TypeConfig,
+};
 
 /// A node that catches up applies many entries at once. After this time it lets its thread send and answer heartbeats.
 const APPLY_SLICE: Duration = Duration::from_millis(2);

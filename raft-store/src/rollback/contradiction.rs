@@ -6,7 +6,7 @@
 use tonic::Status;
 
 use crate::raft::groups::Group;
-use crate::raft::types::{LogId, Vote};
+use crate::types::{LogId, Vote};
 
 /// Checks the ids that a request of `leader` names, before Raft sees it.
 pub(crate) fn check(

@@ -10,7 +10,7 @@
 //! | `review` | finds out which logs deserve the node's vote, until it has caught up |
 //! | `contradiction` | the last defence of an intact node, if a rollback showed no sign |
 //!
-//! The other sign comes from a leader that finds a confirmed entry missing (`network::raft_client`).
+//! The other sign comes from a leader that finds a confirmed entry missing (`raft::client`).
 
 pub(crate) mod contradiction;
 pub(crate) mod origin;
@@ -20,7 +20,7 @@ use openraft::CommittedLeaderId;
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::raft::types::{LogId, Vote};
+use crate::types::{LogId, Vote};
 
 /// For each group, the earliest end of a log that gets this node's vote.
 type Floors = [Option<LogId>; 2];

@@ -12,8 +12,8 @@ use crate::config::Timing;
 use crate::liveness::catch_up::CatchUp;
 use crate::queue_log::candidates::log_end;
 use crate::raft::leader::LeaderLink;
-use crate::raft::types::{LogId, QUEUES_GROUP, TABLE_GROUP};
 use crate::storage::failure::Failure;
+use crate::types::{LogId, QUEUES_GROUP, TABLE_GROUP};
 
 pub(crate) struct Review {
     pub(crate) table: LeaderLink,
@@ -100,7 +100,7 @@ mod tests {
     use openraft::CommittedLeaderId;
 
     use super::*;
-    use crate::raft::wire::ToWire;
+    use crate::types::wire::ToWire;
 
     #[test]
     fn the_floor_needs_an_answer_from_every_majority_that_this_node_was_in() {

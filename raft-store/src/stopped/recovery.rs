@@ -22,15 +22,15 @@ use crate::queue_log::replica::Replica;
 use crate::queues::{
     self, Claim, DropPolicy, Growth, QueueLimits, Queues, Record, Records, TABLE_LOG,
 };
-use crate::raft::replicated::Replicated;
-use crate::raft::types::{
-    LogId, Member, Membership, QUEUES_GROUP, SnapshotMeta, StoredMembership, TABLE_GROUP,
-};
 use crate::storage::identity::{self, Identity};
 use crate::storage::log::offline;
 use crate::storage::segments::Owner;
 use crate::storage::snapshot;
 use crate::table::{Epoch, Recovery, Table};
+use crate::types::replicated::Replicated;
+use crate::types::{
+    LogId, Member, Membership, QUEUES_GROUP, SnapshotMeta, StoredMembership, TABLE_GROUP,
+};
 
 /// A data directory that this process has locked for itself, in order to recover it.
 #[derive(Debug)]

@@ -14,14 +14,14 @@ use crate::commands::batcher::decode_entry;
 use crate::queue_log::offline::State;
 use crate::queue_log::replica::Replica;
 use crate::queues::{Effects, Message, Options, Queue, Queues};
-use crate::raft::replicated::Replicated;
-use crate::raft::types::{LogEntry, LogId, Membership, QUEUES_GROUP, TABLE_GROUP};
 use crate::storage::identity::Identity;
 use crate::storage::log::offline::{self, Commit};
 use crate::storage::segments::Owner;
 use crate::storage::snapshot;
 use crate::stream_files::OfflineStreams;
 use crate::table::Table;
+use crate::types::replicated::Replicated;
+use crate::types::{LogEntry, LogId, Membership, QUEUES_GROUP, TABLE_GROUP};
 
 pub(super) const SNAPSHOT_DIR: &str = "snapshots";
 

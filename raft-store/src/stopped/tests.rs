@@ -13,11 +13,11 @@ use crate::queues::{
     self, Claim, DropPolicy, Growth, Options, QueueLimits, Record, Records, SessionId, Source,
     TABLE_LOG, Target,
 };
-use crate::raft::types::{Command, LogEntry, LogId, Member, Membership, QUEUES_GROUP, TABLE_GROUP};
 use crate::rollback::origin::Origin;
 use crate::storage::identity::DataDir;
 use crate::storage::log::offline;
 use crate::storage::segments::Owner;
+use crate::types::{Command, LogEntry, LogId, Member, Membership, QUEUES_GROUP, TABLE_GROUP};
 
 type TestResult<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
@@ -60,7 +60,7 @@ impl Logs {
         Ok(logs)
     }
 
-    fn push(&mut self, group: u32, payload: EntryPayload<crate::raft::types::TypeConfig>) {
+    fn push(&mut self, group: u32, payload: EntryPayload<crate::types::TypeConfig>) {
         let entries = &mut self.entries[group as usize];
         let log_id = LogId::new(CommittedLeaderId::new(1, OTHER), entries.len() as u64);
         entries.push(LogEntry { log_id, payload });

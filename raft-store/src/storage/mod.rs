@@ -4,11 +4,10 @@
 //! | --- | --- |
 //! | `identity` | the lock of the directory, and the node and cluster that it belongs to |
 //! | `log`, `segments` | the Raft logs; the files that hold them |
-//! | `snapshot`, `compaction` | snapshots as files; when to take one and purge the log |
+//! | `snapshot` | snapshots as files |
 //! | `loading` | the progress of reading them, in the node's log |
 //! | `reserve`, `failure` | free disk space; the terminal state after a failed write |
 
-pub(crate) mod compaction;
 pub(crate) mod failure;
 pub(crate) mod identity;
 pub(crate) mod loading;

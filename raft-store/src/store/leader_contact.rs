@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::Store;
 use crate::clock::Moment;
-use crate::raft::types::RaftMetrics;
+use crate::types::RaftMetrics;
 
 impl Store {
     /// The Raft id of the leader, if there is recent evidence that it reaches a majority.

@@ -5,13 +5,10 @@ mod leader_contact;
 mod open;
 mod protocol;
 mod queue_wiring;
-mod raft_config;
 mod readiness;
 mod shutdown;
 mod wiring;
 
-#[cfg(test)]
-pub(crate) use self::raft_config::raft_config;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,25 +27,25 @@ use crate::commands::settled::Pledge;
 use crate::config::{Peer, Timing};
 use crate::error::{ProposeError, ReadError};
 use crate::liveness::lease::Lease;
-use crate::liveness::lease::quorum::QuorumContact;
 use crate::membership::Members;
 use crate::membership::formation::Formation;
-use crate::membership::local::LocalNode;
 use crate::network::MESSAGE_BYTES_MAX;
 use crate::network::peer_versions::PeerVersions;
-use crate::network::service::{RaftService, ServiceParts};
+use crate::node::local::LocalNode;
 use crate::queue_log::QueueLog;
 use crate::raft::election::Search;
 use crate::raft::leader::LeaderLink;
 use crate::raft::leadership_transfer::LeadershipTransfer;
+use crate::raft::quorum::QuorumContact;
 use crate::raft::read_index::{ReadIndex, Scope};
-use crate::raft::types::{Member, RaftMetrics};
 use crate::rollback::origin::Origin;
+use crate::service::{RaftService, ServiceParts};
 use crate::status::{ClusterStatus, MemberStatus, Role, one_for_each_node};
 use crate::storage::failure::Failure;
 use crate::storage::identity::Identity;
 use crate::storage::log::LogStore;
 use crate::table::{Drain, SharedTable};
+use crate::types::{Member, RaftMetrics};
 
 /// This node's replica of the table. Clones are handles to the same store. The node takes part in the cluster until
 /// [`Store::shutdown`] or until the last handle is dropped.

@@ -17,13 +17,11 @@ use crate::commands::settled::Settled;
 use crate::config::{Peer, StoreConfig};
 use crate::error::OpenError;
 use crate::liveness::lease::Lease;
-use crate::liveness::live_nodes::LivesView;
-use crate::membership::local::LocalNode;
+use crate::node::live_nodes::LivesView;
+use crate::node::local::LocalNode;
 use crate::queue_log::replica::Replica;
 use crate::raft::groups::Storage;
-use crate::raft::replicated::Replicated;
 use crate::raft::state_machine::StateMachine;
-use crate::raft::types::{QUEUES_GROUP, TABLE_GROUP};
 use crate::rollback::origin::Origin;
 use crate::storage::failure::Failure;
 use crate::storage::identity::{DataDir, Identity};
@@ -34,6 +32,8 @@ use crate::storage::snapshot::DurableSnapshot;
 use crate::stream_files::StreamFiles;
 use crate::table::SharedTable;
 use crate::time::Timekeeper;
+use crate::types::replicated::Replicated;
+use crate::types::{QUEUES_GROUP, TABLE_GROUP};
 
 /// A data directory, opened and checked.
 pub(super) struct Opened {

@@ -3,20 +3,20 @@
 use std::sync::Arc;
 
 use super::open::reserve;
-use super::raft_config::raft_config_of_queues;
 use crate::config::{Limits, StoreConfig};
 use crate::error::OpenError;
 use crate::network::process_exits::ProcessExits;
-use crate::network::raft_client::Network;
 use crate::queue_log::QueueLog;
 use crate::queue_log::health::Health;
 use crate::queue_log::replica::Replica;
+use crate::raft::client::Network;
+use crate::raft::config::raft_config_of_queues;
 use crate::raft::groups::{Group, Storage};
 use crate::raft::leader::LeaderSeen;
-use crate::raft::types::QUEUES_GROUP;
 use crate::storage::failure::Failure;
 use crate::storage::log::REPLICATION_BYTES_MAX;
 use crate::stream_copy::{Copier, StreamCopy};
+use crate::types::QUEUES_GROUP;
 
 /// The backlog of proposals at which a node with ample memory counts as congested.
 const WAITING_BYTES_MAX: u64 = 16 << 20;

@@ -160,7 +160,7 @@ fn obstacle(pass: &Pass, leader: u64) -> Option<String> {
 mod tests {
     use super::super::peers::Peer;
     use super::*;
-    use crate::raft::types::Member;
+    use crate::types::Member;
 
     #[test]
     fn a_copy_does_not_wait_for_a_directory_whose_successor_answers() {

@@ -38,9 +38,9 @@ pub use self::progress::{StreamCopyProgress, StreamRepairs};
 use crate::config::Timing;
 use crate::queue_log::read_streams;
 use crate::queues::Queues;
-use crate::raft::types::LogId;
 use crate::storage::snapshot;
 use crate::stream_files::StreamFiles;
+use crate::types::LogId;
 
 /// The longest wait of a snapshot for its segments. The leader then sends its latest one, and the copy goes on with that.
 /// Half of the time for which the leader waits for an answer.

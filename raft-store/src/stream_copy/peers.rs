@@ -8,9 +8,9 @@ use tonic::Status;
 use super::{StreamCopy, blocking};
 use crate::network::pool::Purpose;
 use crate::raft::leader::LeaderLink;
-use crate::raft::types::Member;
 use crate::stream_files::{Held, SegmentKey, is_damage};
 use crate::streams::StreamId;
+use crate::types::Member;
 
 /// The most bytes of one answer.
 pub(super) const PART_BYTES_MAX: u64 = 1 << 20;

@@ -3,7 +3,8 @@
 //! Each Raft entry costs a flush on every node, regardless of its size. So a node packs its queued commands into one
 //! batch (`sender`), keeps one batch in flight, and resends it to the current leader until its own table has applied
 //! it. The table detects duplicates by node, incarnation and sequence number. The leader merges queued batches into one
-//! entry (`merger`). The next batch grows while the previous one is in flight. Only a busy node waits for more (`linger`).
+//! entry (`raft::merger`). The next batch grows while the previous one is in flight. Only a busy node waits for more
+//! (`linger`).
 //!
 //! Commands that are proposed together are encoded once, by their proposer, and answered together. A large command is
 //! sent in parts (`parts`, `pace`), so that it does not delay small commands.
@@ -13,7 +14,6 @@
 mod encoding;
 pub(crate) mod in_flight;
 mod linger;
-pub(crate) mod merger;
 mod order;
 mod pace;
 mod parts;

@@ -9,14 +9,14 @@ use raftmq_proto::v1::Op;
 use super::encoding::{self, BatchId, EncodedBatch};
 use super::in_flight::{InFlight, Waiting};
 use super::linger;
-use super::merger::SubmitError;
 use super::pace::{Load, PART_BYTES, Pace};
 use super::parts::LargeCommands;
 use super::queue::{Queued, Taker};
 use crate::config::Limits;
 use crate::error::ProposeError;
-use crate::membership::local::LocalNode;
+use crate::node::local::LocalNode;
 use crate::raft::leader::LeaderLink;
+use crate::raft::merger::SubmitError;
 
 /// This node normally applies a committed batch within about a heartbeat. After this time it resends the batch, in case
 /// a leader change lost the commit notification.

@@ -8,10 +8,9 @@
 //! * `Lease`, here: the lease that this node holds.
 //! * `renewal`: periodic lease requests.
 //! * `grantor`: the leader's side, including the detection of silent nodes.
-//! * `quorum`: when a quorum last acknowledged the leader.
+//! * `raft::quorum`: when a quorum last acknowledged the leader.
 
 pub(crate) mod grantor;
-pub(crate) mod quorum;
 pub(crate) mod renewal;
 
 use std::sync::Arc;

@@ -12,7 +12,7 @@ use crate::commands::progress::Progress;
 use crate::config::Timing;
 use crate::liveness::leader_duties::LeaderDuties;
 use crate::liveness::lease::Lease;
-use crate::membership::local::LocalNode;
+use crate::node::local::LocalNode;
 use crate::queue_log::health::Health;
 use crate::raft::leader::{Leader, LeaderLink};
 use crate::storage::failure::Failure;
@@ -132,7 +132,7 @@ impl Renewal {
     async fn ask(
         &self,
         id: u64,
-        member: &crate::raft::types::Member,
+        member: &crate::types::Member,
         incarnation: u64,
         applied_index: u64,
         spare_bytes: i64,

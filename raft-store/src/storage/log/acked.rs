@@ -10,8 +10,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use crate::raft::types::Vote;
 use crate::storage::segments::{sync, write_at};
+use crate::types::Vote;
 
 const MAGIC: [u8; 4] = *b"RMQA";
 const LENGTH: usize = 4 + 4 + 5 * 8;

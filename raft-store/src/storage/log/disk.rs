@@ -14,12 +14,12 @@ use super::acked::{self, Acked, AckedFile};
 use super::memory::{Memory, Written};
 use super::record::{self, Record};
 use super::state::{PURGED, State, VOTE};
-use crate::raft::types::{LogEntry, LogId, TABLE_GROUP, Vote};
-use crate::raft::wire::{ToRaft, ToWire};
 use crate::storage::loading::Loading;
 use crate::storage::segments::{
     Format, Found, Growth, Owner, SegmentError, SegmentLog, numbers, path_of, recover,
 };
+use crate::types::wire::{ToRaft, ToWire};
+use crate::types::{LogEntry, LogId, TABLE_GROUP, Vote};
 
 /// Relative to the data directory.
 pub(super) const RAFT_DIR: &str = "raft";

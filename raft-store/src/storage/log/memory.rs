@@ -9,7 +9,7 @@ use std::ops::{Bound, RangeBounds};
 use openraft::CommittedLeaderId;
 
 use super::entry_bytes;
-use crate::raft::types::{LogEntry, LogId, Vote};
+use crate::types::{LogEntry, LogId, Vote};
 
 /// Size of the entry cache: two full entries of the table. Entries that are not yet on disk may exceed it.
 const RECENT_BYTES: usize = 256 << 10;
@@ -282,7 +282,7 @@ mod tests {
     use openraft::EntryPayload;
 
     use super::*;
-    use crate::raft::types::Command;
+    use crate::types::Command;
 
     fn id(term: u64, index: u64) -> LogId {
         LogId::new(CommittedLeaderId::new(term, 1), index)

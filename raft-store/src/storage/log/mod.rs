@@ -50,11 +50,11 @@ use self::reader::EntryLoader;
 pub use self::sled_panics::is_panic_handled;
 use self::writer::{Group, Job, Writer};
 use crate::error::REPLACE;
-use crate::raft::types::{LogEntry, LogId, StorageError, TypeConfig, Vote};
 use crate::storage::failure::Failure;
 use crate::storage::reserve::Reserve;
 use crate::storage::segments::Owner;
 use crate::storage::snapshot::DurableSnapshot;
+use crate::types::{LogEntry, LogId, StorageError, TypeConfig, Vote};
 
 /// Bytes of entries in one AppendEntries request: far below the receiver's limit of 16 MiB, and small enough to send
 /// well within a heartbeat.
@@ -405,7 +405,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     /// The index is written to disk with the next batch.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
         let mut memory = self.memory.write();
-        // A follower can be told of a commit that counts its own copy: see `network/commit_notice`.
+        // A follower can be told of a commit that counts its own copy: see `raft::client::commit_notice`.
         if let Some(early) = committed.filter(|id| memory.awaits_disk(id.index)) {
             let error = AnyError::error(format!("entry {early} is committed before it is on disk"));
             return Err(StorageIOError::write_logs(error).into());

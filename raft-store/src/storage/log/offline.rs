@@ -9,8 +9,8 @@ use std::path::Path;
 use super::disk::{FORMAT, LogDisk, RAFT_DIR, unusable};
 use super::record::{self, Record};
 use super::{LogOpenError, acked};
-use crate::raft::types::{LogEntry, LogId, Vote};
 use crate::storage::segments::{self, Owner};
+use crate::types::{LogEntry, LogId, Vote};
 
 /// Whether the log records an entry as committed. A node learns of commits late, so its last entries are unconfirmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

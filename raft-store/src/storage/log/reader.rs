@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 
 use super::memory::Written;
 use super::record::{self, Record};
-use crate::raft::types::LogEntry;
 use crate::storage::segments::{open_uncached, path_of, read_blocks};
+use crate::types::LogEntry;
 
 /// Entries are read separately when more bytes of other groups lie between them.
 const GAP_BYTES_MAX: u32 = 16 << 10;

@@ -9,8 +9,8 @@ use openraft::{CommittedLeaderId, EntryPayload};
 use prost::Message;
 use raftmq_proto::v1 as proto;
 
-use crate::raft::types::{Command, LogEntry, LogId};
-use crate::raft::wire::{ToRaft, ToWire};
+use crate::types::wire::{ToRaft, ToWire};
+use crate::types::{Command, LogEntry, LogId};
 
 const PREFIX_BYTES: usize = 4 + 4;
 
@@ -136,7 +136,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
-    use crate::raft::types::{Member, Membership};
+    use crate::types::{Member, Membership};
 
     fn id(index: u64) -> LogId {
         LogId::new(CommittedLeaderId::new(7, 3), index)

@@ -14,9 +14,9 @@ use raftmq_proto::v1 as proto;
 use super::disk::{LogDisk, RAFT_DIR};
 use super::state::{self, PURGED, VOTE};
 use super::{GROUP_OF_THE_FIRST_VERSION, LogOpenError};
-use crate::raft::types::{LogEntry, LogId, Vote};
-use crate::raft::wire::ToRaft;
 use crate::storage::segments::{Owner, sync_dir};
+use crate::types::wire::ToRaft;
+use crate::types::{LogEntry, LogId, Vote};
 
 /// The directory of the old database.
 const OLD_DIR: &str = "log";
@@ -145,12 +145,12 @@ mod tests {
     use openraft::{CommittedLeaderId, EntryPayload, RaftLogReader};
 
     use super::*;
-    use crate::raft::types::Command;
-    use crate::raft::wire::ToWire;
     use crate::storage::failure::Failure;
     use crate::storage::log::{self, LogConfig};
     use crate::storage::reserve::Reserve;
     use crate::storage::snapshot::DurableSnapshot;
+    use crate::types::Command;
+    use crate::types::wire::ToWire;
 
     type TestResult = Result<(), Box<dyn std::error::Error>>;
 

@@ -16,11 +16,11 @@ use super::{LogConfig, LogOpenError, LogStore};
 use crate::commands::applied::Followers;
 use crate::fixtures;
 use crate::raft::state_machine::StateMachine;
-use crate::raft::types::{Command, LogEntry, LogId, StorageError, TypeConfig, Vote};
 use crate::storage::failure::Failure;
 use crate::storage::reserve::Reserve;
 use crate::storage::segments::{Owner, SEGMENT_BYTES, fail_point, numbers, path_of, power_cut};
 use crate::storage::snapshot::DurableSnapshot;
+use crate::types::{Command, LogEntry, LogId, StorageError, TypeConfig, Vote};
 
 type TestResult = Result<(), Box<dyn std::error::Error>>;
 

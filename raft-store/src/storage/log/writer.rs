@@ -23,10 +23,10 @@ use super::disk::LogDisk;
 use super::flush_times::FlushTimes;
 use super::memory::Memory;
 use super::reader::EntryLoader;
-use crate::raft::types::{LogEntry, LogId, TypeConfig, Vote};
 use crate::storage::failure::Failure;
 use crate::storage::reserve::Reserve;
 use crate::storage::snapshot::DurableSnapshot;
+use crate::types::{LogEntry, LogId, TypeConfig, Vote};
 
 /// A committed index that no later batch has carried to the disk is written after this time.
 const COMMITTED_FLUSH: Duration = Duration::from_millis(500);

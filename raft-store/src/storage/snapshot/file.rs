@@ -9,10 +9,10 @@ use prost::Message;
 use raftmq_proto::v1 as proto;
 
 use super::SnapshotFile;
-use crate::raft::replicated::Replicated;
-use crate::raft::types::SnapshotMeta;
-use crate::raft::wire::{ToRaft, ToWire};
 use crate::storage::loading::Loading;
+use crate::types::SnapshotMeta;
+use crate::types::replicated::Replicated;
+use crate::types::wire::{ToRaft, ToWire};
 
 const MAGIC: [u8; 8] = *b"RMQSNAP\x01";
 const CRC_BYTES: u64 = 4;

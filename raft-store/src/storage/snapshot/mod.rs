@@ -2,7 +2,7 @@
 //!
 //! A snapshot is written from a frozen view while the state keeps changing. It is written under a temporary name and
 //! then renamed, so a crash leaves either the old snapshot or the new one. It is never held in memory as a whole, and
-//! is sent as a stream (`network::snapshot_stream`).
+//! is sent as a stream (`raft::snapshot_stream`).
 //!
 //! The flushes of the log wait behind other work on their disk. So a snapshot is flushed and freed in small steps.
 
@@ -18,8 +18,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(crate) use self::durable::DurableSnapshot;
 pub(crate) use self::file::{FileCheck, is_of_known_format, read, read_start, write};
-use crate::raft::types::SnapshotMeta;
 use crate::storage::segments;
+use crate::types::SnapshotMeta;
 
 /// A file that is being written is flushed after so many bytes. Smaller steps slow the snapshot down more.
 const FLUSH_BYTES: u64 = 1 << 20;

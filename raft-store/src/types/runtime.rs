@@ -1,7 +1,7 @@
 //! Runs openraft on tokio, with openraft's timeouts disabled.
 //!
 //! openraft derives them from the election timeout, so a voter whose disk takes longer to save its vote would time out
-//! on every attempt. [`raft_client`](crate::network::raft_client) sets its own timeout for each request.
+//! on every attempt. [`raft::client`](crate::raft::client) sets its own timeout for each request.
 
 use std::future::Future;
 use std::time::Duration;

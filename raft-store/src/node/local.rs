@@ -9,10 +9,11 @@ use raftmq_proto::v1 as proto;
 use raftmq_proto::versions::Speaker;
 
 use crate::clock::Moment;
+use crate::membership::manage::WantedMembers;
 use crate::network::peer_versions::PeerVersions;
-use crate::raft::types::{LogId, Member, TABLE_GROUP};
 use crate::rollback::{Doubt, unreachable_floor};
 use crate::storage::identity::{DataDir, Identity, is_of_node};
+use crate::types::{LogId, Member, TABLE_GROUP};
 
 /// Values of `LocalNode::dismissed`, in the order in which they follow each other.
 const MEMBER: u8 = 0;
@@ -32,7 +33,7 @@ pub(crate) struct LocalNode {
     pub(crate) peer_versions: Arc<PeerVersions>,
     pub(crate) doubt: Doubt,
     /// `None`: the operator changes the members.
-    pub(crate) wanted: tokio::sync::watch::Sender<Option<super::manage::WantedMembers>>,
+    pub(crate) wanted: tokio::sync::watch::Sender<Option<WantedMembers>>,
     cluster_id: OnceLock<String>,
     incarnation: AtomicU64,
     /// The last life that this process has announced; 0: none.

@@ -10,9 +10,9 @@ use openraft::error::{ClientWriteError, RaftError};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::EncodedBatch;
+use crate::commands::batcher::EncodedBatch;
 use crate::config::Limits;
-use crate::raft::types::{Command, Raft};
+use crate::types::{Command, Raft};
 
 /// Capacity of the merge queue. Each node has one batch in flight, but may have resent it.
 const WAITING_MAX: usize = 64;

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::config::Limits;
-use crate::liveness::live_nodes::LivesView;
+use crate::node::live_nodes::LivesView;
 use crate::queue_log::replica::Replica;
 use crate::raft::groups::Group;
-use crate::raft::types::RaftMetrics;
 use crate::storage::failure::Failure;
 use crate::storage::reserve::Reserve;
 use crate::table::SharedTable;
+use crate::types::RaftMetrics;
 use raftmq_mqtt::budget::Part;
 
 const LOOK: Duration = Duration::from_millis(500);

@@ -1,5 +1,8 @@
 //! The handlers for RPCs from other nodes.
+//!
+//! `grpc` maps the methods of the service to them, and `admission` checks the header of each request.
 
+pub(crate) mod admission;
 mod grpc;
 
 use std::sync::Arc;
@@ -11,29 +14,29 @@ use raftmq_platform::clock::steady_ms;
 use raftmq_proto::v1 as proto;
 use tonic::{Status, Streaming};
 
-use super::admission::Admission;
-use super::snapshot_stream;
+use self::admission::Admission;
 use crate::clock::{Moment, millis};
 use crate::commands::batcher::EncodedBatch;
-use crate::commands::batcher::merger::SubmitError;
 use crate::commands::progress::Progress;
 use crate::commands::settled::Settled;
 use crate::liveness::leader_duties::LeaderDuties;
-use crate::membership::local::LocalNode;
 use crate::membership::recall::Recall;
 use crate::membership::{Members, Mode, request};
+use crate::node::local::LocalNode;
 use crate::queue_log::{self, health::Health};
 use crate::raft::abdication::Served;
 use crate::raft::groups::Groups;
 use crate::raft::leader::LeaderSeen;
+use crate::raft::merger::SubmitError;
 use crate::raft::read_index::Scope;
 use crate::raft::silence::Silence;
-use crate::raft::types::{LogEntry, LogId, Raft, TABLE_GROUP, TypeConfig, Vote};
-use crate::raft::wire::{Incomplete, ToRaft, ToWire};
+use crate::raft::snapshot_stream;
 use crate::rollback::contradiction;
 use crate::storage::failure::Failure;
 use crate::storage::log::LogStore;
 use crate::stream_copy::StreamCopy;
+use crate::types::wire::{Incomplete, ToRaft, ToWire};
+use crate::types::{LogEntry, LogId, Raft, TABLE_GROUP, TypeConfig, Vote};
 
 /// Timeout for the first part of a snapshot.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -143,7 +146,7 @@ impl ServiceParts {
 
     /// Must run to completion even if the candidate cancels the request: see [`QuorumContact::close`].
     ///
-    /// [`QuorumContact::close`]: crate::liveness::lease::quorum::QuorumContact::close
+    /// [`QuorumContact::close`]: crate::raft::quorum::QuorumContact::close
     async fn vote(&self, request: proto::VoteRequest) -> Result<proto::VoteReply, Status> {
         self.working()?;
         let header = self.admission.raft(request.header)?;

@@ -1,9 +1,19 @@
 //! The types that openraft is parameterized with. They stay inside this crate.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `runtime` | openraft's runtime |
+//! | `wire` | the types as protobuf messages, for disk and network |
+//! | `replicated` | the interface of the state that a group replicates |
+
+pub(crate) mod replicated;
+mod runtime;
+pub(crate) mod wire;
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::raft::runtime::RaftRuntime;
+use self::runtime::RaftRuntime;
 use crate::storage::snapshot::SnapshotFile;
 
 openraft::declare_raft_types!(

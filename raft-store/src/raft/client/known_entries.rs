@@ -4,7 +4,7 @@
 //! nothing commits meanwhile. So the client asks once for the follower's last entry, and answers the steps below it
 //! itself. It does so only for committed entries, so no commit ever rests on such an answer.
 
-use crate::raft::types::LogId;
+use crate::types::LogId;
 
 /// A search among fewer entries ends with its next step, so a question would save nothing.
 const SEARCH_ENTRIES_MIN: u64 = 32;

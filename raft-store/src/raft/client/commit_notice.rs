@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use crate::clock::Moment;
-use crate::raft::types::{LogId, RaftMetrics, Vote};
+use crate::types::{LogId, RaftMetrics, Vote};
 
 /// Leases rest on replies. A request gets one unless the peer has answered a request that is younger than this.
 const CONTACT_FRESH: Duration = Duration::from_millis(20);
@@ -59,7 +59,7 @@ mod tests {
     use openraft::CommittedLeaderId;
 
     use super::*;
-    use crate::raft::types::{Member, Membership, StoredMembership};
+    use crate::types::{Member, Membership, StoredMembership};
 
     /// Node 1 leads in term 5. Its log ends at 20, and has these sets of voters since 10. Node 9 is a learner.
     fn leader(voters: &[&[u64]]) -> RaftMetrics {

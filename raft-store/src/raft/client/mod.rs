@@ -1,4 +1,14 @@
 //! openraft's view of a peer: AppendEntries, RequestVote and InstallSnapshot as requests to it.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `append_size` | how much one request carries |
+//! | `commit_notice` | which requests need no reply |
+//! | `known_entries` | which entries need no request |
+
+mod append_size;
+mod commit_notice;
+mod known_entries;
 
 use std::error::Error;
 use std::fmt;
@@ -21,20 +31,21 @@ use tokio::sync::watch;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-use super::append_size::AppendSize;
-use super::commit_notice::{Confirmed, commits_with};
-use super::exchanges::Exchanges;
-use super::known_entries::KnownEntries;
-use super::pool::{PeerPool, Purpose};
-use super::process_exits::ProcessExits;
-use super::{purpose_of, snapshot_stream};
+use self::append_size::AppendSize;
+use self::commit_notice::{Confirmed, commits_with};
+use self::known_entries::KnownEntries;
+use super::snapshot_stream;
 use crate::clock::Moment;
 use crate::config::Timing;
-use crate::liveness::lease::quorum::QuorumContact;
-use crate::membership::local::LocalNode;
+use crate::network::exchanges::Exchanges;
+use crate::network::pool::{PeerPool, Purpose};
+use crate::network::process_exits::ProcessExits;
+use crate::network::purpose_of;
+use crate::node::local::LocalNode;
 use crate::raft::leader::LeaderSeen;
-use crate::raft::types::{LogId, Member, RaftMetrics, ServerMetrics, Snapshot, TypeConfig, Vote};
-use crate::raft::wire::{ToRaft, ToWire};
+use crate::raft::quorum::QuorumContact;
+use crate::types::wire::{ToRaft, ToWire};
+use crate::types::{LogId, Member, RaftMetrics, ServerMetrics, Snapshot, TypeConfig, Vote};
 
 /// Pause after a failed request. Short: while it lasts the peer gets no heartbeats.
 const BACKOFF: Duration = Duration::from_millis(50);

@@ -29,7 +29,7 @@ pub(crate) fn raft_config(timing: &Timing) -> Result<openraft::Config, OpenError
 }
 
 /// Not validated, because openraft's rules concern its own timers, which are off.
-pub(super) fn raft_config_of_queues(timing: &Timing) -> Result<openraft::Config, OpenError> {
+pub(crate) fn raft_config_of_queues(timing: &Timing) -> Result<openraft::Config, OpenError> {
     Ok(openraft::Config {
         // No lease rests on this group, so its voters refuse candidates for the shortest possible time.
         election_timeout_min: 0,

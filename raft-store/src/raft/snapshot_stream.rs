@@ -4,7 +4,7 @@
 //! disk. There is an idle timeout, but no limit on the duration of the whole transfer.
 //!
 //! Both sides also check the file against the checksum that it has itself, because Raft ends when it cannot install a
-//! snapshot. The sender breaks off at a damaged file, which [compaction](crate::storage::compaction) then
+//! snapshot. The sender breaks off at a damaged file, which [compaction](crate::compaction) then
 //! replaces. The receiver's check covers senders before protocol 6.
 //!
 //! A snapshot of the queues then waits for [the segments of its streams](crate::stream_copy).
@@ -27,12 +27,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-use super::refusal_log;
+use crate::network::refusal_log;
 use crate::raft::groups::Group;
-use crate::raft::types::{QUEUES_GROUP, Raft, Snapshot, Vote};
-use crate::raft::wire::{ToRaft, ToWire};
 use crate::storage::snapshot::{self, FileCheck, SnapshotFile};
 use crate::stream_copy::StreamCopy;
+use crate::types::wire::{ToRaft, ToWire};
+use crate::types::{QUEUES_GROUP, Raft, Snapshot, Vote};
 
 const CHUNK_BYTES: usize = 512 << 10;
 /// Chunks read ahead of the network.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use openraft::{CommittedLeaderId, EntryPayload, LeaderId};
 use raftmq_proto::v1 as proto;
 
-use crate::raft::types::{
+use crate::types::{
     Command, LogEntry, LogId, Member, Membership, SnapshotMeta, StoredMembership, Vote,
 };
 

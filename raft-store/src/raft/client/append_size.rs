@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use crate::config::Timing;
-use crate::raft::types::LogEntry;
 use crate::storage::log::{REPLICATION_BYTES_MAX, entry_bytes};
+use crate::types::LogEntry;
 
 /// The lowest size limit. Below it, size is not the cause of a late answer.
 const BYTES_MIN: usize = 4 << 10;
@@ -84,7 +84,7 @@ mod tests {
     use openraft::{CommittedLeaderId, EntryPayload};
 
     use super::*;
-    use crate::raft::types::{Command, LogId};
+    use crate::types::{Command, LogId};
 
     fn entries(count: u64, bytes: usize) -> Vec<LogEntry> {
         let entry = |index| LogEntry {

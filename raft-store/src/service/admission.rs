@@ -11,8 +11,8 @@ use raftmq_proto::v1::RaftHeader;
 use raftmq_telemetry::log_limit::LogLimits;
 use tonic::Status;
 
-use super::refusal_log;
-use crate::membership::local::LocalNode;
+use crate::network::refusal_log;
+use crate::node::local::LocalNode;
 use crate::table::SharedTable;
 
 pub(crate) struct Admission {
