@@ -21,6 +21,15 @@ pub struct Peer {
     pub address: String,
 }
 
+/// The members that a node wants.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WantedMembers {
+    /// All nodes, with their addresses.
+    pub peers: Vec<Peer>,
+    /// The list lacks this node, and its clients have left.
+    pub is_drained: bool,
+}
+
 /// The parameters of [`Store::open`](crate::Store::open).
 #[derive(Clone, Debug)]
 pub struct StoreConfig {

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use crate::storage::failure::REPLACE;
 use crate::storage::identity::IdentityError;
 use crate::storage::log::LogOpenError;
 
@@ -47,11 +48,6 @@ pub enum OpenError {
     #[error("Raft cannot start: {0}")]
     Raft(String),
 }
-
-/// Advice for the operator of a member whose data is unusable.
-pub(crate) const REPLACE: &str = "The other nodes go on without this one. Start it with an empty data directory, and let it take \
-                       the place of the lost one: raftmq ctl join NODE HOST:PORT. If this node was the only member, \
-                       restore the data directory from a backup";
 
 impl OpenError {
     /// Adapts the advice in the error to a cluster of `nodes` nodes.

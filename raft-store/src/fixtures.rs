@@ -14,7 +14,7 @@ use crate::commands::fence::Fence;
 use crate::commands::progress::Progress;
 use crate::commands::settled::Settled;
 use crate::config::{Limits, StoreConfig, Timing};
-use crate::liveness::lease::Lease;
+use crate::node::lease::Lease;
 use crate::node::live_nodes::LivesView;
 use crate::node::local::LocalNode;
 use crate::raft::state_machine::StateMachine;

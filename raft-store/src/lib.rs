@@ -42,14 +42,14 @@ pub use commands::applied::{Observer, Phase};
 pub use commands::batcher::{Proposal, Proposals, client_of};
 pub use commands::checkpoints::NoTableHash;
 pub use commands::settled::Pledge;
-pub use config::{Limits, Peer, StoreConfig, Timing};
+pub use config::{Limits, Peer, StoreConfig, Timing, WantedMembers};
 pub use dialer::Dialer;
 pub use error::{OpenError, ProposeError, ReadError};
-pub use liveness::lease::Lease;
-pub use membership::{MembershipChange, MembershipError, Mode, manage::WantedMembers};
+pub use membership::{MembershipChange, MembershipError, Mode};
 pub use network::cause::{NAME_UNRESOLVED, cause};
 pub use network::peer_channel::PeerChannel;
 pub use network::peer_versions::PeerVersions;
+pub use node::lease::Lease;
 pub use operation_errors::{ConnectorError, StreamError};
 pub use queue_log::{
     Proposer, QueueLog, QueueObserver, QueuesStatus, RecordsLost, RecordsProposal, Urgency,

@@ -20,7 +20,7 @@ use crate::commands::fence::Fence;
 use crate::commands::progress::Progress;
 use crate::commands::settled::Settled;
 use crate::error::ProposeError;
-use crate::liveness::lease::Lease;
+use crate::node::lease::Lease;
 use crate::node::live_nodes::{Life, Lives, LivesView};
 use crate::node::local::LocalNode;
 use crate::queue_log::proposals::Proposals;

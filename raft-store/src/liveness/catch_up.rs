@@ -1,15 +1,11 @@
 //! Waits until this node has applied all that both groups had committed.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::commands::progress::Progress;
 use crate::queue_log::QueueLog;
 use crate::raft::groups::Group;
-use crate::raft::read_index::Scope;
-
-/// A node that needs longer to reach the leader's index asks for a newer index.
-pub(crate) const ROUND: Duration = Duration::from_secs(10);
+use crate::raft::read_index::{CATCH_UP_ROUND, Scope};
 
 /// Clones are handles to the same groups.
 #[derive(Clone)]
@@ -32,6 +28,6 @@ impl CatchUp {
         };
         let mut applied = self.progress.subscribe();
         let reached = applied.wait_for(|applied| *applied >= index);
-        tokio::time::timeout(ROUND, reached).await.is_ok()
+        tokio::time::timeout(CATCH_UP_ROUND, reached).await.is_ok()
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | `lease` | the time-limited permission to serve |
+//! | `lease` | grants and renews the time-limited permission to serve |
 //! | `incarnation` | announces this node in the table, at its start and after it was declared down |
 //! | `leader_duties` | the leader grants leases, and declares silent nodes down |
 //! | `catch_up` | waits until this node has applied all committed entries |

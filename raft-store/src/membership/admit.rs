@@ -8,10 +8,10 @@ use raftmq_proto::v1 as proto;
 
 use super::{
     Members, MembershipChange, MembershipError, Mode, STEP_TIMEOUT, holds_within, of_node, refused,
-    unavailable, voters,
+    unavailable,
 };
 use crate::network::pool::Purpose;
-use crate::types::{Member, Membership};
+use crate::types::{Member, Membership, voters};
 
 /// Number of `Hello` attempts before a joining node counts as unreachable.
 const GREETINGS: u32 = 3;

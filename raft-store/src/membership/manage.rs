@@ -8,21 +8,12 @@ use std::time::Duration;
 
 use raftmq_proto::v1 as proto;
 
-use super::{ChangeRequest, Members, Mode, is_committed, of_node, voters};
-use crate::config::{Peer, hash_of};
+use super::{ChangeRequest, Members, Mode, is_committed, of_node};
+use crate::config::{Peer, WantedMembers, hash_of};
 use crate::store::Store;
-use crate::types::Membership;
+use crate::types::{Membership, voters};
 
 const LOOK: Duration = Duration::from_secs(1);
-
-/// The members that a node wants.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WantedMembers {
-    /// All nodes, with their addresses.
-    pub peers: Vec<Peer>,
-    /// The list lacks this node, and its clients have left.
-    pub is_drained: bool,
-}
 
 impl Store {
     /// Lets the leader admit and remove nodes until the members are those of the list. The caller must make sure that

@@ -51,7 +51,7 @@ use crate::raft::leader::LeaderLink;
 use crate::raft::leadership_transfer::LeadershipTransfer;
 use crate::stream_copy::StreamCopy;
 use crate::table::SharedTable;
-use crate::types::{Member, Membership, RaftMetrics};
+use crate::types::{Member, Membership, RaftMetrics, voters};
 
 /// Timeout for a leadership transfer.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(5);
@@ -131,12 +131,6 @@ fn refused(code: &str, reason: impl Into<String>) -> MembershipError {
 
 fn unavailable(what: &str, error: &dyn std::fmt::Display) -> MembershipError {
     MembershipError::Unavailable(format!("{what}: {error}"))
-}
-
-/// The voters after any joint consensus has completed.
-pub(crate) fn voters(membership: &Membership) -> BTreeSet<u64> {
-    let configs = membership.get_joint_config();
-    configs.last().cloned().unwrap_or_default()
 }
 
 /// Raft ids of a node: more than one while its directory is being replaced.

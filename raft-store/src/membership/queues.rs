@@ -7,11 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::ChangeMembers;
 
-use super::{
-    Members, MembershipError, STEP_TIMEOUT, confirmed, holds_within, is_committed, voters,
-};
+use super::{Members, MembershipError, STEP_TIMEOUT, confirmed, holds_within, is_committed};
 use crate::clock::Moment;
-use crate::types::Member;
+use crate::types::{Member, voters};
 
 impl Members {
     /// Copies the table's membership, if that is possible now. `reconcile` calls it periodically.

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::clock::Moment;
-use crate::liveness::lease::Lease;
+use crate::node::lease::Lease;
 use crate::raft::leader::LeaderLink;
 
 /// Polling interval while the removal is under way.

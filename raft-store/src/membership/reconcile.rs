@@ -9,9 +9,9 @@ use openraft::ChangeMembers;
 use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1::{ForgetNode, Op, op::Kind};
 
-use super::{Members, MembershipError, is_committed, of_node, voters};
+use super::{Members, MembershipError, is_committed, of_node};
 use crate::clock::Moment;
-use crate::types::{Membership, RaftMetrics};
+use crate::types::{Membership, RaftMetrics, voters};
 
 /// Polling interval for unfinished changes.
 const LOOK: Duration = Duration::from_millis(200);

@@ -8,10 +8,9 @@ use raftmq_proto::v1 as proto;
 
 use super::{
     Members, MembershipChange, MembershipError, Mode, STEP_TIMEOUT, holds_within, of_node, refused,
-    voters,
 };
 use crate::network::pool::Purpose;
-use crate::types::{Member, Membership};
+use crate::types::{Member, Membership, voters};
 
 /// How long to wait until the table shows a node that has stopped serving as down.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(10);

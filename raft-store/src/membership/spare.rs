@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Members, MembershipChange, MembershipError, refused, voters};
+use super::{Members, MembershipChange, MembershipError, refused};
 use crate::clock::Moment;
-use crate::types::Membership;
+use crate::types::{Membership, voters};
 
 /// Fewer voters cannot spare any, so waiting would not help.
 const VOTERS_MIN: usize = 3;

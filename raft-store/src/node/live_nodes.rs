@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::liveness::lease::grantor::LifeId;
+/// A life of a node: (node id, incarnation).
+pub(crate) type LifeId = (u64, u64);
 
 /// The latest life of a node that the table knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

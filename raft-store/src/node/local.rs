@@ -9,9 +9,9 @@ use raftmq_proto::v1 as proto;
 use raftmq_proto::versions::Speaker;
 
 use crate::clock::Moment;
-use crate::membership::manage::WantedMembers;
+use crate::config::WantedMembers;
 use crate::network::peer_versions::PeerVersions;
-use crate::rollback::{Doubt, unreachable_floor};
+use crate::node::doubt::{Doubt, unreachable_floor};
 use crate::storage::identity::{DataDir, Identity, is_of_node};
 use crate::types::{LogId, Member, TABLE_GROUP};
 

@@ -3,7 +3,11 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `local` | identity and status flags |
+//! | `lease` | whether the node may serve |
+//! | `doubt` | whether its log may lack entries that it has confirmed |
 //! | `live_nodes` | the nodes that the local table shows as up |
 
+pub(crate) mod doubt;
+pub(crate) mod lease;
 pub(crate) mod live_nodes;
 pub(crate) mod local;

@@ -26,12 +26,11 @@ use crate::clock::Moment;
 use crate::commands::applied::Followers;
 use crate::commands::batcher::ProposalQueue;
 use crate::config::Timing;
-use crate::membership::voters;
 use crate::raft::groups::Group;
 use crate::raft::leader::{Leader, LeaderLink};
 use crate::storage::failure::Failure;
 use crate::types::wire::{ToRaft, ToWire};
-use crate::types::{LogEntry, LogId, Member, Membership, Vote};
+use crate::types::{LogEntry, LogId, Member, Membership, Vote, voters};
 
 /// The interval between two checks while the groups have different leaders.
 const LOOK: Duration = Duration::from_millis(10);

@@ -35,11 +35,10 @@ pub use self::replica::QueueObserver;
 use self::replica::Replica;
 pub(crate) use self::state::read_streams;
 use crate::commands::checkpoints::NoTableHash;
-use crate::liveness::catch_up;
 use crate::queues::Queues;
 use crate::raft::groups::Group;
 use crate::raft::leader::{Leader, LeaderLink};
-use crate::raft::read_index::Scope;
+use crate::raft::read_index::{CATCH_UP_ROUND, Scope};
 use crate::stream_copy::{StreamCopy, StreamCopyProgress, StreamRepairs};
 use crate::stream_files::StreamFiles;
 use crate::types::QUEUES_GROUP;
@@ -247,7 +246,7 @@ impl QueueLog {
         let Ok(index) = self.group.read_index.ask(Scope::Cluster).await else {
             return false;
         };
-        let reached = tokio::time::timeout(catch_up::ROUND, self.replica.reached(index)).await;
+        let reached = tokio::time::timeout(CATCH_UP_ROUND, self.replica.reached(index)).await;
         self.health.leader_has_applied(index);
         // A segment that the copy has skipped may be dropped only behind this index.
         let has_caught_up = reached.is_ok() && skips == self.copy.skips();

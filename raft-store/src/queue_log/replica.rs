@@ -17,7 +17,7 @@ use super::proposals::Proposals;
 use super::state::{State, id_of};
 use crate::commands::applied::Followers;
 use crate::commands::checkpoints::Checkpoints;
-use crate::liveness::lease::Lease;
+use crate::node::lease::Lease;
 use crate::node::local::LocalNode;
 use crate::queues::{BatchId, Claim, Effects, IdSpace, Queues};
 use crate::stream_files::StreamFiles;

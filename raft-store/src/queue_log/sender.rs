@@ -12,9 +12,9 @@ use super::gathering::Gathering;
 use super::health::Health;
 use super::proposals::Proposals;
 use crate::clock::Moment;
-use crate::commands::batcher::EncodedBatch;
-use crate::liveness::lease::Lease;
+use crate::node::lease::Lease;
 use crate::raft::leader::LeaderLink;
+use crate::raft::merger::EncodedBatch;
 
 /// The pause after a refusal, unless the leader changes sooner.
 const RETRY: Duration = Duration::from_millis(20);

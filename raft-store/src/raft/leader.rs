@@ -11,12 +11,11 @@ use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 use crate::clock::Moment;
-use crate::commands::batcher::EncodedBatch;
 use crate::network::exchanges::Exchanges;
 use crate::network::pool::PeerPool;
 use crate::network::purpose_of;
 use crate::node::local::LocalNode;
-use crate::raft::merger::{Merger, SubmitError};
+use crate::raft::merger::{EncodedBatch, Merger, SubmitError};
 use crate::types::{LogId, Member, Raft, StoredMembership, Vote};
 
 /// A forwarded batch that is neither committed nor refused within this time is resent.

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use openraft::error::{ClientWriteError, RaftError};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::commands::batcher::EncodedBatch;
 use crate::config::Limits;
 use crate::types::{Command, Raft};
 
@@ -26,6 +26,18 @@ pub(crate) const COMPANY_WAIT: Duration = Duration::from_millis(1);
 const BUSY_BYTES: Range<usize> = 2 << 10..32 << 10;
 /// The time after such a batch in which the next one is expected: a few commits on a fast disk.
 const BUSY_TIME: Duration = Duration::from_millis(10);
+
+/// A log entry with one batch. Entries are merged by concatenation.
+#[derive(Clone, Debug)]
+pub(crate) struct EncodedBatch {
+    pub(crate) entry: Bytes,
+    /// Number of commands in the batch.
+    pub(crate) ops: usize,
+    /// Whether the leader may hold the batch briefly, for those of other nodes.
+    pub(crate) may_wait: bool,
+    /// The Raft id of the node, for a batch of the queues. The table gains nothing by waiting for busy nodes.
+    pub(crate) from: Option<u64>,
+}
 
 /// Why the leader did not confirm a batch. The batch may still commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -18,6 +18,8 @@ use crate::raft::leader::{Leader, LeaderLink};
 const WAITING_MAX: usize = 65_536;
 const ROUND_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(20);
+/// A node that needs longer to reach the leader's index asks for a newer index.
+pub(crate) const CATCH_UP_ROUND: Duration = Duration::from_secs(10);
 
 /// The leader is unknown or unreachable, or cannot confirm a read index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -29,8 +29,9 @@ use tonic::{Status, Streaming};
 
 use crate::network::refusal_log;
 use crate::raft::groups::Group;
-use crate::storage::snapshot::{self, FileCheck, SnapshotFile};
+use crate::storage::snapshot::{self, FileCheck};
 use crate::stream_copy::StreamCopy;
+use crate::types::snapshot_file::SnapshotFile;
 use crate::types::wire::{ToRaft, ToWire};
 use crate::types::{QUEUES_GROUP, Raft, Snapshot, Vote};
 

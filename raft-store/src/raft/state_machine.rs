@@ -19,8 +19,9 @@ use crate::error::OpenError;
 use crate::storage::failure::Failure;
 use crate::storage::loading::Loading;
 use crate::storage::log::{LogStore, entry_bytes};
-use crate::storage::snapshot::{self, DurableSnapshot, SnapshotFile};
+use crate::storage::snapshot::{self, DurableSnapshot};
 use crate::types::replicated::Replicated;
+use crate::types::snapshot_file::SnapshotFile;
 use crate::types::{
     Command, LogEntry, LogId, Member, Snapshot, SnapshotMeta, StorageError, StoredMembership,
     TypeConfig,

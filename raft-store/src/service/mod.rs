@@ -16,7 +16,6 @@ use tonic::{Status, Streaming};
 
 use self::admission::Admission;
 use crate::clock::{Moment, millis};
-use crate::commands::batcher::EncodedBatch;
 use crate::commands::progress::Progress;
 use crate::commands::settled::Settled;
 use crate::liveness::leader_duties::LeaderDuties;
@@ -27,7 +26,7 @@ use crate::queue_log::{self, health::Health};
 use crate::raft::abdication::Served;
 use crate::raft::groups::Groups;
 use crate::raft::leader::LeaderSeen;
-use crate::raft::merger::SubmitError;
+use crate::raft::merger::{EncodedBatch, SubmitError};
 use crate::raft::read_index::Scope;
 use crate::raft::silence::Silence;
 use crate::raft::snapshot_stream;

@@ -9,21 +9,15 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
+use crate::storage::identity::{IDENTITY, STAGING};
 use crate::storage::segments::sync_dir;
 
-const STAGING: &str = "recovery";
 /// Collects the old files inside the staging folder. It is gone when all of them have moved out.
 const OLD: &str = "old";
 /// With a number, the folder that keeps the old files after a recovery.
 const KEPT: &str = "before-recovery-";
-const IDENTITY: &str = "identity";
 /// The other entries of a data directory that belong to one cluster.
 const OF_THE_CLUSTER: [&str; 5] = ["acked", "acked-1", "origin", "raft", "snapshots"];
-
-/// Whether a recovery has begun to move the files of `dir`, and has not finished.
-pub(crate) fn is_interrupted(dir: &Path) -> bool {
-    !dir.join(IDENTITY).exists() && dir.join(STAGING).join(IDENTITY).exists()
-}
 
 /// Lets `write` fill the staging folder, and makes its content durable. Changes nothing that a node reads.
 pub(super) fn stage(dir: &Path, write: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {

@@ -18,12 +18,11 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
 
-pub(crate) use self::exchange::is_interrupted;
 pub use self::recovery::{RecoverableDir, Recovered};
 pub use self::replay::LogEnd;
 use self::replay::Replayed;
 use crate::queues::{Effects, Queues};
-use crate::storage::identity::{self, Identity, IdentityError};
+use crate::storage::identity::{self, Identity, IdentityError, is_recovery_interrupted};
 use crate::stream_files::OfflineStreams;
 use crate::table::{Epoch, Table};
 
@@ -133,7 +132,7 @@ impl StoppedDir {
 fn check_is_data_dir(path: &Path) -> Result<(), StoppedError> {
     path.read_dir().map_err(io_error(path))?;
     let file = path.join("identity");
-    match file.try_exists().map_err(io_error(&file))? || is_interrupted(path) {
+    match file.try_exists().map_err(io_error(&file))? || is_recovery_interrupted(path) {
         true => Ok(()),
         false => Err(StoppedError::NoDataDir(path.to_owned())),
     }

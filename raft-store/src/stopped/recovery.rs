@@ -15,14 +15,14 @@ use rustix::fs::FlockOperation;
 
 use super::replay::{LogEnd, Replayed, SNAPSHOT_DIR};
 use super::{StoppedDir, StoppedError, StoppedNode};
-use super::{check_is_data_dir, exchange, io_error, is_interrupted, locked};
+use super::{check_is_data_dir, exchange, io_error, locked};
 use crate::commands::applied::Followers;
 use crate::queue_log::offline::State;
 use crate::queue_log::replica::Replica;
 use crate::queues::{
     self, Claim, DropPolicy, Growth, QueueLimits, Queues, Record, Records, TABLE_LOG,
 };
-use crate::storage::identity::{self, Identity};
+use crate::storage::identity::{self, Identity, is_recovery_interrupted};
 use crate::storage::log::offline;
 use crate::storage::segments::Owner;
 use crate::storage::snapshot;
@@ -71,7 +71,7 @@ impl RecoverableDir {
     /// # Errors
     /// [`StoppedError`].
     pub fn resume(&self) -> Result<Option<Recovered>, StoppedError> {
-        is_interrupted(&self.0.path)
+        is_recovery_interrupted(&self.0.path)
             .then(|| self.finish())
             .transpose()
     }

@@ -17,6 +17,9 @@ use serde::{Deserialize, Serialize};
 const FORMAT_VERSION: u32 = 3;
 /// The oldest format that can be migrated.
 const OLDEST_FORMAT_VERSION: u32 = 1;
+pub(crate) const IDENTITY: &str = "identity";
+/// The folder in which a recovery completes the new files of the directory.
+pub(crate) const STAGING: &str = "recovery";
 
 /// The contents of the `identity` file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -237,7 +240,7 @@ fn lock(path: &Path) -> Result<File, IdentityError> {
 }
 
 pub(crate) fn read(path: &Path) -> Result<Option<Identity>, IdentityError> {
-    let file = path.join("identity");
+    let file = path.join(IDENTITY);
     let text = match fs::read(&file) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -294,9 +297,14 @@ pub(crate) fn is_of_node(raft_id: u64, node_id: u64) -> bool {
     raft_id as u32 == node_id as u32
 }
 
+/// Whether a recovery has begun to move the files of `dir`, and has not finished.
+pub(crate) fn is_recovery_interrupted(dir: &Path) -> bool {
+    !dir.join(IDENTITY).exists() && dir.join(STAGING).join(IDENTITY).exists()
+}
+
 /// Refuses a directory that has no identity but contains unknown files.
 fn check_unused(path: &Path) -> Result<(), IdentityError> {
-    if crate::stopped::is_interrupted(path) {
+    if is_recovery_interrupted(path) {
         return Err(IdentityError::RecoveryInterrupted(path.to_owned()));
     }
     let io_error = |source| IdentityError::Io {
@@ -317,7 +325,7 @@ fn check_unused(path: &Path) -> Result<(), IdentityError> {
 
 pub(crate) fn write(path: &Path, identity: &Identity) -> io::Result<()> {
     let text = serde_json::to_vec_pretty(identity).map_err(io::Error::other)?;
-    replace_file(path, "identity", &text)
+    replace_file(path, IDENTITY, &text)
 }
 
 /// Durably replaces a small file of the directory `path`. A crash leaves the old content or the new one.

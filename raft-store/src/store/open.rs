@@ -16,7 +16,7 @@ use crate::commands::progress::Progress;
 use crate::commands::settled::Settled;
 use crate::config::{Peer, StoreConfig};
 use crate::error::OpenError;
-use crate::liveness::lease::Lease;
+use crate::node::lease::Lease;
 use crate::node::live_nodes::LivesView;
 use crate::node::local::LocalNode;
 use crate::queue_log::replica::Replica;

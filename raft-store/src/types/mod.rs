@@ -2,19 +2,22 @@
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | `runtime` | openraft's runtime |
+//! | `runtime`, `snapshot_file` | openraft's runtime; its handle of a snapshot |
 //! | `wire` | the types as protobuf messages, for disk and network |
 //! | `replicated` | the interface of the state that a group replicates |
 
 pub(crate) mod replicated;
 mod runtime;
+pub(crate) mod snapshot_file;
 pub(crate) mod wire;
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use self::runtime::RaftRuntime;
-use crate::storage::snapshot::SnapshotFile;
+use self::snapshot_file::SnapshotFile;
 
 openraft::declare_raft_types!(
     /// The type parameters of this node's Raft groups.
@@ -69,6 +72,12 @@ pub(crate) struct Member {
     pub(crate) address_is_fixed: bool,
     /// The newest protocol version that all first members of the cluster spoke. 0: unknown, or this one joined later.
     pub(crate) founding_version: u32,
+}
+
+/// The voters after any joint consensus has completed.
+pub(crate) fn voters(membership: &Membership) -> BTreeSet<u64> {
+    let configs = membership.get_joint_config();
+    configs.last().cloned().unwrap_or_default()
 }
 
 // openraft asks for serde, although entries are stored and sent as protobuf (`wire`).

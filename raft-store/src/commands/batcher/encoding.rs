@@ -32,18 +32,6 @@ pub(super) fn put_op(op: &Op, out: &mut Vec<u8>) {
     encoding::message::encode(OPS, op, out);
 }
 
-/// A log entry with one batch. Entries are merged by concatenation.
-#[derive(Clone, Debug)]
-pub(crate) struct EncodedBatch {
-    pub(crate) entry: Bytes,
-    /// Number of commands in the batch.
-    pub(crate) ops: usize,
-    /// Whether the leader may hold the batch briefly, for those of other nodes.
-    pub(crate) may_wait: bool,
-    /// The Raft id of the node, for a batch of the queues. The table gains nothing by waiting for busy nodes.
-    pub(crate) from: Option<u64>,
-}
-
 /// The log entry of a batch.
 pub(super) fn entry(id: BatchId, ops: &[Vec<u8>]) -> Bytes {
     let mut head = Vec::with_capacity(32);

@@ -27,7 +27,7 @@ use std::time::Instant;
 
 use tokio::sync::oneshot;
 
-pub(crate) use self::encoding::{BatchId, EncodedBatch, decode_entry};
+pub(crate) use self::encoding::{BatchId, decode_entry};
 pub use self::order::client_of;
 use self::queue::Places;
 pub(crate) use self::queue::{ProposalQueue, Taker};

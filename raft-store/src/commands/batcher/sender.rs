@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use raftmq_proto::v1::Op;
 
-use super::encoding::{self, BatchId, EncodedBatch};
+use super::encoding::{self, BatchId};
 use super::in_flight::{InFlight, Waiting};
 use super::linger;
 use super::pace::{Load, PART_BYTES, Pace};
@@ -16,7 +16,7 @@ use crate::config::Limits;
 use crate::error::ProposeError;
 use crate::node::local::LocalNode;
 use crate::raft::leader::LeaderLink;
-use crate::raft::merger::SubmitError;
+use crate::raft::merger::{EncodedBatch, SubmitError};
 
 /// This node normally applies a committed batch within about a heartbeat. After this time it resends the batch, in case
 /// a leader change lost the commit notification.

@@ -19,9 +19,7 @@ use std::time::Duration;
 
 use crate::clock::Moment;
 use crate::config::Timing;
-
-/// A life of a node: (node id, incarnation).
-pub(crate) type LifeId = (u64, u64);
+use crate::node::live_nodes::LifeId;
 
 /// The leader's lease state for one term. Dropped when the term ends.
 #[derive(Debug)]

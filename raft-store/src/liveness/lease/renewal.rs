@@ -11,7 +11,7 @@ use crate::commands::fence::Fence;
 use crate::commands::progress::Progress;
 use crate::config::Timing;
 use crate::liveness::leader_duties::LeaderDuties;
-use crate::liveness::lease::Lease;
+use crate::node::lease::Lease;
 use crate::node::local::LocalNode;
 use crate::queue_log::health::Health;
 use crate::raft::leader::{Leader, LeaderLink};

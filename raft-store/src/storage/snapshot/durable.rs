@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::SnapshotFile;
+use crate::types::snapshot_file::SnapshotFile;
 
 /// One more than the last index that a snapshot on the disk contains; 0: there is none. Clones share it.
 #[derive(Clone, Debug, Default)]

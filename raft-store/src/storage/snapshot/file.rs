@@ -8,10 +8,10 @@ use std::path::Path;
 use prost::Message;
 use raftmq_proto::v1 as proto;
 
-use super::SnapshotFile;
 use crate::storage::loading::Loading;
 use crate::types::SnapshotMeta;
 use crate::types::replicated::Replicated;
+use crate::types::snapshot_file::SnapshotFile;
 use crate::types::wire::{ToRaft, ToWire};
 
 const MAGIC: [u8; 8] = *b"RMQSNAP\x01";

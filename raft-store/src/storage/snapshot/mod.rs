@@ -14,35 +14,16 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 pub(crate) use self::durable::DurableSnapshot;
 pub(crate) use self::file::{FileCheck, is_of_known_format, read, read_start, write};
 use crate::storage::segments;
 use crate::types::SnapshotMeta;
+use crate::types::snapshot_file::{Descriptor, SnapshotFile};
 
 /// A file that is being written is flushed after so many bytes. Smaller steps slow the snapshot down more.
 const FLUSH_BYTES: u64 = 1 << 20;
-
-/// The only descriptor that this process keeps for a snapshot.
-#[derive(Debug)]
-struct Descriptor(File);
-
-impl Drop for Descriptor {
-    fn drop(&mut self) {
-        raftmq_platform::disposal::free_if_removed(&self.0);
-    }
-}
-
-/// A snapshot on disk. The open descriptor keeps it readable when a newer one replaces it.
-#[derive(Clone, Debug)]
-pub(crate) struct SnapshotFile {
-    pub(crate) path: PathBuf,
-    file: Arc<Descriptor>,
-    pub(crate) length_bytes: u64,
-    /// Clones share it.
-    is_damaged: Arc<AtomicBool>,
-}
 
 impl SnapshotFile {
     pub(crate) fn open(path: PathBuf) -> io::Result<Self> {
