@@ -17,6 +17,7 @@ use crate::config::{Limits, StoreConfig, Timing};
 use crate::node::lease::Lease;
 use crate::node::live_nodes::LivesView;
 use crate::node::local::LocalNode;
+use crate::queue_log::proposals::Proposals;
 use crate::raft::state_machine::StateMachine;
 use crate::storage::failure::Failure;
 use crate::storage::identity::DataDir;
@@ -68,7 +69,7 @@ pub(crate) fn state_machine(dir: &Path) -> Result<StateMachine<Followers>, Box<d
         progress,
         settled: Settled::new(config.node_id),
         in_flight: Arc::default(),
-        queue_proposals: Arc::default(),
+        queue_proposals: Arc::<Proposals>::default(),
         checkpoints: Checkpoints::default(),
         lease: Lease::new(),
         lives: LivesView::new(),

@@ -23,7 +23,6 @@ use crate::error::ProposeError;
 use crate::node::lease::Lease;
 use crate::node::live_nodes::{Life, Lives, LivesView};
 use crate::node::local::LocalNode;
-use crate::queue_log::proposals::Proposals;
 use crate::table::{Applied, Counts, Drain, Frozen, Outcome, SharedTable, Table, TableEvent};
 use crate::types::replicated::Replicated;
 
@@ -51,6 +50,15 @@ pub trait Observer: Send + 'static {
     fn lost_life(&mut self);
 }
 
+/// A part of the store that works only while the table shows this node as up.
+pub(crate) trait LifeObserver: Send + Sync {
+    /// The node is up since the entry `index` of the table's log.
+    fn life_began(&self, node_id: u64, index: u64);
+
+    /// The node is not up. The call can repeat, and can come before the first life.
+    fn life_ended(&self);
+}
+
 /// The parts of the store that follow the table.
 pub(crate) struct Followers {
     pub(crate) local: Arc<LocalNode>,
@@ -59,7 +67,7 @@ pub(crate) struct Followers {
     pub(crate) settled: Arc<Settled>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) in_flight: Arc<InFlight>,
-    pub(crate) queue_proposals: Arc<Proposals>,
+    pub(crate) queue_proposals: Arc<dyn LifeObserver>,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) lease: Lease,
     pub(crate) lives: LivesView,
@@ -133,7 +141,7 @@ impl Followers {
             );
             self.local.give_up(self.local.incarnation());
             self.lease.revoke();
-            self.queue_proposals.end_life();
+            self.queue_proposals.life_ended();
         }
     }
 
@@ -189,11 +197,11 @@ impl Followers {
                 is_up: true,
             });
         if !is_up {
-            self.queue_proposals.end_life();
+            self.queue_proposals.life_ended();
         } else if !self.local.is_up() {
             // Unlike the incarnation, the index also grows when a removed node returns with a new data directory.
             let life = self.table.read().applied_index();
-            self.queue_proposals.begin_life(self.local.node_id, life);
+            self.queue_proposals.life_began(self.local.node_id, life);
         }
         let was_up = self.local.set_up(is_up);
         if is_up && !was_up && !self.local.is_leaving() {

@@ -18,6 +18,7 @@ use crate::liveness::lease::grantor::Grantor;
 use crate::network::process_exits::ProcessExits;
 use crate::node::live_nodes::{LifeId, LivesView};
 use crate::node::local::LocalNode;
+use crate::raft::election::LeaderActivity;
 use crate::raft::leader::{LeaderLink, LeaderSeen};
 use crate::raft::quorum::{Closed, QuorumContact};
 use crate::storage::log::LogStore;
@@ -96,18 +97,7 @@ impl LeaderDuties {
         Ok(span)
     }
 
-    /// The time since a leader, this node or another, was last active. Can be more recent than the local Raft's view,
-    /// because a flush can block Raft for a long time.
-    pub(crate) fn leader_seen_ago(&self) -> Option<Duration> {
-        if self.leader_seen.is_active() {
-            return Some(Duration::ZERO);
-        }
-        let now = Moment::now();
-        let seen = self.leader_seen.at().max(self.last_support(now));
-        seen.map(|at| now.since(at))
-    }
-
-    /// [`LeaderDuties::leader_seen_ago`] for a probe. A leader that waits for its disk sends no heartbeats, but counts
+    /// [`LeaderActivity::leader_seen_ago`] for a probe. A leader that waits for its disk sends no heartbeats, but counts
     /// as active. That ends after the timeout of an RPC, so that a leader whose disk hangs is replaced.
     pub(crate) fn reported_silence(&self, log: &LogStore) -> Option<Duration> {
         let silence = self.leader_seen_ago()?;
@@ -283,5 +273,16 @@ fn node_down((node_id, incarnation): LifeId) -> Op {
             reason,
             now_ms: steady_ms(),
         })),
+    }
+}
+
+impl LeaderActivity for LeaderDuties {
+    fn leader_seen_ago(&self) -> Option<Duration> {
+        if self.leader_seen.is_active() {
+            return Some(Duration::ZERO);
+        }
+        let now = Moment::now();
+        let seen = self.leader_seen.at().max(self.last_support(now));
+        seen.map(|at| now.since(at))
     }
 }

@@ -9,19 +9,10 @@ use std::time::Duration;
 use raftmq_proto::v1 as proto;
 
 use super::{ChangeRequest, Members, Mode, is_committed, of_node};
-use crate::config::{Peer, WantedMembers, hash_of};
-use crate::store::Store;
+use crate::config::{Peer, hash_of};
 use crate::types::{Membership, voters};
 
 const LOOK: Duration = Duration::from_secs(1);
-
-impl Store {
-    /// Lets the leader admit and remove nodes until the members are those of the list. The caller must make sure that
-    /// only the cluster's own nodes can answer at the addresses.
-    pub fn want_members(&self, wanted: WantedMembers) {
-        self.inner.local.wanted.send_replace(Some(wanted));
-    }
-}
 
 impl Members {
     pub(crate) async fn manage(self: Arc<Self>) {

@@ -4,9 +4,8 @@ use std::time::{Duration, Instant};
 
 use raftmq_proto::v1::{self as proto, membership_reply::Result as Reply, membership_request};
 
-use super::{ChangeRequest, MembershipChange, MembershipError, Mode};
+use super::{ChangeRequest, Members, MembershipChange, MembershipError, Mode};
 use crate::raft::leader::Leader;
-use crate::store::Store;
 use crate::types::Member;
 
 /// Timeouts for finding a leader and for its answer.
@@ -17,52 +16,9 @@ const RETRY: Duration = Duration::from_millis(50);
 const NO_LEADER: &str = "there is no leader with a majority, so the members cannot change. Start the missing nodes \
                          with their data. If that is lost for good, see 'raftmq recover --help'";
 
-impl Store {
-    /// Admits a running node: a new node, a node that replaces its lost directory with an empty one, or a node with a
-    /// new address. A joining node is a learner until it has caught up. The call returns when the node votes in both
-    /// groups, or after 8 s, in which case the node gets its vote later. Idempotent.
-    ///
-    /// # Errors
-    /// [`MembershipError`].
-    pub async fn admit(
-        &self,
-        node_id: u64,
-        address: &str,
-        mode: Mode,
-    ) -> Result<MembershipChange, MembershipError> {
-        let address = address.to_owned();
-        self.request_change(&ChangeRequest::Admit { node_id, address }, mode)
-            .await
-    }
-
-    /// Removes a node permanently; its data directory can never rejoin. A node that is up stops serving first, and a
-    /// leader first transfers leadership. Repeating the call changes nothing, but returns a different answer.
-    ///
-    /// # Errors
-    /// [`MembershipError`].
-    pub async fn remove(
-        &self,
-        node_id: u64,
-        mode: Mode,
-    ) -> Result<MembershipChange, MembershipError> {
-        self.request_change(&ChangeRequest::Remove { node_id }, mode)
-            .await
-    }
-
-    /// Asks the leader whether a majority remains if this node stops now. After a yes, the node must stop.
-    ///
-    /// # Errors
-    /// [`MembershipError::Refused`] is the no.
-    pub async fn ask_to_stop(&self) -> Result<(), MembershipError> {
-        if self.inner.local.is_removed() {
-            return Ok(());
-        }
-        let node_id = self.inner.local.node_id;
-        let request = ChangeRequest::Spare { node_id };
-        self.request_change(&request, Mode::Do).await.map(drop)
-    }
-
-    async fn request_change(
+impl Members {
+    /// Lets the current leader make a change, and asks its successor if the leader changes meanwhile.
+    pub(crate) async fn request_change(
         &self,
         change: &ChangeRequest,
         mode: Mode,
@@ -79,14 +35,14 @@ impl Store {
             if Instant::now() > end {
                 return Err(MembershipError::Unavailable(NO_LEADER.into()));
             }
-            self.inner.leader.changed_within(RETRY).await;
+            self.leader.changed_within(RETRY).await;
         }
     }
 
     async fn ask_leader(&self, change: &ChangeRequest, mode: Mode) -> Result<Answer, RetryReason> {
-        match self.inner.leader.current().ok_or(RetryReason::NotLeader)? {
+        match self.leader.current().ok_or(RetryReason::NotLeader)? {
             Leader::ThisNode => {
-                let answer = self.inner.members.execute(change, mode).await;
+                let answer = self.execute(change, mode).await;
                 answer.ok_or(RetryReason::NotLeader)
             }
             Leader::Other(id, member) => self.forward(id, &member, change, mode).await,
@@ -100,7 +56,7 @@ impl Store {
         change: &ChangeRequest,
         mode: Mode,
     ) -> Result<Answer, RetryReason> {
-        let client = self.inner.leader.client(id, member);
+        let client = self.leader.client(id, member);
         let (mut client, header) = client.map_err(|_| RetryReason::NotLeader)?;
         let request = proto::MembershipRequest {
             header: Some(header),

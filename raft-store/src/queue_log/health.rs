@@ -16,6 +16,7 @@ use super::leadership::HEARTBEAT;
 use super::replica::Replica;
 use crate::clock::Moment;
 use crate::config::Timing;
+use crate::raft::abdication::QueueHealth;
 use crate::raft::groups::Group;
 use crate::storage::log::FlushTimes;
 use crate::storage::reserve::Reserve;
@@ -97,19 +98,6 @@ impl Health {
 
     pub(super) fn is_behind(&self) -> bool {
         self.is_behind.load(Ordering::Relaxed)
-    }
-
-    /// Whether this node's batch has found no commit for too long, or the group has no leader that reaches this node.
-    pub(crate) fn is_stalled(&self) -> bool {
-        let (now, batch) = (Moment::now(), *self.uncommitted_since.lock());
-        let is_old = |at: Moment| now.since(at) > self.stall;
-        let contact = self.group.quorum_contact().max(self.group.leader_seen.at());
-        batch.is_some_and(is_old) || contact.is_none_or(is_old)
-    }
-
-    /// The times of the flushes, which both groups share.
-    pub(crate) fn flush_times(&self) -> FlushTimes {
-        self.group.log.flush_times()
     }
 
     /// Notes when the sender began with a batch; `None` after its commit.
@@ -307,6 +295,19 @@ impl Health {
         let metrics = self.group.leader.raft.server_metrics();
         let voters = metrics.borrow().membership_config.voter_ids().count();
         voters.max(1)
+    }
+}
+
+impl QueueHealth for Health {
+    fn is_stalled(&self) -> bool {
+        let (now, batch) = (Moment::now(), *self.uncommitted_since.lock());
+        let is_old = |at: Moment| now.since(at) > self.stall;
+        let contact = self.group.quorum_contact().max(self.group.leader_seen.at());
+        batch.is_some_and(is_old) || contact.is_none_or(is_old)
+    }
+
+    fn flush_times(&self) -> FlushTimes {
+        self.group.log.flush_times()
     }
 }
 

@@ -16,6 +16,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use super::cadence::Urgency;
+use crate::commands::applied::LifeObserver;
 use crate::queues::{BatchId, Claim, Records};
 
 /// A larger proposal is sent in parts. A batch crosses a 10 Mbit/s link well within the timeout of a request.
@@ -210,6 +211,16 @@ pub(crate) struct Proposals {
     wanted: AtomicU64,
     /// When this node last applied a patient batch of any node.
     pub(super) last_patient: Mutex<Option<Instant>>,
+}
+
+impl LifeObserver for Proposals {
+    fn life_began(&self, node_id: u64, index: u64) {
+        self.begin_life(node_id, index);
+    }
+
+    fn life_ended(&self) {
+        self.end_life();
+    }
 }
 
 impl Proposals {

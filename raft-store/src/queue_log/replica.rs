@@ -60,10 +60,15 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    pub(crate) fn new(table: &Followers, packet_ids: IdSpace, streams: StreamFiles) -> Self {
+    pub(crate) fn new(
+        table: &Followers,
+        proposals: Arc<Proposals>,
+        packet_ids: IdSpace,
+        streams: StreamFiles,
+    ) -> Self {
         Self {
             streams,
-            proposals: Arc::clone(&table.queue_proposals),
+            proposals,
             observer: Mutex::default(),
             checkpoints: Checkpoints::default(),
             local: Arc::clone(&table.local),

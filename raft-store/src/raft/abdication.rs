@@ -16,9 +16,9 @@ use parking_lot::Mutex;
 use raftmq_platform::clock::until_tick;
 
 use crate::clock::Moment;
-use crate::queue_log::health::Health;
 use crate::raft::leader::Leadership;
 use crate::raft::leadership_transfer::LeadershipTransfer;
+use crate::storage::log::FlushTimes;
 
 /// A disk counts as fast if the leader's flushes take this many times as long.
 const FAST_FACTOR: u32 = 4;
@@ -28,6 +28,15 @@ type Flushes = BTreeMap<u64, Option<Duration>>;
 
 /// A node's request for a lease: when it came, and the flush time in it.
 type Report = (Moment, Option<Duration>);
+
+/// How well the group of the queues works on this node.
+pub(crate) trait QueueHealth: Send + Sync {
+    /// Whether this node's batch has found no commit for too long, or the group has no leader that reaches this node.
+    fn is_stalled(&self) -> bool;
+
+    /// The times of the flushes, which both groups share.
+    fn flush_times(&self) -> FlushTimes;
+}
 
 /// When each node last reached this one and reported working queues, by Raft id. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -51,7 +60,7 @@ impl Served {
 pub(crate) struct Abdication {
     pub(crate) transfer: Arc<LeadershipTransfer>,
     pub(crate) served: Served,
-    pub(crate) queue_health: Arc<Health>,
+    pub(crate) queue_health: Arc<dyn QueueHealth>,
 }
 
 impl Abdication {

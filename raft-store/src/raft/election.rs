@@ -28,10 +28,9 @@ use raftmq_proto::v1 as proto;
 
 use crate::clock::Moment;
 use crate::config::Timing;
-use crate::liveness::leader_duties::LeaderDuties;
 use crate::network::pool::Purpose;
 use crate::network::process_exits::{Sign, sign};
-use crate::raft::leader::LeaderLink;
+use crate::raft::leader::{LeaderLink, LeaderSeen};
 use crate::types::wire::ToRaft;
 use crate::types::{LogId, Member, TABLE_GROUP, Vote};
 
@@ -39,6 +38,13 @@ use crate::types::{LogId, Member, TABLE_GROUP, Vote};
 const LOOK: Duration = Duration::from_millis(50);
 /// The shortest pause between two rounds.
 const LOOK_MIN: Duration = Duration::from_millis(2);
+
+/// The signs of a leader that restart the election timeout.
+pub(crate) trait LeaderActivity: Send + Sync {
+    /// The time since a leader, this node or another, was last active. Can be more recent than the local Raft's view,
+    /// because a flush can block Raft for a long time.
+    fn leader_seen_ago(&self) -> Option<Duration>;
+}
 
 /// The latest result of the search for a leader, for the readiness message. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -180,14 +186,17 @@ impl Wait {
 
 pub(crate) struct Election {
     pub(crate) leader: LeaderLink,
-    pub(crate) leases: Arc<LeaderDuties>,
+    pub(crate) leader_seen: LeaderSeen,
+    pub(crate) activity: Arc<dyn LeaderActivity>,
+    /// When the store started, and with it the first election timeout.
+    pub(crate) started: Moment,
     pub(crate) search: Search,
     pub(crate) timing: Timing,
 }
 
 impl Election {
     pub(crate) async fn run(self) {
-        let mut wait = Wait::new(self.leader.vote(), self.leases.started);
+        let mut wait = Wait::new(self.leader.vote(), self.started);
         while !self.leader.local.is_removed() {
             let pause = self.tick(&mut wait).await;
             tokio::time::sleep(pause).await;
@@ -219,7 +228,7 @@ impl Election {
         // A node that is about to leave stands, too, because it may have the only log that can win.
         if is_time && !self.leader.local.is_removed() {
             tracing::debug!(?silence, "this node stands for election");
-            self.leases.leader_seen.stands_now();
+            self.leader_seen.stands_now();
             // An error means that Raft has stopped, which ends the store.
             let _ = self.leader.raft.trigger().elect().await;
             // Raft answers when the vote is on disk. If the timer ran meanwhile, candidacies would queue up behind a
@@ -240,7 +249,7 @@ impl Election {
 
     /// Whether this node is a candidate that still waits for votes.
     fn stands(&self) -> bool {
-        let stood = self.leases.leader_seen.stood_at();
+        let stood = self.leader_seen.stood_at();
         let limit = self.timing.answer();
         stood.is_some_and(|at| Moment::now().since(at) < limit)
     }
@@ -252,7 +261,7 @@ impl Election {
         if vote != wait.vote {
             *wait = Wait::new(vote, now);
         }
-        let heard = self.leases.leader_seen_ago().map(|ago| now - ago);
+        let heard = self.activity.leader_seen_ago().map(|ago| now - ago);
         if let Some(heard) = heard
             && now.since(heard) < self.timing.election_min
         {
@@ -269,7 +278,7 @@ impl Election {
         let (mut round, members, leads) = self.begin_round();
         let may_stand = !leads && round.log_end >= self.leader.local.votes_from(TABLE_GROUP);
         // After a start, all answers count: a later log may hold entries that an older copy of another one has lost.
-        let is_hasty = self.leases.leader_seen.at().is_some();
+        let is_hasty = self.leader_seen.at().is_some();
         let others = members.iter().filter(|(id, _)| *id != round.own);
         let mut asked: FuturesUnordered<_> = others
             .map(async |(id, member)| (*id, self.ask(*id, member).await))

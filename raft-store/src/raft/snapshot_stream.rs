@@ -14,6 +14,7 @@
 //! snapshot.
 
 use std::io;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -30,10 +31,9 @@ use tonic::{Status, Streaming};
 use crate::network::refusal_log;
 use crate::raft::groups::Group;
 use crate::storage::snapshot::{self, FileCheck};
-use crate::stream_copy::StreamCopy;
 use crate::types::snapshot_file::SnapshotFile;
 use crate::types::wire::{ToRaft, ToWire};
-use crate::types::{QUEUES_GROUP, Raft, Snapshot, Vote};
+use crate::types::{LogId, QUEUES_GROUP, Raft, Snapshot, Vote};
 
 const CHUNK_BYTES: usize = 512 << 10;
 /// Chunks read ahead of the network.
@@ -48,6 +48,17 @@ const INSTALL_SIGN: Duration = Duration::from_millis(50);
 const SLOW_PART: Duration = Duration::from_secs(3);
 /// The pause before a transfer fails for a damaged file. Raft repeats it at once, and each attempt writes a log line.
 const DAMAGE_PAUSE: Duration = Duration::from_secs(1);
+
+/// Supplies the segments of streams, which a snapshot of the queues names but does not hold.
+pub(crate) trait SnapshotSegments {
+    /// Returns when the segments of a received snapshot are durable on this node. Cancelling it loses no work.
+    async fn prepare(
+        &self,
+        path: &Path,
+        last_log_id: Option<LogId>,
+        leader: u64,
+    ) -> Result<(), Status>;
+}
 
 /// The sender's progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,7 +192,7 @@ impl Drop for Incoming {
 /// Receives the rest of a snapshot whose begin has been admitted, and installs it.
 pub(crate) async fn receive(
     group: &Group,
-    stream_copy: &StreamCopy,
+    segments: &impl SnapshotSegments,
     begin: proto::SnapshotBegin,
     parts: Streaming<proto::SnapshotPart>,
 ) -> Result<Vote, Status> {
@@ -230,7 +241,7 @@ pub(crate) async fn receive(
         return Err(Status::data_loss(why));
     }
     if group.leader.group == QUEUES_GROUP {
-        let prepared = stream_copy.prepare(&file.path, meta.last_log_id, vote.leader_id.node_id);
+        let prepared = segments.prepare(&file.path, meta.last_log_id, vote.leader_id.node_id);
         match while_signing(prepared, sign).await {
             Ok(prepared) => prepared?,
             Err(own) => return Ok(own),

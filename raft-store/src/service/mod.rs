@@ -202,7 +202,7 @@ impl ServiceParts {
         let leader = required(begin.vote, "vote")?.to_raft();
         self.local.doubt.check_leader(header.group_id, leader)?;
         contradiction::check(group, leader, last.map(ToRaft::to_raft).into_iter())?;
-        let vote = snapshot_stream::receive(group, &self.stream_copy, begin, parts).await?;
+        let vote = snapshot_stream::receive(group, &*self.stream_copy, begin, parts).await?;
         Ok(proto::SnapshotReply {
             vote: Some(vote.to_wire()),
         })

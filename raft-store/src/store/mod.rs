@@ -2,6 +2,7 @@
 
 mod diagnostics;
 mod leader_contact;
+mod members;
 mod open;
 mod protocol;
 mod queue_wiring;
@@ -71,14 +72,14 @@ pub(crate) struct Inner {
     read_index: ReadIndex,
     formation: watch::Receiver<Formation>,
     service: Arc<ServiceParts>,
-    pub(crate) members: Arc<Members>,
+    members: Arc<Members>,
     hand_over: Arc<LeadershipTransfer>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
 }
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        self.followers.queue_proposals.end_life();
+        self.queues.replica.proposals.end_life();
         for task in self.tasks.lock().drain(..) {
             task.abort();
         }

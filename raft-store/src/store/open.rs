@@ -19,6 +19,7 @@ use crate::error::OpenError;
 use crate::node::lease::Lease;
 use crate::node::live_nodes::LivesView;
 use crate::node::local::LocalNode;
+use crate::queue_log::proposals::Proposals;
 use crate::queue_log::replica::Replica;
 use crate::raft::groups::Storage;
 use crate::raft::state_machine::StateMachine;
@@ -127,6 +128,7 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
     let local = Arc::new(LocalNode::new(dir, config));
     check_origin(config, &local)?;
     let progress = Arc::new(Progress::new());
+    let queue_proposals = Arc::<Proposals>::default();
     let followers = Arc::new(Followers {
         local: Arc::clone(&local),
         table: Arc::new(
@@ -136,7 +138,7 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
         progress,
         settled: Settled::new(config.node_id),
         in_flight: Arc::default(),
-        queue_proposals: Arc::default(),
+        queue_proposals: Arc::clone(&queue_proposals) as _,
         checkpoints: Checkpoints::default(),
         lease: Lease::new(),
         lives: LivesView::new(),
@@ -144,7 +146,7 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
         observer: Mutex::new(observer),
         replaying: AtomicBool::new(true),
     });
-    let replica = new_replica(config, &followers, &failure)?;
+    let replica = new_replica(config, &followers, queue_proposals, &failure)?;
     let [table, queues] = groups;
     let table = open_group(config, table, table_log, Arc::clone(&followers), &failure)?;
     let in_use = followers.table.read().protocol_in_use();
@@ -173,6 +175,7 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
 fn new_replica(
     config: &StoreConfig,
     table: &Followers,
+    proposals: Arc<Proposals>,
     failure: &Failure,
 ) -> Result<Arc<Replica>, OpenError> {
     let (dir, limits) = (&config.data_dir, &config.limits);
@@ -181,7 +184,12 @@ fn new_replica(
         path: dir.clone(),
         source,
     })?;
-    Ok(Arc::new(Replica::new(table, limits.packet_ids, streams)))
+    Ok(Arc::new(Replica::new(
+        table,
+        proposals,
+        limits.packet_ids,
+        streams,
+    )))
 }
 
 fn check_origin(config: &StoreConfig, local: &LocalNode) -> Result<(), OpenError> {

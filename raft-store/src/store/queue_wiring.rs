@@ -6,16 +6,16 @@ use super::open::reserve;
 use crate::config::{Limits, StoreConfig};
 use crate::error::OpenError;
 use crate::network::process_exits::ProcessExits;
-use crate::queue_log::QueueLog;
 use crate::queue_log::health::Health;
 use crate::queue_log::replica::Replica;
+use crate::queue_log::{QueueLog, read_streams};
 use crate::raft::client::Network;
 use crate::raft::config::raft_config_of_queues;
 use crate::raft::groups::{Group, Storage};
 use crate::raft::leader::LeaderSeen;
 use crate::storage::failure::Failure;
 use crate::storage::log::REPLICATION_BYTES_MAX;
-use crate::stream_copy::{Copier, StreamCopy};
+use crate::stream_copy::{Copier, StreamCopy, scan};
 use crate::types::QUEUES_GROUP;
 
 /// The backlog of proposals at which a node with ample memory counts as congested.
@@ -58,7 +58,12 @@ pub(super) async fn start(
         config.limits.budget.clone(),
         &config.timing,
     );
-    let (copy, orders) = StreamCopy::new(config.node_id, replica.streams.clone(), &config.timing);
+    let (copy, orders) = StreamCopy::new(
+        config.node_id,
+        replica.streams.clone(),
+        read_streams,
+        &config.timing,
+    );
     let queues = QueueLog {
         copy: Arc::new(copy),
         group,
@@ -68,8 +73,18 @@ pub(super) async fn start(
         is_leader: Arc::default(),
         waiting_bytes_max: config.limits.budget.stage_bytes(WAITING_BYTES_MAX),
     };
-    let copier = Copier::new(&queues, orders, config.limits.copy_bytes_per_second);
+    let copier = Copier::new(
+        &queues.copy,
+        table.leader.clone(),
+        queues.group.leader.clone(),
+        orders,
+        config.limits.copy_bytes_per_second,
+    );
     Ok((queues, copier))
+}
+
+pub(super) async fn scan_streams(queues: QueueLog) {
+    scan::run(&queues.table.local, queues.streams(), || queues.read()).await;
 }
 
 /// Stops the group when the storage has failed, and the node when the group's Raft has stopped by itself.

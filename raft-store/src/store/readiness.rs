@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::Store;
 use crate::clock::Moment;
 use crate::membership::formation::Formation;
+use crate::raft::abdication::QueueHealth;
 use crate::status::{LOG_DOUBTED, Readiness};
 
 /// A leader finds a node that has just started within a fraction of this time.

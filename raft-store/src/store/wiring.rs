@@ -45,7 +45,7 @@ use crate::rollback::review::Review;
 use crate::service::ServiceParts;
 use crate::service::admission::Admission;
 use crate::storage::failure::Failure;
-use crate::stream_copy::{Copier, scan};
+use crate::stream_copy::Copier;
 use crate::time::Timekeeper;
 use crate::types::{Raft, TABLE_GROUP};
 
@@ -125,7 +125,7 @@ impl Parts {
         let abdication = Abdication {
             transfer: Arc::clone(&hand_over),
             served: service.served.clone(),
-            queue_health: Arc::clone(&self.queues.health),
+            queue_health: Arc::clone(&self.queues.health) as _,
         };
         let mut tasks = vec![
             tokio::spawn(Arc::clone(&leases).run()),
@@ -142,7 +142,7 @@ impl Parts {
             tokio::spawn(self.forming(formation).run()),
             tokio::spawn(copier.run()),
             tokio::spawn(Arc::clone(&self.time).run()),
-            tokio::spawn(scan::run(self.queues.clone())),
+            tokio::spawn(queue_wiring::scan_streams(self.queues.clone())),
         ];
         tasks.extend(self.life_tasks(&queue, formed.clone()));
         tasks.push(tokio::spawn(removal_watch::run(
@@ -357,7 +357,9 @@ impl Parts {
     fn election(&self, leases: &Arc<LeaderDuties>, search: &Search) -> Election {
         Election {
             leader: self.table.leader.clone(),
-            leases: Arc::clone(leases),
+            leader_seen: self.table.leader_seen.clone(),
+            activity: Arc::clone(leases) as _,
+            started: leases.started,
             search: search.clone(),
             timing: self.config.timing.clone(),
         }
@@ -366,7 +368,7 @@ impl Parts {
     fn queue_tasks(&self, commands: &ProposalQueue) -> [JoinHandle<()>; 3] {
         let sender = queue_log::sender::Sender {
             commit_delay: self.config.timing.commit_delay,
-            proposals: Arc::clone(&self.followers.queue_proposals),
+            proposals: Arc::clone(&self.queues.replica.proposals),
             leader: self.queues.group.leader.clone(),
             health: Arc::clone(&self.queues.health),
             lease: self.followers.lease.clone(),

@@ -12,7 +12,6 @@ use tokio::sync::mpsc;
 use super::repair::Repair;
 use super::staging::{Position, Staging};
 use super::{Order, StreamCopy, blocking};
-use crate::queue_log::QueueLog;
 use crate::raft::leader::LeaderLink;
 use crate::stream_files::SegmentKey;
 
@@ -62,16 +61,18 @@ impl From<io::Error> for Halt {
 
 impl Copier {
     pub(crate) fn new(
-        queues: &QueueLog,
+        copy: &Arc<StreamCopy>,
+        table: LeaderLink,
+        queues: LeaderLink,
         orders: mpsc::Receiver<Order>,
         bytes_per_second: u64,
     ) -> Self {
         Self {
-            copy: Arc::clone(&queues.copy),
-            table: queues.table.clone(),
-            queues: queues.group.leader.clone(),
+            copy: Arc::clone(copy),
+            table,
+            queues,
             staging: Staging {
-                files: queues.streams().clone(),
+                files: copy.files.clone(),
             },
             bytes_per_second,
             staged: BTreeMap::new(),

@@ -24,7 +24,7 @@ mod repair;
 pub(crate) mod scan;
 mod staging;
 
-use std::io;
+use std::io::{self, Read};
 use std::path::Path;
 use std::time::Duration;
 
@@ -36,8 +36,8 @@ pub(crate) use self::copier::Copier;
 use self::progress::{Findings, Reports};
 pub use self::progress::{StreamCopyProgress, StreamRepairs};
 use crate::config::Timing;
-use crate::queue_log::read_streams;
 use crate::queues::Queues;
+use crate::raft::snapshot_stream::SnapshotSegments;
 use crate::storage::snapshot;
 use crate::stream_files::StreamFiles;
 use crate::types::LogId;
@@ -46,10 +46,14 @@ use crate::types::LogId;
 /// Half of the time for which the leader waits for an answer.
 const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(300);
 
+/// Reads the streams from the state in a snapshot of group 1.
+type ReadStreams = fn(&mut dyn Read) -> io::Result<Queues>;
+
 /// The side of the copying that the other parts of the store use.
 pub(crate) struct StreamCopy {
     node_id: u64,
     files: StreamFiles,
+    read_streams: ReadStreams,
     orders: mpsc::Sender<Order>,
     findings: Mutex<Findings>,
     reports: Mutex<Reports>,
@@ -70,27 +74,31 @@ impl StreamCopy {
     pub(crate) fn new(
         node_id: u64,
         files: StreamFiles,
+        read_streams: ReadStreams,
         timing: &Timing,
     ) -> (Self, mpsc::Receiver<Order>) {
         let (orders, receiver) = mpsc::channel(1);
         let copy = Self {
             node_id,
             files,
+            read_streams,
             orders,
             findings: Mutex::default(),
             reports: Mutex::new(Reports::new(timing)),
         };
         (copy, receiver)
     }
+}
 
-    /// Returns when the segments of a received snapshot are durable on this node. Cancelling it loses no work.
-    pub(crate) async fn prepare(
+impl SnapshotSegments for StreamCopy {
+    async fn prepare(
         &self,
         path: &Path,
         last_log_id: Option<LogId>,
         leader: u64,
     ) -> Result<(), Status> {
         let path = path.to_owned();
+        let read_streams = self.read_streams;
         let streams = blocking(move || snapshot::read_start(&path, read_streams)).await;
         let streams = streams
             .map_err(|error| Status::internal(format!("the snapshot cannot be read: {error}")))?;

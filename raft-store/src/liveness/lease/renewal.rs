@@ -14,6 +14,7 @@ use crate::liveness::leader_duties::LeaderDuties;
 use crate::node::lease::Lease;
 use crate::node::local::LocalNode;
 use crate::queue_log::health::Health;
+use crate::raft::abdication::QueueHealth;
 use crate::raft::leader::{Leader, LeaderLink};
 use crate::storage::failure::Failure;
 use crate::stream_copy::StreamCopy;
