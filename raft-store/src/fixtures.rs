@@ -14,6 +14,7 @@ use crate::commands::fence::Fence;
 use crate::commands::progress::Progress;
 use crate::commands::settled::Settled;
 use crate::config::{Limits, StoreConfig, Timing};
+use crate::dialer::Dialer;
 use crate::node::lease::Lease;
 use crate::node::live_nodes::LivesView;
 use crate::node::local::LocalNode;
@@ -45,7 +46,7 @@ pub(crate) fn config(dir: &Path) -> StoreConfig {
         data_dir: dir.join("node"),
         peers: Vec::new(),
         joins: false,
-        dialer: crate::Dialer::default(),
+        dialer: Dialer::default(),
         timing: Timing::default(),
         limits: Limits::default(),
     }

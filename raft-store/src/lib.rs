@@ -4,6 +4,29 @@
 //! The public interface is small: [`Store::propose`] changes the table, [`Store::table`] reads it, [`Store::lease`]
 //! says whether this node may serve. openraft and sled are not exposed. This crate knows nothing of client sockets,
 //! MQTT packets or HTTP. The state machines themselves are in `raftmq-state`.
+//!
+//! # Layers
+//!
+//! A module uses only the rows below its own, and the modules to its right. The test `tidy` checks that.
+//!
+//! | layer | modules |
+//! | --- | --- |
+//! | entry points and wiring | `store`, `service`, `stopped` |
+//! | upkeep of the cluster | `compaction`, `rollback`, `membership`, `liveness`, `time` |
+//! | replication of queues, streams and table | `operation_errors`, `queue_log`, `stream_copy`, `commands` |
+//! | openraft's adapter | `raft` |
+//! | this node and its connections | `node`, `network`, `error`, `config`, `dialer` |
+//! | files and shared types | `stream_files`, `storage`, `types`, `status`, `clock` |
+//!
+//! A module that needs a higher one calls a trait, and `store` connects the two.
+//!
+//! | trait | caller | implemented in |
+//! | --- | --- | --- |
+//! | `Replicated` | `raft::state_machine`, `storage::snapshot` | `commands`, `queue_log` |
+//! | `LeaderActivity` | `raft::election` | `liveness` |
+//! | `QueueHealth` | `raft::abdication` | `queue_log` |
+//! | `SnapshotSegments` | `raft::snapshot_stream` | `stream_copy` |
+//! | `LifeObserver` | `commands::applied` | `queue_log` |
 
 // openraft's errors are large, and its traits return them by value.
 #![allow(clippy::result_large_err)]

@@ -1,6 +1,8 @@
 //! Why an operation on a stream or a connector failed. The engine and the runner return these, and the HTTP API reads them.
 
-use crate::{ProposeError, ReadError, RecordsLost, StreamReadError};
+use crate::error::{ProposeError, ReadError};
+use crate::queue_log::RecordsLost;
+use crate::stream_files::StreamReadError;
 
 /// Why an operation on a stream failed. The texts are for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
