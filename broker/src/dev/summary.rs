@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::plan::Member;
-use crate::startup::report::Report;
+use crate::startup::{BUILD_NOTE, report::Report};
 
 /// The reports of all members.
 #[derive(Debug)]
@@ -105,8 +105,8 @@ impl Board {
             )
             .expect("a String takes every write");
         }
-        text.push_str("\nCtrl-C stops everything and keeps the data.\n\n");
-        text
+        text.push_str("\nCtrl-C stops everything and keeps the data.\n");
+        text + BUILD_NOTE + "\n"
     }
 
     /// Each node suggests the same commands with its own address. Takes the first command from the first node and the
@@ -160,6 +160,12 @@ mod tests {
         (1..=3).for_each(|id| board.note(id, Report::Ready));
         let text = board.summary();
         assert!(!text.contains("Try"), "{text}");
+    }
+
+    #[test]
+    fn only_a_debug_build_says_that_it_is_not_for_measurements() {
+        let has_note = board().summary().contains("not for measurements");
+        assert_eq!(has_note, cfg!(debug_assertions));
     }
 
     #[test]

@@ -33,6 +33,14 @@ const BETWEEN_REASONS: Duration = Duration::from_secs(10);
 /// Time for the process to end after `node.stop_timeout`.
 const EXIT_MARGIN: Duration = Duration::from_secs(5);
 
+/// A line for the user of a build with debug assertions, which has little or no optimisation. Empty in other builds.
+pub(crate) const BUILD_NOTE: &str = match cfg!(debug_assertions) {
+    true => {
+        "This is a debug build, not for measurements or production. For those, build with --release.\n"
+    }
+    false => "",
+};
+
 /// Reports the progress of this node's startup. Never returns.
 pub async fn narrate(node: &Node, config: &Config, lifetime: Lifetime) -> Infallible {
     let manager = ServiceManager::of_this_process();
@@ -151,7 +159,7 @@ fn introduction(node: &Node, config: &Config) -> String {
     for (name, value) in lines {
         writeln!(text, "  {name:<11}  {value}").expect("a String takes every write");
     }
-    text
+    text + BUILD_NOTE
 }
 
 fn dashboard(node: &Node) -> String {
