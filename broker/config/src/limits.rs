@@ -1,6 +1,7 @@
 //! The limit of open files, which bounds the number of connections whatever the configuration
 //! says.
 
+use raftmq_platform::os;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Files that a node keeps open besides the connections of its clients: the log, snapshots,
@@ -31,9 +32,10 @@ impl OpenFiles {
 /// failure the limit is unchanged.
 pub fn raise_open_files() -> OpenFiles {
     let before = getrlimit(Resource::Nofile);
-    if before.current != before.maximum {
+    let highest = os::open_files_max(before.maximum);
+    if before.current.unwrap_or(u64::MAX) < highest.unwrap_or(u64::MAX) {
         let raised = Rlimit {
-            current: before.maximum,
+            current: highest,
             maximum: before.maximum,
         };
         if let Err(error) = setrlimit(Resource::Nofile, raised) {
@@ -56,6 +58,7 @@ mod tests {
         assert_eq!(OpenFiles { limit: 10 }.connections_max(100), 1);
     }
 
+    #[cfg(target_os = "linux")]
     #[test]
     fn the_soft_limit_becomes_the_hard_limit() {
         let files = raise_open_files();

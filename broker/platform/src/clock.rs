@@ -1,7 +1,7 @@
 //! The clocks beside `Instant`: two of the machine, and the time of the cluster.
 
-use crate::SIMULATION;
-use rustix::time::{ClockId, clock_gettime};
+use crate::{SIMULATION, os};
+use rustix::time::clock_gettime;
 use std::{
     sync::atomic::{AtomicI64, Ordering::Relaxed},
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -68,9 +68,7 @@ pub fn calendar_offset_ms() -> i64 {
 #[inline]
 pub fn boot_time() -> Duration {
     match SIMULATION.get() {
-        None => clock_gettime(ClockId::Boottime)
-            .try_into()
-            .unwrap_or_default(),
+        None => clock_gettime(os::BOOT_CLOCK).try_into().unwrap_or_default(),
         Some(simulation) => simulation.boot_time(),
     }
 }

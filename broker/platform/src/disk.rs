@@ -1,6 +1,6 @@
 //! Durability and free space. All other operations on files need no seam, because they promise nothing.
 
-use crate::SIMULATION;
+use crate::{SIMULATION, os};
 use rustix::fs::OFlags;
 use std::{fs::File, io, ops::Range, path::Path};
 
@@ -41,11 +41,12 @@ pub fn write_through_flags() -> OFlags {
 /// Completes a write to a file with [`write_through_flags`].
 ///
 /// # Errors
-/// The simulated disk fails.
+/// The disk fails.
 pub fn written_through(file: &File, part: Range<u64>) -> io::Result<()> {
-    SIMULATION
-        .get()
-        .map_or(Ok(()), |simulation| simulation.flush(file, Some(part)))
+    match SIMULATION.get() {
+        None => os::complete_synced_write(file),
+        Some(simulation) => simulation.flush(file, Some(part)),
+    }
 }
 
 /// The free space of the disk that holds `dir`. `u64::MAX` if it is unknown: a file system without a size, such as
@@ -78,6 +79,6 @@ mod tests {
         let flags = OFlags::WRONLY | write_through_flags();
         let file = open("/dev/null", flags, Mode::empty()).expect("a file");
         let flags = fcntl_getfl(file).expect("its flags").bits().cast_signed();
-        assert_eq!(flags & libc::O_SYNC, libc::O_DSYNC);
+        assert_eq!(flags & (libc::O_SYNC | libc::O_DSYNC), libc::O_DSYNC);
     }
 }

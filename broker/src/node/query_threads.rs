@@ -44,14 +44,14 @@ impl Drop for QueryThreads {
     }
 }
 
-/// Lowers the calling thread's priority. On Linux niceness is per thread, and no pid means the calling thread.
+/// Lowers the calling thread's priority.
 fn give_way() {
-    if let Err(error) = rustix::process::setpriority_process(None, NICENESS) {
+    if let Err(error) = raftmq_platform::os::set_thread_niceness(NICENESS) {
         tracing::debug!(%error, "a thread for questions does not give way");
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
 

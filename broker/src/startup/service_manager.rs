@@ -1,8 +1,9 @@
 //! The protocol of sd_notify(3): datagrams to the socket that systemd names in the environment.
 
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+
+use raftmq_platform::os;
 
 const VARIABLE: &str = "NOTIFY_SOCKET";
 
@@ -33,7 +34,7 @@ impl ServiceManager {
 /// A path, or `@` and an abstract name.
 fn socket(name: &[u8]) -> Option<(UnixDatagram, SocketAddr)> {
     let address = match name.strip_prefix(b"@") {
-        Some(name) => SocketAddr::from_abstract_name(name),
+        Some(name) => os::abstract_address(name),
         None => SocketAddr::from_pathname(std::ffi::OsStr::from_bytes(name)),
     };
     let socket = UnixDatagram::unbound();
@@ -45,12 +46,13 @@ fn socket(name: &[u8]) -> Option<(UnixDatagram, SocketAddr)> {
 mod tests {
     use super::*;
 
+    #[cfg(target_os = "linux")]
     #[test]
     fn assignments_arrive_at_a_path_and_at_an_abstract_name() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("notify");
         let name = format!("@raftmq-test-{}", std::process::id());
-        let abstract_name = SocketAddr::from_abstract_name(&name.as_bytes()[1..]).expect("a name");
+        let abstract_name = os::abstract_address(&name.as_bytes()[1..]).expect("a name");
         for (receiver, name) in [
             (UnixDatagram::bind(&path), path.as_os_str().as_bytes()),
             (UnixDatagram::bind_addr(&abstract_name), name.as_bytes()),

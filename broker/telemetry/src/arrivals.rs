@@ -48,9 +48,9 @@ impl Order {
 
 /// Lowers the priority of the calling thread. Only Linux has a niceness for each thread.
 pub fn give_way() {
-    if cfg!(target_os = "linux") {
+    if let Ok(own) = rustix::process::getpriority_process(None) {
         // The thread also works if a sandbox refuses this.
-        let _ = rustix::process::nice(NICENESS);
+        let _ = raftmq_platform::os::set_thread_niceness(own + NICENESS);
     }
 }
 

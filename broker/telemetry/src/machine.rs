@@ -104,11 +104,13 @@ mod tests {
         assert_eq!(boot_time_ms("-1", now), 0);
     }
 
+    #[cfg(target_os = "linux")]
     #[test]
     fn this_process_holds_memory() {
         assert!(resident_memory_bytes() > 100_000);
     }
 
+    #[cfg(target_os = "linux")]
     #[test]
     fn this_machine_has_memory_and_a_disk() {
         let machine = read(Path::new("."));

@@ -1,7 +1,9 @@
 //! Opens the listening sockets. Each shard has its own socket for each address (SO_REUSEPORT), so the kernel spreads
-//! new connections over the shards without a lock. Unix sockets lack this option, so the shards share one.
+//! new connections over the shards without a lock. Unix sockets lack this option, so the shards share one. Outside
+//! Linux they also share one TCP socket.
 
 use raftmq_config::{ListenerConfig, TransportKind};
+use raftmq_platform::os;
 use std::{
     io::{self, ErrorKind},
     net::SocketAddr,
@@ -63,11 +65,11 @@ fn socket_for(addr: SocketAddr) -> io::Result<TcpSocket> {
 /// As [`listen_alone`].
 pub fn tcp(addr: SocketAddr, shards: usize) -> io::Result<Vec<ListenSocket>> {
     let first = listen_alone(addr)?;
-    let addr = first.local_addr()?;
-    let mut listen_sockets = vec![ListenSocket::Tcp(first)];
+    let mut listen_sockets = Vec::with_capacity(shards);
     for _ in 1..shards {
-        listen_sockets.push(ListenSocket::Tcp(listen(addr)?));
+        listen_sockets.push(ListenSocket::Tcp(os::share_listener(&first, listen)?));
     }
+    listen_sockets.insert(0, ListenSocket::Tcp(first));
     Ok(listen_sockets)
 }
 

@@ -15,8 +15,7 @@ pub(super) fn ask_after(socket: &TcpStream, silence: Duration) -> io::Result<()>
         .with_time(silence)
         .with_interval((silence / PROBES).max(SECOND))
         .with_retries(PROBES);
-    let socket = socket2::SockRef::from(socket);
-    socket.set_tcp_keepalive(&probes)?;
+    socket2::SockRef::from(socket).set_tcp_keepalive(&probes)?;
     // The kernel sends no probes while data is unacknowledged, and would retransmit it for 15 minutes.
-    socket.set_tcp_user_timeout(Some(silence * 2))
+    raftmq_platform::os::limit_retransmission(socket, silence * 2)
 }

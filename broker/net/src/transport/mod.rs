@@ -20,11 +20,8 @@ mod websocket;
 
 use bytes::BufMut;
 use layered::{Layered, Layers};
-use raftmq_platform::net::Socket;
-use rustix::{
-    io::Errno,
-    net::{SendFlags, send},
-};
+use raftmq_platform::{net::Socket, os};
+use rustix::{io::Errno, net::send};
 use short_read::ShortRead;
 use std::{
     io::{self, ErrorKind, IoSlice},
@@ -164,7 +161,7 @@ impl Transport {
     pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             // The runtime's record of the socket would be a cache miss. It needs to hear only of a full socket.
-            Transport::Tcp(socket) => match send(socket, bytes, SendFlags::NOSIGNAL) {
+            Transport::Tcp(socket) => match send(socket, bytes, os::SEND_FLAGS) {
                 Err(Errno::AGAIN) => socket.try_write(bytes),
                 sent => Ok(sent?),
             },
@@ -298,10 +295,7 @@ impl Transport {
             Transport::Layered(layered) => layered.socket(),
         };
         // A socket that has failed also fails its next read.
-        #[cfg(target_os = "linux")]
-        let _ = socket2::SockRef::from(socket).set_tcp_notsent_lowat(bytes);
-        #[cfg(not(target_os = "linux"))]
-        let _ = (socket, bytes);
+        let _ = os::limit_unsent(socket, bytes);
     }
 
     /// Deregisters the socket from this thread's runtime.

@@ -7,8 +7,6 @@ use std::{
     path::Path,
 };
 
-use rustix::fs::{AtFlags, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl, statx};
-
 use super::blocks::BLOCK_BYTES;
 #[cfg(test)]
 use super::power_cut::{Change, record};
@@ -29,22 +27,10 @@ pub(super) fn create(path: &Path) -> io::Result<File> {
 /// Opens a file so that it bypasses the page cache, if its file system can do that in units of `BLOCK_BYTES`.
 pub(crate) fn open_uncached(options: &OpenOptions, path: &Path) -> io::Result<File> {
     let file = options.open(path)?;
-    if raftmq_platform::is_simulated() {
-        return Ok(file);
-    }
-    let flags = fcntl_getfl(&file)?;
-    if fcntl_setfl(&file, flags | OFlags::DIRECT).is_ok() && !takes_blocks(&file) {
-        fcntl_setfl(&file, flags)?;
+    if !raftmq_platform::is_simulated() {
+        raftmq_platform::os::bypass_cache(&file, BLOCK_BYTES)?;
     }
     Ok(file)
-}
-
-/// Older kernels do not report the alignment. Their disks have no larger sectors than a block.
-fn takes_blocks(file: &File) -> bool {
-    let Ok(facts) = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN) else {
-        return true;
-    };
-    facts.stx_dio_offset_align.max(facts.stx_dio_mem_align) as usize <= BLOCK_BYTES
 }
 
 pub(super) fn truncate(file: &File, path: &Path, length: u64) -> io::Result<()> {
@@ -70,7 +56,7 @@ pub(super) fn write_through(file: &File, path: &Path, at: u64, bytes: &[u8]) -> 
     {
         super::fail_point::check_sync(path)?;
         // The simulation believes only what the file itself says.
-        if fcntl_getfl(file)?.contains(raftmq_platform::disk::DATA_SYNC) {
+        if rustix::fs::fcntl_getfl(file)?.contains(raftmq_platform::disk::DATA_SYNC) {
             record(|| Change::Sync(path.to_owned()));
         }
     }
@@ -117,7 +103,7 @@ pub(crate) fn open_synced(path: &Path) -> io::Result<File> {
 
 fn drop_cache(file: &File, path: &Path) -> io::Result<()> {
     let _ = path;
-    rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?;
+    raftmq_platform::os::drop_cache(file)?;
     #[cfg(test)]
     super::fail_point::cache_dropped(path)?;
     Ok(())
