@@ -50,8 +50,10 @@ readonly tool_list
 readonly eslint_program=/usr/share/nodejs/eslint/bin/eslint.js
 readonly tsc_program=/usr/share/nodejs/typescript/bin/tsc
 
-prebuilt=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)/target/tools
-readonly prebuilt
+scripts_folder=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+readonly scripts_folder prebuilt=${scripts_folder%/*}/target/tools
+# shellcheck source=scripts/testing/progress.sh
+. "$scripts_folder/testing/progress.sh"
 
 # Extends PATH with the folders of newly installed programs, and the sbin folders that ordinary users lack.
 find_new_programs() {
@@ -119,38 +121,30 @@ packages() { # <way> <tool>...
 
 # --- installing -----------------------------------------------------------------------------------
 
-has_terminal() { [ -t 0 ] && [ -t 1 ]; }
+# Becomes yes by the option --sudo, or by the user's answer. A sudo that needs no password is no consent.
+sudo_consent=no
+policy_file=/usr/sbin/policy-rc.d
+
+# The question goes to standard error, so `scripts/test | tee log` asks, too.
+has_terminal() { [ -t 0 ] && [ -t 2 ]; }
 
 as_root() {
-    if [ "$(id -u)" = 0 ]; then "$@"
+    if has root; then "$@"
+    elif [ "$sudo_consent" != yes ]; then return 1
     elif has_terminal; then sudo "$@"
     else sudo -n "$@"; fi
 }
 
-may_install_packages() {
-    command -v apt-get >/dev/null || return 1
-    [ "$(id -u)" = 0 ] && return
-    command -v sudo >/dev/null && { has_terminal || sudo -n true 2>/dev/null; }
-}
-
-# Debian starts a service when its package is installed. mosquitto, haproxy and prometheus would take ports and
-# processor time from the tests, so a temporary policy-rc.d prevents that. An existing policy-rc.d is kept.
-without_services() { # <command>...
-    local policy=/usr/sbin/policy-rc.d status=0
-    if [ -e "$policy" ]; then
-        "$@"
-        return
-    fi
-    printf '#!/bin/sh\nexit 101\n' | as_root tee "$policy" >/dev/null
-    as_root chmod 755 "$policy"
-    "$@" || status=$?
-    as_root rm -f "$policy"
-    return "$status"
-}
+# On a terminal, the question is still to come.
+may_become_root() { has root || { has sudo && { has_terminal || as_root true 2>/dev/null; }; }; }
 
 apt_install() { # <package>...
-    without_services as_root env DEBIAN_FRONTEND=noninteractive \
-        apt-get install -qq -y -o Dpkg::Use-Pty=0 --no-install-recommends "$@" >/dev/null
+    local status=0
+    with_progress apt-get as_root "$scripts_folder/testing/without-services" "$policy_file" env DEBIAN_FRONTEND=noninteractive \
+        apt-get install -qq -y -o Dpkg::Use-Pty=0 --no-install-recommends "$@" >/dev/null || status=$?
+    # After Ctrl-C the caller must not try the next package.
+    if [ "$status" -gt 128 ]; then exit "$status"; fi
+    return "$status"
 }
 
 # Services of new packages would start with the next boot.
@@ -182,7 +176,7 @@ conda_client() { command -v micromamba || command -v mamba || command -v conda; 
 
 install_prebuilt() { # <package of conda-forge>
     local client
-    client=$(conda_client) && "$client" create -q -y -p "$prebuilt/$1" --override-channels -c conda-forge "$1"
+    client=$(conda_client) && with_progress "$1" "$client" create -q -y -p "$prebuilt/$1" --override-channels -c conda-forge "$1"
 }
 
 # conda-forge has these programs ready to run. Without a client for it, cargo compiles them, which takes minutes.
@@ -191,22 +185,31 @@ install_crates() { # <crate>...
     for crate; do install_prebuilt "$crate" || cargo install --locked "$crate" || true; done
 }
 
-# Installs as many of the tools as possible. On a terminal it lists the packages and asks first.
+# Installs as many of the tools as possible. On a terminal it lists the packages and asks first, unless it has consent.
 install_tools() { # <tool>...
-    local debian=() components crates forge package answer
-    if may_install_packages; then mapfile -t debian < <(packages apt "$@"); fi
+    local debian=() components crates forge package answer apt=apt-get
+    has root || apt='sudo apt-get'
+    mapfile -t debian < <(has apt-get && packages apt "$@")
+    if [ "${#debian[@]}" != 0 ] && ! may_become_root; then
+        printf 'Some tests need packages that only root can install. Allow sudo with --sudo, or run:\n' >&2
+        printf '  %s install %s\n' "$apt" "${debian[*]}" >&2
+        debian=()
+    fi
     mapfile -t components < <(command -v rustup >/dev/null && packages rustup "$@")
     mapfile -t crates < <(packages cargo "$@")
     mapfile -t forge < <(conda_client >/dev/null && packages conda "$@")
     if [ "$((${#debian[@]} + ${#components[@]} + ${#crates[@]} + ${#forge[@]}))" = 0 ]; then return; fi
-    printf 'The tests need programs that this machine lacks:\n'
-    if [ "${#debian[@]}" != 0 ]; then printf '  apt-get install %s\n' "${debian[*]}"; fi
-    if [ "${#components[@]}" != 0 ]; then printf '  rustup component add %s\n' "${components[*]}"; fi
-    if [ "${#crates[@]}" != 0 ]; then printf '  cargo install %s\n' "${crates[*]}"; fi
-    if [ "${#forge[@]}" != 0 ]; then printf '  from conda-forge: %s\n' "${forge[*]}"; fi
-    if has_terminal; then
-        read -r -p 'Install them now? Without them, some tests are left out. [Y/n] ' answer || answer=no
-        if [[ "$answer" == [nN]* ]]; then return; fi
+    {
+        printf 'The tests need programs that this machine lacks:\n'
+        if [ "${#debian[@]}" != 0 ]; then printf '  %s install %s\n' "$apt" "${debian[*]}"; fi
+        if [ "${#components[@]}" != 0 ]; then printf '  rustup component add %s\n' "${components[*]}"; fi
+        if [ "${#crates[@]}" != 0 ]; then printf '  cargo install %s\n' "${crates[*]}"; fi
+        if [ "${#forge[@]}" != 0 ]; then printf '  from conda-forge: %s\n' "${forge[*]}"; fi
+    } >&2
+    if [ "$sudo_consent" != yes ] && has_terminal; then
+        read -r -p 'Install them now? Without them, some tests are left out. [y/N] ' answer || answer=no
+        if [[ "$answer" != [yY]* ]]; then return; fi
+        sudo_consent=yes
     fi
     if [ "${#debian[@]}" != 0 ]; then install_debian_packages "${debian[@]}"; fi
     if [ "${#components[@]}" != 0 ]; then rustup component add "${components[@]}" || true; fi

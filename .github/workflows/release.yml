@@ -37,7 +37,7 @@ jobs:
           grep -xF "appVersion: $version" deploy/helm/raftmq/Chart.yaml
           grep -xF "## $version" CHANGELOG.md
           printf 'version=%s\nimage=ghcr.io/%s\n' "$version" "${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
-      - run: scripts/test --fast
+      - run: scripts/test --fast --sudo
 
   build:
     needs: check

@@ -27,7 +27,7 @@ run_step() { # <name> <command> <tool>...
         return
     fi
     printf '\n==> %s\n' "$name"
-    "${command[@]}" || result="FAILED ($?)"
+    with_progress "$name" "${command[@]}" || result="FAILED ($?)"
     printf '==> %s: %s, %d s\n' "$name" "$result" "$((SECONDS - started))"
     record_step "$name" "$((SECONDS - started))" "$result"
 }
@@ -40,13 +40,16 @@ run_lane() { # <lane>
     done
 }
 
-# The output of the second lane shows at once, and that of the first follows at the end. The background yields the processor.
+# The output of the second lane shows at once, and that of the first follows at the end, except its progress.
+# The background yields the processor.
 # The pipe carries nothing: unlike a job in the background, both of its sides get Ctrl-C.
 run_side_by_side() { # <lane> <lane>
     {
         if [ "$1" = background ]; then renice -n 19 -p "$BASHPID" >/dev/null 2>&1 || true; fi
+        # shellcheck disable=SC2034 # progress.sh reads it.
+        progress_descriptor=3
         run_lane "$1"
-    } </dev/null >"$scratch/$1.log" 2>&1 | {
+    } 3>&2 </dev/null >"$scratch/$1.log" 2>&1 | {
         exec </dev/null
         run_lane "$2"
     }

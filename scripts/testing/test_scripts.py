@@ -1,0 +1,161 @@
+"""Tests the installation and the progress lines of scripts/test, with temporary files and stand-ins for sudo and apt."""
+
+import os
+import pty
+import signal
+import subprocess
+import tempfile
+import unittest
+from contextlib import suppress
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+# Only guards against a hang.
+PATIENCE_SECONDS = 120
+INSTALL = '. scripts/tools.sh; policy_file=$FOLDER/policy; progress_seconds=0.05; sudo_consent={}; install_tools jq kcat'
+STEPS = ". scripts/tools.sh; . scripts/testing/steps.sh; . scripts/testing/report.sh; progress_seconds=0.05; "
+
+
+class Machine(unittest.TestCase):
+    """An ordinary user whose sudo needs no password. Each stand-in records its calls."""
+
+    def setUp(self) -> None:
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = Path(folder.name)
+        self.policy = self.folder / "policy"
+        (self.folder / "calls").touch()
+        for name in ("cargo", "cargo-nextest", "dpkg", "micromamba", "rustc", "rustup", "service", "systemctl"):
+            self.stand_in(name, "true")
+        self.stand_in("id", "echo 1000")
+        self.stand_in("sudo", '[ "$1" != -n ] || shift; exec "$@"')
+        self.during_installation('"$FOLDER/policy"; echo "policy $?" >>"$FOLDER/calls"')
+
+    def stand_in(self, name: str, body: str) -> None:
+        (self.folder / name).write_text(f'#!/bin/sh\necho "{name} $*" >>"$FOLDER/calls"\n{body}\n')
+        (self.folder / name).chmod(0o755)
+
+    def during_installation(self, body: str) -> None:
+        self.stand_in("apt-get", f'[ "$1" = install ] || exit 0\n{body}')
+
+    def calls(self, prefix: str) -> list[str]:
+        return [line for line in (self.folder / "calls").read_text().splitlines() if line.startswith(prefix)]
+
+    def run_script(self, script: str, terminal: int | None = None) -> tuple[int, str]:
+        """Returns status and output, once all processes of the script have closed the output. They form a process group."""
+        with subprocess.Popen(
+            # A job in the background inherits ignored signals.
+            ["env", "--default-signal", "bash", "-euo", "pipefail", "-c", script],
+            cwd=ROOT,
+            env={"PATH": f"{self.folder}:{os.environ['PATH']}", **dict.fromkeys(["FOLDER", "HOME", "TMPDIR"], str(self.folder))},
+            stdin=terminal or subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=terminal or subprocess.STDOUT,
+            start_new_session=True,
+            text=True,
+        ) as process:
+            try:
+                output, _ = process.communicate(timeout=PATIENCE_SECONDS)
+            except BaseException:
+                with suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+                raise
+        return process.returncode, output
+
+    def succeeds(self, script: str, terminal: int | None = None) -> str:
+        status, output = self.run_script(script, terminal)
+        self.assertEqual(status, 0, output)
+        return output
+
+
+class Consent(Machine):
+    def answer(self, typed: bytes) -> bytes:
+        """Installs as in `scripts/test | tee log`. Returns the text on the terminal."""
+        keyboard, terminal = pty.openpty()
+        self.addCleanup(os.close, keyboard)
+        os.write(keyboard, typed)
+        self.succeeds(INSTALL.format("no"), terminal)
+        os.close(terminal)
+        shown = b""
+        with suppress(OSError):
+            while piece := os.read(keyboard, 4096):
+                shown += piece
+        return shown
+
+    def test_without_a_terminal_only_the_option_allows_sudo(self) -> None:
+        self.stand_in("python3", "false")
+        # The script names the machine's policy file, so this sudo runs nothing.
+        self.stand_in("sudo", "true")
+        self.assertIn("--sudo", self.succeeds("scripts/test --quick mqtt --install"))
+        self.assertEqual(self.calls("sudo") + self.calls("apt-get"), [])
+        self.succeeds("scripts/test --quick mqtt --install --sudo")
+        self.assertRegex("\n".join(self.calls("sudo -n")), "apt-get install .*python3-venv")
+
+    def test_on_a_terminal_only_a_yes_allows_sudo(self) -> None:
+        for typed in (b"n\n", b"what?\n", b"\n", b"\x04"):
+            self.assertIn(b"sudo apt-get install jq kcat", self.answer(typed))
+            self.assertEqual(self.calls("sudo"), [], typed)
+        self.answer(b"y\n")
+        self.assertEqual(len(self.calls("apt-get install")), 1)
+
+    def test_root_installs_without_sudo(self) -> None:
+        self.stand_in("id", "echo 0")
+        self.succeeds(INSTALL.format("no"))
+        self.assertEqual((self.calls("sudo"), len(self.calls("apt-get install"))), ([], 1))
+
+
+class Policy(Machine):
+    def test_it_forbids_services_during_the_installation_only(self) -> None:
+        self.succeeds(INSTALL.format("yes"))
+        self.assertEqual(self.calls("policy"), ["policy 101"])
+        self.assertFalse(self.policy.exists())
+
+    def test_after_a_failure_each_package_is_tried_and_it_is_removed(self) -> None:
+        self.during_installation("exit 100")
+        self.succeeds(INSTALL.format("yes"))
+        self.assertEqual(len(self.calls("apt-get install")), 3)
+        self.assertFalse(self.policy.exists())
+
+    def test_an_interruption_removes_it_and_ends_the_script(self) -> None:
+        for count, name in enumerate(("INT", "TERM", "HUP"), start=1):
+            self.during_installation(f"kill -s {name} 0")
+            status, _ = self.run_script(INSTALL.format("yes"))
+            self.assertNotEqual(status, 0, name)
+            self.assertEqual(len(self.calls("apt-get install")), count, name)
+            self.assertFalse(self.policy.exists(), name)
+
+    def test_after_sigkill_it_forbids_nothing_and_the_next_installation_removes_it(self) -> None:
+        self.during_installation("kill -s KILL 0")
+        self.run_script(INSTALL.format("yes"))
+        self.succeeds('"$FOLDER/policy" nginx start')
+        self.during_installation("true")
+        self.succeeds(INSTALL.format("yes"))
+        self.assertFalse(self.policy.exists())
+
+    def test_the_own_policy_of_the_machine_stays(self) -> None:
+        self.stand_in("policy", "exit 104")
+        before = self.policy.read_text()
+        self.succeeds(INSTALL.format("yes"))
+        self.assertEqual(self.policy.read_text(), before)
+
+
+class Progress(Machine):
+    def setUp(self) -> None:
+        super().setUp()
+        self.stand_in("await-progress", 'until grep -q "$1: running for" "$FOLDER/screen"; do sleep 0.05; done; exit "$2"')
+
+    def test_the_installation_shows_progress(self) -> None:
+        self.during_installation("await-progress apt-get 0")
+        self.succeeds(INSTALL.format("yes") + ' 2>"$FOLDER/screen"')
+
+    def test_the_steps_of_both_lanes_show_progress_and_keep_their_results(self) -> None:
+        output = self.succeeds(
+            STEPS + "step files hidden 'await-progress hidden 7'; step build shown 'await-progress shown 0'; "
+            'run_side_by_side files build 2>"$FOLDER/screen"'
+        )
+        self.assertIn("==> hidden: FAILED (7)", output)
+        self.assertIn("==> shown: passed", output)
+
+
+if __name__ == "__main__":
+    unittest.main()
