@@ -4,6 +4,8 @@
 
 #[path = "tidy/architecture.rs"]
 mod architecture;
+#[path = "tidy/cargo_defaults.rs"]
+mod cargo_defaults;
 #[path = "tidy/crate_order.rs"]
 mod crate_order;
 #[path = "tidy/floors.rs"]

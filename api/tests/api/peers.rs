@@ -325,6 +325,7 @@ mod long {
     use super::*;
 
     #[tokio::test]
+    #[ignore = "long: scripts/test --long runs it"]
     async fn nodes_are_asked_at_the_same_time_each_with_a_deadline() {
         let mut setup = setup().await;
         setup.peers.push((5, silent_peer().await));

@@ -37,6 +37,7 @@ fn the_guarantees_hold_in_two_more_rounds_of_the_outages() {
 
 mod long {
     #[test]
+    #[ignore = "long: scripts/test --long runs it"]
     fn the_guarantees_hold_in_a_thousand_seeds() {
         super::simulated(&["60..1000"]);
     }

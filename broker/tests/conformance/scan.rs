@@ -164,7 +164,10 @@ fn test_at(lines: &[&str], attribute: usize) -> Option<Test> {
         .take_while(|l| is_preamble(l));
     let start = attribute - above.count();
     let head = (attribute..lines.len()).find(|at| !is_preamble(&lines[*at]))?;
-    let is_ignored = lines[start..head].iter().any(|l| l.contains("#[ignore"));
+    // A long test counts, because `scripts/test --long` runs it.
+    let is_ignored = lines[start..head]
+        .iter()
+        .any(|line| line.contains("#[ignore") && !line.contains("\"long: "));
     let name = lines[head].split("fn ").nth(1)?;
     let name = name
         .split(|c: char| !c.is_alphanumeric() && c != '_')
@@ -227,6 +230,13 @@ fn an_id_belongs_to_the_test_whose_lines_hold_it() {
     let places: Vec<_> = places.into_iter().map(|mention| mention.place).collect();
     let one = || Place::Test("one".to_owned());
     assert_eq!(places, [one(), one(), one(), Place::BesideTests]);
+}
+
+#[test]
+fn a_long_test_counts() {
+    let text = "/// [MQTT-1.5.4-1]\n#[test]\n#[ignore = \"long: minutes\"]\nfn one() {\n}\n";
+    let places = in_file(Path::new("a/tests/b.rs"), text);
+    assert_eq!(places[0].place, Place::Test("one".to_owned()));
 }
 
 #[test]

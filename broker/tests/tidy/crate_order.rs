@@ -61,13 +61,13 @@ const KEPT_TO: [(&str, &str); 5] = [
     ("protox", "proto"),
 ];
 
-fn package(folder: &str) -> String {
+pub(crate) fn package(folder: &str) -> String {
     let name = manifest(folder)["package"]["name"].clone();
     name.try_into().expect("a name")
 }
 
 /// Whether the crate depends on the package, itself or through other members.
-fn reaches(folder: &str, used: &str) -> bool {
+pub(crate) fn reaches(folder: &str, used: &str) -> bool {
     let own = dependencies(folder, &["dependencies"]);
     let through = |member: &String| own.contains(&package(member)) && reaches(member, used);
     own.contains(used) || members().iter().any(through)

@@ -113,6 +113,7 @@ mod long {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: scripts/test --long runs it"]
     async fn killing_the_leader_stops_proposals_for_less_than_three_seconds() -> TestResult {
         let mut cluster = Cluster::serving(3).await?;
         let mut took = Vec::new();
@@ -139,6 +140,7 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: scripts/test --long runs it"]
     async fn a_graceful_shutdown_does_not_delay_the_other_nodes() -> TestResult {
         let mut cluster = Cluster::serving(3).await?;
         for leads in [false, true] {
@@ -164,6 +166,7 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: scripts/test --long runs it"]
     async fn the_cluster_keeps_its_leader_when_a_partitioned_node_returns() -> TestResult {
         let cluster = Cluster::serving(3).await?;
         let leader = cluster.leader().await?;

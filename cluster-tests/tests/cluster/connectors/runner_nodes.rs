@@ -147,6 +147,7 @@ mod long {
 
     /// A lease that a busy machine loses would repeat messages.
     #[tokio::test]
+    #[ignore = "long: scripts/test --long runs it"]
     async fn a_drain_and_a_stop_hand_over_without_a_repeat() {
         let mut cluster = Cluster::start(3).await;
         let server = connected(&cluster, json!({"batch_messages": 5})).await;

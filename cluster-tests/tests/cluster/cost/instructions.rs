@@ -9,7 +9,7 @@
 //! | without | the build of the tests | system calls double; they do not depend on the optimiser |
 //!
 //! After an improvement or a justified regression, regenerate the files on a machine that does nothing else:
-//! `RAFTMQ_WRITE_COST=1 cargo nextest run -P long --workspace --locked -E 'test(cost::instructions)'`
+//! `RAFTMQ_WRITE_COST=1 cargo nextest run -P long --run-ignored all --workspace --locked -E 'test(cost::instructions)'`
 
 mod recorded;
 mod traffic;
@@ -184,6 +184,7 @@ mod long {
 
     /// QoS 2 between persistent sessions, so that each step is written to disk.
     #[tokio::test]
+    #[ignore = "long: scripts/test --long runs it"]
     async fn publishers_to_persistent_sessions() {
         let scenario = Scenario {
             name: "lasting-qos-2",
@@ -200,6 +201,7 @@ mod long {
     }
 
     #[tokio::test]
+    #[ignore = "long: scripts/test --long runs it"]
     async fn publishers_to_subscribers_on_another_node() {
         let across = Scenario {
             name: "across-nodes-qos-0",

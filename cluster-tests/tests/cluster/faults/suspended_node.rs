@@ -115,6 +115,7 @@ mod long {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: scripts/test --long runs it"]
     async fn a_short_suspension_disconnects_no_client() {
         let cluster = Cluster::start(3).await;
         let stopped = cluster.roles().await.followers[0];
@@ -136,6 +137,7 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: scripts/test --long runs it"]
     async fn a_pause_of_any_node_causes_no_election_and_no_disconnect() {
         let cluster = Cluster::start(3).await;
         let leader = cluster.roles().await.leader;

@@ -67,6 +67,7 @@ mod long {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: scripts/test --long runs it"]
     async fn a_signal_for_all_nodes_stops_all() {
         let mut cluster = start("10m").await;
         cluster.nodes().iter().for_each(|node| node.sigterm());

@@ -78,6 +78,7 @@ mod long {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: scripts/test --long runs it"]
     async fn any_loads_stay_within_the_accounts_of_three_nodes() {
         let mut seed = Seed::new();
         for _ in 0..rounds(5) {

@@ -8,6 +8,7 @@ mod long {
     use crate::upgrade::long::released_program;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: scripts/test --long runs it"]
     async fn a_node_that_was_killed_at_each_start_starts_and_loses_nothing() {
         let setup = Setup::nodes(1).set("RAFTMQ_NODE_MAX_MEMORY", &CAP_BYTES.to_string());
         let (mut cluster, mut stage) = (setup.build(), Stage::new(Seed::numbered(1)));

@@ -140,6 +140,7 @@ mod timed {
 
         /// Large retained messages fill the table, and pass through the queue of a reader. So both groups take snapshots.
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        #[ignore = "long: scripts/test --long runs it"]
         async fn snapshots_and_the_copy_for_a_new_node_hold_nobody_up() {
             let mut cluster = Cluster::start(3).await;
             let clients = 20_000;
@@ -199,6 +200,7 @@ mod timed {
 
         /// The queue shrinks, so each node writes a snapshot, and removes the segments of the log that held the messages.
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        #[ignore = "long: scripts/test --long runs it"]
         async fn a_client_that_takes_a_large_backlog_holds_nobody_up() {
             const MESSAGE_BYTES: usize = 32 << 10;
             let count = (1 << 30) / MESSAGE_BYTES;

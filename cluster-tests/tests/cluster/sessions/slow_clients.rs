@@ -134,6 +134,7 @@ mod long {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: scripts/test --long runs it"]
     async fn pings_keep_a_client_alive() {
         let cluster = Cluster::start(1).await;
         let mut client = RawClient::open(cluster.node(1).mqtt()).await;

@@ -402,6 +402,7 @@ mod long {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: scripts/test --long runs it"]
     async fn a_run_beside_100_000_other_users_is_quick_and_removes_none() {
         let cluster = Cluster::start(3).await;
         let site = Site::of(&cluster);

@@ -141,6 +141,7 @@ mod timed {
         }
 
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        #[ignore = "long: scripts/test --long runs it"]
         async fn impatient_devices_with_passwords_get_in_and_delay_no_connected_client() {
             let authority = Authority::new("ca");
             write_passwords(&authority);

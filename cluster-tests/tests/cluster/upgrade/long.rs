@@ -34,6 +34,7 @@ enum Program {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn a_cluster_of_34d1315_loses_nothing() {
     let mut upgrade = Upgrade::from("34d1315", "0.2.0").await;
     let mut load = Load::start(&upgrade.cluster).await;
@@ -43,11 +44,13 @@ async fn a_cluster_of_34d1315_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn a_cluster_of_127ce49f_with_accounts_streams_and_connectors_loses_nothing() {
     with_all_features(Upgrade::from("127ce49f", "0.2.0").await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn a_cluster_of_0dd0e25c_with_accounts_streams_and_connectors_loses_nothing() {
     with_all_features(Upgrade::from("0dd0e25c", "0.3.0").await).await;
 }

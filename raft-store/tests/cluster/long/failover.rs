@@ -31,6 +31,7 @@ fn lives_lost(cluster: &Cluster, ids: &[u64]) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn a_killed_leader_is_replaced_by_one_election_and_soon_declared_down() -> TestResult {
     let mut cluster = Cluster::serving(3).await?;
     let (mut took, mut with_leases, mut with_one_election) = (Vec::new(), 0, 0);
@@ -69,6 +70,7 @@ async fn a_killed_leader_is_replaced_by_one_election_and_soon_declared_down() ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn a_pause_of_any_node_changes_neither_leader_nor_lives() -> TestResult {
     let cluster = Cluster::serving(3).await?;
     let leader = cluster.leader().await?;
@@ -91,6 +93,7 @@ async fn a_pause_of_any_node_changes_neither_leader_nor_lives() -> TestResult {
 
 /// The leader's machine is gone or paused for long, so there is no evidence that its process has ended.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn a_silent_leader_is_replaced_too_and_keeps_its_life_for_a_while() -> TestResult {
     let cluster = Cluster::serving(3).await?;
     let leader = cluster.leader().await?;
@@ -117,6 +120,7 @@ async fn a_silent_leader_is_replaced_too_and_keeps_its_life_for_a_while() -> Tes
 
 /// openraft's own timers would wait at least `election_min + election_max`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn an_election_follows_the_documented_silence() -> TestResult {
     let cluster = Cluster::serving(3).await?;
     let limit = cluster.timing.election_min + cluster.timing.election_max;

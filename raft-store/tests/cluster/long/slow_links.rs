@@ -27,6 +27,7 @@ async fn write(cluster: &Cluster, to: u64, count: usize) -> TestResult {
 
 /// A single request with all missing entries would time out and be sent again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn a_follower_behind_a_slow_link_catches_up() -> TestResult {
     let mut cluster = Cluster::serving(3).await?;
     let leader = cluster.leader().await?;
@@ -47,6 +48,7 @@ async fn a_follower_behind_a_slow_link_catches_up() -> TestResult {
 /// The receiver gets no heartbeats during a snapshot transfer. If it stood for election, it would have to refuse the
 /// snapshot, whose sender would have the lower term.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn a_follower_that_the_quorum_needs_takes_its_snapshot() -> TestResult {
     let limits = Limits {
         snapshot_log_bytes: 1 << 20,
@@ -75,6 +77,7 @@ async fn a_follower_that_the_quorum_needs_takes_its_snapshot() -> TestResult {
 
 /// Each hopeless candidacy would raise the term. Behind a slow link, the node that can win would always ask with an old one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn a_node_does_not_stand_if_it_needs_the_vote_of_a_longer_log() -> TestResult {
     let mut cluster = Cluster::serving(3).await?;
     let leader = cluster.leader().await?;
@@ -93,6 +96,7 @@ async fn a_node_does_not_stand_if_it_needs_the_vote_of_a_longer_log() -> TestRes
 
 /// Leases rely on this: as long as a quorum follows the leader, no voter of that quorum elects another one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn a_leader_with_a_quorum_votes_for_no_other_node() -> TestResult {
     let cluster = Cluster::serving(3).await?;
     let leader = cluster.leader().await?;
@@ -123,6 +127,7 @@ async fn a_leader_with_a_quorum_votes_for_no_other_node() -> TestResult {
 
 /// The leader checks for due work several times during one slow commit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn slow_commits_cause_no_backlog_of_ticks() -> TestResult {
     let cluster = Cluster::serving(3).await?;
     let leader = cluster.leader().await?;

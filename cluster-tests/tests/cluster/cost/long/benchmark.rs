@@ -15,6 +15,7 @@ const RUN_MAX: Duration = Duration::from_secs(120);
 const SECONDS: &str = "0.4";
 
 #[tokio::test]
+#[ignore = "long: scripts/test --long runs it"]
 async fn a_short_run_measures_every_part_and_loses_nothing() {
     let folder = tempfile::tempdir().expect("a folder");
     let bench = bench(folder.path(), &["--clients", "50", "--kills", "1"]);
@@ -79,6 +80,7 @@ async fn a_short_run_measures_every_part_and_loses_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "long: scripts/test --long runs it"]
 async fn growth_has_every_curve() {
     let folder = tempfile::tempdir().expect("a folder");
     let arguments = ["--only", "growth", "--clients", "50", "--seconds", "0.1"];
@@ -103,6 +105,7 @@ async fn growth_has_every_curve() {
 }
 
 #[tokio::test]
+#[ignore = "long: scripts/test --long runs it"]
 async fn streams_have_every_table() {
     if needed_program("nats-server").is_none() {
         return;
@@ -133,6 +136,7 @@ async fn streams_have_every_table() {
 }
 
 #[tokio::test]
+#[ignore = "long: scripts/test --long runs it"]
 async fn a_small_fleet_has_every_figure_and_is_kept_for_the_next_run() {
     let folder = tempfile::tempdir().expect("a folder");
     let kept = folder.path().join("kept");
@@ -179,6 +183,7 @@ async fn a_small_fleet_has_every_figure_and_is_kept_for_the_next_run() {
 }
 
 #[tokio::test]
+#[ignore = "long: scripts/test --long runs it"]
 async fn the_everyday_load_reaches_every_destination() {
     if needed_program("nats-server").is_none() {
         return;
@@ -195,6 +200,7 @@ async fn the_everyday_load_reaches_every_destination() {
 }
 
 #[tokio::test]
+#[ignore = "long: scripts/test --long runs it"]
 async fn distant_nodes_have_every_figure_and_a_puback_takes_a_round_trip() {
     let page = page_of("--only distance --layout equal --round-trips 30 --storm 50").await;
     assert!(!page.contains("| – |"), "{page}");
@@ -205,6 +211,7 @@ async fn distant_nodes_have_every_figure_and_a_puback_takes_a_round_trip() {
 }
 
 #[tokio::test]
+#[ignore = "long: scripts/test --long runs it"]
 async fn ctrl_c_ends_all_processes() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut bench = bench(folder.path(), &["--only", "three-nodes"]);

@@ -62,6 +62,7 @@ async fn subscribe_repeatedly(cluster: &Cluster, id: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn slow_flushes_cause_no_leader_change_and_a_dead_leader_is_replaced() {
     let Some(compiler) = needed_program("cc") else {
         return;
@@ -113,6 +114,7 @@ async fn slow_flushes_cause_no_leader_change_and_a_dead_leader_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn a_leader_whose_disk_alone_is_slow_gives_way() {
     let Some(compiler) = needed_program("cc") else {
         return;

@@ -16,6 +16,7 @@ const LOGIN_WORSE_MAX_PERCENT: f64 = 10.0;
 const PUBLISH_WORSE_MAX_PERCENT: f64 = 3.0;
 
 #[tokio::test]
+#[ignore = "long: scripts/test --long runs it"]
 async fn neither_a_login_nor_the_number_of_users_costs_much() {
     if needed_program("valgrind").is_none() {
         return;

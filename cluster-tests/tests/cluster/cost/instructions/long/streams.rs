@@ -11,6 +11,7 @@ use crate::cost::instructions::traffic::{SLOW, Traffic};
 const WORSE_MAX_PERCENT: f64 = 3.0;
 
 #[tokio::test]
+#[ignore = "long: scripts/test --long runs it"]
 async fn a_stream_costs_other_topics_nothing() {
     if needed_program("valgrind").is_none() {
         return;

@@ -9,6 +9,7 @@ use super::{ENTRY, STREAM, Site, TWO_WAY};
 use crate::streams::{add_stream, add_stream_with, publish_numbers};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn a_gigabyte_waits_within_the_memory_budget() {
     // With more in flight, rumqttc can reuse the identifier of an unfinished QoS 2 message.
     const BATCH: u64 = 12;
@@ -68,6 +69,7 @@ fn written_bytes(site: &Site) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn the_window_sets_the_rate_at_which_a_backlog_shrinks() {
     for (window, count) in [(100, 10_000), (1_000, 50_000)] {
         let keys = format!("v5.receive_maximum = {window}");

@@ -5,6 +5,7 @@ use raftmq_cluster_tests::Cluster;
 use crate::tools::verify::{addresses, nothing_is_left, verify};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
 async fn the_failover_passes_when_the_leader_is_killed() {
     let mut cluster = Cluster::start(3).await;
     cluster.links_up().await;
