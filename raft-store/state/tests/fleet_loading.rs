@@ -1,5 +1,6 @@
 //! Loading the snapshots of a fleet: the indexes are right, and the work grows in proportion to the devices.
 
+mod callgrind;
 mod fleet;
 
 use std::path::Path;
@@ -16,7 +17,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Names the file to load, in the process that valgrind runs.
 const FILE: &str = "RAFTMQ_LOADED_FILE";
 const COUNTING_TEST: &str = "ten_times_the_devices_take_ten_times_the_instructions";
-/// For each device, in the test profile.
+/// For each device, in the profile `ci`.
 const INSTRUCTIONS_MAX: u64 = 30_000;
 
 /// The devices leave in another order than that of their identifiers.
@@ -66,8 +67,8 @@ fn ten_times_the_devices_take_ten_times_the_instructions() {
     if let Some(path) = std::env::var_os(FILE) {
         return drop(load_both(&std::fs::read(path).expect("a file")));
     }
-    if Command::new("valgrind").arg("--version").output().is_err() {
-        return println!("LEFT OUT: valgrind is not installed");
+    if let Some(reason) = callgrind::missing_prerequisite() {
+        return println!("LEFT OUT: {reason}");
     }
     let [few, many] = [3_000, 30_000].map(|devices| instructions(devices) / devices);
     println!("{few} instructions for each of few devices, and {many} for each of many");

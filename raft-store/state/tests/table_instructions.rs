@@ -1,8 +1,9 @@
 //! How many instructions it takes to apply a command to the replicated table, counted by valgrind's callgrind.
 //!
-//! The counts are for the test profile, and are higher than in a release build. They are deterministic, so they show
+//! The counts are for the profile `ci`, and are higher than in a release build. They are deterministic, so they show
 //! the effect of a code change regardless of machine load. Another compiler may need other limits.
 
+mod callgrind;
 mod crowd;
 
 use std::process::Command;
@@ -29,8 +30,8 @@ fn applying_a_command_takes_few_instructions() {
     if let Ok(command) = std::env::var(COUNTED) {
         return run(&command);
     }
-    if Command::new("valgrind").arg("--version").output().is_err() {
-        return println!("LEFT OUT: valgrind is not installed");
+    if let Some(reason) = callgrind::missing_prerequisite() {
+        return println!("LEFT OUT: {reason}");
     }
     let [connect, subscribe, retain] = ["connect", "subscribe", "retain"].map(instructions);
     let costs = [
