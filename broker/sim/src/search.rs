@@ -53,7 +53,7 @@ fn run(seed: u64, tally: &Mutex<Tally>) {
     if !output.status.success() {
         tally.failed += 1;
         println!(
-            "{text}seed {seed} failed ({}). Replay: cargo run -p raftmq-sim -- {seed} info\n",
+            "{text}seed {seed} failed ({}). Replay: cargo run --profile ci -p raftmq-sim -- {seed} info\n",
             output.status
         );
     }

@@ -2,7 +2,7 @@
 //! nodes, and the loss of a disk.
 //!
 //! The tests with random faults print their seed. For a long run:
-//! `RAFTMQ_KILLS=300 cargo nextest run --workspace -P long -E 'test(/durability::(kills|partition)/)'`
+//! `RAFTMQ_KILLS=300 cargo nextest run --cargo-profile ci --workspace -P long -E 'test(/durability::(kills|partition)/)'`
 
 mod broadcasts;
 mod dead_node;

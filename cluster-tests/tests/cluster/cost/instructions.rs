@@ -9,7 +9,7 @@
 //! | without | the build of the tests | system calls double; they do not depend on the optimiser |
 //!
 //! After an improvement or a justified regression, regenerate the files on a machine that does nothing else:
-//! `RAFTMQ_WRITE_COST=1 cargo nextest run -P long --run-ignored all --workspace --locked -E 'test(cost::instructions)'`
+//! `RAFTMQ_WRITE_COST=1 cargo nextest run --cargo-profile ci -P long --run-ignored all --workspace --locked -E 'test(cost::instructions)'`
 
 mod recorded;
 mod traffic;

@@ -1,6 +1,6 @@
 //! Each acknowledged message is one row, in order, through faults of the nodes, the database and the network.
 //!
-//! For the long run: `RAFTMQ_KILLS=200 cargo nextest run --workspace -P long -E 'test(/postgres::faults::/)'`
+//! For the long run: `RAFTMQ_KILLS=200 cargo nextest run --cargo-profile ci --workspace -P long -E 'test(/postgres::faults::/)'`
 
 use std::net::SocketAddr;
 use std::sync::Arc;
