@@ -16,16 +16,17 @@ if [ "$$" != 1 ]; then
     RAFTMQ_BIN=$(program)
     scratch=$(mktemp -d)
     trap 'rm -rf "$scratch"' EXIT
-    ln -s "$RAFTMQ_BIN" "$scratch/raftmq"
+    mkdir "$scratch/bin"
+    ln -s "$RAFTMQ_BIN" "$scratch/bin/raftmq"
     if [ "$#" = 0 ]; then set -- "$source_tree/README.md" "$source_tree/docs/guide.md"; fi
     for page; do
-        env -i PATH="$scratch:$PATH:/usr/sbin:/sbin" work="$(mktemp -d -p "$scratch")" page="$(realpath "$page")" \
+        env -i PATH="$PATH:/usr/sbin:/sbin" built="$scratch/bin" work="$(mktemp -d -p "$scratch")" page="$(realpath "$page")" \
             unshare --net --mount --pid --fork --kill-child --mount-proc "$0" </dev/null
     done
     exit
 fi
 
-: "${work:?}" "${page:?}"
+: "${built:?}" "${work:?}" "${page:?}"
 # Only guards against a hang.
 readonly patience_seconds=120
 
@@ -38,6 +39,14 @@ fail() {
 # A subscriber would wait without end for a lost message.
 mosquitto_sub() { timeout "$patience_seconds" mosquitto_sub "$@"; }
 mosquitto_pub() { timeout "$patience_seconds" mosquitto_pub "$@"; }
+
+# Stands in for `cargo run --`, which would be a second build. The test `tidy` checks that cargo finds the program.
+cargo() {
+    [ "$1 $2" = 'run --' ] && mkdir -p target && ln -sfT "$built" target/debug && target/debug/raftmq "${@:3}"
+}
+export -f cargo
+# A page that builds the program must put it into the PATH itself.
+if ! grep -q '^cargo run' "$page"; then PATH=$built:$PATH; fi
 
 # The reader gives `raftmq dev` its own terminal, and waits until the nodes are ready.
 start_nodes() { # <block>
@@ -84,6 +93,6 @@ compgen -G '*.text' >/dev/null || fail 'the page shows no output'
 mkdir home
 cd home
 for block in "$work"/*.sh; do
-    if grep -q '^raftmq dev' "$block"; then start_nodes "${block%.sh}"; else run_commands "${block%.sh}"; fi
+    if grep -qE '^(raftmq|cargo run --) dev' "$block"; then start_nodes "${block%.sh}"; else run_commands "${block%.sh}"; fi
 done
 printf '%s: passed (%d s)\n' "${page##*/}" "$SECONDS"
