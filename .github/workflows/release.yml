@@ -1,10 +1,15 @@
 # Builds, signs and publishes a release when its tag is pushed. docs/packages.md describes the results.
 # The signatures carry the identity of this workflow (Sigstore), so there is no key to keep.
+# Started by hand, it is a dry run: it builds and tests the same files, and neither signs nor publishes.
 name: release
 
 on:
   push:
     tags: ["v[0-9]*"]
+  workflow_dispatch:
+
+env:
+  DRY_RUN: ${{ github.event_name != 'push' }}
 
 permissions: {}
 
@@ -31,11 +36,13 @@ jobs:
         id: names
         run: |
           set -x
-          version=${GITHUB_REF_NAME#v}
-          grep -xF "version = \"$version\"" Cargo.toml
+          version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
           grep -xF "version: $version" deploy/helm/raftmq/Chart.yaml
           grep -xF "appVersion: $version" deploy/helm/raftmq/Chart.yaml
-          grep -xF "## $version" CHANGELOG.md
+          if [ "$DRY_RUN" = false ]; then
+            test "$GITHUB_REF_NAME" = "v$version"
+            grep -xF "## $version" CHANGELOG.md
+          fi
           printf 'version=%s\nimage=ghcr.io/%s\n' "$version" "${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
       - run: scripts/test --fast --sudo
 
@@ -53,7 +60,7 @@ jobs:
       packages: write
     env:
       ARCH: ${{ matrix.arch }}
-      IMAGE: ${{ needs.check.outputs.image }}
+      IMAGE: ${{ github.event_name == 'push' && needs.check.outputs.image || 'localhost:5000/raftmq' }}
       VERSION: ${{ needs.check.outputs.version }}
     steps:
       - uses: actions/checkout@v5
@@ -61,15 +68,19 @@ jobs:
           persist-credentials: false
       - run: sudo apt-get update && sudo apt-get install -y mandoc python3-venv rpm
       - uses: docker/login-action@v3
+        if: env.DRY_RUN == 'false'
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
           password: ${{ github.token }}
+      - name: Start a registry on this machine
+        if: env.DRY_RUN == 'true'
+        run: docker run --detach --publish 127.0.0.1:5000:5000 registry:3
       - name: Build the image, and push it without a tag
         run: |
           mkdir -p target/{digests,packages}
           scripts/release/contents.py --licences LICENSE-THIRD-PARTY
-          docker buildx create --name release
+          docker buildx create --name release --driver-opt network=host
           docker buildx build --builder release --file deploy/Dockerfile --platform "linux/$ARCH" --sbom=true --provenance=true \
             --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" \
             --label "org.opencontainers.image.revision=$GITHUB_SHA" --label "org.opencontainers.image.version=$VERSION" \
@@ -113,31 +124,44 @@ jobs:
           merge-multiple: true
       - uses: azure/setup-helm@v4
       - uses: sigstore/cosign-installer@v4.0.0
+      - name: Pack the chart and the manifests, and write the checksums
+        run: |
+          sed -i "s|^  repository: raftmq\$|  repository: $IMAGE|" deploy/helm/raftmq/values.yaml
+          scripts/release/manifests.sh packages
+          grep -F "$IMAGE:$VERSION" packages/raftmq.yaml
+          helm package deploy/helm/raftmq --destination packages
+          cd packages
+          sha256sum raftmq* >SHA256SUMS
+      - uses: actions/upload-artifact@v5
+        if: env.DRY_RUN == 'true'
+        with:
+          name: dry-run
+          if-no-files-found: error
+          path: packages
       - uses: docker/login-action@v3
+        if: env.DRY_RUN == 'false'
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
           password: ${{ github.token }}
       - name: Publish and sign one image for both architectures
+        if: env.DRY_RUN == 'false'
         run: |
           docker buildx imagetools create --tag "$IMAGE:$VERSION" "$(cat digests/amd64)" "$(cat digests/arm64)"
           digest=$(docker buildx imagetools inspect "$IMAGE:$VERSION" --format '{{json .Manifest}}' | jq -r .digest)
           cosign sign --yes --recursive "$IMAGE@$digest"
           for sbom in packages/*.cdx.json; do cosign attest --yes --type cyclonedx --predicate "$sbom" "$IMAGE@$digest"; done
       - name: Publish and sign the chart
+        if: env.DRY_RUN == 'false'
         run: |
-          sed -i "s|^  repository: raftmq\$|  repository: $IMAGE|" deploy/helm/raftmq/values.yaml
-          scripts/release/manifests.sh packages
-          grep -F "$IMAGE:$VERSION" packages/raftmq.yaml
-          helm package deploy/helm/raftmq --destination packages
           helm push "packages/raftmq-$VERSION.tgz" "oci://$IMAGE/charts" 2>&1 | tee pushed
           cosign sign --yes "$IMAGE/charts/raftmq@$(awk '$1 == "Digest:" {print $2}' pushed)"
       - name: Sign the files
+        if: env.DRY_RUN == 'false'
         working-directory: packages
-        run: |
-          sha256sum raftmq* >SHA256SUMS
-          cosign sign-blob --yes --bundle SHA256SUMS.sigstore.json SHA256SUMS
+        run: cosign sign-blob --yes --bundle SHA256SUMS.sigstore.json SHA256SUMS
       - name: Publish the files
+        if: env.DRY_RUN == 'false'
         env:
           GH_TOKEN: ${{ github.token }}
           PRERELEASE: ${{ contains(github.ref_name, '-') }}
