@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use crate::all_sources;
-use crate::crate_order::{package, reaches};
+use crate::crate_order::{package, reached_from};
 use crate::tree::{manifest, members, read, report, root};
 
 /// The line after `#[test]` in a module `long`.
@@ -17,8 +17,9 @@ fn default_members() -> Vec<String> {
 
 #[test]
 fn the_default_members_are_the_crates_of_the_program() {
+    let used = reached_from("broker");
     let mut product = members();
-    product.retain(|folder| folder == "broker" || reaches("broker", &package(folder)));
+    product.retain(|folder| folder == "broker" || used.contains(&package(folder)));
     assert_eq!(default_members(), product);
 }
 

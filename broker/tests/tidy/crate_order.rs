@@ -1,6 +1,8 @@
 //! Cargo lets a crate name only its dependencies, and refuses a circle. These tests keep the manifests from gaining a
 //! dependency that the map of ARCHITECTURE.md rules out.
 
+use std::collections::BTreeSet;
+
 use crate::tree::{ALL_TABLES, dependencies, manifest, members, report};
 
 /// Packages that a crate must not use, not even through others.
@@ -66,11 +68,16 @@ pub(crate) fn package(folder: &str) -> String {
     name.try_into().expect("a name")
 }
 
-/// Whether the crate depends on the package, itself or through other members.
-pub(crate) fn reaches(folder: &str, used: &str) -> bool {
-    let own = dependencies(folder, &["dependencies"]);
-    let through = |member: &String| own.contains(&package(member)) && reaches(member, used);
-    own.contains(used) || members().iter().any(through)
+/// The packages that the crate depends on, itself or through other members. One pass finds them all, because each
+/// member uses only earlier ones.
+pub(crate) fn reached_from(folder: &str) -> BTreeSet<String> {
+    let mut reached = dependencies(folder, &["dependencies"]);
+    for member in members().iter().rev() {
+        if reached.contains(&package(member)) {
+            reached.extend(dependencies(member, &["dependencies"]));
+        }
+    }
+    reached
 }
 
 #[test]
@@ -88,10 +95,11 @@ fn the_workspace_lists_each_crate_after_those_that_it_uses() {
 
 #[test]
 fn plugins_engine_and_api_stay_apart() {
-    assert!(reaches("broker", "openraft"));
+    assert!(reached_from("broker").contains("openraft"));
     let mut faults = Vec::new();
     for (folder, packages) in KEPT_APART {
-        let reached = packages.iter().filter(|used| reaches(folder, used));
+        let all = reached_from(folder);
+        let reached = packages.iter().filter(|used| all.contains(**used));
         faults.extend(reached.map(|used| format!("{folder} depends on {used}")));
     }
     report("a dependency that the map rules out", &faults);
