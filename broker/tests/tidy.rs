@@ -186,6 +186,31 @@ fn no_module_uses_a_name_that_is_forbidden_there() {
     report("a name that is forbidden in its module", &faults);
 }
 
+/// The compiler would notice these names only in a build for another system.
+#[test]
+fn only_the_platform_crate_makes_calls_that_need_linux() {
+    let names = [
+        "std::os::linux",
+        "ClockId::Boottime",
+        "OFlags::DIRECT",
+        "SendFlags::NOSIGNAL",
+        "fadvise(",
+        "statx(",
+        "set_tcp_notsent_lowat(",
+        "set_tcp_user_timeout(",
+    ];
+    let exempt = ["broker/platform/src/os", "broker/sim", "cluster-tests"];
+    let is_exempt = |file: &Path| exempt.iter().any(|place| file.starts_with(place));
+    let mut faults = Vec::new();
+    for file in all_sources().filter(|file| !is_test(file) && !is_exempt(file)) {
+        for (number, line) in code_lines(&read(&file)) {
+            let used = names.iter().filter(|name| line.contains(**name));
+            faults.extend(used.map(|name| format!("{}:{number}: {name}", file.display())));
+        }
+    }
+    report("use raftmq_platform::os", &faults);
+}
+
 /// A task of tokio would run beside the shard's own tasks, and tokio's yield would not wait for the sockets.
 #[test]
 fn code_that_can_lock_a_shard_uses_only_its_scheduler() {

@@ -34,7 +34,6 @@ const LAST_CONNECTIONS_MAX: usize = 8_192;
 const HANDSHAKES_MAX: usize = 64;
 /// The unsent bytes that a socket takes. The kernel would take megabytes of an unread answer, which the budget does not
 /// see, but a control group counts.
-#[cfg(target_os = "linux")]
 const UNSENT_BYTES_MAX: u32 = 16 << 10;
 
 /// Answer to a request that is not encrypted.
@@ -170,8 +169,7 @@ impl Server {
         stopped: watch::Receiver<bool>,
     ) {
         let _ = stream.set_nodelay(true);
-        #[cfg(target_os = "linux")]
-        let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+        let _ = raftmq_platform::os::limit_unsent(&stream, UNSENT_BYTES_MAX);
         let (router, config, own) = (self.router.clone(), &*self.config, place.clone());
         // A proxy may pass on any host name.
         let port = match port {
