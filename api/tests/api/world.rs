@@ -1,6 +1,7 @@
 //! A cluster as the API sees it: this node, peers behind real gRPC, and replicated state.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -403,7 +404,14 @@ impl ReplicatedView for View {
     ) -> RetainedPiece {
         // Pieces of one row check that the caller continues after an empty piece.
         let retained = self.retained.lock().unwrap();
-        let mut behind = following(retained.values(), direction, after, |m| &*m.topic);
+        let from = after.map_or(Unbounded, Excluded);
+        let range = match direction {
+            Direction::Ascending => (from, Unbounded),
+            Direction::Descending => (Unbounded, from),
+        };
+        let mut behind = direction
+            .walk(retained.range::<str, _>(range))
+            .map(|(_, message)| message);
         *self.rows_read.lock().unwrap() += 1;
         let Some(first) = behind.next().cloned() else {
             return RetainedPiece::default();
