@@ -22,7 +22,7 @@ pub use self::recovery::{RecoverableDir, Recovered};
 pub use self::replay::LogEnd;
 use self::replay::Replayed;
 use crate::queues::{Effects, Queues};
-use crate::storage::identity::{self, Identity, IdentityError, is_recovery_interrupted};
+use crate::storage::identity::{self, FileLock, Identity, IdentityError, is_recovery_interrupted};
 use crate::stream_files::OfflineStreams;
 use crate::table::{Epoch, Table};
 
@@ -86,7 +86,7 @@ fn io_error(path: &Path) -> impl Fn(io::Error) -> StoppedError + '_ {
 pub struct StoppedDir {
     path: PathBuf,
     /// A copy of a directory may lack the file. No node runs on it then.
-    _lock: Option<File>,
+    _lock: Option<FileLock>,
 }
 
 impl StoppedDir {
@@ -138,9 +138,9 @@ fn check_is_data_dir(path: &Path) -> Result<(), StoppedError> {
     }
 }
 
-fn locked(path: &Path, file: File, operation: FlockOperation) -> Result<File, StoppedError> {
+fn locked(path: &Path, file: File, operation: FlockOperation) -> Result<FileLock, StoppedError> {
     match flock(&file, operation) {
-        Ok(()) => Ok(file),
+        Ok(()) => Ok(FileLock(file)),
         Err(rustix::io::Errno::WOULDBLOCK) => Err(StoppedError::InUse(path.to_owned())),
         Err(error) => Err(io_error(path)(error.into())),
     }

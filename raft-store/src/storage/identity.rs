@@ -150,7 +150,7 @@ impl Identity {
 pub(crate) struct DataDir {
     path: PathBuf,
     identity: Identity,
-    lock: Option<File>,
+    lock: Option<FileLock>,
 }
 
 impl DataDir {
@@ -221,7 +221,18 @@ impl DataDir {
     }
 }
 
-fn lock(path: &Path) -> Result<File, IdentityError> {
+/// A file with an `flock`, which ends with this value.
+#[derive(Debug)]
+pub(crate) struct FileLock(pub(crate) File);
+
+impl Drop for FileLock {
+    /// Closing is not enough: a child that another thread is starting shares the file until it executes its program.
+    fn drop(&mut self) {
+        let _ = flock(&self.0, FlockOperation::Unlock);
+    }
+}
+
+fn lock(path: &Path) -> Result<FileLock, IdentityError> {
     let io_error = |source| IdentityError::Io {
         path: path.to_owned(),
         source,
@@ -233,7 +244,7 @@ fn lock(path: &Path) -> Result<File, IdentityError> {
         .open(path.join("lock"))
         .map_err(io_error)?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
+        Ok(()) => Ok(FileLock(file)),
         Err(rustix::io::Errno::WOULDBLOCK) => Err(IdentityError::InUse(path.to_owned())),
         Err(error) => Err(io_error(error.into())),
     }
@@ -343,6 +354,14 @@ mod tests {
     use super::*;
 
     type TestResult = Result<(), Box<dyn std::error::Error>>;
+
+    #[test]
+    fn the_lock_ends_although_a_copy_of_its_file_is_open() -> TestResult {
+        let dir = tempfile::tempdir()?;
+        let _inherited = lock(dir.path())?.0.try_clone()?;
+        assert!(lock(dir.path()).is_ok());
+        Ok(())
+    }
 
     #[test]
     fn each_start_is_a_new_life_of_the_same_directory() -> TestResult {
