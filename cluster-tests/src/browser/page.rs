@@ -65,10 +65,13 @@ impl Page {
     /// The value of a JavaScript expression.
     ///
     /// # Errors
-    /// The expression threw an exception.
+    /// The expression threw an exception, or the page was reloaded meanwhile.
     pub async fn try_value(&self, expression: &str) -> Result<Value, String> {
         let question = json!({"expression": expression, "returnByValue": true});
-        let mut answer = self.ask("Runtime.evaluate", question).await;
+        let mut answer = self
+            .wire
+            .ask(Some(&self.session), "Runtime.evaluate", question)
+            .await?;
         match answer.get("exceptionDetails") {
             Some(thrown) => Err(format!("{expression}: {thrown}")),
             None => Ok(answer["result"]["value"].take()),
