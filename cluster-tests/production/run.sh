@@ -137,8 +137,8 @@ says 'Every client needs a login' raftmq ctl accounts status >/dev/null || fail 
 says 'anyone can connect' raftmq init m1 --out open >/dev/null || fail 'init warns of an open cluster'
 says token env RAFTMQ_TOKEN= raftmq ctl user list >/dev/null || fail 'the API needs a token'
 
-# The nodes see the client's own address.
-mosquitto_sub -h mqtt.example.org -i reader "${device[@]}" >"$work/reader.log" 2>&1 &
+# The nodes see the client's own address. mosquitto_sub ends when its TLS connection breaks, so a loop reconnects it.
+while sleep 0.2; do mosquitto_sub -h mqtt.example.org -i reader "${device[@]}" || true; done >"$work/reader.log" 2>&1 &
 soon says "$workstation" raftmq ctl --url https://mqtt.example.org:6060 clients reader
 raftmq ctl --url https://mqtt.example.org:6060 role add other >/dev/null
 says "\"from\":\"$workstation\"" raftmq ctl accounts audit --limit 1 --json >/dev/null || fail 'the address in the audit trail'
