@@ -151,4 +151,11 @@ says 'root needs none' on m2 setpriv --reuid raftmq --regid raftmq --init-groups
 
 on m1 'kill -9 "$(cat /run/raftmq.pid)"'
 soon sh -c 'mosquitto_pub -h mqtt.example.org -m after "$@" && grep after "$0"' "$work/reader.log" "${device[@]}"
+
+# Without a quorum, the API still answers through the load balancer.
+has_no_ready_node() { tail -n "+$1" "$work/lb.log" | grep "'\?https'\? has no server available"; }
+next_line=$(($(wc -l <"$work/lb.log") + 1))
+on m2 'kill -9 "$(cat /run/raftmq.pid)"'
+soon has_no_ready_node "$next_line"
+soon says 'Node 3 is not ready' raftmq ctl --url https://mqtt.example.org:6060 nodes
 printf 'docs/production.md: passed (%d s)\n' "$SECONDS"
