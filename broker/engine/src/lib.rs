@@ -11,6 +11,7 @@
 
 mod account;
 pub mod admin;
+mod agreement;
 mod clock;
 pub mod control;
 mod control_topics;

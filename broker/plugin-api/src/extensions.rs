@@ -2,12 +2,13 @@
 
 use super::{
     AccessRequest, AccessRules, Accounts, AuthenticationMethod, Authenticator, AutoSubscription,
-    FlappingDetector, LoginStamp, NoticeListener, NoticeListeners, P2pMode, Principal,
+    Fingerprint, FlappingDetector, LoginStamp, NoticeListener, NoticeListeners, P2pMode, Principal,
     RewriteRules, TopicGuard,
 };
 use parking_lot::RwLock;
 use raftmq_mqtt::share::ShareStrategy;
 use std::{
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -46,6 +47,8 @@ pub struct Extensions {
     pub flapping: Option<Arc<FlappingDetector>>,
     /// Plugins that are notified of client and message events.
     pub listeners: NoticeListeners,
+    /// The parts of the files that can cost data, by name. See [`Host::agreement`](super::Host::agreement).
+    pub fingerprints: BTreeMap<String, Fingerprint>,
 }
 
 impl Extensions {
@@ -102,6 +105,13 @@ pub struct MessageStorage {
     pub default_expiry_seconds: u64,
     /// The longest lifetime of any message.
     pub max_expiry_seconds: u64,
+}
+
+impl MessageStorage {
+    /// The fingerprint of the limits that the stream gets.
+    pub fn fingerprint(&self) -> Fingerprint {
+        Fingerprint::of(&format!("{} {}", self.max_bytes, self.max_expiry_seconds))
+    }
 }
 
 /// The current extensions, shared by all threads.

@@ -1,5 +1,6 @@
 //! The services of a node that a plugin's own tasks can use.
 
+use super::{Agreement, Fingerprint};
 use futures::future::BoxFuture;
 use raftmq_mqtt::codec::QoS;
 use raftmq_telemetry::counters::{LossReason, Metrics, Stats};
@@ -23,6 +24,10 @@ pub trait Host: Send + Sync {
 
     /// The members of the cluster, including this node, in ascending order of identifier.
     fn nodes(&self) -> Vec<NodeState>;
+
+    /// Compares this node's version of a part of the files with the [fingerprints](super::Extensions::fingerprints) of
+    /// the other nodes. `own` is `None` if this node's files lack the part.
+    fn agreement(&self, part: &str, own: Option<Fingerprint>) -> Agreement;
 
     /// Looks up a client on any node. Returns `None` if the client has no session.
     fn session(&self, client_id: &str) -> Option<KnownClient>;

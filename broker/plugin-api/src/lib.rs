@@ -164,6 +164,7 @@
 mod access;
 mod access_digest;
 mod accounts;
+mod agreement;
 mod authentication;
 mod auto_subscription;
 mod enhanced_authentication;
@@ -192,6 +193,7 @@ pub use access::{
 };
 pub use access_digest::AccessDigest;
 pub use accounts::{Accounts, LoginStamp};
+pub use agreement::{Agreement, FileReport, Fingerprint};
 pub use authentication::{
     AUTHENTICATION_TIME_MAX, AnonymousClients, Authenticator, Credentials, Decision, Denial, Grant,
     LoginError, LoginKind, Logins, PasswordChecker, admits_undecided, decide, note_on_anonymous,

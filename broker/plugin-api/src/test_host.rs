@@ -1,8 +1,8 @@
 //! A [`Host`] in memory and a client, for the unit tests of plugins.
 
 use super::{
-    Counters, Host, KnownClient, KnownRetained, LocalClient, Message, NodeState, NodeStatus,
-    Principal, PublishError, Receipt,
+    Agreement, Counters, Fingerprint, Host, KnownClient, KnownRetained, LocalClient, Message,
+    NodeState, NodeStatus, Principal, PublishError, Receipt,
 };
 use futures::future::{BoxFuture, ready};
 use parking_lot::Mutex;
@@ -134,6 +134,10 @@ impl TestHost {
 }
 
 impl Host for TestHost {
+    fn agreement(&self, _part: &str, own: Option<Fingerprint>) -> Agreement {
+        Agreement::of(own, [])
+    }
+
     fn node_id(&self) -> u64 {
         1
     }

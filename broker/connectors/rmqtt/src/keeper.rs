@@ -6,9 +6,9 @@ use crate::{
 };
 use parking_lot::Mutex;
 use raftmq_connector_api::{Definition, Direction};
-use raftmq_connector_runner::{ConnectorError, Connectors, Known};
+use raftmq_connector_runner::{ConnectorError, Connectors, Known, without_secrets};
 use raftmq_mqtt::stream_filter::Start;
-use raftmq_plugin_api::{Host, NodeStatus};
+use raftmq_plugin_api::{Agreement, Fingerprint, Host, NodeStatus};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -43,6 +43,15 @@ impl Wishes {
         self.loads += 1;
         self.loaded.notify_one();
     }
+}
+
+/// The name under which the nodes compare their entries for a connector.
+pub(crate) fn part_of(name: &str) -> String {
+    format!("connector {name}")
+}
+
+pub(crate) fn fingerprint_of(definition: &Definition) -> Fingerprint {
+    Fingerprint::of(&serde_json::json!(without_secrets(definition)).to_string())
 }
 
 /// The state of the task for one plugin.
@@ -91,7 +100,7 @@ impl Keeper<'_> {
             let may_judge = load > 0 || host.nodes().iter().all(|node| node.is_up);
             let serves = host.status() != NodeStatus::Unavailable;
             if serves && may_judge {
-                let troubles = self.round(&wanted, load).await;
+                let troubles = self.round(host, &wanted, load).await;
                 for trouble in troubles
                     .iter()
                     .filter(|trouble| !self.logged.contains(trouble))
@@ -114,7 +123,7 @@ impl Keeper<'_> {
     }
 
     /// Takes the next step for each connector. Returns the messages for the operator.
-    async fn round(&mut self, wanted: &[Definition], load: u64) -> Vec<String> {
+    async fn round(&mut self, host: &dyn Host, wanted: &[Definition], load: u64) -> Vec<String> {
         let table = self.connectors.all();
         // New connectors come first, so that a renamed entry misses no message.
         let mut names: Vec<_> = wanted
@@ -138,8 +147,11 @@ impl Keeper<'_> {
             let known = table
                 .iter()
                 .find(|known| known.connector.definition.name == *name);
+            let wanted = wanted.iter().find(|definition| definition.name == *name);
+            let agreement = host.agreement(&part_of(name), wanted.map(fingerprint_of));
             let case = Case {
-                wanted: wanted.iter().find(|definition| definition.name == *name),
+                wanted,
+                is_agreed: agreement == Agreement::Majority,
                 known,
                 stage: known.and_then(|known| Stage::of(self.plugin, known)),
                 is_fresh: self.fresh.contains(name),
@@ -147,7 +159,12 @@ impl Keeper<'_> {
             };
             match self.take_step(name, case).await {
                 Ok(report) => {
-                    self.fresh.remove(name);
+                    // A file that is outvoted takes effect when it gets the majority.
+                    if case.is_agreed {
+                        self.fresh.remove(name);
+                    } else {
+                        self.fresh.insert(name.clone());
+                    }
                     troubles.extend(report.map(|report| format!("connector {name}: {report}")));
                 }
                 // Another node was quicker. The next round sees its work.

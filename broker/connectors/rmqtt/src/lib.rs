@@ -125,7 +125,14 @@ impl Prepared for PreparedBridge {
         self.wishes.lock().trouble.clone()
     }
 
-    fn extend(&self, _: &mut Extensions) {}
+    fn extend(&self, extensions: &mut Extensions) {
+        for definition in &self.translation.connectors {
+            extensions.fingerprints.insert(
+                keeper::part_of(&definition.name),
+                keeper::fingerprint_of(definition),
+            );
+        }
+    }
 
     fn begin(&self) {
         self.wishes

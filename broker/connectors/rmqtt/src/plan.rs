@@ -2,9 +2,9 @@
 //!
 //! Each node has its own file, and the files can differ. These rules make the nodes settle all the same:
 //!
-//! - A node writes the definitions of its file once, when it loads the file. So the file that was loaded last wins.
+//! - A node writes the definitions of its file once, when a majority of the nodes with that entry has the same one.
 //! - A node whose file has an entry keeps that connector alive, at all times.
-//! - A node whose file lacks an entry asks once whether another node still has it.
+//! - A node whose file lacks an entry, as a majority's does, asks once whether another node still has it.
 //!
 //! ```text
 //!   Defined -- a loaded file lacks it --> Doubted -- no objection --> Retired -- nothing waits --> (removed)
@@ -67,6 +67,8 @@ pub(crate) struct Case<'a> {
     pub wanted: Option<&'a Definition>,
     pub known: Option<&'a Known>,
     pub stage: Option<Stage>,
+    /// Whether a majority has the same entry, or lacks it too.
+    pub is_agreed: bool,
     /// Whether the node has not dealt with the name since it loaded its file.
     pub is_fresh: bool,
     /// Whether the connector has been unchanged so long that every node has seen it.
@@ -84,17 +86,17 @@ impl Case<'_> {
         match (self.wanted.is_some(), self.stage) {
             (true, None) => Some(Step::Report("an operator has added a connector of this name; remove it")),
             (true, Some(Stage::Retired)) => Some(Step::Revive),
-            (true, Some(_)) if differs && self.is_fresh => Some(Step::Define),
+            (true, Some(_)) if differs && self.is_fresh && self.is_agreed => Some(Step::Define),
             (true, Some(Stage::Doubted)) => Some(Step::Mark(Stage::Defined)),
             (true, Some(Stage::Defined)) => differs.then_some(Step::Report(
                 "it differs from this node's file; make the files of all nodes equal, and reload the plugin",
             )),
             (false, None) => None,
-            (false, Some(Stage::Defined)) if self.is_fresh => Some(Step::Mark(Stage::Doubted)),
+            (false, Some(Stage::Defined)) if self.is_fresh && self.is_agreed => Some(Step::Mark(Stage::Doubted)),
             (false, Some(Stage::Defined)) => Some(Step::Report(
                 "this node's file lacks it; make the files of all nodes equal, and reload the plugin",
             )),
-            (false, Some(_)) if !self.is_settled => None,
+            (false, Some(_)) if !self.is_settled || !self.is_agreed => None,
             (false, Some(Stage::Doubted)) => Some(Step::Retire),
             (false, Some(Stage::Retired)) if known.lag == 0 && known.dead_letters_waiting == 0 => Some(Step::Remove),
             (false, Some(Stage::Retired)) => Some(Step::Report(

@@ -169,6 +169,7 @@ fn only_a_fresh_load_changes_a_definition_and_only_an_empty_connector_is_removed
             stage,
             is_fresh,
             is_settled: true,
+            is_agreed: true,
         }
         .step();
         step.filter(|step| !matches!(step, Step::Report(_)))

@@ -21,8 +21,9 @@ pub(crate) fn permitted(
     mut subscribers: Vec<Addressee>,
 ) -> Vec<Addressee> {
     let rules = extensions.access.as_ref();
-    let rules = rules.filter(|rules| rules.restricts_reading());
     let table = engine.store.table().read();
+    let rules = rules
+        .filter(|rules| rules.restricts_reading() && engine.are_rules_agreed(&table, extensions));
     if rules.is_none() && !has_restricted_roles(&table, &subscribers) {
         return subscribers;
     }

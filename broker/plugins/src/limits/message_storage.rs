@@ -3,8 +3,8 @@
 
 use parking_lot::Mutex;
 use raftmq_plugin_api::{
-    Extensions, Host, IgnoredSettings, MessageStorage, Mistake, NodeStatus, Plugin, Prepared,
-    StorageCounts, file,
+    Extensions, Fingerprint, Host, IgnoredSettings, MessageStorage, Mistake, NodeStatus, Plugin,
+    Prepared, StorageCounts, file,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -208,6 +208,10 @@ impl Prepared for PreparedStorage {
 
     fn extend(&self, extensions: &mut Extensions) {
         extensions.message_storage = Some(self.settings);
+        extensions.fingerprints.insert(
+            Fingerprint::MESSAGE_STORAGE.into(),
+            self.settings.fingerprint(),
+        );
     }
 
     fn begin(&self) {

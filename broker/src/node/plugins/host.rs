@@ -8,8 +8,8 @@ use raftmq_mqtt::{
     topic,
 };
 use raftmq_plugin_api::{
-    Counters, Host, KnownClient, KnownRetained, KnownStream, LocalClient, Message, NodeState,
-    NodeStatus, PublishError, Receipt, StorageCounts,
+    Agreement, Counters, Fingerprint, Host, KnownClient, KnownRetained, KnownStream, LocalClient,
+    Message, NodeState, NodeStatus, PublishError, Receipt, StorageCounts,
 };
 use raftmq_telemetry::{clock::steady_ms, counters::LossReason};
 use std::{
@@ -85,6 +85,11 @@ impl Host for NodeHost {
             is_up: table.is_node_up(id.into()),
         };
         ids.into_iter().map(state).collect()
+    }
+
+    fn agreement(&self, part: &str, own: Option<Fingerprint>) -> Agreement {
+        self.engine()
+            .map_or(Agreement::Pending, |engine| engine.agreement(part, own))
     }
 
     fn session(&self, client_id: &str) -> Option<KnownClient> {

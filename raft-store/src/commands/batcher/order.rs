@@ -21,6 +21,7 @@ pub fn client_of(op: &Op) -> Option<&str> {
         | Kind::Tick(_)
         | Kind::Checkpoint(_)
         | Kind::SetDrain(_)
+        | Kind::Fingerprints(_)
         | Kind::ForgetNode(_)
         | Kind::SetBan(_)
         | Kind::LiftBan(_)

@@ -134,6 +134,9 @@ impl Run<'_> {
             Some(Kind::SetRetained(op)) => self.set_retained(op),
             Some(Kind::NodeUp(op)) => self.node_up(op),
             Some(Kind::NodeDown(op)) => self.node_down(proposer, op),
+            Some(Kind::Fingerprints(op)) if op.node_id == proposer.0 => {
+                self.table.set_fingerprints(op.clone())
+            }
             Some(Kind::SetDrain(op)) => self.set_drain(op),
             Some(Kind::ForgetNode(op)) => self.forget_node(op),
             Some(Kind::SetBan(op)) => self.set_ban(op),
@@ -165,7 +168,9 @@ impl Run<'_> {
                 index: epoch.index(),
             },
             // An older node decodes a new command as `None`, so its proposer must first call `Store::use_protocol`.
-            Some(Kind::ClaimSession(_)) | None => Outcome::Refused(Refusal::Malformed),
+            Some(Kind::ClaimSession(_) | Kind::Fingerprints(_)) | None => {
+                Outcome::Refused(Refusal::Malformed)
+            }
         }
     }
 

@@ -4,7 +4,8 @@ use raftmq_proto::v1::{self, backup_stream::Part};
 use raftmq_proto::v1::{BackupSession, ClientAttributes, Message, backup_item::Kind};
 
 use super::Frozen;
-use super::snapshot::{in_order, stored_subscriptions};
+use super::snapshot::in_order;
+use super::snapshot_rows::stored_subscriptions;
 use crate::queues::Queues;
 use crate::streams::{Reader, ReaderKey, Stream};
 

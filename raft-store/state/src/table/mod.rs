@@ -9,6 +9,7 @@
 //! | `clients`, `share_groups`, `sorted` | the subscribers and groups of a filter; the list for them and the indexes |
 //! | `connections` | the connected sessions of each node |
 //! | `streams`, `connectors` | the definitions of the streams; the connectors and their claims |
+//! | `fingerprints` | what each node's plugin files say |
 //! | `parts` | large commands that are not complete |
 //! | `attributes`, `reason`, `subscription` | the compact parts of a session |
 //! | `persistence` | which sessions have replicated queues, and since when |
@@ -39,6 +40,7 @@ mod counts;
 mod crowds;
 mod delayed;
 mod direction;
+mod fingerprints;
 mod hash;
 mod ids;
 mod limits;
@@ -58,6 +60,7 @@ mod share_groups;
 mod shared;
 mod snapshot;
 mod snapshot_format;
+mod snapshot_rows;
 mod sorted;
 mod streams;
 mod subscribers;
@@ -152,6 +155,7 @@ pub struct Table {
     /// The nodes that have ended their last life themselves, and so have reported its connections. Not in snapshots: it
     /// changes only the list of clients in an event.
     stopped: BTreeSet<NodeId>,
+    fingerprints: BTreeMap<NodeId, Arc<raftmq_proto::v1::Fingerprints>>,
     sessions: sessions::Sessions,
     subscribers: subscribers::Subscribers,
     retained: retained::Retained,

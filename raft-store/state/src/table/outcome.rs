@@ -54,6 +54,8 @@ pub enum Outcome {
     Released,
     /// The session has no will any more.
     WillDropped,
+    /// The table has stored the report of a node.
+    Recorded,
     /// The session has ended.
     Ended(Box<Ended>),
     /// The retained message is set or deleted.

@@ -46,6 +46,7 @@ impl Table {
             Arc::make_mut(&mut self.streams).version = Epoch::last_of(recovery.index).0;
         }
         self.nodes.clear();
+        self.fingerprints.clear();
         self.removed.extend(old.into_iter().filter(|id| *id != 0));
         self.removed.remove(&recovery.raft_id);
         let sessions = self.sessions_from(None);

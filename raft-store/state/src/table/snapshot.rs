@@ -19,26 +19,23 @@ use raftmq_proto::v1::{
 use raftmq_proto::versions::WITH_ACCOUNTS;
 
 use super::{
-    DelayedMessage, Drain, Epoch, NodeEntry, NodeId, Outgoing, QueuesFormed, Session, SessionId,
-    Table,
+    DelayedMessage, Drain, Epoch, NodeEntry, NodeId, Outgoing, QueuesFormed, Session, Table,
     accounts::Accounts,
-    attributes::Attributes,
     bans::Bans,
     connectors::Connectors,
     outbox::Outbox,
     parts::Parts,
-    sessions::{FrozenSessions, SessionLoader, SessionWill, Sessions},
+    sessions::{FrozenSessions, SessionLoader},
     snapshot_format::{
-        self, FORMAT_VERSION, WITHOUT_ACCOUNTS, WITHOUT_CONNECTORS, WITHOUT_STREAMS, read_section,
-        section,
+        self, FORMAT_VERSION, WITHOUT_ACCOUNTS, WITHOUT_CONNECTORS, WITHOUT_FINGERPRINTS,
+        WITHOUT_STREAMS, read_section, section,
     },
+    snapshot_rows::{session_of, stored_node, stored_session, stored_subscriptions},
     streams::Streams,
 };
 use crate::collections::{Chunked, Paged};
 
 const FIRST_FORMAT_WITH_OUTBOX: u32 = 3;
-/// Subscriptions in one record.
-const SUBSCRIPTIONS_PER_RECORD: usize = 256;
 
 mod kind {
     pub const END: u8 = 0;
@@ -54,6 +51,7 @@ mod kind {
     pub const ACCOUNTS: u8 = 14;
     pub const STREAMS: u8 = 15;
     pub const CONNECTORS: u8 = 16;
+    pub const FINGERPRINTS: u8 = 17;
 }
 
 /// A point-in-time view of a table. It shares unchanged data with the live table.
@@ -62,6 +60,7 @@ pub struct Frozen {
     protocol_in_use: u32,
     nodes: Vec<(NodeId, NodeEntry)>,
     removed: Vec<u64>,
+    fingerprints: Vec<Arc<v1::Fingerprints>>,
     sessions: FrozenSessions,
     pub(super) retained: Paged<super::retained::Stored>,
     pub(super) bans: Arc<Bans>,
@@ -107,6 +106,7 @@ impl Table {
                 .map(|(id, entry)| (*id, entry.clone()))
                 .collect(),
             removed: self.removed.iter().copied().collect(),
+            fingerprints: self.fingerprints.values().cloned().collect(),
             sessions: self.sessions.freeze(),
             retained: self.retained.unordered().clone(),
             bans: self.bans.clone(),
@@ -137,6 +137,7 @@ impl Table {
                 kind::ACCOUNTS if version <= WITHOUT_ACCOUNTS => Some("accounts"),
                 kind::STREAMS if version <= WITHOUT_STREAMS => Some("streams"),
                 kind::CONNECTORS if version <= WITHOUT_CONNECTORS => Some("connectors"),
+                kind::FINGERPRINTS if version <= WITHOUT_FINGERPRINTS => Some("fingerprints"),
                 _ => None,
             };
             if let Some(part) = lacking {
@@ -216,6 +217,9 @@ impl Table {
                 let stored = v1::TableConnector::decode(record).map_err(damaged)?;
                 let restored = Arc::make_mut(&mut self.connectors).restore(stored);
                 restored.map_err(|why| RestoreError::Record(format!("a connector: {why}")))?;
+            }
+            kind::FINGERPRINTS => {
+                self.set_fingerprints(v1::Fingerprints::decode(record).map_err(damaged)?);
             }
             other => return Err(RestoreError::Record(format!("unknown section {other}"))),
         }
@@ -335,6 +339,9 @@ impl Frozen {
         for connector in self.connectors() {
             visit(kind::CONNECTORS, &connector.encode_to_vec());
         }
+        for report in &self.fingerprints {
+            visit(kind::FINGERPRINTS, &report.encode_to_vec());
+        }
         for part in self.parts() {
             visit(kind::PARTS, &part.encode_to_vec());
         }
@@ -350,7 +357,8 @@ impl Frozen {
     /// Any error from `out`.
     pub fn write_to(&self, out: &mut impl Write) -> io::Result<()> {
         let format = match self.protocol_in_use >= WITH_ACCOUNTS || self.accounts.version() != 0 {
-            _ if self.connectors.version != 0 => FORMAT_VERSION,
+            _ if !self.fingerprints.is_empty() => FORMAT_VERSION,
+            _ if self.connectors.version != 0 => WITHOUT_FINGERPRINTS,
             _ if self.streams.version != 0 => WITHOUT_CONNECTORS,
             true => WITHOUT_STREAMS,
             false => WITHOUT_ACCOUNTS,
@@ -384,6 +392,10 @@ impl Frozen {
         if format > WITHOUT_CONNECTORS {
             section(out, kind::CONNECTORS, self.connectors().cloned())?;
         }
+        if format > WITHOUT_FINGERPRINTS {
+            let reports = self.fingerprints.iter().map(|report| (**report).clone());
+            section(out, kind::FINGERPRINTS, reports)?;
+        }
         section(out, kind::END, std::iter::empty::<TableHead>())
     }
 }
@@ -392,94 +404,4 @@ pub(super) fn in_order<K: Ord, T>(all: &Paged<(K, Arc<T>)>) -> impl Iterator<Ite
     let mut all = Vec::from_iter(all.iter());
     all.sort_unstable_by(|one, other| one.0.cmp(&other.0));
     all.into_iter().map(|(_, value)| &**value)
-}
-
-fn stored_node((id, entry): &(NodeId, NodeEntry)) -> TableNode {
-    TableNode {
-        node_id: id.0,
-        incarnation: entry.incarnation,
-        is_up: entry.is_up,
-        name: entry.name.to_string(),
-        rpc_address: entry.rpc_address.to_string(),
-        version: entry.version.to_string(),
-        since_ms: entry.since_ms,
-        last_seq: entry.last_seq,
-        drain: entry.drain.map(|drain| v1::Drain {
-            clients_per_second: drain.clients_per_second,
-            since_ms: drain.since_ms,
-        }),
-        server_reference: entry.server_reference.to_string(),
-        raft_id: entry.raft_id,
-    }
-}
-
-fn stored_session(session: &Session) -> TableSession {
-    TableSession {
-        client_id: session.client_id.to_string(),
-        node_id: session.node.0,
-        epoch: session.epoch.0,
-        connected: session.connected,
-        clean_start: session.clean_start,
-        session_present: session.session_present,
-        expiry_seconds: session.expiry_seconds,
-        created_at_ms: session.created_at_ms,
-        disconnected_at_ms: session.disconnected_at_ms,
-        disconnected_reason: session.disconnected_reason.to_string(),
-        attributes: Some(session.attributes()),
-        will: session.will().cloned(),
-        will_due_ms: session.will_due_ms(),
-        in_memory: session.in_memory,
-        id: session.id.0,
-        is_persistent: session.is_persistent,
-        is_restored: session.is_restored,
-        is_unchecked: session.is_unchecked,
-    }
-}
-
-fn session_of(stored: TableSession, sessions: &mut Sessions) -> Session {
-    let due_ms = stored.will_due_ms;
-    let will = |will| Box::new(SessionWill { will, due_ms });
-    let (id, is_persistent) = match stored.id {
-        // Formats 1 and 2 are older than `FormQueues`: see `persistence`.
-        0 => (stored.epoch, stored.expiry_seconds > 0),
-        id => (id, stored.is_persistent),
-    };
-    Session {
-        id: SessionId(id),
-        is_restored: stored.is_restored,
-        is_unchecked: stored.is_unchecked,
-        is_persistent,
-        client_id: stored.client_id.into(),
-        node: NodeId(stored.node_id),
-        epoch: Epoch(stored.epoch),
-        connected: stored.connected,
-        clean_start: stored.clean_start,
-        session_present: stored.session_present,
-        expiry_seconds: stored.expiry_seconds,
-        in_memory: stored.in_memory,
-        created_at_ms: stored.created_at_ms,
-        disconnected_at_ms: stored.disconnected_at_ms,
-        disconnected_reason: sessions.reasons.of(&stored.disconnected_reason),
-        attributes: Attributes::new(&stored.attributes.unwrap_or_default(), &mut sessions.kinds),
-        will: stored.will.map(will),
-        subscriptions: Default::default(),
-    }
-}
-
-pub(super) fn stored_subscriptions(session: &Session) -> impl Iterator<Item = TableSubscriptions> {
-    let mut all = session.subscriptions.iter().map(|s| v1::Subscription {
-        filter: s.filter.to_string(),
-        share: s.share().map(|share| share.to_string()).unwrap_or_default(),
-        options: u32::from(s.options),
-        id: s.id,
-        limit: s.limit(),
-    });
-    let records = session
-        .subscriptions
-        .len()
-        .div_ceil(SUBSCRIPTIONS_PER_RECORD);
-    (0..records).map(move |_| TableSubscriptions {
-        client_id: session.client_id.to_string(),
-        subscriptions: all.by_ref().take(SUBSCRIPTIONS_PER_RECORD).collect(),
-    })
 }

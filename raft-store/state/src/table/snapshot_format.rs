@@ -6,7 +6,9 @@ use super::{RestoreError, Table};
 
 const MAGIC: &[u8; 8] = b"RAFTMQTB";
 /// The newest format.
-pub(super) const FORMAT_VERSION: u32 = 6;
+pub(super) const FORMAT_VERSION: u32 = 7;
+/// The format of a table without anything of protocol version 16.
+pub(super) const WITHOUT_FINGERPRINTS: u32 = 6;
 /// The format of a table that never had a connector.
 pub(super) const WITHOUT_CONNECTORS: u32 = 5;
 /// The format of a table that never had a stream.

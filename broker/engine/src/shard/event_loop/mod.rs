@@ -7,6 +7,7 @@
 //! | `inbox` | the same for links and queues, which do not know the shard |
 //! | `visit` | other threads deliver messages while the shard is not running |
 //! | `timers` | keep alive, leases, paused input and other periodic work |
+//! | `files` | reports and compares the fingerprints of the plugins' files |
 //! | `lease` | holds back all output while the node has no lease |
 //! | `table_events` | the table reports that a session was taken over, expired or was disconnected |
 //! | `queue_events` | records of the replicated queues were applied or lost |
@@ -15,6 +16,7 @@
 //! | `decisions` | the table has decided on the shard's own commands |
 
 pub(super) mod decisions;
+mod files;
 mod flusher;
 mod inbox;
 mod lease;

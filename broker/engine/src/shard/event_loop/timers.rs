@@ -65,6 +65,7 @@ pub(in crate::shard) struct Timers {
     lease_lost_at: Option<Instant>,
     /// Sessions whose keep alive may expire before the next patrol.
     near_timeout: Vec<SessionKey>,
+    pub(super) files: super::files::FileWatch,
 }
 
 impl Timers {
@@ -112,6 +113,7 @@ impl Shard {
     pub(in crate::shard) fn timer_tick(&mut self) {
         self.clock.tick();
         self.follow_lease();
+        self.watch_files();
         match self.timers.tick(self.clock.now) {
             Due::Nothing => {}
             Due::Patrol => self.patrol(),

@@ -14,7 +14,7 @@ use raftmq_mqtt::{
     publication::{Origin, Publication},
     topic::FilterTree,
 };
-use raftmq_plugin_api::{MessageStorage, StorageCounts};
+use raftmq_plugin_api::{Agreement, Fingerprint, MessageStorage, StorageCounts};
 use raftmq_proto::v1;
 use raftmq_store::{
     Batch, ReadLimits, StoredEntry, StreamReadError,
@@ -158,17 +158,23 @@ impl Engine {
             ..Default::default()
         });
         limit(&mut stream);
-        // Each node sets its limits only once. Nodes with different files would change them for ever.
+        // Each node sets its limits only once, so an operator's later change of the stream stays.
         let is_defined = self.streaming.storage.0.lock().await.defined == Some(settings);
-        match known {
+        let agreement = self.agreement(Fingerprint::MESSAGE_STORAGE, Some(settings.fingerprint()));
+        let has_own_limits = match known {
             None => match self.streams().add(stream).await {
-                Ok(_) | Err(StreamError::Exists(_)) => {}
+                Ok(_) => true,
+                Err(StreamError::Exists(_)) => false,
                 Err(error) => return Err(error),
             },
-            Some(known) if known == stream || is_defined => {}
-            Some(_) => _ = self.streams().change(STREAM_NAME, limit).await?,
-        }
-        self.streaming.storage.0.lock().await.defined = Some(settings);
+            Some(_) if agreement != Agreement::Majority => false,
+            Some(known) if known == stream || is_defined => true,
+            Some(_) => {
+                self.streams().change(STREAM_NAME, limit).await?;
+                true
+            }
+        };
+        self.streaming.storage.0.lock().await.defined = has_own_limits.then_some(settings);
         if let Some((stream, _)) = self.storage_stream() {
             let indexed = self.index_storage(stream, settings).await;
             indexed.map_err(|error| StreamError::Unavailable(error.to_string()))?;

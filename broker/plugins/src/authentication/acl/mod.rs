@@ -28,8 +28,8 @@ mod tests;
 
 use raftmq_config::Compatibility;
 use raftmq_plugin_api::{
-    AccessDigest, AccessRules, Action, Extensions, IgnoredSettings, Permission, Plugin, Prepared,
-    Rule, RuleIndex, Subject, TopicPattern, Unmatched, file,
+    AccessDigest, AccessRules, Action, Extensions, Fingerprint, IgnoredSettings, Permission,
+    Plugin, Prepared, Rule, RuleIndex, Subject, TopicPattern, Unmatched, file,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -277,5 +277,10 @@ impl Prepared for PreparedRules {
 
     fn extend(&self, extensions: &mut Extensions) {
         extensions.access = Some(self.rules.clone());
+        let denies_unmatched = self.rules.unmatched == Unmatched::Denied;
+        let fingerprint = Fingerprint::of(&format!("{} {denies_unmatched}", self.config["rules"]));
+        extensions
+            .fingerprints
+            .insert(Fingerprint::ACCESS_RULES.into(), fingerprint);
     }
 }

@@ -206,6 +206,7 @@ impl Run<'_> {
             self.end_more_connections(node, at_ms, &mut Slice::unlimited());
         }
         self.table.stopped.remove(&node);
+        self.table.fingerprints.remove(&NodeId(op.node_id));
         self.table.nodes.remove(&node);
         self.applied.changed.everything = true;
         Outcome::NodeForgotten
