@@ -128,12 +128,15 @@ pub const VERSIONS: [Version; 16] = [
         number: 16,
         since: "0.4.0",
         changes: "a query for clients can name the sessions to examine; \
-                  the table has the fingerprints of each node's plugin files",
+                  the table has the fingerprints of each node's plugin files; \
+                  a withdrawn right suspends subscriptions and wills, and the queues withhold its messages",
     },
 ];
 
 /// The version from which the table has the fingerprints of the plugins' files.
 pub const WITH_FINGERPRINTS: u32 = 16;
+/// The version from which a withdrawn right suspends instead of deleting.
+pub const WITH_SUSPENSION: u32 = 16;
 /// The version from which the table and the queues do large work in slices.
 pub const WITH_SLICES: u32 = 12;
 /// The version from which a worker reports the jobs that the stream has dropped before it could read them.
@@ -200,6 +203,7 @@ pub fn needed_for(op: &v1::Op) -> u32 {
         Some(v1::op::Kind::Restore(_)) => FIRST_WITH_RESTORE,
         Some(v1::op::Kind::DeleteDelayed(_)) => WITH_BUDGETS,
         Some(v1::op::Kind::Fingerprints(_)) => WITH_FINGERPRINTS,
+        Some(v1::op::Kind::Suspend(_)) => WITH_SUSPENSION,
         Some(v1::op::Kind::DropWill(_)) => WITH_USER_GUARDS,
         Some(v1::op::Kind::ClaimSession(op)) if op.user_guard.is_some() => WITH_USER_GUARDS,
         _ => 0,

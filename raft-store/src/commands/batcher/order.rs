@@ -11,6 +11,7 @@ pub fn client_of(op: &Op) -> Option<&str> {
         Kind::ClaimSession(op) => &op.client_id,
         Kind::ReleaseSession(op) => &op.client_id,
         Kind::EndSession(op) => &op.client_id,
+        Kind::Suspend(op) => &op.client_id,
         Kind::DropWill(op) => &op.client_id,
         Kind::Subscribe(op) => &op.client_id,
         Kind::Unsubscribe(op) => &op.client_id,

@@ -141,6 +141,13 @@ impl Queues {
             Record::Room { room, at_ms } => self.set_room(room, at_ms, effects),
             Record::Expired { claim, numbers } => self.expire(claim, numbers, effects),
             Record::Denied { claim, numbers } => self.deny(claim, numbers, effects),
+            Record::Withheld {
+                claim,
+                until_ms,
+                numbers,
+            } => self.withhold(claim, until_ms, numbers, effects),
+            Record::Reinstated { claim, sent_upto } => self.reinstate(claim, sent_upto, effects),
+            Record::Lapsed { session, at_ms } => self.lapse(session, at_ms, effects),
             Record::Quota { session, quota } => self.set_quota(session, quota, effects),
             Record::Stream(record) => self.apply_to_streams(record, effects)?,
             Record::Moved {
@@ -238,6 +245,7 @@ impl Queues {
     /// Messages of share groups go to other members, except QoS 2 messages that the client may have [MQTT-4.8.2-5].
     fn end(&mut self, session: SessionId, effects: &mut dyn Effects) {
         self.streams.end_session(session);
+        self.shrink_withheld(session, u64::MAX, Loss::Purged, effects);
         let Some(mut queue) = self.sessions.remove(&session) else {
             return;
         };

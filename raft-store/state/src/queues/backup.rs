@@ -53,7 +53,15 @@ impl Queues {
             0
         };
         let mut at_ms = 0;
-        let all = queue.after(0).enumerate().map(move |(at, delivery)| {
+        // Withheld deliveries are older than the unsent ones. The rules of the importing cluster judge them anew.
+        let begun = reach.max(queue.begun());
+        let withheld = queue.withheld().map(|withheld| &withheld.delivery);
+        let all = queue
+            .after(0)
+            .take(begun)
+            .chain(withheld)
+            .chain(queue.after(0).skip(begun));
+        let all = all.enumerate().map(move |(at, delivery)| {
             let message = self.message(delivery);
             // The import sorts by time, and the clocks of nodes differ.
             at_ms = message.at_ms.max(at_ms);

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use super::Delivery;
 use super::fed::FedPart;
+use super::{Delivery, Withheld};
 use crate::collections::{Chunked, unshared};
 
 /// The deliveries of a queue, and the QoS 2 packet identifiers of its client.
@@ -18,6 +18,8 @@ pub(super) struct Content {
     pub unreleased: BTreeSet<u16>,
     /// `None` until the first delivery from a stream.
     pub fed: Option<Box<FedPart>>,
+    /// Never an empty list. `bytes` includes these.
+    pub withheld: Option<Box<Chunked<Withheld>>>,
 }
 
 static NOTHING: Content = Content {
@@ -26,6 +28,7 @@ static NOTHING: Content = Content {
     bytes: 0,
     unreleased: BTreeSet::new(),
     fed: None,
+    withheld: None,
 };
 
 /// [`Content`] that is allocated by its first change. A clone shares it until it changes.
@@ -51,7 +54,11 @@ impl Held {
     /// Frees all memory that the content does not need.
     pub fn trim(&mut self) {
         let head = self.deliveries.head();
-        if head.is_empty() && self.unreleased.is_empty() && self.fed.is_none() {
+        if head.is_empty()
+            && self.unreleased.is_empty()
+            && self.fed.is_none()
+            && self.withheld.is_none()
+        {
             self.0 = None;
         } else if head.capacity() > head.len() {
             self.change().deliveries.shrink_head_to(0);

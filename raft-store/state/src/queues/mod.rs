@@ -12,6 +12,7 @@
 //! | `room` | the memory of all queues together |
 //! | `quota` | the memory of the queues of one user |
 //! | `removal` | records that take waiting deliveries out of a queue |
+//! | `withheld` | deliveries that wait for a withdrawn right |
 //! | `queue`, `limits` | one session: its claim, its limit, and the deliveries that its client may have seen |
 //! | [`streams`], `fed` | sequence numbers, segments and readers; the deliveries that a queue has from streams |
 //! | `fed_room`, `fed_frames`, `loans` | the memory for those deliveries; sharing their messages; giving them back |
@@ -53,6 +54,7 @@ pub mod streams;
 mod target;
 #[cfg(test)]
 mod tests;
+mod withheld;
 
 use std::collections::BTreeMap;
 
@@ -82,6 +84,7 @@ pub use self::source::Source;
 pub use self::streams::StreamRecord;
 use self::streams::{StreamId, Streams};
 pub use self::target::{Options, Path, Target};
+pub use self::withheld::Withheld;
 use crate::collections::Chunked;
 pub use crate::table::SessionId;
 
@@ -101,6 +104,7 @@ pub struct Queues {
     /// The highest epoch under which each client has published.
     publishers: Recent<u64>,
     sums: Sums,
+    withheld_count: usize,
     id_space: IdSpace,
     /// `None` until the first [`Record::Room`].
     pressure: Option<Pressure>,

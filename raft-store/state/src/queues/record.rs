@@ -84,6 +84,21 @@ pub enum Record<'a> {
         claim: Claim,
         numbers: &'a [[u8; 8]],
     },
+    /// Access rules deny these deliveries, numbered as in `Expired`, so they wait beside the queue until `until_ms`. The
+    /// proposer names no QoS 0 or 2 message that the present connection has sent. Protocol version 16.
+    Withheld {
+        claim: Claim,
+        until_ms: u64,
+        numbers: &'a [[u8; 8]],
+    },
+    /// All withheld deliveries return to the queue. The connection has read up to the number `sent_upto`, and reads no
+    /// further until it has applied this record; `None`: the proposer serves no connection. Protocol version 16.
+    Reinstated {
+        claim: Claim,
+        sent_upto: Option<u64>,
+    },
+    /// The first withheld deliveries end, if their grace time is over at `at_ms`. Protocol version 16.
+    Lapsed { session: SessionId, at_ms: u64 },
     /// Unsent jobs of share groups go to other members. `moves` has ascending numbers in little endian, each followed
     /// by one encoded target. Protocol version 7.
     Moved {
@@ -143,6 +158,9 @@ const QUOTA: u8 = 16;
 const STREAM: u8 = 17;
 const DISTRIBUTED: u8 = 18;
 const STRUCK: u8 = 19;
+const WITHHELD: u8 = 20;
+const REINSTATED: u8 = 21;
+const LAPSED: u8 = 22;
 
 /// The encoding of an unknown `sent_upto`.
 const UNKNOWN: u64 = u64::MAX;
@@ -242,6 +260,26 @@ impl<'a> Record<'a> {
                 put_u64(out, at_ms);
                 put_bytes(out, moves);
             }
+            Record::Withheld {
+                claim,
+                until_ms,
+                numbers,
+            } => {
+                out.push(WITHHELD);
+                claim.append_to(out);
+                put_u64(out, until_ms);
+                put_bytes(out, numbers.as_flattened());
+            }
+            Record::Reinstated { claim, sent_upto } => {
+                out.push(REINSTATED);
+                claim.append_to(out);
+                put_u64(out, sent_upto.unwrap_or(UNKNOWN));
+            }
+            Record::Lapsed { session, at_ms } => {
+                out.push(LAPSED);
+                put_u64(out, session.0);
+                put_u64(out, at_ms);
+            }
             Record::Quota { session, quota } => {
                 out.push(QUOTA);
                 put_u64(out, session.0);
@@ -325,6 +363,19 @@ impl<'a> Record<'a> {
             DENIED => Record::Denied {
                 claim: Claim::read(from)?,
                 numbers: from.packed()?,
+            },
+            WITHHELD => Record::Withheld {
+                claim: Claim::read(from)?,
+                until_ms: from.u64()?,
+                numbers: from.packed()?,
+            },
+            REINSTATED => Record::Reinstated {
+                claim: Claim::read(from)?,
+                sent_upto: Some(from.u64()?).filter(|number| *number != UNKNOWN),
+            },
+            LAPSED => Record::Lapsed {
+                session: SessionId(from.u64()?),
+                at_ms: from.u64()?,
             },
             MOVED => Record::Moved {
                 claim: Claim::read(from)?,

@@ -319,10 +319,14 @@ impl Queues {
         loss: Loss,
         effects: &mut dyn Effects,
     ) -> Option<u64> {
-        let positions = self.queue(session)?.victims(bytes, &self.messages);
+        let freed = self.shrink_withheld(session, bytes, loss, effects);
+        if freed >= bytes.max(1) {
+            return self.queue(session).map(Queue::bytes);
+        }
+        let positions = self.queue(session)?.victims(bytes - freed, &self.messages);
         self.remove(session, &positions, Some(loss), effects);
         self.queue(session)
-            .filter(|_| !positions.is_empty())
+            .filter(|_| freed > 0 || !positions.is_empty())
             .map(Queue::bytes)
     }
 }

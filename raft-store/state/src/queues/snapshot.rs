@@ -20,11 +20,13 @@ use super::recent::GENERATION_MAX;
 use super::room::Pressure;
 use super::{
     Claim, Delivery, DropPolicy, Growth, IdSpace, Options, Owner, Queue, Queues, Quota, SessionId,
-    Stage,
+    Stage, Withheld,
 };
 
 /// The version of the records and of the snapshot.
-pub const QUEUES_FORMAT: u16 = 8;
+pub const QUEUES_FORMAT: u16 = 9;
+/// The format of a state without anything of protocol version 16.
+const WITHOUT_WITHHELD: u16 = 8;
 /// The format of a state without anything of protocol version 15. Nodes of
 /// version 14 read and hash only this one and lower ones.
 const WITHOUT_OFFSETS: u16 = 7;
@@ -58,6 +60,7 @@ const WAITING: u8 = 13;
 const LOANS: u8 = 14;
 /// A message with the frame of an earlier one.
 const MESSAGE_AGAIN: u8 = 15;
+const WITHHELD: u8 = 16;
 
 fn is_known(format: u16) -> bool {
     (WITHOUT_PUBLISHERS..=QUEUES_FORMAT).contains(&format)
@@ -76,8 +79,10 @@ impl Queues {
     fn oldest_format(&self) -> u16 {
         let streams = &self.streams;
         let states_growth = |(_, queue): (_, &Queue)| queue.limits().growth != Growth::Unstated;
-        if streams.is_budgeted || streams.has_offsets() || streams.has_delivery_limits() {
+        if self.withheld_count > 0 {
             QUEUES_FORMAT
+        } else if streams.is_budgeted || streams.has_offsets() || streams.has_delivery_limits() {
+            WITHOUT_WITHHELD
         } else if self.broadcasts.is_used() {
             WITHOUT_OFFSETS
         } else if streams.has_connectors() {
@@ -155,6 +160,15 @@ impl Queues {
             queue
                 .after(0)
                 .try_for_each(|delivery| writer.delivery(self, delivery))?;
+            for Withheld { delivery, until_ms } in queue.withheld() {
+                let position = writer.message(self, delivery)?;
+                writer.item(WITHHELD, |out| {
+                    out.extend_from_slice(&position.to_le_bytes());
+                    delivery.options().append_to(out);
+                    put_u64(out, delivery.number);
+                    put_u64(out, *until_ms);
+                })?;
+            }
         }
         writer.item(END, |_| {})
     }
@@ -365,6 +379,7 @@ impl Loader {
                 let delivery = self.state.messages.delivery(slot, Options::default());
                 self.state.broadcasts.push(Waiting::read(delivery, from)?);
             }
+            WITHHELD => self.withheld(from)?,
             DELIVERY => self.delivery(DELIVERY, from)?,
             FED_DELIVERY if self.last.is_some() => self.delivery(FED_DELIVERY, from)?,
             _ => return Err(Malformed),
@@ -430,6 +445,17 @@ impl Loader {
             Some((_, queue)) => queue.restore(delivery, &self.state.messages),
             None => self.state.orphans.push_back(delivery),
         }
+        Ok(())
+    }
+
+    fn withheld(&mut self, from: &mut Fields<'_>) -> Result<(), Malformed> {
+        let (_, queue) = self.last.as_mut().ok_or(Malformed)?;
+        let slot = *self.slots.get(from.u32()? as usize).ok_or(Malformed)?;
+        let mut delivery = self.state.messages.delivery(slot, Options::read(from)?);
+        delivery.number = from.u64()?;
+        let until_ms = from.u64()?;
+        queue.push_withheld(Withheld { delivery, until_ms }, &self.state.messages);
+        self.state.withheld_count += 1;
         Ok(())
     }
 

@@ -12,6 +12,7 @@ mod restore;
 mod retained;
 mod streams;
 mod subscriptions;
+mod suspensions;
 mod users;
 mod wills;
 
@@ -131,6 +132,7 @@ impl Run<'_> {
             Some(Kind::DropWill(op)) => self.drop_will(op),
             Some(Kind::Subscribe(op)) => self.subscribe(op),
             Some(Kind::Unsubscribe(op)) => self.unsubscribe(op),
+            Some(Kind::Suspend(op)) => self.suspend(op),
             Some(Kind::SetRetained(op)) => self.set_retained(op),
             Some(Kind::NodeUp(op)) => self.node_up(op),
             Some(Kind::NodeDown(op)) => self.node_down(proposer, op),
@@ -262,6 +264,7 @@ impl Run<'_> {
             self.publish_will(&will, (previous.node, previous.epoch), op.now_ms);
         }
         if !ends {
+            self.end_suspended_will(client_id);
             self.move_routes(client_id, previous.node, node);
         }
     }
@@ -373,6 +376,7 @@ impl Run<'_> {
     /// Handles the end of a connection: the session ends or goes offline.
     /// [MQTT-3.1.2-8], [MQTT-3.1.2-10], [MQTT-3.1.2-23], 3.1.1 [MQTT-3.1.2-12]
     fn go_offline(&mut self, client_id: &str, now_ms: u64, reason: &str, end: EndReason) {
+        self.end_suspended_will(client_id);
         let Some(session) = self.table.sessions.get(client_id) else {
             return;
         };
@@ -426,6 +430,7 @@ impl Run<'_> {
         let Some(session) = self.table.sessions.remove(client_id) else {
             return;
         };
+        self.table.take_suspension(client_id);
         for subscription in &session.subscriptions {
             self.table.subscribers.remove(subscription.route(&session));
             let filter = subscription.filter.clone();

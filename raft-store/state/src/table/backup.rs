@@ -3,9 +3,9 @@
 use raftmq_proto::v1::{self, backup_stream::Part};
 use raftmq_proto::v1::{BackupSession, ClientAttributes, Message, backup_item::Kind};
 
-use super::Frozen;
 use super::snapshot::in_order;
 use super::snapshot_rows::stored_subscriptions;
+use super::{Frozen, Suspension};
 use crate::queues::Queues;
 use crate::streams::{Reader, ReaderKey, Stream};
 
@@ -61,6 +61,9 @@ impl Frozen {
         });
         let persistent = self.sessions_in_order().filter(|s| s.is_persistent);
         let sessions = persistent.flat_map(move |session| {
+            // The rules of the importing cluster judge the suspended subscriptions anew.
+            let suspension = self.suspensions.get(&session.client_id);
+            let suspended = suspension.into_iter().flat_map(Suspension::subscriptions);
             let saved = BackupSession {
                 client_id: session.client_id.to_string(),
                 expiry_seconds: session.expiry_seconds,
@@ -78,6 +81,7 @@ impl Frozen {
                 }),
                 subscriptions: stored_subscriptions(session)
                     .flat_map(|part| part.subscriptions)
+                    .chain(suspended.cloned())
                     .collect(),
             };
             let parts = queues.backup(session.id, &session.client_id);

@@ -107,7 +107,10 @@ pub(super) fn of_session(session: &Session) -> u64 {
 impl Table {
     /// The memory of all items.
     pub fn bytes(&self) -> u64 {
-        let clients = self.sessions.bytes() + self.subscribers.bytes() + self.bans.bytes();
+        let clients = self.sessions.bytes()
+            + self.subscribers.bytes()
+            + self.suspensions.bytes
+            + self.bans.bytes();
         let messages = self.retained.bytes() + self.delayed.bytes() + self.outbox.bytes();
         clients + messages + self.accounts.bytes() + self.streams.bytes + self.connectors.bytes
     }

@@ -10,6 +10,7 @@
 //! | `connections` | the connected sessions of each node |
 //! | `streams`, `connectors` | the definitions of the streams; the connectors and their claims |
 //! | `fingerprints` | what each node's plugin files say |
+//! | `suspensions` | subscriptions and wills that access rules deny at present |
 //! | `parts` | large commands that are not complete |
 //! | `attributes`, `reason`, `subscription` | the compact parts of a session |
 //! | `persistence` | which sessions have replicated queues, and since when |
@@ -65,6 +66,7 @@ mod sorted;
 mod streams;
 mod subscribers;
 mod subscription;
+mod suspensions;
 mod targets;
 mod user_sessions;
 mod wills;
@@ -101,6 +103,7 @@ pub use shared::{Newest, NodeLife, Overflowed, SharedTable, TableGuard};
 pub use snapshot::{Frozen, RestoreError};
 pub use sorted::Sorted;
 pub use subscription::{Subscription, Terms};
+pub use suspensions::Suspension;
 pub use wills::{ChosenMember, DueWill};
 
 /// A node as the table knows it.
@@ -158,6 +161,8 @@ pub struct Table {
     fingerprints: BTreeMap<NodeId, Arc<raftmq_proto::v1::Fingerprints>>,
     sessions: sessions::Sessions,
     subscribers: subscribers::Subscribers,
+    /// Shared with frozen tables until it is changed.
+    suspensions: Arc<suspensions::Suspensions>,
     retained: retained::Retained,
     /// Shared with frozen tables until it is changed.
     bans: Arc<bans::Bans>,

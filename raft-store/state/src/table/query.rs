@@ -353,6 +353,7 @@ impl Table {
             self.sessions.first_due_ms(),
             self.retained.first_due_ms(),
             self.bans.first_due_ms(),
+            self.suspensions.first_due().map(|(due_ms, _)| *due_ms),
             self.accounts.first_old_password().map(|(at_ms, _)| at_ms),
             self.delayed.first_due_ms(),
         ]

@@ -32,6 +32,7 @@ use super::{
     },
     snapshot_rows::{session_of, stored_node, stored_session, stored_subscriptions},
     streams::Streams,
+    suspensions::Suspensions,
 };
 use crate::collections::{Chunked, Paged};
 
@@ -52,6 +53,7 @@ mod kind {
     pub const STREAMS: u8 = 15;
     pub const CONNECTORS: u8 = 16;
     pub const FINGERPRINTS: u8 = 17;
+    pub const SUSPENSIONS: u8 = 18;
 }
 
 /// A point-in-time view of a table. It shares unchanged data with the live table.
@@ -62,6 +64,7 @@ pub struct Frozen {
     removed: Vec<u64>,
     fingerprints: Vec<Arc<v1::Fingerprints>>,
     sessions: FrozenSessions,
+    pub(super) suspensions: Arc<Suspensions>,
     pub(super) retained: Paged<super::retained::Stored>,
     pub(super) bans: Arc<Bans>,
     pub(super) accounts: Accounts,
@@ -108,6 +111,7 @@ impl Table {
             removed: self.removed.iter().copied().collect(),
             fingerprints: self.fingerprints.values().cloned().collect(),
             sessions: self.sessions.freeze(),
+            suspensions: self.suspensions.clone(),
             retained: self.retained.unordered().clone(),
             bans: self.bans.clone(),
             accounts: self.accounts.clone(),
@@ -220,6 +224,9 @@ impl Table {
             }
             kind::FINGERPRINTS => {
                 self.set_fingerprints(v1::Fingerprints::decode(record).map_err(damaged)?);
+            }
+            kind::SUSPENSIONS => {
+                self.restore_suspension(v1::TableSuspension::decode(record).map_err(damaged)?);
             }
             other => return Err(RestoreError::Record(format!("unknown section {other}"))),
         }
@@ -342,6 +349,9 @@ impl Frozen {
         for report in &self.fingerprints {
             visit(kind::FINGERPRINTS, &report.encode_to_vec());
         }
+        for suspension in self.suspensions.stored() {
+            visit(kind::SUSPENSIONS, &suspension.encode_to_vec());
+        }
         for part in self.parts() {
             visit(kind::PARTS, &part.encode_to_vec());
         }
@@ -357,7 +367,7 @@ impl Frozen {
     /// Any error from `out`.
     pub fn write_to(&self, out: &mut impl Write) -> io::Result<()> {
         let format = match self.protocol_in_use >= WITH_ACCOUNTS || self.accounts.version() != 0 {
-            _ if !self.fingerprints.is_empty() => FORMAT_VERSION,
+            _ if !self.fingerprints.is_empty() || !self.suspensions.is_empty() => FORMAT_VERSION,
             _ if self.connectors.version != 0 => WITHOUT_FINGERPRINTS,
             _ if self.streams.version != 0 => WITHOUT_CONNECTORS,
             true => WITHOUT_STREAMS,
@@ -395,6 +405,7 @@ impl Frozen {
         if format > WITHOUT_FINGERPRINTS {
             let reports = self.fingerprints.iter().map(|report| (**report).clone());
             section(out, kind::FINGERPRINTS, reports)?;
+            section(out, kind::SUSPENSIONS, self.suspensions.stored())?;
         }
         section(out, kind::END, std::iter::empty::<TableHead>())
     }

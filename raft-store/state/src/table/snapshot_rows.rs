@@ -4,7 +4,7 @@ use raftmq_proto::v1::{self, TableNode, TableSession, TableSubscriptions};
 
 use super::attributes::Attributes;
 use super::sessions::{SessionWill, Sessions};
-use super::{Epoch, NodeEntry, NodeId, Session, SessionId};
+use super::{Epoch, NodeEntry, NodeId, Session, SessionId, Subscription};
 
 /// Subscriptions in one record.
 const SUBSCRIPTIONS_PER_RECORD: usize = 256;
@@ -82,13 +82,7 @@ pub(super) fn session_of(stored: TableSession, sessions: &mut Sessions) -> Sessi
 }
 
 pub(super) fn stored_subscriptions(session: &Session) -> impl Iterator<Item = TableSubscriptions> {
-    let mut all = session.subscriptions.iter().map(|s| v1::Subscription {
-        filter: s.filter.to_string(),
-        share: s.share().map(|share| share.to_string()).unwrap_or_default(),
-        options: u32::from(s.options),
-        id: s.id,
-        limit: s.limit(),
-    });
+    let mut all = session.subscriptions.iter().map(Subscription::stored);
     let records = session
         .subscriptions
         .len()

@@ -66,6 +66,20 @@ impl Subscription {
         })))
     }
 
+    /// The subscription as commands and snapshots have it.
+    pub(super) fn stored(&self) -> v1::Subscription {
+        v1::Subscription {
+            filter: self.filter.to_string(),
+            share: self
+                .share()
+                .map(|share| share.to_string())
+                .unwrap_or_default(),
+            options: u32::from(self.options),
+            id: self.id,
+            limit: self.limit(),
+        }
+    }
+
     fn extended(&self) -> Option<&Extended> {
         match &self.0 {
             Form::Ordinary(_) => None,

@@ -11,6 +11,7 @@ pub(super) fn check(queues: &Queues) {
     {
         let weights = queue
             .after(0)
+            .chain(queue.withheld().map(|withheld| &withheld.delivery))
             .map(|delivery| queues.messages.weight(delivery));
         assert_eq!(queue.bytes(), weights.sum::<u64>());
     }

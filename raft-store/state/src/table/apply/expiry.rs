@@ -30,6 +30,7 @@ impl Run<'_> {
         let slice = self.slice();
         self.table.retained.expire(now_ms, slice);
         self.expire_bans(now_ms);
+        self.expire_suspensions(now_ms);
         self.expire_old_passwords(epoch, now_ms);
         self.assign_due_delayed(now_ms);
         Outcome::Ticked

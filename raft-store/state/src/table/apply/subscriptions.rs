@@ -35,9 +35,18 @@ impl Run<'_> {
             self.applied.changed.filters.push(filter);
             made
         });
-        Outcome::Subscribed {
-            each: each.collect(),
-        }
+        let each = each.collect();
+        let count = session.subscription_count();
+        self.table.change_suspension(&op.client_id, |suspension| {
+            for replaced in &op.subscriptions {
+                suspension.remove(replaced);
+            }
+            // Suspended subscriptions count against the limit, but give way to new ones.
+            if op.subscriptions_max > 0 {
+                suspension.truncate((op.subscriptions_max as usize).saturating_sub(count));
+            }
+        });
+        Outcome::Subscribed { each }
     }
 
     pub(super) fn unsubscribe(&mut self, op: &v1::Unsubscribe) -> Outcome {
@@ -64,9 +73,13 @@ impl Run<'_> {
                 .push(subscription.filter.clone());
             true
         });
-        Outcome::Unsubscribed {
-            existed: existed.collect(),
-        }
+        let existed = existed.collect();
+        self.table.change_suspension(&op.client_id, |suspension| {
+            for ended in &op.subscriptions {
+                suspension.remove(ended);
+            }
+        });
+        Outcome::Unsubscribed { existed }
     }
 }
 
