@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::settings::{Config, Setting};
 
 /// Excludes secrets and machine-specific settings (addresses, directories, buffer sizes).
-const KEYS: [&str; 44] = [
+const KEYS: [&str; 45] = [
     "node.compatibility",
     "mqtt.max_packet_size",
     "mqtt.max_payload_size",
@@ -42,6 +42,7 @@ const KEYS: [&str; 44] = [
     "mqtt.allow_anonymous",
     "mqtt.require_login",
     "mqtt.bind_sessions_to_users",
+    "mqtt.revocation_grace",
     "http.max_row_limit",
     "cluster.manage_members",
     "cluster.heartbeat",

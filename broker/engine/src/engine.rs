@@ -18,7 +18,7 @@ use crate::{
 use raftmq_mqtt::budget::{Budget, Part};
 use raftmq_net::{engine_settings::EngineSettings, listener::Listener};
 use raftmq_plugin_api::ExtensionsCell;
-use raftmq_proto::versions::WITH_USER_GUARDS;
+use raftmq_proto::versions::{WITH_SUSPENSION, WITH_USER_GUARDS};
 use raftmq_store::{Lease, Store};
 use raftmq_telemetry::counters::LossReason;
 use std::{
@@ -129,6 +129,20 @@ impl Engine {
     /// Whether the cluster uses the commands and records of [`WITH_USER_GUARDS`]. Locks the table.
     pub(crate) fn guards_users(&self) -> bool {
         self.store.table().read().protocol_in_use() >= WITH_USER_GUARDS
+    }
+
+    /// When the parts of a session that are denied now end for good. `None` while a member is too old to keep them.
+    pub(crate) fn end_of_grace_ms(&self) -> Option<u64> {
+        let grace_ms = self.settings.revocation_grace.as_millis() as u64;
+        self.store
+            .uses_protocol(WITH_SUSPENSION)
+            .then(|| raftmq_telemetry::clock::steady_ms() + grace_ms)
+    }
+
+    /// Whether any session has suspended subscriptions or withheld messages. Locks the queues and the table.
+    pub(crate) fn has_suspended_parts(&self) -> bool {
+        let withheld = self.store.queues().read().withheld_count();
+        withheld > 0 || self.store.table().read().suspension_count() > 0
     }
 
     /// Whether the accounts have changed since this shard last applied them to its clients.

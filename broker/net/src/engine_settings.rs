@@ -77,6 +77,8 @@ pub struct EngineSettings {
     pub requires_login: bool,
     /// See `mqtt.bind_sessions_to_users`.
     pub bind_sessions_to_users: bool,
+    /// See `mqtt.revocation_grace`.
+    pub revocation_grace: Duration,
     /// See `node.compatibility`.
     pub compatibility: Compatibility,
     /// See `mqtt.send_disconnect_at_stop`.
@@ -134,6 +136,7 @@ impl EngineSettings {
             allow_anonymous: mqtt.allow_anonymous,
             requires_login: mqtt.require_login,
             bind_sessions_to_users: mqtt.bind_sessions_to_users,
+            revocation_grace: mqtt.revocation_grace,
             disconnect_at_stop: mqtt.send_disconnect_at_stop,
             partition_grace: config.cluster.partition_grace,
             commit_delay: config.cluster.commit_delay,

@@ -1,9 +1,10 @@
 //! Searches a queue for messages that access rules deny. A search takes turns with the other tasks of its shard.
 
 use crate::{engine::Engine, scheduler, stored::publication_in};
+use raftmq_plugin_api::Extensions;
 use raftmq_store::{
     RecordsLost, Urgency,
-    queues::{Claim, Delivery, Queues, Record, Records, SessionId, Stage},
+    queues::{Claim, Delivery, Queue, Queues, Record, Records, SessionId, Stage, Withheld},
 };
 
 /// The deliveries that one step examines. The queues wait meanwhile.
@@ -56,9 +57,43 @@ pub(crate) async fn has_denied(
     }
 }
 
-/// Removes the messages on denied topics, unless the queue has a later claim. The jobs of share groups stay for the
+/// Whether the withheld deliveries of a session must return to its queue, to be judged anew: one is allowed again, or a
+/// majority has confirmed its denial, so that its grace time can begin.
+pub(crate) fn needs_reinstating(
+    engine: &Engine,
+    extensions: &Extensions,
+    session: SessionId,
+    is_denied: impl Fn(&str) -> bool,
+) -> bool {
+    let queues = engine.store.queues().read();
+    let is_agreed = engine.are_rules_agreed(&engine.store.table().read(), extensions);
+    let mut all = queues.queue(session).into_iter().flat_map(Queue::withheld);
+    let mut last_topic = None;
+    all.any(|withheld| {
+        let topic = topic_of(&queues, &withheld.delivery);
+        let is_new = std::mem::replace(&mut last_topic, topic) != topic;
+        (is_agreed && withheld.until_ms == Withheld::INDEFINITELY)
+            || (is_new && topic.is_some_and(|topic| !is_denied(topic)))
+    })
+}
+
+/// Returns the withheld deliveries of an offline session to its queue, unless the queue has a later claim.
+pub(crate) async fn reinstate(engine: &Engine, mut claim: Claim) -> Result<(), RecordsLost> {
+    let log = engine.store.queues();
+    let epoch = log.read().queue(claim.session).map_or(0, Queue::epoch);
+    claim.epoch = claim.epoch.min(epoch);
+    let mut records = Records::default();
+    records.push(&Record::Reinstated {
+        claim,
+        sent_upto: None,
+    });
+    log.proposer().propose(records, Urgency::Awaited).await?;
+    Ok(())
+}
+
+/// Withholds the messages on denied topics, unless the queue has a later claim. The jobs of share groups stay for the
 /// other members, and so do the QoS 2 messages that the client may have seen. Needs `WITH_USER_GUARDS`.
-pub(crate) async fn remove_denied(
+pub(crate) async fn withhold_denied(
     engine: &Engine,
     mut claim: Claim,
     is_denied: impl Fn(&str) -> bool,
@@ -78,7 +113,9 @@ pub(crate) async fn remove_denied(
             claim.epoch = queue.epoch();
             for (_, delivery) in queue.removable(before + 1..=u64::MAX).take(STEP_DELIVERIES) {
                 upto = delivery.number;
+                let may_be_sent_once = delivery.options().qos == 0 && queue.is_connected();
                 if delivery.options().group.is_empty()
+                    && !may_be_sent_once
                     && topic_of(&queues, delivery).is_some_and(&is_denied)
                 {
                     numbers.push(upto.to_le_bytes());
@@ -93,9 +130,14 @@ pub(crate) async fn remove_denied(
             continue;
         }
         let mut records = Records::default();
-        records.push(&Record::Denied {
-            claim,
-            numbers: &numbers,
+        let numbers = &numbers;
+        records.push(&match engine.end_of_grace_ms() {
+            Some(until_ms) => Record::Withheld {
+                claim,
+                until_ms,
+                numbers,
+            },
+            None => Record::Denied { claim, numbers },
         });
         log.proposer().propose(records, Urgency::Awaited).await?;
     }

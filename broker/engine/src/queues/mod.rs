@@ -38,7 +38,7 @@ mod stream_limits;
 mod walk;
 
 pub use broadcasts::await_broadcasts;
-pub(crate) use denied::{has_denied, remove_denied};
+pub(crate) use denied::{has_denied, needs_reinstating, reinstate, withhold_denied};
 pub use duties::Duties;
 pub use forwarding::carry_all;
 pub(crate) use forwarding::carry_places;

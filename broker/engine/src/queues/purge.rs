@@ -51,11 +51,23 @@ pub async fn purge(engine: &Engine, client_id: &str) -> Result<u64, PurgeError> 
                 (removed, upto) = (removed + 1, delivery.number);
             }
         }
-        if removed == before {
+        let mut records = Records::default();
+        if removed > before {
+            records.push(&Record::Purged { session, upto });
+        }
+        let oldest_withheld = log
+            .read()
+            .queue(session)
+            .and_then(|queue| Some(queue.withheld().next()?.delivery.number));
+        if oldest_withheld.is_some_and(|number| number <= last) {
+            records.push(&Record::Lapsed {
+                session,
+                at_ms: u64::MAX,
+            });
+        }
+        if records.is_empty() {
             return Ok(removed);
         }
-        let mut records = Records::default();
-        records.push(&Record::Purged { session, upto });
         let applied = log.proposer().propose(records, Urgency::Awaited).await;
         applied.map_err(|_| PurgeError::Unavailable)?;
     }

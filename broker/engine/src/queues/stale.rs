@@ -113,6 +113,13 @@ impl StaleSearch {
             let Some(&session) = self.pending.last() else {
                 self.walk
                     .advance(queues, &mut round.slice, |session, queue| {
+                        let oldest = queue.withheld().next();
+                        if oldest.is_some_and(|withheld| withheld.until_ms <= now_ms) {
+                            round.records.push(&Record::Lapsed {
+                                session,
+                                at_ms: now_ms,
+                            });
+                        }
                         if queue.epoch() != 0 && queue.counts().waiting > 0 {
                             self.pending.push(session);
                         }

@@ -171,7 +171,11 @@ fn lacks_subscription(queues: &Queues, table: &Table, session: SessionId, filter
         .queue(session)
         .filter(|it| has_applied(table, it.epoch()));
     let known = queue.and_then(|queue| table.session(queue.client_id()));
-    known.is_some_and(|known| known.id == session && !known.is_subscribed(filter, None))
+    known.is_some_and(|known| {
+        known.id == session
+            && !known.is_subscribed(filter, None)
+            && !table.is_suspended(&known.client_id, filter, None)
+    })
 }
 
 #[cfg(test)]

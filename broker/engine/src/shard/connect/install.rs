@@ -122,8 +122,13 @@ impl Installer<'_> {
         if let Some(entry) = sessions.get_mut(key) {
             entry.last_login = Some(login);
             role_limits::apply(entry, self.engine, self.clock.now);
-            // The caller ends the denied parts, after CONNACK.
-            entry.begin_review(self.engine, self.extensions);
+            // The caller suspends the denied parts, after CONNACK.
+            entry.begin_review(
+                key,
+                self.engine,
+                self.extensions,
+                self.claimant.deliverer.records,
+            );
         }
         self.claimant.deliverer.reporter().report_connected(
             key,

@@ -139,7 +139,7 @@ impl Newcomer<'_> {
             let mut subscriptions = session.subscriptions().iter();
             // A reader moves past the messages that its client may not read, so the owner would lose them.
             let reads_stream = |it: &Subscription| table.stream_read_by(&it.filter).is_some();
-            let gets_all = rights.judge(table, session).subscriptions.is_empty()
+            let gets_all = rights.judge(table, session).denied.is_empty()
                 && !session.subscriptions().iter().any(reads_stream)
                 && own.as_ref().is_none_or(|own| {
                     subscriptions.all(|it| own.includes(owners.as_ref(), &it.filter))

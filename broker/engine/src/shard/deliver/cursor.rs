@@ -7,6 +7,7 @@
 //!    connection reads no further until the queue knows that.
 
 use super::output_hold::OutputHold;
+use crate::engine::Engine;
 use crate::shard::{
     records::{RecordBuffer, Wait},
     sessions::{SessionEntry, SessionKey},
@@ -14,7 +15,7 @@ use crate::shard::{
 use raftmq_config::Durability;
 use raftmq_mqtt::{
     codec::{QoS, ReasonCode},
-    session::{Acknowledged, Pumped},
+    session::{Acknowledged, Pumped, Waiting},
 };
 use raftmq_store::{
     Urgency,
@@ -37,6 +38,8 @@ pub(crate) struct Cursor {
     pub(super) qos_0_upto: u64,
     /// The position of the proposal that rule 2 waits for.
     stalled_until: u64,
+    /// The position of the proposal with the last `Withheld`.
+    withheld_in: u64,
     has_completed_any: Cell<bool>,
     /// The urgency of `Done`, by the state of the queue at the last reading.
     pub(super) done_urgency: Urgency,
@@ -52,6 +55,7 @@ impl Cursor {
             unread: 0,
             qos_0_upto: 0,
             stalled_until: 0,
+            withheld_in: 0,
             has_completed_any: Cell::new(false),
             done_urgency: Urgency::Lazy,
         })
@@ -62,7 +66,7 @@ impl Cursor {
         self.has_more && self.read_upto < self.qos_0_upto
     }
 
-    pub(super) fn is_stalled(&self, records: &RecordBuffer) -> bool {
+    pub(in crate::shard) fn is_stalled(&self, records: &RecordBuffer) -> bool {
         self.stalled_until > records.applied()
     }
 
@@ -92,6 +96,46 @@ impl Cursor {
         if qos == QoS::ExactlyOnce {
             self.stall(key, records);
         }
+    }
+
+    /// Records a delivery that waits for its right until `until_ms`. Applies rule 2.
+    pub(super) fn withhold(
+        &mut self,
+        key: SessionKey,
+        delivery: &Waiting,
+        until_ms: u64,
+        records: &mut RecordBuffer,
+    ) {
+        records.push(&Record::Withheld {
+            claim: self.claim,
+            until_ms,
+            numbers: &[delivery.number().to_le_bytes()],
+        });
+        self.withheld_in = records.position();
+        if delivery.qos() == QoS::ExactlyOnce {
+            self.stall(key, records);
+        }
+    }
+
+    /// Whether the queue does not show all withheld deliveries yet.
+    pub(in crate::shard) fn is_withholding(&self, records: &RecordBuffer) -> bool {
+        self.withheld_in > records.applied()
+    }
+
+    /// Whether the session has withheld deliveries. Locks the queues.
+    pub(in crate::shard) fn has_withheld(&self, engine: &Engine, records: &RecordBuffer) -> bool {
+        let queues = engine.store.queues().read();
+        let queue = queues.queue(self.claim.session);
+        self.is_withholding(records) || queue.is_some_and(|queue| queue.withheld_count() > 0)
+    }
+
+    /// Returns the withheld deliveries to the queue. The connection reads on only afterwards, so they keep their order.
+    pub(in crate::shard) fn reinstate(&mut self, key: SessionKey, records: &mut RecordBuffer) {
+        records.push(&Record::Reinstated {
+            claim: self.claim,
+            sent_upto: Some(self.read_upto),
+        });
+        self.stall(key, records);
     }
 
     /// Records a QoS 2 delivery that PUBREL ends without its PUBLISH. Applies both rules.

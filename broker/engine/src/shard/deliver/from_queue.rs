@@ -11,6 +11,7 @@ use super::{
     set_aside::text_of,
     subscriber::unpacked,
 };
+use crate::engine::Engine;
 use crate::shard::{
     connection::state::Connection, policy::reading::Readable, records::RecordBuffer,
     sessions::SessionKey,
@@ -24,7 +25,7 @@ use raftmq_mqtt::{
 };
 use raftmq_plugin_api::{Extensions, NoticeKind};
 use raftmq_store::Urgency;
-use raftmq_store::queues::{self, Queue, Queues, Record, Stage};
+use raftmq_store::queues::{self, Queue, Queues, Record, Stage, Withheld};
 
 /// The parts of the shard that one connection needs while it reads its queue.
 struct Reading<'s> {
@@ -35,6 +36,7 @@ struct Reading<'s> {
     replay: &'s mut Option<Box<Replay>>,
     read_filter: Option<&'s Readable>,
     extensions: &'s Extensions,
+    engine: &'s Engine,
     records: &'s mut RecordBuffer,
     hold: &'s mut OutputHold,
     scratch: &'s mut Scratch,
@@ -116,6 +118,7 @@ impl Deliverer<'_> {
                 connection,
                 replay: &mut entry.replay,
                 extensions: self.extensions,
+                engine: self.engine,
                 read_filter: entry.read_filter.as_deref(),
                 records,
                 hold,
@@ -206,10 +209,34 @@ impl Reading<'_> {
         state
     }
 
-    /// Ends a begun delivery that this connection may not read. That is no loss.
+    /// Passes a delivery that the client may not read. The queue keeps it if it can be older than the denial, or if
+    /// the other nodes have other rules.
+    #[cold]
+    fn pass_denied(&mut self, waiting: &Waiting) {
+        let topic = waiting.message().publication().topic;
+        let denying = self.read_filter.filter(|filter| !filter.allows(topic));
+        let is_agreed = self
+            .engine
+            .are_rules_agreed(&self.engine.store.table().read(), self.extensions);
+        let until_ms = match denying {
+            Some(_) if !is_agreed => Some(Withheld::INDEFINITELY),
+            Some(filter) if filter.is_under_review() => self.engine.end_of_grace_ms(),
+            _ => None,
+        };
+        match until_ms {
+            Some(until_ms) => self
+                .cursor
+                .withhold(self.key, waiting, until_ms, self.records),
+            None => self
+                .cursor
+                .skip(self.key, waiting.number(), waiting.qos(), self.records),
+        }
+    }
+
+    /// Passes a begun delivery that this connection may not read. One with QoS 2 ends, because it must not come twice.
     fn withhold(&mut self, waiting: &Waiting) -> Option<InflightState> {
         if waiting.qos() != QoS::ExactlyOnce {
-            self.cursor.done(waiting.number(), self.records);
+            self.pass_denied(waiting);
             return None;
         }
         self.cursor
@@ -249,6 +276,10 @@ impl Reading<'_> {
             let Some(waiting) = self.load(delivery) else {
                 continue;
             };
+            if !self.may_read(&waiting) {
+                self.pass_denied(&waiting);
+                continue;
+            }
             if !self.is_wanted(&waiting, delivery) {
                 self.cursor.skip(self.key, number, qos, self.records);
                 continue;
@@ -319,9 +350,7 @@ impl Reading<'_> {
     }
 
     fn is_wanted(&mut self, waiting: &Waiting, delivery: &queues::Delivery) -> bool {
-        self.may_read(waiting)
-            && (!self.is_replaying()
-                || passes_replay(self.replay, waiting, delivery.options().group))
+        !self.is_replaying() || passes_replay(self.replay, waiting, delivery.options().group)
     }
 
     fn is_replaying(&self) -> bool {

@@ -1,4 +1,6 @@
 //! Reports the fingerprints of this node's plugin files, and follows those of the other nodes.
+//!
+//! A right can return while a node is down or outvoted. So the shard judges suspended sessions again after either.
 
 use crate::shard::Shard;
 
@@ -7,6 +9,8 @@ use crate::shard::Shard;
 pub(super) struct FileWatch {
     is_reporting: bool,
     are_rules_disputed: bool,
+    /// This node's life and the number of nodes that were up, when the shard last judged the suspended sessions.
+    reconsidered_at: Option<(u64, usize)>,
 }
 
 impl Shard {
@@ -20,10 +24,21 @@ impl Shard {
         }
         let table = self.engine.store.table().read();
         let is_disputed = !self.engine.are_rules_agreed(&table, self.extensions.get());
+        let nodes_up = table.nodes().filter(|(_, node)| node.is_up).count();
         drop(table);
         if std::mem::replace(&mut self.timers.files.are_rules_disputed, is_disputed) != is_disputed
         {
             self.routes.forget_all();
+            self.timers.files.reconsidered_at = None;
+        }
+        let now = Some((self.engine.life(), nodes_up));
+        if !is_disputed
+            && self.timers.files.reconsidered_at != now
+            && !self.engine.store.queues().is_behind()
+            && self.engine.has_suspended_parts()
+        {
+            self.timers.files.reconsidered_at = now;
+            self.subscriptions().reconsider();
         }
     }
 

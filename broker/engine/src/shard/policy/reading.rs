@@ -6,11 +6,18 @@
 //!
 //! The rules for `"subscribe"` usually cost a message nothing. But a session can have subscriptions and messages from
 //! before its present connection or the present rules. It is then under *review*: these rules judge each message, too,
-//! until the table has removed the denied subscriptions and the client has got past the older messages.
+//! until the table has suspended the denied subscriptions and the client has got past the older messages.
 
-use super::rights::{Denied, Rights};
+use super::rights::{Rights, Verdict};
 use crate::{
-    account::Account, control_topics::RESPONSE_TOPIC, engine::Engine, shard::sessions::SessionEntry,
+    account::Account,
+    control_topics::RESPONSE_TOPIC,
+    engine::Engine,
+    queues::needs_reinstating,
+    shard::{
+        records::RecordBuffer,
+        sessions::{SessionEntry, SessionKey},
+    },
 };
 use raftmq_mqtt::topic::sparkplug;
 use raftmq_plugin_api::{Extensions, LoginStamp, ReadFilter};
@@ -31,8 +38,8 @@ struct Review {
     rights: Rights,
     /// The last number in the replicated queue that a denied subscription can have brought.
     upto: u64,
-    /// Whether the last look found a denied part.
-    has_denied: bool,
+    /// Whether the last look found a change that the table or the queue has yet to apply.
+    is_changing: bool,
 }
 
 /// The facts of a session's latest login that the table does not have.
@@ -51,6 +58,10 @@ impl Readable {
                 let birth = sparkplug::birth_of(topic);
                 birth.is_none_or(|birth| self.allows_name(&birth) && rights.covers(&birth))
             })
+    }
+
+    pub fn is_under_review(&self) -> bool {
+        self.review.is_some()
     }
 
     fn allows_name(&self, topic: &str) -> bool {
@@ -134,28 +145,44 @@ impl SessionEntry {
         outbound.take_queued(|waiting| !filter.allows(waiting.message().publication().topic));
     }
 
-    /// Applies the rules to a new connection, or new rules to the session. Returns the parts that must end.
+    /// Applies the rules to a new connection, or new rules to the session. Returns the changes that the table needs.
     pub(in crate::shard) fn begin_review(
         &mut self,
+        key: SessionKey,
         engine: &Engine,
         extensions: &Extensions,
-    ) -> Denied {
-        let connection = self.connection.as_deref();
-        let restricted = connection
-            .filter(|it| !it.listener.is_internal && it.identity.is_restricted(extensions));
-        let Some(identity) = restricted.map(|connection| (*connection.identity).clone()) else {
+        records: &mut RecordBuffer,
+    ) -> Verdict {
+        // A stalled cursor may wait for reinstated messages, which need the review, too.
+        let has_withheld = self.cursor.as_ref().is_some_and(|cursor| {
+            cursor.is_stalled(records) || cursor.has_withheld(engine, records)
+        });
+        let judged = self.connection.as_deref().filter(|connection| {
+            !connection.listener.is_internal
+                && (has_withheld
+                    || connection.identity.is_restricted(extensions)
+                    || !connection.listener.settings.mount_point.is_empty()
+                    || engine
+                        .store
+                        .table()
+                        .read()
+                        .suspension_of(&self.client_id)
+                        .is_some())
+        });
+        let Some(identity) = judged.map(|connection| (*connection.identity).clone()) else {
             self.read_with(engine, extensions, None);
-            self.note_will(&Denied::default());
-            return Denied::default();
+            self.note_will(&Verdict::default());
+            return Verdict::default();
         };
         let mut rights = Rights::new(
             self.client_id.clone(),
             identity,
             engine.extensions.current(),
         );
-        let denied = self.judge(engine, &mut rights);
-        let (upto, has_denied) = (self.last_queued(engine), !denied.is_empty());
-        let is_needed = has_denied
+        let verdict = self.judge(engine, &mut rights);
+        let upto = self.last_queued(engine);
+        let is_changing = has_withheld || !verdict.is_empty();
+        let is_needed = is_changing
             || self.reviewed_rights().is_some()
             || self.session.outbound.has_waiting()
             || self.has_unjudged(engine, upto);
@@ -163,26 +190,43 @@ impl SessionEntry {
             Box::new(Review {
                 rights,
                 upto,
-                has_denied,
+                is_changing,
             })
         });
         self.read_with(engine, extensions, review);
-        denied
+        if has_withheld && let (Some(cursor), Some(filter)) = (&mut self.cursor, &self.read_filter)
+        {
+            let is_denied = |topic: &str| !filter.allows(topic);
+            if cursor.is_withholding(records)
+                || needs_reinstating(engine, extensions, cursor.claim.session, is_denied)
+            {
+                cursor.reinstate(key, records);
+            }
+        }
+        verdict
     }
 
-    /// Ends the review if nothing is left to judge. Returns the parts that must still end.
+    /// Ends the review if nothing is left to judge. Returns the changes that the table still needs.
     pub(in crate::shard) fn continue_review(
         &mut self,
         engine: &Engine,
         extensions: &Extensions,
-    ) -> Denied {
+        records: &RecordBuffer,
+    ) -> Verdict {
         let Some(mut review) = self.read_filter.as_mut().and_then(|it| it.review.take()) else {
-            return Denied::default();
+            return Verdict::default();
         };
-        let denied = self.judge(engine, &mut review.rights);
-        // Messages for a subscription can still arrive just after its end.
-        let had_denied = std::mem::replace(&mut review.has_denied, !denied.is_empty());
-        let is_changing = had_denied || review.has_denied;
+        let verdict = self.judge(engine, &mut review.rights);
+        // Messages for a subscription can still arrive just after its end. Reinstated messages get new numbers.
+        let may_reinstate = self
+            .cursor
+            .as_ref()
+            .is_some_and(|cursor| cursor.is_stalled(records));
+        let was_changing = std::mem::replace(
+            &mut review.is_changing,
+            may_reinstate || !verdict.is_empty(),
+        );
+        let is_changing = was_changing || review.is_changing;
         if is_changing {
             review.upto = self.last_queued(engine);
         }
@@ -191,23 +235,23 @@ impl SessionEntry {
             Some(readable) => readable.review = Some(review),
             None => self.read_with(engine, extensions, None),
         }
-        denied
+        verdict
     }
 
-    fn judge(&mut self, engine: &Engine, rights: &mut Rights) -> Denied {
+    fn judge(&mut self, engine: &Engine, rights: &mut Rights) -> Verdict {
         let table = engine.store.table().read();
         let session = table.session(&self.client_id);
         let own = session.filter(|session| session.epoch.0 == self.ownership.epoch());
-        let denied = own
+        let verdict = own
             .map(|session| rights.judge(&table, session))
             .unwrap_or_default();
-        self.note_will(&denied);
-        denied
+        self.note_will(&verdict);
+        verdict
     }
 
-    fn note_will(&mut self, denied: &Denied) {
+    fn note_will(&mut self, verdict: &Verdict) {
         if let Some(login) = &mut self.last_login {
-            login.is_will_denied = denied.will;
+            login.is_will_denied = verdict.denies_will();
         }
     }
 

@@ -17,16 +17,24 @@ use std::{collections::BTreeSet, sync::Arc};
 /// The QoS in the options of a subscription.
 const QOS_BITS: u8 = 0b11;
 
-/// The parts of a session that the rules deny.
+/// The parts of a session whose state does not fit the rules.
 #[derive(Default)]
-pub(in crate::shard) struct Denied {
-    pub subscriptions: Vec<v1::Subscription>,
-    pub will: bool,
+pub(in crate::shard) struct Verdict {
+    /// Subscriptions that the rules deny.
+    pub denied: Vec<v1::Subscription>,
+    /// Suspended subscriptions that they allow.
+    pub allowed: Vec<v1::Subscription>,
+    /// `None` if the will can stay as it is.
+    pub is_will_allowed: Option<bool>,
 }
 
-impl Denied {
+impl Verdict {
     pub fn is_empty(&self) -> bool {
-        self.subscriptions.is_empty() && !self.will
+        self.denied.is_empty() && self.allowed.is_empty() && self.is_will_allowed.is_none()
+    }
+
+    pub fn denies_will(&self) -> bool {
+        self.is_will_allowed == Some(false)
     }
 }
 
@@ -71,47 +79,70 @@ impl Rights {
             .allows(&self.client_id, &self.extensions, &request)
     }
 
-    /// Finds the denied parts of the session, and [grants](Rights::grant) its other subscriptions.
-    pub fn judge(&mut self, table: &Table, session: &Session) -> Denied {
-        let qos_of = |number| QoS::from_number(number).unwrap_or(QoS::AtMostOnce);
-        let mut subscriptions = Vec::new();
+    /// Judges the active and the suspended parts of the session, and [grants](Rights::grant) the allowed subscriptions.
+    pub fn judge(&mut self, table: &Table, session: &Session) -> Verdict {
+        let mut verdict = Verdict::default();
         for subscription in session.subscriptions() {
-            let filter = &subscription.filter;
             let share = subscription.share().map_or("", |share| &**share);
-            let is_automatic = self
-                .automatic
-                .iter()
-                .any(|(given, group)| given == filter && group == share);
-            let qos = qos_of(subscription.options & QOS_BITS);
-            let stream = StreamFilter::parse(filter).and_then(Result::ok);
-            let stream = stream.filter(|_| table.streams_version() != 0);
-            let is_allowed = match stream.map(|it| self.judge_stream(it, share, qos)) {
-                Some(is_allowed) if is_allowed || table.stream_read_by(filter).is_some() => {
-                    is_allowed
-                }
-                _ => self.allows(AccessRequest::subscribe(filter, qos).in_group(share)),
-            };
-            match is_automatic || is_allowed {
-                true => self.grant(filter.clone()),
-                false => subscriptions.push(v1::Subscription {
-                    filter: filter.to_string(),
+            if !self.judge_subscription(table, &subscription.filter, share, subscription.options) {
+                verdict.denied.push(v1::Subscription {
+                    filter: subscription.filter.to_string(),
                     share: share.to_owned(),
                     ..Default::default()
-                }),
+                });
             }
         }
-        let will = session.will().and_then(|will| will.message.as_ref());
-        let will = will.is_some_and(|will| {
-            !self.allows(AccessRequest::publish(
+        if session.will().is_some_and(|will| !self.allows_will(will)) {
+            verdict.is_will_allowed = Some(false);
+        }
+        let Some(suspension) = table.suspension_of(&session.client_id) else {
+            return verdict;
+        };
+        for suspended in suspension.subscriptions() {
+            let filter = suspended.filter.as_str().into();
+            if self.judge_subscription(table, &filter, &suspended.share, suspended.options as u8) {
+                verdict.allowed.push(suspended.clone());
+            }
+        }
+        if suspension.will().is_some_and(|will| self.allows_will(will)) {
+            verdict.is_will_allowed = Some(true);
+        }
+        verdict
+    }
+
+    /// Whether the client may have the subscription. Grants it if so.
+    fn judge_subscription(
+        &mut self,
+        table: &Table,
+        filter: &Arc<str>,
+        share: &str,
+        options: u8,
+    ) -> bool {
+        let is_automatic = self
+            .automatic
+            .iter()
+            .any(|(given, group)| given == filter && group == share);
+        let qos = qos_of(options & QOS_BITS);
+        let stream = StreamFilter::parse(filter).and_then(Result::ok);
+        let stream = stream.filter(|_| table.streams_version() != 0);
+        let is_allowed = match stream.map(|stream| self.judge_stream(stream, share, qos)) {
+            Some(is_allowed) if is_allowed || table.stream_read_by(filter).is_some() => is_allowed,
+            _ => self.allows(AccessRequest::subscribe(filter, qos).in_group(share)),
+        };
+        if is_automatic || is_allowed {
+            self.grant(filter.clone());
+        }
+        is_automatic || is_allowed
+    }
+
+    fn allows_will(&self, will: &v1::Will) -> bool {
+        will.message.as_ref().is_none_or(|will| {
+            self.allows(AccessRequest::publish(
                 &will.topic,
                 qos_of(will.qos as u8),
                 will.retain,
             ))
-        });
-        Denied {
-            subscriptions,
-            will,
-        }
+        })
     }
 
     /// Whether the client may read the stream. Grants the filter for its topics, if the rules allow that as a whole.
@@ -149,4 +180,8 @@ impl Rights {
                 .iter()
                 .any(|filter| topic::matches(filter, name))
     }
+}
+
+fn qos_of(number: u8) -> QoS {
+    QoS::from_number(number).unwrap_or(QoS::AtMostOnce)
 }

@@ -147,7 +147,14 @@ impl Feeder<'_> {
     /// Starts the readers of a persistent session for its new connection.
     pub fn resume(&mut self, key: SessionKey) {
         let entry = self.deliverer.sessions.get(key);
-        let Some(entry) = entry.filter(|entry| entry.cursor.is_some()) else {
+        if entry.is_some_and(|entry| entry.cursor.is_some()) {
+            self.start_subscribed(key, |_| true);
+        }
+    }
+
+    /// Starts the readers of those subscriptions in the table that `is_selected` accepts.
+    pub fn start_subscribed(&mut self, key: SessionKey, is_selected: impl Fn(&Source) -> bool) {
+        let Some(entry) = self.deliverer.sessions.get(key) else {
             return;
         };
         let table = self.deliverer.engine.store.table().read();
@@ -159,7 +166,7 @@ impl Feeder<'_> {
             let start = StreamFilter::parse(&it.filter)?.ok()?.start;
             let share = it.share().map_or("", |share| &**share);
             Some(Wanted {
-                source: Arc::new(Source::new(share, &it.filter)?),
+                source: Arc::new(Source::new(share, &it.filter).filter(&is_selected)?),
                 granted: Granted {
                     options: SubscriptionOptions::from_byte(Version::V5, it.options).ok()?,
                     id: SubscriptionIdentifier::new(it.id),
@@ -175,14 +182,20 @@ impl Feeder<'_> {
         }
     }
 
+    /// Stops the reader of a suspended subscription. Its position stays until the leader sees the subscription end.
+    pub fn pause(&mut self, key: SessionKey, source: &Source) {
+        let entry = self.deliverer.sessions.get_mut(key);
+        if let Some(readers) = entry.and_then(|entry| entry.stream_readers.as_mut()) {
+            readers.remove(source, self.deliverer.records);
+        }
+    }
+
     /// Ends the reader of a subscription that the table has removed. A group keeps its position.
     pub fn stop(&mut self, key: SessionKey, source: &Source) {
+        self.pause(key, source);
         let Some(entry) = self.deliverer.sessions.get_mut(key) else {
             return;
         };
-        if let Some(readers) = &mut entry.stream_readers {
-            readers.remove(source, self.deliverer.records);
-        }
         let table = self.deliverer.engine.store.table();
         let stream = table.read().stream_read_by(&source.filter);
         if let (Some(stream), Some(cursor), None) = (stream, &entry.cursor, source.group()) {

@@ -82,7 +82,7 @@ impl Feeder<'_> {
         let (options, deliverer) = (granted.options, &mut self.deliverer);
         let access = source.access(granted);
         let entry = deliverer.sessions.get(key)?;
-        // The review of the session removes a denied subscription.
+        // The review of the session suspends a denied subscription.
         let Some(check) = access.check_for(entry, deliverer.extensions) else {
             return Some(false);
         };
@@ -108,6 +108,11 @@ impl Feeder<'_> {
         let subscriber = source
             .group()
             .map_or(Subscriber::Client(&task.client.id), Subscriber::Group);
+        let extensions = deliverer.extensions;
+        let are_rules_agreed = std::cell::LazyCell::new(|| {
+            task.engine
+                .are_rules_agreed(&task.engine.store.table().read(), extensions)
+        });
         for stored in batch.entries.iter().take_while(|it| it.sequence < end) {
             at.next = stored.sequence + 1;
             let Ok((message, _)) = frames.parse(&stored.frame).inspect_err(log_damaged) else {
@@ -130,6 +135,11 @@ impl Feeder<'_> {
             if last.1 == Topic::Other || (options.no_local && *message.publisher == *task.client.id)
             {
                 continue;
+            }
+            // The reader waits here if the other nodes' rules may allow the message.
+            if last.1 == Topic::Denied && !*are_rules_agreed {
+                at.next = stored.sequence;
+                return Some(false);
             }
             if last.1 == Topic::Denied && skipping != Skipping::Allowed {
                 at.next = stored.sequence;

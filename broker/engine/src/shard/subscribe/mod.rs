@@ -9,7 +9,7 @@
 //! | `suback` | reason codes and reason strings of SUBACK |
 //! | `unsubscribe` | UNSUBSCRIBE and UNSUBACK |
 //! | `auto_subscribe` | subscriptions that every client gets |
-//! | `revoke` | ends the logins, subscriptions and wills that the plugins or accounts no longer allow |
+//! | `revoke` | ends the logins, and suspends the subscriptions and wills, that the plugins or accounts no longer allow |
 //! | `revoke_offline` | the same for offline sessions, and their queued messages |
 //! | `streams` | filters that read a stream |
 //! | `flow` | the steps that all new subscriptions take |

@@ -23,6 +23,7 @@ pub(super) enum Cause {
 #[must_use]
 pub(in crate::shard) struct Removal {
     key: SessionKey,
+    cause: Cause,
     /// The filters whose retained messages stop.
     replayed: Vec<String>,
     /// The readers of streams that stop.
@@ -59,6 +60,7 @@ impl Subscriptions<'_> {
             .filter(|s| cause == Cause::Denied || s.share.is_empty());
         let removal = Removal {
             key,
+            cause,
             replayed: replayed.map(|s| s.filter.clone()).collect(),
             streams: Vec::from_iter(
                 subscriptions
@@ -81,7 +83,10 @@ impl Subscriptions<'_> {
     /// Applies the table's outcome, which says for each subscription whether it existed.
     pub(in crate::shard) fn finish_removal(&mut self, removal: Removal, existed: &[bool]) {
         for source in &removal.streams {
-            self.feeder().stop(removal.key, source);
+            match removal.cause {
+                Cause::Requested => self.feeder().stop(removal.key, source),
+                Cause::Denied => self.feeder().pause(removal.key, source),
+            }
         }
         self.deliverer
             .stop_replaying(removal.key, removal.replayed.iter().map(String::as_str));
@@ -99,7 +104,10 @@ impl Subscriptions<'_> {
             self.engine.store.table().read(),
         );
         let session = entry.and_then(|entry| table.session(&entry.client_id));
-        session.is_some_and(|session| session.is_subscribed(filter, share))
+        session.is_some_and(|session| {
+            session.is_subscribed(filter, share)
+                || table.is_suspended(&session.client_id, filter, share)
+        })
     }
 
     /// The subscription to remove for a filter. An invalid filter is passed on, and the table reports that it did not

@@ -1,16 +1,22 @@
 //! Logins and access rules can change during the lifetime of a connection or a session. The shard then disconnects the
-//! clients whose login no longer holds, and ends the subscriptions and wills that the rules deny.
+//! clients whose login no longer holds, suspends the subscriptions and wills that the rules deny, and resumes those that
+//! they allow again.
 //!
 //! The [review](crate::shard::policy::reading) withholds denied messages at once. The commands of this module follow,
-//! and each patrol repeats them until the table has applied them.
+//! and each patrol repeats them until the table has applied them. A node whose rules [differ](crate::agreement) from
+//! the majority's only withholds.
 
-use super::{Subscriptions, removal::Cause};
+use super::{
+    Subscriptions,
+    removal::{Cause, unsubscribe_op},
+    revoke_offline,
+};
 use crate::{
     account::AccountChanges,
     engine::Engine,
     ids::shard_of,
     scheduler,
-    shard::{policy::rights::Denied, sessions::SessionKey},
+    shard::{policy::rights::Verdict, sessions::SessionKey, stream_readers::state::Source},
 };
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_proto::v1;
@@ -30,6 +36,8 @@ pub(in crate::shard) enum Change {
     Anything,
     /// The accounts in the table.
     Table,
+    /// Nothing that this node has seen. But it has started, or has inherited the sessions of a node that is down.
+    Missed,
 }
 
 impl Subscriptions<'_> {
@@ -37,14 +45,37 @@ impl Subscriptions<'_> {
     pub(in crate::shard) fn revoke_all(&mut self, change: Change) {
         for key in self.deliverer.sessions.keys() {
             self.end_revoked_login(key);
-            let entry = self.deliverer.sessions.get_mut(key);
-            if let Some(entry) = entry.filter(|_| change == Change::Anything) {
-                let denied = entry.begin_review(self.engine, self.extensions);
-                self.end_denied(key, denied);
+            if change == Change::Anything {
+                self.review_anew(key);
             }
         }
+        self.me.spawn(|shard| revoke_offline::run(shard, change));
+    }
+
+    /// Judges the sessions that have suspended or withheld parts again.
+    pub(in crate::shard) fn reconsider(&mut self) {
+        for key in self.deliverer.sessions.connected_keys() {
+            let cursor = self
+                .deliverer
+                .sessions
+                .get(key)
+                .and_then(|entry| entry.cursor.as_ref());
+            if cursor.is_some_and(|cursor| cursor.has_withheld(self.engine, self.deliverer.records))
+            {
+                self.review_anew(key);
+            }
+        }
+        self.deliverer.output.wake();
         self.me
-            .spawn(|shard| super::revoke_offline::run(shard, change));
+            .spawn(|shard| revoke_offline::run(shard, Change::Missed));
+    }
+
+    fn review_anew(&mut self, key: SessionKey) {
+        if let Some(entry) = self.deliverer.sessions.get_mut(key) {
+            let verdict =
+                entry.begin_review(key, self.engine, self.extensions, self.deliverer.records);
+            self.enforce(key, verdict);
+        }
     }
 
     /// Applies changes of the table's accounts. Returns whether they concern a session on any node.
@@ -61,7 +92,7 @@ impl Subscriptions<'_> {
             }
             if changes.are_live {
                 self.me
-                    .spawn(|shard| super::revoke_offline::run(shard, Change::Table));
+                    .spawn(|shard| revoke_offline::run(shard, Change::Table));
             }
             return true;
         }
@@ -88,7 +119,7 @@ impl Subscriptions<'_> {
         }
         if changes.are_live && !client_ids.is_empty() {
             self.me
-                .spawn(|shard| super::revoke_offline::run_for(shard, client_ids));
+                .spawn(|shard| revoke_offline::run_for(shard, Change::Table, client_ids));
         }
         has_sessions
     }
@@ -111,8 +142,7 @@ impl Subscriptions<'_> {
             self.end_revoked_login(key);
         } else if has_new_roles {
             let is_in_doubt = connection.has_withheld_output();
-            let denied = entry.begin_review(self.engine, self.extensions);
-            self.end_denied(key, denied);
+            self.review_anew(key);
             if is_in_doubt {
                 let why = "the rights of the client have changed while this node had no contact with a majority";
                 self.disconnector().close(key, ReasonCode::ServerBusy, why);
@@ -143,86 +173,134 @@ impl Subscriptions<'_> {
         self.disconnector().close(key, reason, why);
     }
 
-    /// Ends the denied parts of a connected session that is under review.
+    /// Brings the table up to date for a connected session that is under review.
     pub(in crate::shard) fn review(&mut self, key: SessionKey) {
         let entry = self.deliverer.sessions.get_mut(key);
         if let Some(entry) = entry.filter(|entry| entry.connection.is_some()) {
-            let denied = entry.continue_review(self.engine, self.extensions);
-            self.end_denied(key, denied);
+            let verdict =
+                entry.continue_review(self.engine, self.extensions, self.deliverer.records);
+            self.enforce(key, verdict);
         }
     }
 
-    fn end_denied(&mut self, key: SessionKey, denied: Denied) {
+    fn enforce(&mut self, key: SessionKey, mut verdict: Verdict) {
         let entry = self.deliverer.sessions.get(key);
-        let Some(entry) = entry.filter(|_| !denied.is_empty() && self.engine.lease.is_held())
+        let Some(entry) = entry.filter(|_| !verdict.is_empty() && self.engine.lease.is_held())
         else {
             return;
         };
-        let will = drop_will_op(
-            self.engine,
-            &entry.client_id,
-            entry.ownership.epoch(),
-            &denied,
-        );
-        if will.is_some() || !denied.subscriptions.is_empty() {
-            log_denied(&entry.client_id, &denied);
+        if !self
+            .engine
+            .are_rules_agreed(&self.engine.store.table().read(), self.extensions)
+        {
+            verdict.denied.clear();
         }
-        if let Some(op) = will {
-            let engine = self.engine.clone();
-            scheduler::spawn(async move { _ = engine.proposer.propose(op).await });
-        }
-        if denied.subscriptions.is_empty() {
+        let client_id = entry.client_id.clone();
+        let ops = commands_for(self.engine, &client_id, entry.ownership.epoch(), &verdict);
+        if ops.is_empty() {
             return;
         }
-        let Some((removal, op)) = self.begin_removal(key, denied.subscriptions, Cause::Denied)
-        else {
+        let Some((removal, _)) = self.begin_removal(key, verdict.denied, Cause::Denied) else {
             return;
         };
-        let (engine, me) = (self.engine.clone(), self.me.clone());
+        let resumed = verdict
+            .allowed
+            .iter()
+            .filter_map(|resumed| Source::new(&resumed.share, &resumed.filter));
+        let resumed: Vec<_> = resumed.collect();
+        let engine = self.engine.clone();
+        let me = self.me.clone();
         scheduler::spawn(async move {
-            let outcome = engine.proposer.propose(op).await;
-            let Ok(Outcome::Unsubscribed { existed }) = outcome else {
-                return;
-            };
-            me.enter(|shard| shard.subscriptions().finish_removal(removal, &existed));
+            let mut outcome = None;
+            for op in ops {
+                outcome = engine.proposer.propose(op).await.ok();
+            }
+            me.enter(|shard| {
+                let mut subscriptions = shard.subscriptions();
+                if let Some(Outcome::Unsubscribed { existed }) = outcome {
+                    subscriptions.finish_removal(removal, &existed);
+                    subscriptions
+                        .feeder()
+                        .start_subscribed(key, |source| resumed.contains(source));
+                    // The rules may have been corrected while the command was on its way.
+                    subscriptions.review_anew(key);
+                    subscriptions.me.spawn(|shard| {
+                        revoke_offline::run_for(shard, Change::Missed, vec![client_id])
+                    });
+                }
+            });
         });
     }
 }
 
-/// The command that ends a denied will. `None` also while a member is too old for it.
-pub(super) fn drop_will_op(
+/// The commands that apply a verdict. Logs it. While a member is too old to suspend, the denied parts end at once.
+pub(super) fn commands_for(
     engine: &Engine,
     client_id: &str,
     epoch: u64,
-    denied: &Denied,
-) -> Option<v1::Op> {
-    (denied.will && engine.guards_users()).then(|| {
-        let client_id = client_id.to_owned();
-        v1::Op {
-            kind: Some(v1::op::Kind::DropWill(v1::DropWill { client_id, epoch })),
+    verdict: &Verdict,
+) -> Vec<v1::Op> {
+    let mut ops = Vec::new();
+    match engine.end_of_grace_ms() {
+        _ if verdict.is_empty() => {}
+        Some(until_ms) => ops.push(v1::Op {
+            kind: Some(v1::op::Kind::Suspend(v1::Suspend {
+                client_id: client_id.to_owned(),
+                epoch,
+                denied: verdict.denied.clone(),
+                allowed: verdict.allowed.clone(),
+                is_will_allowed: verdict.is_will_allowed,
+                until_ms,
+            })),
+        }),
+        None => {
+            if verdict.denies_will() && engine.guards_users() {
+                let client_id = client_id.to_owned();
+                ops.push(v1::Op {
+                    kind: Some(v1::op::Kind::DropWill(v1::DropWill { client_id, epoch })),
+                });
+            }
+            if !verdict.denied.is_empty() {
+                ops.push(unsubscribe_op(client_id, epoch, verdict.denied.clone()));
+            }
         }
-    })
+    }
+    if !ops.is_empty() {
+        log(client_id, verdict);
+    }
+    ops
 }
 
-pub(super) fn log_denied(client_id: &str, denied: &Denied) {
+fn log(client_id: &str, verdict: &Verdict) {
     let Some(left_out) = REVOKED.admit(Instant::now()) else {
         return;
     };
     let left_out = Some(left_out).filter(|count| *count > 0);
-    if let Some(first) = denied.subscriptions.first() {
-        tracing::info!(
-            client_id,
-            first = first.filter,
-            count = denied.subscriptions.len(),
-            left_out,
-            "subscriptions ended: access rules deny them to their client now"
-        );
+    for (subscriptions, message) in [
+        (
+            &verdict.denied,
+            "subscriptions suspended: access rules deny them to their client now",
+        ),
+        (
+            &verdict.allowed,
+            "subscriptions resumed: access rules allow them again",
+        ),
+    ] {
+        if let Some(first) = subscriptions.first() {
+            tracing::info!(
+                client_id,
+                first = first.filter,
+                count = subscriptions.len(),
+                left_out,
+                "{message}"
+            );
+        }
     }
-    if denied.will {
+    if verdict.denies_will() {
         tracing::info!(
             client_id,
             left_out,
-            "a will ended: its client may no longer publish it"
+            "a will is withheld: its client may no longer publish it"
         );
     }
 }

@@ -1,24 +1,21 @@
-//! Ends the denied subscriptions, wills and queued messages of offline sessions, after plugins or accounts have changed.
+//! Suspends the denied subscriptions and queued messages of offline sessions, and resumes those that are allowed again.
 //!
 //! A shard walks through its own sessions in the table, and through those of nodes that are down. It judges each by its
-//! latest CONNECT. A session whose rights may depend on facts that the node no longer has is left to the review of its
-//! next connection, because a wrong verdict would destroy messages.
+//! latest CONNECT. A session whose rights may depend on facts that the node no longer has keeps all its parts, and is left
+//! to the review of its next connection. A walk waits while the node's rules differ from the majority's.
 
-use super::{
-    removal::unsubscribe_op,
-    revoke::{Change, drop_will_op, log_denied},
-};
+use super::revoke::{Change, commands_for};
 use crate::{
     account::Account,
     engine::Engine,
     ids::shard_of,
-    queues::remove_denied,
+    queues::{needs_reinstating, reinstate, withhold_denied},
     scheduler,
     shard::{
         Shard, ShardRef,
         policy::{
             access::ClientIdentity,
-            rights::{Denied, Rights},
+            rights::{Rights, Verdict},
         },
     },
 };
@@ -26,8 +23,8 @@ use futures::future::join_all;
 use raftmq_plugin_api::Extensions;
 use raftmq_proto::v1;
 use raftmq_store::{
-    queues::Claim,
-    table::{Outcome, Refusal, Session, Table},
+    queues::{Claim, Queues},
+    table::{Outcome, Refusal, Session, Suspension, Table},
 };
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -44,8 +41,10 @@ struct Absent {
     client_id: Arc<str>,
     claim: Claim,
     attributes: v1::ClientAttributes,
-    denied: Denied,
-    /// `None` leaves the queue as it is.
+    verdict: Verdict,
+    /// Whether the session gets back its withheld messages without a judgement.
+    keeps_all: bool,
+    /// `None` if no rules are applied to the queue.
     rights: Option<Rights>,
 }
 
@@ -62,7 +61,12 @@ pub(super) async fn run(shard: ShardRef, change: Change) {
     let walks = &engine.observed.account_news[id.index()].walks;
     let walk = match change {
         Change::Table => Some(walks.fetch_add(1, Ordering::Relaxed) + 1),
-        _ if extensions.accounts.is_empty() && !extensions.restricts_topics() => return,
+        _ if extensions.accounts.is_empty()
+            && !extensions.restricts_topics()
+            && !engine.has_suspended_parts() =>
+        {
+            return;
+        }
         _ => None,
     };
     let is_latest = || match walk {
@@ -71,6 +75,11 @@ pub(super) async fn run(shard: ShardRef, change: Change) {
     };
     let mut after: Option<Arc<str>> = None;
     while is_latest() && !*engine.stopping.borrow() {
+        // A revoked login ends only delayed wills, whatever the rules are.
+        if change != Change::Accounts && !are_rules_agreed(&engine) {
+            tokio::time::sleep(RETRY).await;
+            continue;
+        }
         let client_ids: Vec<_> = {
             let table = engine.store.table().read();
             let step = table.sessions_from(after.as_deref()).take(STEP_SESSIONS);
@@ -85,28 +94,62 @@ pub(super) async fn run(shard: ShardRef, change: Change) {
     }
 }
 
-/// Judges only these sessions, after the accounts of their users have changed.
-pub(super) async fn run_for(shard: ShardRef, client_ids: Vec<Arc<str>>) {
+/// Judges only these sessions.
+pub(super) async fn run_for(shard: ShardRef, change: Change, client_ids: Vec<Arc<str>>) {
     let engine = shard.lock().engine.clone();
     for some in client_ids.chunks(STEP_SESSIONS) {
-        while !*engine.stopping.borrow() && !step(&shard, &engine, Change::Table, some).await {}
+        while !*engine.stopping.borrow() && !step(&shard, &engine, change, some).await {
+            // One waiting walk replaces any number of waiting tasks.
+            if !are_rules_agreed(&engine) {
+                return run(shard, Change::Table).await;
+            }
+        }
     }
 }
 
-/// Returns `false` if the step must be repeated.
-async fn step(shard: &ShardRef, engine: &Engine, change: Change, client_ids: &[Arc<str>]) -> bool {
+fn are_rules_agreed(engine: &Engine) -> bool {
     let extensions = engine.extensions.current();
-    let judged = judge_step(&shard.lock(), &extensions, change, client_ids);
-    let mut ends = Vec::with_capacity(judged.len());
-    for absent in judged {
-        ends.push(absent.end_denied(engine, &extensions));
+    engine.are_rules_agreed(&engine.store.table().read(), &extensions)
+}
+
+/// Changes with the plugins and with the accounts.
+fn rules_version(engine: &Engine) -> (u64, u64) {
+    let accounts = engine.store.table().read().accounts().version();
+    (engine.extensions.version(), accounts)
+}
+
+/// Returns `false` if the step must be repeated.
+async fn step(
+    shard: &ShardRef,
+    engine: &Engine,
+    mut change: Change,
+    client_ids: &[Arc<str>],
+) -> bool {
+    loop {
+        let version = rules_version(engine);
+        let extensions = engine.extensions.current();
+        if change != Change::Accounts
+            && !engine.are_rules_agreed(&engine.store.table().read(), &extensions)
+        {
+            return false;
+        }
+        let judged = judge_step(&shard.lock(), &extensions, change, client_ids);
+        let mut outcomes = Vec::with_capacity(judged.len());
+        for absent in judged {
+            outcomes.push(absent.enforce(engine, &extensions));
+        }
+        if join_all(outcomes).await.contains(&None) {
+            tokio::time::sleep(RETRY).await;
+            return false;
+        }
+        // The walk for a correction may have passed these sessions before the commands of this step took effect.
+        let is_current = version == rules_version(engine);
+        scheduler::yield_now().await;
+        if is_current {
+            return true;
+        }
+        change = Change::Missed;
     }
-    let is_decided = !join_all(ends).await.contains(&None);
-    match is_decided {
-        true => scheduler::yield_now().await,
-        false => tokio::time::sleep(RETRY).await,
-    }
-    is_decided
 }
 
 /// The sessions of the step that may have denied parts.
@@ -117,6 +160,7 @@ fn judge_step(
     client_ids: &[Arc<str>],
 ) -> Vec<Absent> {
     let engine = &shard.engine;
+    let queues = engine.store.queues().read();
     let table = engine.store.table().read();
     let mut judged = Vec::new();
     let own = client_ids
@@ -125,7 +169,9 @@ fn judge_step(
     for session in own.filter_map(|client_id| table.session(client_id)) {
         let is_ours = session.node.0 == engine.node_id || !table.is_node_up(session.node);
         if is_ours && is_offline(shard, session) {
-            judged.extend(judge_absent(shard, extensions, change, &table, session));
+            judged.extend(judge_absent(
+                shard, extensions, change, &queues, &table, session,
+            ));
         }
     }
     judged
@@ -146,10 +192,19 @@ fn judge_absent(
     shard: &Shard,
     extensions: &Arc<Extensions>,
     change: Change,
+    queues: &Queues,
     table: &Table,
     session: &Session,
 ) -> Option<Absent> {
     let client_id = &session.client_id;
+    let suspension = table.suspension_of(client_id);
+    let has_suspended = suspension.is_some()
+        || queues
+            .queue(session.id)
+            .is_some_and(|queue| queue.withheld_count() > 0);
+    if change == Change::Missed && !has_suspended {
+        return None;
+    }
     let entry = shard.sessions.of_client(client_id);
     let entry = entry.filter(|entry| entry.ownership.epoch() == session.epoch.0);
     let login = entry.and_then(|entry| entry.last_login);
@@ -157,7 +212,7 @@ fn judge_absent(
     let mut identity = ClientIdentity::of_absent(&attributes)?;
     identity.set_account(Account::of_session(&shard.engine, table, session));
     let (has_account, is_table_user) = (identity.account().is_some(), session.is_of_table_user());
-    if !has_account && (is_table_user || change == Change::Table) {
+    if !has_account && (is_table_user || (change == Change::Table && !has_suspended)) {
         return None;
     }
     let user = table.accounts().login(&attributes.username);
@@ -177,49 +232,55 @@ fn judge_absent(
     let is_judged = change != Change::Accounts
         && !may_have_own_rules
         && !raftmq_net::connect_request::is_reserved(client_id)
-        && identity.is_restricted(extensions)
+        && (has_suspended || identity.is_restricted(extensions))
         && extensions
             .access
             .as_ref()
             .is_none_or(|rules| rules.can_judge_absent(&who));
     let mut rights =
         is_judged.then(|| Rights::new(client_id.clone(), identity, extensions.clone()));
-    let mut denied = rights
+    let mut verdict = rights
         .as_mut()
         .map(|rights| rights.judge(table, session))
         .unwrap_or_default();
-    denied.will |= loses_will;
-    (is_judged || loses_will).then(|| Absent {
+    if loses_will {
+        verdict.is_will_allowed = Some(false);
+    }
+    // The rules may have been corrected, and the client may sleep for longer than the grace time.
+    let may_be_corrected =
+        change == Change::Anything || (change == Change::Missed && login.is_none());
+    let keeps_all = has_suspended && !is_judged && may_be_corrected;
+    if keeps_all {
+        verdict.allowed = suspension
+            .into_iter()
+            .flat_map(Suspension::subscriptions)
+            .cloned()
+            .collect();
+    }
+    (is_judged || loses_will || keeps_all).then(|| Absent {
         client_id: client_id.clone(),
         claim: Claim {
             session: session.id,
             epoch: session.epoch.0,
         },
         attributes,
-        denied,
+        verdict,
+        keeps_all,
         rights,
     })
 }
 
 impl Absent {
     /// Returns `None` if the cluster has not decided. The epoch protects a client that has returned meanwhile.
-    async fn end_denied(self, engine: &Engine, extensions: &Extensions) -> Option<()> {
+    async fn enforce(self, engine: &Engine, extensions: &Extensions) -> Option<()> {
         let (client_id, epoch) = (&*self.client_id, self.claim.epoch);
-        if !self.denied.is_empty() {
-            log_denied(client_id, &self.denied);
-        }
-        let mut ops = Vec::from_iter(drop_will_op(engine, client_id, epoch, &self.denied));
-        if !self.denied.subscriptions.is_empty() {
-            ops.push(unsubscribe_op(
-                client_id,
-                epoch,
-                self.denied.subscriptions.clone(),
-            ));
-        }
-        for op in ops {
+        for op in commands_for(engine, client_id, epoch, &self.verdict) {
             if engine.proposer.propose(op).await.ok()? == Outcome::Refused(Refusal::NodeNotUp) {
                 return None;
             }
+        }
+        if self.keeps_all {
+            return reinstate(engine, self.claim).await.ok();
         }
         let (Some(rights), true) = (&self.rights, engine.guards_users()) else {
             return Some(());
@@ -234,6 +295,9 @@ impl Absent {
                 || !reading.is_some_and(|rules| rules.withholds(client_id, attributes, name));
             !rights.covers(name) || !rights.roles_on_receiving(name).unwrap_or_else(by_rules)
         };
-        remove_denied(engine, self.claim, is_denied).await.ok()
+        if needs_reinstating(engine, extensions, self.claim.session, is_denied) {
+            reinstate(engine, self.claim).await.ok()?;
+        }
+        withhold_denied(engine, self.claim, is_denied).await.ok()
     }
 }
