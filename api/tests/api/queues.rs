@@ -34,6 +34,7 @@ pub fn memory() -> MemoryState {
             used_bytes: 300,
             limit_bytes: 1_000,
             limited: 2,
+            share_bytes: 0,
         }],
     }
 }

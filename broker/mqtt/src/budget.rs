@@ -19,7 +19,7 @@ const BORROWED_PERCENT_MAX: u64 = 40;
 /// They borrow in steps of this percentage, so that the limits of the cluster seldom change.
 const BORROWING_STEP_PERCENT: u64 = 2;
 /// A lender stays below this percentage of its reduced share, so that lending causes no warning.
-const LENDER_FILL_PERCENT: u64 = 70;
+pub const LENDER_FILL_PERCENT: u64 = 70;
 /// The share of [`Part::Readers`] is that of [`Part::Queues`], divided by this.
 pub const QUEUES_PER_READERS: u64 = 5;
 
@@ -195,6 +195,7 @@ fn lenders_percent() -> u64 {
 pub struct Account {
     share_bytes: u64,
     limit_bytes: AtomicU64,
+    cluster_bytes: AtomicU64,
     used_bytes: AtomicU64,
     limited: AtomicU64,
 }
@@ -205,6 +206,7 @@ impl Account {
         Account {
             share_bytes,
             limit_bytes: share_bytes.into(),
+            cluster_bytes: 0.into(),
             used_bytes: 0.into(),
             limited: 0.into(),
         }
@@ -221,8 +223,14 @@ impl Account {
         self.limit_bytes.load(Relaxed)
     }
 
-    /// Applies the smallest share in the cluster; 0: none is known.
+    /// The cluster's limit, which exceeds the share of a node that is too small; 0: none is known.
+    pub fn cluster_bytes(&self) -> u64 {
+        self.cluster_bytes.load(Relaxed)
+    }
+
+    /// Applies the cluster's limit; 0: none is known.
     pub fn follow_cluster(&self, smallest_bytes: u64) {
+        self.cluster_bytes.store(smallest_bytes, Relaxed);
         let known = Some(smallest_bytes).filter(|bytes| *bytes > 0);
         let limit = known.map_or(self.share_bytes, |bytes| bytes.min(self.share_bytes));
         self.limit_bytes.store(limit, Relaxed);

@@ -26,6 +26,7 @@ pub(super) fn state(engine: &Engine) -> MemoryState {
         name: part.name().to_owned(),
         used_bytes: budget.of(part).used_bytes(),
         limit_bytes: budget.of(part).limit_bytes(),
+        share_bytes: budget.of(part).share_bytes(),
         limited: budget.of(part).limited(),
     });
     MemoryState {

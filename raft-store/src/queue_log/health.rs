@@ -1,4 +1,4 @@
-//! Decides whether the disks have space for more messages, how much memory the smallest member has, and whether this
+//! Decides whether the disks have space for more messages, how much memory the cluster may use, and whether this
 //! replica is behind or stalled.
 //!
 //! The facts travel with the requests for leases and their answers, so an idle group needs no timer or request for them.
@@ -13,6 +13,7 @@ use raftmq_proto::v1::{MemoryShares, QueuesReport};
 use raftmq_telemetry::log_limit::LogLimit;
 
 use super::leadership::HEARTBEAT;
+use super::memory_limit;
 use super::replica::Replica;
 use crate::clock::Moment;
 use crate::config::Timing;
@@ -61,8 +62,10 @@ struct Reports {
     majority_spare_bytes: Option<i64>,
     /// When this node asked for that figure.
     asked_at: Option<Moment>,
-    /// Only on the leader. A member that is down stays, because it has to load the states again.
+    /// Only on the leader: the memory of each running member.
     shares: BTreeMap<u64, (Moment, MemoryShares)>,
+    /// When the first of these reports came.
+    collects_since: Option<Moment>,
     /// Only on the leader: its last answer, if that had the figures of a majority, with the time of the oldest.
     latest: Option<(Moment, QueuesReport)>,
     /// See [`Health::awaits_compaction`].
@@ -199,17 +202,16 @@ impl Health {
         shares: Option<MemoryShares>,
     ) -> QueuesReport {
         let (mut reports, now) = (self.reports.lock(), Moment::now());
-        let known = &mut reports.shares;
-        known.extend(shares.map(|shares| (node_id, (now, shares))));
-        known.retain(|node, (at, _)| now.since(*at) <= self.age_max || self.is_member(*node));
-        let smallest = |bytes: fn(&MemoryShares) -> u64| {
-            let all = known.values().map(|(_, shares)| bytes(shares));
-            all.min().unwrap_or(0)
-        };
-        let smallest_shares = Some(MemoryShares {
-            table_bytes: smallest(|shares| shares.table_bytes),
-            queues_bytes: smallest(|shares| shares.queues_bytes),
-        });
+        reports
+            .shares
+            .retain(|_, (at, _)| now.since(*at) <= self.age_max);
+        if reports.shares.is_empty() {
+            reports.collects_since = Some(now);
+        }
+        reports
+            .shares
+            .extend(shares.map(|shares| (node_id, (now, shares))));
+        let smallest_shares = Some(self.memory_limits(&reports, now));
         let nodes = &mut reports.spare_bytes;
         nodes.insert(node_id, (now, spare_bytes));
         nodes.retain(|_, (at, _)| now.since(*at) <= self.age_max);
@@ -248,11 +250,29 @@ impl Health {
             .is_some_and(|since| now.since(since) < COMPACTION_WAIT_MAX)
     }
 
-    fn is_member(&self, node_id: u64) -> bool {
-        let membership = self.group.metrics().membership_config;
-        membership
-            .nodes()
-            .any(|(_, member)| member.node_id == node_id)
+    /// On the leader: the cluster's limits for the table and the queues.
+    fn memory_limits(&self, reports: &Reports, now: Moment) -> MemoryShares {
+        let voters = self.voters();
+        // A new leader cannot tell yet whether a silent member is down.
+        let is_early = reports.shares.len() < voters
+            && reports
+                .collects_since
+                .is_some_and(|at| now.since(at) < self.age_max);
+        let limit = |part, used_bytes, share: fn(&MemoryShares) -> u64| {
+            let in_force = self.budget.of(part).cluster_bytes();
+            if is_early && in_force > 0 {
+                return in_force;
+            }
+            let shares = reports.shares.values().map(|(_, shares)| share(shares));
+            memory_limit::choose(shares.collect(), voters, used_bytes, in_force)
+        };
+        let table_bytes = self.budget.of(Part::Table).used_bytes();
+        MemoryShares {
+            table_bytes: limit(Part::Table, table_bytes, |shares| shares.table_bytes),
+            queues_bytes: limit(Part::Queues, self.replica.bytes(), |shares| {
+                shares.queues_bytes
+            }),
+        }
     }
 
     /// Records the leader's answer.

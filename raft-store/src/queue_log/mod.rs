@@ -16,6 +16,7 @@ pub(crate) mod candidates;
 mod gathering;
 pub(crate) mod health;
 pub(crate) mod leadership;
+mod memory_limit;
 pub(crate) mod offline;
 pub(crate) mod proposals;
 pub(crate) mod replica;

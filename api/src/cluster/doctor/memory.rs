@@ -1,7 +1,7 @@
 //! Parts of the memory budget, and the places for delayed messages, that are nearly used up.
 
 use raftmq_api_types::Severity;
-use raftmq_mqtt::budget::{Part, WARNING_PERCENT};
+use raftmq_mqtt::budget::{LENDER_FILL_PERCENT, Part, WARNING_PERCENT};
 
 use super::Evidence;
 use super::Finding;
@@ -9,10 +9,65 @@ use crate::cluster::evidence::answered;
 use crate::node::MemoryPart;
 
 const MIB: f64 = 1_048_576.0;
+/// Machines of one type report slightly different memory. A share of this percentage of another counts as the same.
+const SIMILAR_PERCENT: u64 = 90;
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let of_parts = Part::ALL.into_iter().flat_map(|it| of_part(evidence, it));
-    of_parts.chain(delayed(evidence)).collect()
+    let small = [Part::Queues, Part::Table]
+        .into_iter()
+        .find_map(|part| small_node(evidence, part));
+    small
+        .into_iter()
+        .chain(of_parts)
+        .chain(delayed(evidence))
+        .collect()
+}
+
+/// Names the node with the least memory for a replicated part, once its share matters.
+fn small_node(evidence: &Evidence, part: Part) -> Option<Finding> {
+    let accounts = || {
+        answered(&evidence.nodes).filter_map(|(node, answer)| {
+            let mut parts = answer.memory.as_ref()?.parts.iter();
+            Some((
+                node,
+                parts.find(|account| account.name == part.name() && account.share_bytes > 0)?,
+            ))
+        })
+    };
+    let (node, smallest) = accounts().min_by_key(|(_, account)| account.share_bytes)?;
+    let (_, largest) = accounts().max_by_key(|(_, account)| account.share_bytes)?;
+    if percent(smallest.share_bytes, largest.share_bytes) >= SIMILAR_PERCENT
+        || percent(smallest.used_bytes, smallest.share_bytes) < LENDER_FILL_PERCENT
+    {
+        return None;
+    }
+    let sets_limit = largest.limit_bytes <= smallest.share_bytes;
+    let effect = match sets_limit {
+        true => "It sets the limit of the whole cluster",
+        false => "The others do not follow it, so it can run out of memory",
+    };
+    let [own, other, used] = [
+        smallest.share_bytes,
+        largest.share_bytes,
+        smallest.used_bytes,
+    ]
+    .map(|bytes| bytes as f64 / MIB);
+    let message = format!(
+        "Node {} has {own:.1} MiB for the {}, another node has {other:.1} MiB, and {used:.1} MiB are in use. {effect}.",
+        node.name,
+        part.name()
+    );
+    let finding = Finding::new(Severity::Warning, "node_memory_small", message)
+        .at(node.id)
+        .shown_by("part", part.name())
+        .shown_by("share_bytes", smallest.share_bytes)
+        .shown_by("sets_limit", sets_limit)
+        .fixed_by(
+            "Before you delete anything, give this node the same node.max_memory, mqtt.max_queued_bytes and \
+             mqtt.max_table_bytes as the others, and restart it.",
+        );
+    Some(finding)
 }
 
 /// The content of a part, and the remedy. Caches and connectors may fill their shares, and the rule `queues` reports the queues.
@@ -118,6 +173,7 @@ mod tests {
                 used_bytes,
                 limit_bytes: 100,
                 limited: 0,
+                share_bytes: 0,
             }],
         };
         let nodes = (1..=3).map(|id| node(id, |answer| answer.memory = Some(memory.clone())));

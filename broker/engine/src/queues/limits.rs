@@ -59,7 +59,8 @@ pub(crate) fn queue_limits(
     }
 }
 
-/// The room that this node sets while it leads; `None` while an earlier protocol version is in use.
+/// The room that this node sets while it leads; `None` while the cluster's limit is unknown, or an earlier protocol
+/// version is in use.
 pub(super) fn room(engine: &Engine) -> Option<Room> {
     let own = engine.settings.outbound_limits;
     // An earlier claim does not name its listener, so the number has the meaning that it has in `mqtt`, if any.
@@ -71,8 +72,9 @@ pub(super) fn room(engine: &Engine) -> Option<Room> {
         WAITING_MAX_BEFORE_AUTO => own.grows,
         _ => listeners.any(|limits| limits.grows),
     };
-    engine.store.uses_protocol(WITH_BUDGETS).then(|| Room {
-        bytes: engine.budget.of(Part::Queues).limit_bytes(),
+    let bytes = engine.budget.of(Part::Queues).cluster_bytes();
+    (bytes > 0 && engine.store.uses_protocol(WITH_BUDGETS)).then(|| Room {
+        bytes,
         grows,
         refuses: engine.settings.refuses_when_full,
         pins: engine.extensions.current().share_strategy.pins(),
