@@ -129,7 +129,8 @@ pub const VERSIONS: [Version; 16] = [
         since: "0.4.0",
         changes: "a query for clients can name the sessions to examine; \
                   the table has the fingerprints of each node's plugin files; \
-                  a withdrawn right suspends subscriptions and wills, and the queues withhold its messages",
+                  a withdrawn right suspends subscriptions and wills, and the queues withhold its messages; \
+                  nodes report their share of memory, and how far the clocks were set back",
     },
 ];
 

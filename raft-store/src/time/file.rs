@@ -21,6 +21,19 @@ pub(super) struct Saved {
     pub(super) offset_ms: i64,
     /// A steady time that the cluster has reached; 0: none is known.
     pub(super) confirmed_ms: i64,
+    /// The part of the clocks' jumps back that no jump forward has undone. Version 0.3.0 neither writes nor reads it.
+    #[serde(default)]
+    pub(super) set_back_ms: i64,
+}
+
+impl Saved {
+    fn numbers(self) -> [i64; 3] {
+        [self.offset_ms, self.confirmed_ms, self.set_back_ms]
+    }
+
+    fn checksum(self) -> u32 {
+        crc32fast::hash(self.numbers().map(i64::to_le_bytes).as_flattened())
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -28,6 +41,8 @@ struct Content {
     format_version: u32,
     #[serde(flatten)]
     saved: Saved,
+    /// Version 0.3.0 neither writes nor reads it.
+    checksum: Option<u32>,
 }
 
 /// A directory without the file has seen no jump.
@@ -36,13 +51,16 @@ pub(super) fn read(data_dir: &Path) -> io::Result<Saved> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Saved::default()),
         text => text?,
     };
-    let is_valid = |it: &Content| {
-        let largest_ms = it
-            .saved
-            .offset_ms
-            .unsigned_abs()
-            .max(it.saved.confirmed_ms.unsigned_abs());
-        it.format_version == FORMAT_VERSION && largest_ms <= MS_MAX
+    let is_valid = |content: &Content| {
+        let saved = content.saved;
+        content.format_version == FORMAT_VERSION
+            && saved
+                .numbers()
+                .iter()
+                .all(|number| number.unsigned_abs() <= MS_MAX)
+            && content
+                .checksum
+                .is_none_or(|checksum| checksum == saved.checksum())
     };
     let content = serde_json::from_slice(&text).ok().filter(is_valid);
     content.map(|it| it.saved).ok_or_else(|| {
@@ -57,6 +75,7 @@ pub(super) fn write(data_dir: &Path, saved: Saved) -> io::Result<()> {
     let content = Content {
         format_version: FORMAT_VERSION,
         saved,
+        checksum: Some(saved.checksum()),
     };
     replace_file(data_dir, NAME, &serde_json::to_vec_pretty(&content)?)
 }
@@ -72,9 +91,13 @@ mod tests {
         let saved = Saved {
             offset_ms: -7,
             confirmed_ms: 9,
+            set_back_ms: 7,
         };
         write(dir.path(), saved)?;
         assert_eq!(read(dir.path())?, saved);
+        let text = fs::read_to_string(dir.path().join(NAME))?;
+        fs::write(dir.path().join(NAME), text.replace(": 9,", ": 8,"))?;
+        assert!(read(dir.path()).is_err());
         fs::write(dir.path().join(NAME), "{")?;
         assert!(read(dir.path()).is_err_and(|error| error.to_string().contains("Delete it")));
         Ok(())

@@ -118,6 +118,7 @@ impl Keeper {
             steady_ms: self.base_ms().map(|base_ms| now.boot_ms + base_ms),
             offset_ms: self.saved.offset_ms,
             confirmed_ms: self.saved.confirmed_ms,
+            set_back_ms: self.saved.set_back_ms,
         }
     }
 
@@ -150,6 +151,7 @@ impl Keeper {
             None => return,
         };
         self.confirm(base_ms, time.offset_ms, now);
+        self.saved.set_back_ms = time.set_back_ms;
     }
 
     fn confirm(&mut self, base_ms: i64, offset_ms: i64, now: Clocks) {
@@ -160,6 +162,9 @@ impl Keeper {
         self.saved = Saved {
             offset_ms,
             confirmed_ms: now.boot_ms.saturating_add(base_ms),
+            set_back_ms: (self.saved.set_back_ms + self.saved.offset_ms)
+                .saturating_sub(offset_ms)
+                .max(0),
         };
     }
 
@@ -180,6 +185,7 @@ impl Keeper {
             boot_ms: now.boot_ms,
             steady_ms: base_ms.map(|base_ms| now.boot_ms + base_ms),
             offset_ms: self.saved.offset_ms,
+            set_back_ms: self.saved.set_back_ms,
             uses_own_clock: self.source == Source::OwnClock && self.leads_by_own_clock,
         }
     }
@@ -256,25 +262,60 @@ impl Keeper {
         is_complete: bool,
         now: Clocks,
     ) -> Option<(i64, i64)> {
-        let latest = reports.iter().max_by_key(|it| it.confirmed_ms)?;
-        let running = reports
-            .iter()
-            .filter_map(|it| Some(it.steady_ms?.saturating_sub(it.leader_boot_ms)));
+        let running = reports.iter().filter_map(|report| {
+            Some((
+                report.steady_ms?.saturating_sub(report.leader_boot_ms),
+                report,
+            ))
+        });
         let mut running: Vec<_> = running.collect();
-        running.sort_unstable();
+        running.sort_unstable_by_key(|(base_ms, _)| *base_ms);
         // Of two times the earlier one wins, because it lets nothing expire.
-        if let Some(base_ms) = running.get(running.len().saturating_sub(1) / 2) {
+        if let Some((base_ms, _)) = running.get(running.len().saturating_sub(1) / 2) {
+            let (_, latest) = running
+                .iter()
+                .max_by_key(|(_, report)| report.confirmed_ms)?;
+            self.take_jumps_of(latest);
             return Some((*base_ms, latest.offset_ms));
         }
         let is_tied = !is_complete && clocks.spread_ms() > STEP_MS_MAX;
         if is_tied && now.boot_ms - *self.tied_since_ms.get_or_insert(now.boot_ms) < TIE_WAIT_MS {
             return None;
         }
-        // The time in which no node has run counts, but the steady time does not go back.
-        let lowest = latest.confirmed_ms - now.boot_ms;
-        let calendar = clocks.nearest_one(lowest + latest.offset_ms);
-        Some(((calendar - latest.offset_ms).max(lowest), latest.offset_ms))
+        // One file can be wrong, so the one that gives the earliest time wins. A node without a file has no say.
+        let starts = reports
+            .iter()
+            .map(|report| (start_after_stop(report, clocks, now), report));
+        let (start, report) =
+            starts.min_by_key(|((base_ms, _), report)| (report.confirmed_ms == 0, *base_ms))?;
+        self.take_jumps_of(report);
+        Some(start)
     }
+
+    fn take_jumps_of(&mut self, report: &ClockReport) {
+        self.saved.offset_ms = report.offset_ms;
+        self.saved.set_back_ms = set_back_ms(report);
+    }
+}
+
+/// A file of version 0.3.0 shows a jump back only by its offset.
+fn set_back_ms(report: &ClockReport) -> i64 {
+    report.set_back_ms.max(-report.offset_ms).max(0)
+}
+
+/// The base and the offset after a stop of all nodes, by the file of one node.
+///
+/// The stop counts as time that has passed, but not the part that undoes an earlier jump back. The steady time never
+/// goes back behind the file.
+fn start_after_stop(report: &ClockReport, clocks: &Majority, now: Clocks) -> (i64, i64) {
+    let base_ms = report.confirmed_ms - now.boot_ms;
+    let stopped_at_ms = base_ms + report.offset_ms;
+    let advance_ms = (clocks.nearest_one(stopped_at_ms) - stopped_at_ms).max(0);
+    let undone_ms = advance_ms.min(set_back_ms(report));
+    (
+        base_ms + advance_ms - undone_ms,
+        report.offset_ms + undone_ms,
+    )
 }
 
 /// The wall clock of a report, less the leader's boot time.

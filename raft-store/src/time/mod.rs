@@ -58,7 +58,15 @@ pub(crate) fn follow_directory(data_dir: &Path) -> io::Result<()> {
 impl Timekeeper {
     /// Blocks.
     pub(crate) fn open(config: &StoreConfig) -> io::Result<Self> {
-        let saved = file::read(&config.data_dir)?;
+        let saved = match file::read(&config.data_dir) {
+            Err(_) if config.peers.len() > 1 => {
+                tracing::warn!(
+                    "the file 'clock' cannot be read, so this node takes the time from the others"
+                );
+                Saved::default()
+            }
+            saved => saved?,
+        };
         clock::set_cluster_time(None, saved.offset_ms);
         let token = rand::random::<u64>().max(1);
         Ok(Self {
@@ -138,6 +146,7 @@ impl Timekeeper {
     pub(crate) async fn run(self: Arc<Self>) {
         let (mut offsets, mut has_failed) = (self.offset_ms.subscribe(), false);
         let mut written = Saved::default();
+        let mut logged_offset_ms = self.keeper.lock().saved().offset_ms;
         loop {
             let _ = tokio::time::timeout(LOOK, offsets.changed()).await;
             let now = clocks();
@@ -146,6 +155,14 @@ impl Timekeeper {
             };
             self.watch.lock().look(now, ahead_ms);
             let saved = self.keeper.lock().saved();
+            let jump_ms =
+                saved.offset_ms - std::mem::replace(&mut logged_offset_ms, saved.offset_ms);
+            if jump_ms < -keeper::STEP_MS_MAX {
+                tracing::warn!(
+                    seconds = -jump_ms / 1000,
+                    "the clocks of the cluster were set back; nothing expires when they are corrected"
+                );
+            }
             let is_old = written == Saved::default()
                 || saved.confirmed_ms - written.confirmed_ms >= SAVE_INTERVAL_MS;
             if !is_old && saved.offset_ms == written.offset_ms {

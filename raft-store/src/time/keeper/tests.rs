@@ -84,6 +84,12 @@ impl Cluster {
         Some((steady_ms, steady_ms + keeper.saved().offset_ms))
     }
 
+    /// The error of the steady time, once the leader has one.
+    fn settled_error_ms(&mut self) -> i64 {
+        (0..5).for_each(|_| self.round());
+        self.errors_ms(self.leader).expect("a time").0
+    }
+
     /// Runs for 12 s. No node may ever have another steady time than this.
     #[track_caller]
     fn expect(&mut self, steady_error_ms: i64, calendar_error_ms: i64) {
@@ -140,8 +146,15 @@ fn a_jump_of_the_majority_moves_only_the_calendar_and_outlasts_a_restart() {
             node.machine_ahead_ms = error_ms;
         }
         cluster.expect(0, error_ms);
+        // After a jump back, the advance of the clocks during a stop may be its correction.
+        let uncounted_ms = if error_ms < 0 { DAY_MS } else { 0 };
         cluster.restart_all();
-        cluster.expect(0, error_ms);
+        let steady_ms = cluster.settled_error_ms();
+        assert!(
+            (steady_ms + uncounted_ms).abs() <= STEP_MS_MAX,
+            "{steady_ms}"
+        );
+        cluster.expect(steady_ms, error_ms);
     }
 }
 
@@ -217,4 +230,47 @@ fn beside_older_members_a_node_uses_its_own_clock_but_passes_no_time_on() {
     assert!(leader.is_trusted(now) && leader.answer(now).uses_own_clock);
     assert_eq!(leader.answer(now).steady_ms, None);
     cluster.expect(0, 0);
+}
+
+#[test]
+fn a_start_that_undoes_a_jump_back_lets_no_time_pass() {
+    // A board can also have had its very first start in 1970. Its offset is then never negative.
+    for first_error_ms in [0, -START_MS] {
+        for nodes in [1, 3] {
+            let mut cluster = Cluster::with_clocks(&vec![first_error_ms; nodes]);
+            cluster.expect(first_error_ms, first_error_ms);
+            cluster
+                .nodes
+                .iter_mut()
+                .for_each(|node| node.machine_ahead_ms = 0);
+            cluster.expect(first_error_ms, 0);
+            for error_ms in [-START_MS, -30 * DAY_MS, 0] {
+                cluster
+                    .nodes
+                    .iter_mut()
+                    .for_each(|node| node.machine_ahead_ms = error_ms);
+                cluster.restart_all();
+                let steady_ms = cluster.settled_error_ms();
+                assert!(steady_ms <= first_error_ms, "{steady_ms}");
+                cluster.expect(steady_ms, error_ms);
+            }
+            // The jump is undone, so all stops have counted, and the next one does.
+            cluster.restart_all();
+            cluster.expect(first_error_ms, 0);
+        }
+    }
+}
+
+#[test]
+fn one_wrong_file_is_no_evidence() {
+    for id in [0, 1] {
+        for is_third_up in [false, true] {
+            let mut cluster = Cluster::with_clocks(&[0; 3]);
+            cluster.expect(0, 0);
+            cluster.nodes[id].keeper.saved.confirmed_ms += START_MS;
+            cluster.nodes[2].is_up = is_third_up;
+            cluster.restart_all();
+            cluster.expect(0, 0);
+        }
+    }
 }
