@@ -82,11 +82,12 @@ impl Copier {
                 ));
             }
             Outcome::Lacking if age >= LOST_AFTER => {
+                self.staging.files.report_loss(key);
                 let is_news = self.copy.findings.lock().lost.insert(key);
                 if is_news {
                     tracing::error!(
                         file,
-                        "no member has this segment of a stream intact; its messages from the damage on cannot be read"
+                        "no member has this segment of a stream intact; readers pass its damaged messages as a gap"
                     );
                 }
             }

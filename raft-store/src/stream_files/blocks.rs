@@ -9,6 +9,7 @@ use rustix::io::Errno;
 
 use super::SegmentKey;
 use super::chunk::{CHUNK_BYTES, Chunk, Mark};
+use crate::storage::sectors::is_bad_sector;
 use crate::streams::Entry;
 
 /// The blocks of a file. A fault follows the intact entries before it, and is the last item.
@@ -50,6 +51,8 @@ impl Blocks {
                 Ok(0) => bytes.truncate(filled),
                 Ok(count) => filled += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                // The entries before the sector are intact, and the next one counts as damaged.
+                Err(error) if is_bad_sector(&error) => bytes.truncate(filled),
                 Err(error) => return Err(error),
             }
         }

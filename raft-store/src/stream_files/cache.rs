@@ -3,7 +3,9 @@
 //! The content of a segment never changes, so nothing here can become wrong. The oldest items make room for new ones.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -12,6 +14,7 @@ use super::SegmentKey;
 use super::blocks::Blocks;
 use super::chunk::{CHUNK_BYTES, Chunk, Mark, Wanted};
 use super::folder::Folder;
+use super::resync::next_intact;
 
 /// The least distance between two marks. A full segment has at most 1,024 marks, which take 24 KiB.
 const MARK_DISTANCE_BYTES: u64 = CHUNK_BYTES as u64 / 2;
@@ -108,28 +111,60 @@ impl Cache {
     }
 }
 
-/// The block with the wanted entry, which lies in the first `bytes` of the file. Blocks.
+/// Why a block cannot be loaded.
+pub(super) struct Fault {
+    pub(super) error: io::Error,
+    /// The numbers of the damaged messages around the wanted one. They end at `u64::MAX` if no intact message follows.
+    /// `None` if the file cannot be read at all.
+    pub(super) damaged: Option<Range<u64>>,
+}
+
+impl From<io::Error> for Fault {
+    fn from(error: io::Error) -> Fault {
+        Fault {
+            error,
+            damaged: None,
+        }
+    }
+}
+
+/// The block with the wanted entry, which lies in the first `bytes` of the file. Passes earlier damage. Blocks.
 pub(super) fn load(
     cache: &Mutex<Cache>,
     folder: &Folder,
     key: SegmentKey,
     bytes: u64,
     wanted: Wanted,
-) -> io::Result<Arc<Chunk>> {
+) -> Result<Arc<Chunk>, Fault> {
     // Another reader may have loaded it while this one waited for its turn.
     if let Some(block) = cache.lock().block(key, wanted) {
         return Ok(block);
     }
-    let start = cache.lock().start_for(key, wanted);
-    for block in Blocks::open(&folder.file(key), key, start, bytes)? {
-        let block = Arc::new(block?);
-        let mut cache = cache.lock();
-        cache.mark(key, block.end);
-        if block.contains(wanted) {
-            cache.keep(&block);
-            return Ok(block);
+    let path = folder.file(key);
+    let mut at = cache.lock().start_for(key, wanted);
+    let mut blocks = Blocks::open(&path, key, at, bytes)?;
+    while let Some(block) = blocks.next() {
+        match block.map(Arc::new) {
+            Ok(block) => {
+                at = block.end;
+                let mut cache = cache.lock();
+                cache.mark(key, at);
+                if block.contains(wanted) {
+                    cache.keep(&block);
+                    return Ok(block);
+                }
+            }
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                let intact = next_intact(&File::open(&path)?, key, at, bytes)?;
+                let damaged = Some(at.sequence..intact.map_or(u64::MAX, |intact| intact.sequence));
+                at = intact
+                    .filter(|intact| intact.leads_to(wanted))
+                    .ok_or(Fault { error, damaged })?;
+                blocks = Blocks::open(&path, key, at, bytes)?;
+            }
+            Err(error) => return Err(error.into()),
         }
     }
     let text = "the file has other messages than the state names";
-    Err(io::Error::new(io::ErrorKind::InvalidData, text))
+    Err(io::Error::new(io::ErrorKind::InvalidData, text).into())
 }

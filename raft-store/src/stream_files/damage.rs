@@ -26,6 +26,8 @@ struct Damage {
     bytes: u64,
     reason: String,
     is_reported: bool,
+    /// Whether all members have answered that they lack an intact copy.
+    is_lost: bool,
     /// The end of the last gap that the writer has left. This node has those messages only in its log.
     gap_end: u64,
     /// A majority without this node has this many bytes of the segment.
@@ -38,6 +40,7 @@ impl Damages {
             bytes,
             reason: reason.to_owned(),
             is_reported: false,
+            is_lost: false,
             gap_end: 0,
             secured_bytes: 0,
         });
@@ -50,6 +53,19 @@ impl Damages {
     /// Notes that the writer has left out the bytes of a segment before `end`.
     pub(super) fn note_gap(&mut self, key: SegmentKey, end: u64) {
         self.all.entry(key).and_modify(|it| it.gap_end = end);
+    }
+
+    pub(super) fn note_lost(&mut self, key: SegmentKey) {
+        self.all
+            .entry(key)
+            .and_modify(|damage| damage.is_lost = true);
+    }
+
+    /// Whether readers pass the damaged messages. They never pass a gap of the writer, whose messages still exist.
+    pub(super) fn is_lost(&self, key: SegmentKey) -> bool {
+        self.all
+            .get(&key)
+            .is_some_and(|damage| damage.is_lost && damage.gap_end == 0)
     }
 
     pub(super) fn secure(&mut self, key: SegmentKey, bytes: u64) {

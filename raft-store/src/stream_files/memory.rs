@@ -71,8 +71,12 @@ pub(super) struct Stream {
 pub(super) enum Place {
     /// Encoded entries from the wanted one on.
     Memory(Bytes),
-    /// In the first `bytes` of this file.
-    File { key: SegmentKey, bytes: u64 },
+    /// In the first `bytes` of this file, which have the messages before the number `end`.
+    File {
+        key: SegmentKey,
+        bytes: u64,
+        end: u64,
+    },
 }
 
 impl Default for Stream {
@@ -120,7 +124,8 @@ impl Stream {
             _ => {
                 let in_memory = sealed.map(|it| it.start).or(open.map(|it| it.start));
                 let bytes = in_memory.map_or(segment.bytes, |start| start.offset);
-                Place::File { key, bytes }
+                let end = in_memory.map_or(segment.end(), |start| start.sequence);
+                Place::File { key, bytes, end }
             }
         })
     }

@@ -11,6 +11,7 @@
 //! | `folder` | the names of the files; making the folder match a snapshot |
 //! | `reading`, `blocks`, `cache` | serving readers; verified reads of a file; their results and the sparse index |
 //! | `damage`, `repair` | the segments that this node lacks; the interface for copying between nodes |
+//! | `resync` | the first intact message behind damage |
 //! | `offline` | the streams of a stopped node |
 
 mod blocks;
@@ -23,6 +24,7 @@ mod memory;
 mod offline;
 mod reading;
 mod repair;
+mod resync;
 mod space;
 #[cfg(test)]
 mod tests;

@@ -84,11 +84,11 @@ impl OfflineStreams {
             let part = match place {
                 None => return Ok(reading.batch),
                 Some(Place::Memory(part)) => part,
-                Some(Place::File { key, bytes }) => {
+                Some(Place::File { key, bytes, .. }) => {
                     match cache::load(&self.cache, &self.folder, key, bytes, reading.wanted()) {
                         Ok(block) => block.slice(reading.wanted(), reading.left),
-                        Err(error) if reading.batch.entries.is_empty() => {
-                            return Err(unavailable(key, &error));
+                        Err(fault) if reading.batch.entries.is_empty() => {
+                            return Err(unavailable(key, &fault.error));
                         }
                         Err(_) => return Ok(reading.batch),
                     }

@@ -1,6 +1,7 @@
 //! Serves readers: from memory on the caller's thread, and from the files on the threads for blocking work.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -33,7 +34,7 @@ pub struct Batch {
     pub entries: Vec<StoredEntry>,
     /// The sequence number at which the next read continues.
     pub next: u64,
-    /// How many numbers from the requested one on the stream has dropped.
+    /// How many numbers from the requested one on the stream has dropped, or no member has intact.
     pub gap: u64,
     /// Whether this node had no later message.
     pub at_end: bool,
@@ -48,6 +49,15 @@ pub enum StreamReadError {
     /// A file is damaged and awaits its repair, or the disk has a fault. Try again later, or on another node.
     #[error("this node cannot read this part of the stream at present: {0}")]
     Unavailable(String),
+}
+
+/// The result of reading a file.
+enum Loaded {
+    Block(Arc<Chunk>),
+    /// The stream has dropped the segment meanwhile.
+    Dropped,
+    /// No member has these messages intact.
+    Lost(Range<u64>),
 }
 
 /// A batch that grows part by part.
@@ -138,19 +148,25 @@ impl StreamFiles {
             let part = match place {
                 None => return Ok(reading.batch),
                 Some(Place::Memory(part)) => part,
-                Some(Place::File { key, bytes }) => {
+                Some(Place::File { key, bytes, end }) => {
                     match self.block(key, bytes, reading.wanted()).await {
-                        Ok(Some(block)) => {
+                        Ok(Loaded::Block(block)) => {
                             // The segment may have grown meanwhile, and another reader may have loaded that much.
                             let mut memory = self.shared.memory.lock();
                             let grown = memory.stream(stream)?.latest_ms_at(reading.batch.next);
                             reading.latest_ms = grown;
                             block.slice(reading.wanted(), reading.left)
                         }
-                        Ok(None) => continue,
+                        Ok(Loaded::Dropped) => continue,
+                        Ok(Loaded::Lost(numbers)) if reading.batch.entries.is_empty() => {
+                            let next = numbers.end.min(end);
+                            reading.batch.gap += next - reading.batch.next;
+                            reading.batch.next = next;
+                            continue;
+                        }
                         Err(error) if reading.batch.entries.is_empty() => return Err(error),
                         // The next read begins at the fault, and reports it.
-                        Err(_) => return Ok(reading.batch),
+                        Ok(Loaded::Lost(_)) | Err(_) => return Ok(reading.batch),
                     }
                 }
             };
@@ -192,10 +208,12 @@ impl StreamFiles {
             };
             let part = match place {
                 Some(Place::Memory(part)) => Some(part),
-                Some(Place::File { key, bytes }) => {
-                    let block = self.block(key, bytes, wanted).await?;
-                    block.map(|block| block.slice(wanted, ONE))
-                }
+                Some(Place::File { key, bytes, .. }) => match self.block(key, bytes, wanted).await?
+                {
+                    Loaded::Block(block) => Some(block.slice(wanted, ONE)),
+                    Loaded::Dropped => None,
+                    Loaded::Lost(numbers) => return Ok(numbers.start),
+                },
                 None => None,
             };
             let mut entries = Vec::new();
@@ -226,15 +244,14 @@ impl StreamFiles {
         }
     }
 
-    /// `None`: the stream has dropped the segment meanwhile.
     async fn block(
         &self,
         key: SegmentKey,
         bytes: u64,
         wanted: Wanted,
-    ) -> Result<Option<Arc<Chunk>>, StreamReadError> {
+    ) -> Result<Loaded, StreamReadError> {
         if let Some(block) = self.shared.cache.lock().block(key, wanted) {
-            return Ok(Some(block));
+            return Ok(Loaded::Block(block));
         }
         let turn = Arc::clone(&self.shared.disk_reads).acquire_owned().await;
         let shared = Arc::clone(&self.shared);
@@ -247,17 +264,19 @@ impl StreamFiles {
             raftmq_platform::spawn_blocking(load)
         };
         let stopping = |_| StreamReadError::Unavailable("the node is stopping".into());
-        let error = match loading.await.map_err(stopping)? {
-            Ok(block) => return Ok(Some(block)),
-            Err(error) => error,
+        let cache::Fault { error, damaged } = match loading.await.map_err(stopping)? {
+            Ok(block) => return Ok(Loaded::Block(block)),
+            Err(fault) => fault,
         };
         let mut memory = self.shared.memory.lock();
         if memory.segment(key).is_none() {
-            return Ok(None);
+            return Ok(Loaded::Dropped);
         }
         if is_damage(&error) {
             memory.note_damage(key, bytes, &error.to_string());
         }
-        Err(unavailable(key, &error))
+        let lost = damaged.filter(|_| memory.damages.is_lost(key));
+        lost.map(Loaded::Lost)
+            .ok_or_else(|| unavailable(key, &error))
     }
 }

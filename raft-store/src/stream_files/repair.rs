@@ -111,6 +111,11 @@ impl StreamFiles {
         memory.note_damage(key, bytes, reason);
     }
 
+    /// Notes that no member has the segment intact. Readers then pass its damaged messages as a gap.
+    pub(crate) fn report_loss(&self, key: SegmentKey) {
+        self.shared.memory.lock().damages.note_lost(key);
+    }
+
     /// Durably moves a verified file into the place of a segment, which may belong to a snapshot that is not
     /// installed yet. The file holds the segment's first bytes; any later ones of the old file stay.
     pub(crate) fn put(&self, key: SegmentKey, fetched: &Path) -> io::Result<()> {

@@ -581,3 +581,43 @@ async fn messages_beyond_the_backlog_are_shared_and_read_and_written_like_others
     node.take_snapshot().await;
     node.restart(0).await.expect_from(1).await;
 }
+
+#[tokio::test]
+async fn damage_costs_only_its_own_messages_once_no_member_has_them() {
+    // A length, a payload, a sector across five messages, and the end of the segment.
+    for (offset, size, lost) in [
+        (1, 1, 301..302),
+        (500, 8, 301..302),
+        (512, 4_096, 301..306),
+        (211 * ENTRY_BYTES, 9, 512..513),
+    ] {
+        let mut node = Node::with_stream(0).await;
+        node.publish_up_to(600).await;
+        node.take_snapshot().await;
+        node.overwrite(1, 300 * ENTRY_BYTES + offset, &vec![0x0f; size]);
+        let node = node.restart(0).await;
+        node.expect_from(lost.end).await;
+        assert!(node.read(lost.start).await.is_err(), "a repair may come");
+        node.files.report_loss(key(1));
+        let before = node.read(lost.start - 1).await.expect("a message");
+        assert_eq!((before.gap, before.next), (0, lost.start));
+        let behind = node.read(lost.start).await.expect("a gap");
+        assert_eq!(
+            (behind.gap, behind.entries[0].sequence),
+            (lost.end - lost.start, lost.end)
+        );
+    }
+}
+
+#[tokio::test]
+async fn messages_that_follow_known_damage_are_read_after_a_restart() {
+    let mut node = Node::with_stream(0).await;
+    node.publish_up_to(100).await;
+    node.take_snapshot().await;
+    node.overwrite(1, 99 * ENTRY_BYTES, &[0; 512]);
+    let mut node = node.restart(0).await;
+    assert!(node.read(100).await.is_err());
+    node.publish_up_to(200).await;
+    node.take_snapshot().await;
+    node.restart(0).await.expect_from(101).await;
+}

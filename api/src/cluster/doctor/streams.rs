@@ -162,9 +162,9 @@ fn of_space(evidence: &Evidence, streams: &Streams) -> Option<Finding> {
 fn of_files(storage: &StreamStorage) -> Vec<Finding> {
     let lost = storage.repairs.lost_segments;
     if lost > 0 {
-        let message =
-            "No member has an intact copy of a part of a stream, so readers cannot get past it.";
-        let fix = "The log of this node names the files. Move the readers past them with 'raftmq ctl stream seek'.";
+        let message = "No member has an intact copy of a part of a stream. Readers pass its damaged messages as a gap.";
+        let fix = "The log of this node names the files. Check the disk. If a whole file is missing or unreadable, put it \
+                   back, or move the readers past it with 'raftmq ctl stream seek'.";
         let finding = Finding::new(Severity::Critical, "stream_segments_lost", message);
         return vec![finding.shown_by("segments", lost).fixed_by(fix)];
     }

@@ -152,7 +152,10 @@ fn push_messages(
             Err(StreamReadError::Ended) => break,
             Err(error) => return Err(io::Error::other(format!("stream {name}: {error}"))),
         };
-        if batch.next <= numbers.start {
+        // An import needs consecutive messages, so it cannot take a gap that damage has left behind intact ones.
+        let has_previous =
+            || read(id, numbers.start - 1, ITEM_LIMITS).is_ok_and(|previous| previous.gap == 0);
+        if batch.next <= numbers.start || (batch.gap > 0 && has_previous()) {
             return Err(io::Error::other(format!(
                 "stream {name}: this node lacks message {}",
                 numbers.start

@@ -157,7 +157,8 @@ impl Task {
         (self.engine.streaming.readers.interests).add(&queues, stream, &self.source.topics, key)
     }
 
-    /// Waits for a file that is damaged, because the node repairs it.
+    /// Waits for a file that is damaged, because the node repairs it. A reader outside a group then gets an empty batch,
+    /// so that it notices if an operator has moved its position.
     pub async fn read(
         &self,
         stream: StreamId,
@@ -172,10 +173,29 @@ impl Task {
                         tracing::warn!(client_id, stream, why, "a reader waits for its stream");
                     }
                     tokio::time::sleep(POLL).await;
+                    if self.source.group().is_none() {
+                        return Ok(Batch {
+                            next: from,
+                            ..Batch::default()
+                        });
+                    }
+                    if !self.has_booked(stream, from) {
+                        let why =
+                            "the group was moved while this worker waited at a damaged message";
+                        return Err(Stop::Failed(ReasonCode::ServerBusy, why));
+                    }
                 }
                 read => return Ok(read?),
             }
         }
+    }
+
+    fn has_booked(&self, stream: StreamId, sequence: u64) -> bool {
+        let queues = self.engine.store.queues().read();
+        let key = self.source.key(self.client.claim.session);
+        let group = queues.stream(stream).and_then(|stream| stream.reader(key));
+        let mut bookings = group.into_iter().flat_map(|group| group.bookings());
+        bookings.any(|booking| (booking.first..=booking.last).contains(&sequence))
     }
 
     /// Runs `work` in a turn of the shard. [`Stop::Gone`] if the connection has ended, or `work` returns `None`.
