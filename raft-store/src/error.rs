@@ -32,8 +32,8 @@ pub enum OpenError {
     },
     /// The data directory of a cluster of one node cannot be used: there is no other copy.
     #[error(
-        "{0}. No other node has a copy of this data. Restore the data directory from a backup. Without a backup, start \
-         with an empty data directory: all sessions, subscriptions and retained messages are lost then"
+        "{0}. No other node has a copy of this data, so keep the directory. See what it can save: raftmq recover \
+         --data-dir DIR --dry-run. Otherwise restore the data directory from a backup"
     )]
     OnlyCopy(String),
     /// Reading or writing failed.

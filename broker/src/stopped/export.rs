@@ -33,6 +33,9 @@ pub struct Export {
     /// Add the messages of the streams to their definitions and positions
     #[arg(long)]
     with_messages: bool,
+    /// If the log is damaged: keep the data from before the damage, and give up the later changes
+    #[arg(long)]
+    salvage: bool,
 }
 
 impl Export {
@@ -80,6 +83,9 @@ impl Export {
 
     fn read(&self, dir: &StoppedDir) -> Result<StoppedNode, Failure> {
         let mut node = dir.read().map_err(failed)?;
+        if !self.salvage {
+            report::check_is_whole(&node)?;
+        }
         node.catch_up(carry_all).map_err(failed)?;
         if self.data_dir.join(JOURNAL_DIR).exists() {
             return Err(failed(format!(

@@ -28,6 +28,9 @@ pub struct Recover {
     /// Only show how recent the data is, and what would happen
     #[arg(long)]
     dry_run: bool,
+    /// If the log is damaged: keep the data from before the damage, and give up the later changes
+    #[arg(long)]
+    salvage: bool,
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
@@ -51,6 +54,9 @@ impl Recover {
         }
         let node = dir.read().map_err(failed)?;
         print(&self.forecast(&node))?;
+        if !self.salvage {
+            report::check_is_whole(&node)?;
+        }
         // Unlike `ctl`, this also asks in a pipeline: a second recovery makes a second cluster.
         if !self.yes {
             let id = node.identity().node_id;

@@ -50,7 +50,9 @@ pub(super) fn gaps(node: &StoppedNode) -> Vec<String> {
         );
     }
     let lost = node.table_end().lost_entries + node.queues_end().lost_entries;
-    if lost > 0 {
+    if let Some(damage) = damage(node) {
+        sentences.push(format!("With --salvage: {damage}."));
+    } else if lost > 0 {
         let lost = count(lost, "entry", "entries");
         sentences.push(format!(
             "The end of the log is damaged: it has lost {lost}."
@@ -63,6 +65,23 @@ pub(super) fn gaps(node: &StoppedNode) -> Vec<String> {
         ));
     }
     sentences
+}
+
+fn damage(node: &StoppedNode) -> Option<String> {
+    let stranded = node.table_end().stranded_entries + node.queues_end().stranded_entries;
+    let later = count(stranded, "later entry", "later entries");
+    (stranded > 0).then(|| format!("the log is damaged, and the data lacks {later}"))
+}
+
+/// Refuses a directory whose log goes on behind damage that no snapshot covers.
+pub(super) fn check_is_whole(node: &StoppedNode) -> Result<(), raftmq_tools::ctl::Failure> {
+    match damage(node) {
+        None => Ok(()),
+        Some(damage) => Err(super::failed(format!(
+            "{damage}. Use the directory of another member. To save the data from before the damage, copy the \
+             directory, and give --salvage"
+        ))),
+    }
 }
 
 #[cfg(test)]

@@ -37,6 +37,8 @@ pub struct LogEnd {
     pub changed_at_ms: u64,
     /// The number of entries that the node has acknowledged, and that its log has lost since.
     pub lost_entries: u64,
+    /// The number of intact entries that follow damage. They are left out, because they build on the damaged ones.
+    pub stranded_entries: u64,
 }
 
 pub(super) struct Replayed {
@@ -56,6 +58,7 @@ struct Position {
     last: Option<LogId>,
     membership: Membership,
     changed_at_ms: u64,
+    stranded_entries: u64,
 }
 
 impl Position {
@@ -66,8 +69,12 @@ impl Position {
             return Ok(None);
         }
         let next = self.next_index();
-        if id.index != next {
+        if id.index != next && self.last.is_none() {
             return Err(format!("has entry {} where {next} is due", id.index));
+        }
+        if id.index != next || self.stranded_entries > 0 {
+            self.stranded_entries += 1;
+            return Ok(None);
         }
         self.last = Some(id);
         Ok(match entry.payload {
@@ -104,6 +111,7 @@ impl Position {
             term: last.leader_id.term,
             index: last.index,
             changed_at_ms: self.changed_at_ms,
+            stranded_entries: self.stranded_entries,
             lost_entries: acknowledged.saturating_sub(self.next_index()),
         })
     }
@@ -213,7 +221,7 @@ where
         snapshot: meta.last_log_id,
         last: meta.last_log_id,
         membership: meta.last_membership.membership().clone(),
-        changed_at_ms: 0,
+        ..Position::default()
     };
     Ok((state, position))
 }

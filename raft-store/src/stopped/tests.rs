@@ -359,3 +359,35 @@ fn a_directory_without_usable_data_is_refused_and_left_alone() -> TestResult {
     assert!(matches!(refused, Err(StoppedError::LaterVersion(_))));
     Ok(())
 }
+
+#[test]
+fn damage_amid_the_log_leaves_the_earlier_entries_and_the_other_group() -> TestResult {
+    let mut logs = Logs::new()?;
+    let session = logs.connect("a");
+    logs.connect("damaged");
+    logs.connect("later");
+    logs.fill("a", session, Source::Unchecked);
+    let dir = logs.write()?;
+    let segment = crate::storage::segments::path_of(&dir.path().join("raft"), 1);
+    let mut bytes = fs::read(&segment)?;
+    let at = bytes
+        .windows(7)
+        .position(|window| window == b"damaged")
+        .ok_or("no claim")?;
+    bytes[at] ^= 1;
+    fs::write(&segment, &bytes)?;
+    let node = read(dir.path())?;
+    assert_eq!(
+        [node.table_end(), node.queues_end()].map(|end| end.stranded_entries),
+        [1, 0]
+    );
+    assert_eq!(queued(&node, session), Some(1));
+
+    // Now the snapshots cover the damaged file.
+    recover(dir.path())?;
+    fs::write(&segment, &bytes)?;
+    let node = read(dir.path())?;
+    assert_eq!(node.table_end().stranded_entries, 0);
+    assert_eq!(queued(&node, session), Some(1));
+    Ok(())
+}

@@ -11,8 +11,8 @@ use tokio::sync::watch;
 
 /// Advice for the operator of a member whose data is unusable.
 pub(crate) const REPLACE: &str = "The other nodes go on without this one. Start it with an empty data directory, and let it take \
-                       the place of the lost one: raftmq ctl join NODE HOST:PORT. If this node was the only member, \
-                       restore the data directory from a backup";
+                       the place of the lost one: raftmq ctl join NODE HOST:PORT. If the others have no quorum, or this \
+                       node was the only member, keep the directory: raftmq recover --data-dir DIR --dry-run";
 
 /// Set at most once; the first reason stays.
 #[derive(Clone, Debug)]

@@ -20,6 +20,7 @@ pub(crate) enum Commit {
 }
 
 /// Passes the entries of all groups to `visit` in the order of the log, without those that a later leader has replaced.
+/// Damaged entries are missing.
 /// `visit` rejects an entry with a phrase that follows the name of the file.
 pub(crate) fn replay(
     data_dir: &Path,
@@ -59,8 +60,7 @@ fn for_each_record(
     mut visit: impl FnMut(u64, u32, Record) -> Result<(), String>,
 ) -> Result<(), LogOpenError> {
     let (path, mut number) = (data_dir.join(RAFT_DIR), 0);
-    let scanned = segments::scan(&path, FORMAT, owner, |found| {
-        let mut rest = found.records;
+    let scanned = segments::scan(&path, FORMAT, owner, |mut rest| {
         while !rest.is_empty() {
             let (group, record, length) =
                 record::read(rest).map_err(|damage| format!("has {damage}"))?;
@@ -70,7 +70,7 @@ fn for_each_record(
         }
         Ok(())
     });
-    scanned.map(drop).map_err(|error| unusable(&path, error))
+    scanned.map_err(|error| unusable(&path, error))
 }
 
 /// One more than the last index of the group that the node has acknowledged; 0 if that is unknown.
@@ -99,11 +99,12 @@ pub(crate) fn write_entries(
 ) -> io::Result<()> {
     let mut disk = LogDisk::create(&data_dir.join(RAFT_DIR), owner).map_err(io::Error::other)?;
     for (group, entries) in (0..).zip(groups) {
-        entries
-            .iter()
-            .for_each(|entry| disk.stage_entry(group, entry));
+        for entry in entries {
+            disk.stage_entry(group, entry);
+            disk.commit()?;
+        }
     }
-    disk.commit().map(drop)
+    Ok(())
 }
 
 #[cfg(test)]

@@ -53,9 +53,14 @@ pub fn read(bytes: &[u8]) -> Option<(Batch<'_>, &[u8])> {
 /// is the number of the preceding batch, if any. Records can contain copies of batches, so a match also needs a
 /// plausible number.
 pub fn is_anywhere_in(bytes: &[u8], last: Option<u64>) -> bool {
+    find(bytes, last).is_some()
+}
+
+/// The first batch that [`is_anywhere_in`] accepts, and the bytes behind it.
+pub fn find(bytes: &[u8], last: Option<u64>) -> Option<(Batch<'_>, &[u8])> {
     let starts = bytes.windows(MAGIC.len()).enumerate();
     let mut starts = starts.filter(|(_, window)| *window == MAGIC);
-    starts.any(|(at, _)| {
+    starts.find_map(|(at, _)| {
         // The most batches that fit before this offset, plus this one.
         let most = ((at + 1) / HEADER_BYTES) as u64 + 1;
         let fits = |number: u64| {
@@ -65,7 +70,7 @@ pub fn is_anywhere_in(bytes: &[u8], last: Option<u64>) -> bool {
                     .is_some_and(|n| (1..=most).contains(&n))
             })
         };
-        read(&bytes[at..]).is_some_and(|(batch, _)| fits(batch.number))
+        read(&bytes[at..]).filter(|(batch, _)| fits(batch.number))
     })
 }
 

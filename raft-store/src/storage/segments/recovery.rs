@@ -5,7 +5,7 @@
 //! writing, so the owner can first check whether acknowledged data is missing.
 
 use std::{
-    fs::OpenOptions,
+    fs::{File, OpenOptions},
     io::{self, Read},
     path::{Path, PathBuf},
 };
@@ -16,6 +16,7 @@ use super::{
     header::{self, Format, HeaderError, Owner},
     writing::Place,
 };
+use crate::storage::sectors::read_past_faults;
 
 /// Why a log cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -77,17 +78,43 @@ pub fn recover(
     replay: impl FnMut(Found<'_>) -> Result<(), String>,
 ) -> Result<Recovered, SegmentError> {
     std::fs::create_dir_all(dir).map_err(io_error(dir))?;
-    read_all(dir, format, owner, read_synced, replay)
+    read_all(dir, format, owner, replay)
 }
 
-/// Like [`recover`], but creates and flushes nothing, so that it works on a disk that is read-only.
+/// Like [`recover`], but passes over damage, so `replay` must notice missing records. Creates and flushes nothing, so
+/// that it works on a disk that is read-only.
 pub(crate) fn scan(
     dir: &Path,
     format: Format,
     owner: &Owner,
-    replay: impl FnMut(Found<'_>) -> Result<(), String>,
-) -> Result<Recovered, SegmentError> {
-    read_all(dir, format, owner, |path| std::fs::read(path), replay)
+    mut replay: impl FnMut(&[u8]) -> Result<(), String>,
+) -> Result<(), SegmentError> {
+    for number in header::numbers(dir).map_err(io_error(dir))? {
+        let path = header::path_of(dir, number);
+        let bytes = File::open(&path).and_then(|file| read_past_faults(&file, 0, u64::MAX));
+        let bytes = bytes.map_err(io_error(&path))?;
+        let damaged = |what| SegmentError::Damaged {
+            path: path.clone(),
+            what,
+        };
+        let mut rest = match header::check(&bytes, number, format, owner) {
+            Ok(rest) => rest,
+            Err(HeaderError::Damaged) => &bytes[..],
+            Err(HeaderError::Foreign) => continue,
+            Err(HeaderError::Version(version)) => return Err(damaged(unknown_version(version))),
+        };
+        let mut last_batch = None;
+        while let Some((batch, behind)) = batch::find(rest, last_batch) {
+            replay(batch.records).map_err(damaged)?;
+            last_batch = Some(batch.number);
+            rest = behind;
+        }
+    }
+    Ok(())
+}
+
+fn unknown_version(version: u32) -> String {
+    format!("has format version {version}, which this program does not read")
 }
 
 fn io_error(path: &Path) -> impl FnOnce(io::Error) -> SegmentError + use<> {
@@ -99,7 +126,6 @@ fn read_all(
     dir: &Path,
     format: Format,
     owner: &Owner,
-    read: fn(&Path) -> io::Result<Vec<u8>>,
     replay: impl FnMut(Found<'_>) -> Result<(), String>,
 ) -> Result<Recovered, SegmentError> {
     let numbers = header::numbers(dir).map_err(io_error(dir))?;
@@ -120,7 +146,7 @@ fn read_all(
         if numbers.first() != Some(number) && !numbers.contains(&(number - 1)) {
             return Err(damaged("has no predecessor".into()));
         }
-        let bytes = read(&path).map_err(io_error(&path))?;
+        let bytes = read_synced(&path).map_err(io_error(&path))?;
         match reading.segment(&bytes, *number).map_err(damaged)? {
             End::Whole => segments.push((*number, bytes.len() as u64)),
             End::Torn(length) if is_last => {
@@ -185,11 +211,7 @@ impl<R: FnMut(Found<'_>) -> Result<(), String>> Reading<'_, R> {
                 return Ok(End::Torn(0));
             }
             Err(HeaderError::Damaged) => return Err("has a damaged header".into()),
-            Err(HeaderError::Version(version)) => {
-                return Err(format!(
-                    "has format version {version}, which this program does not read"
-                ));
-            }
+            Err(HeaderError::Version(version)) => return Err(unknown_version(version)),
             Err(HeaderError::Foreign) => {
                 return Err(
                     "has a damaged header, or belongs to another node or data directory".into(),
