@@ -130,7 +130,8 @@ pub const VERSIONS: [Version; 16] = [
         changes: "a query for clients can name the sessions to examine; \
                   the table has the fingerprints of each node's plugin files; \
                   a withdrawn right suspends subscriptions and wills, and the queues withhold its messages; \
-                  nodes report their share of memory, and how far the clocks were set back",
+                  nodes report their share of memory, and how far the clocks were set back; \
+                  the table notes each login with an old password, and a rotation can be rolled back",
     },
 ];
 
@@ -138,6 +139,8 @@ pub const VERSIONS: [Version; 16] = [
 pub const WITH_FINGERPRINTS: u32 = 16;
 /// The version from which a withdrawn right suspends instead of deleting.
 pub const WITH_SUSPENSION: u32 = 16;
+/// The version from which the table notes each login during a rotation, and keeps the connections at its rollback.
+pub const WITH_LOGIN_NOTES: u32 = 16;
 /// The version from which the table and the queues do large work in slices.
 pub const WITH_SLICES: u32 = 12;
 /// The version from which a worker reports the jobs that the stream has dropped before it could read them.
@@ -205,6 +208,7 @@ pub fn needed_for(op: &v1::Op) -> u32 {
         Some(v1::op::Kind::DeleteDelayed(_)) => WITH_BUDGETS,
         Some(v1::op::Kind::Fingerprints(_)) => WITH_FINGERPRINTS,
         Some(v1::op::Kind::Suspend(_)) => WITH_SUSPENSION,
+        Some(v1::op::Kind::NoteLogin(_)) => WITH_LOGIN_NOTES,
         Some(v1::op::Kind::DropWill(_)) => WITH_USER_GUARDS,
         Some(v1::op::Kind::ClaimSession(op)) if op.user_guard.is_some() => WITH_USER_GUARDS,
         _ => 0,
@@ -228,7 +232,13 @@ pub fn needed_for_accounts<'a>(changes: impl IntoIterator<Item = &'a v1::Account
         Some(Kind::PutRole(role)) if role.limits.as_ref().is_some_and(has_tenant_limits) => {
             WITH_TENANT_LIMITS
         }
-        Some(Kind::PutUser(user)) if user.old_password.is_some() => WITH_OLD_PASSWORDS,
+        Some(Kind::PutUser(v1::User {
+            old_password: Some(old),
+            ..
+        })) => match old.last_login_ms == 0 && old.clients.is_empty() {
+            true => WITH_OLD_PASSWORDS,
+            false => WITH_LOGIN_NOTES,
+        },
         _ => 0,
     });
     needed.fold(WITH_ACCOUNTS, u32::max)

@@ -150,6 +150,8 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn connections_of(&self, user: &str) -> usize;
     /// Those of them that have logged in with its old password.
     fn connections_with_old_password(&self, user: &str) -> usize;
+    /// The user's offline sessions whose last login had its old password.
+    fn offline_with_old_password(&self, user: &str) -> usize;
     /// Whether a backup file has users, groups, roles, tokens or a policy. Reads the file, so it blocks.
     fn holds_accounts(&self, file: &mut BackupFile) -> std::io::Result<bool>;
     /// The members by Raft's log, by id, and where this node reaches them; empty before this node is

@@ -353,6 +353,10 @@ impl ReplicatedView for View {
         self.connections_of(user)
     }
 
+    fn offline_with_old_password(&self, _user: &str) -> usize {
+        0
+    }
+
     fn connections_of(&self, user: &str) -> usize {
         let sessions = self.sessions.lock().unwrap();
         sessions

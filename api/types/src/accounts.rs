@@ -86,11 +86,15 @@ pub struct OldPasswordRow {
     pub connections: u64,
     /// Whether the user has ever logged in with the new password.
     pub is_new_one_used: bool,
+    /// RFC 3339. The last login with the old password since the rotation, over MQTT or HTTP.
+    pub last_login_at: Option<String>,
+    /// Whether the last login of some client had the old password, even if that client is offline now.
+    pub has_clients: bool,
 }
 
 impl OldPasswordRow {
     pub fn is_in_use(&self) -> bool {
-        self.connections > 0 || !self.is_new_one_used
+        self.connections > 0 || self.has_clients || !self.is_new_one_used
     }
 }
 

@@ -233,6 +233,14 @@ impl ReplicatedView for TableView {
         table.connections_with_old_password(user)
     }
 
+    fn offline_with_old_password(&self, user: &str) -> usize {
+        self.engine
+            .store
+            .table()
+            .read()
+            .offline_with_old_password(user)
+    }
+
     fn connections_of(&self, user: &str) -> usize {
         self.engine.store.table().read().connections_of(user)
     }

@@ -17,7 +17,7 @@ const OLD_PASSWORDS_MAX: usize = 100_000;
 pub(crate) struct Logins {
     users: usize,
     pub(super) are_required: bool,
-    /// The users whose old password ends soon, and who have not used the new one.
+    /// The users whose old password ends soon, and who have a client that has not used the new one.
     behind: usize,
 }
 
@@ -26,11 +26,15 @@ impl Logins {
         let (accounts, soon_ms) = (api.replicated().accounts(), steady_ms() + WARNING_MS);
         let ending = accounts.old_passwords().take(OLD_PASSWORDS_MAX);
         let ending = ending.take_while(|(until_ms, _)| *until_ms <= soon_ms);
-        let ending = ending.filter_map(|(_, name)| accounts.login(name)?.old_password);
+        let is_behind = |name: &str| {
+            let old = accounts.login(name).and_then(|login| login.old_password);
+            old.is_some_and(|old| !old.is_new_one_used || !old.clients.is_empty())
+                || api.replicated().offline_with_old_password(name) > 0
+        };
         Logins {
             users: accounts.user_count(),
             are_required: accounts.policy().requires_login || api.config().requires_login,
-            behind: ending.filter(|old| !old.is_new_one_used).count(),
+            behind: ending.filter(|(_, name)| is_behind(name)).count(),
         }
     }
 }
@@ -45,8 +49,7 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
         findings.push(finding.shown_by("users", logins.users).fixed_by(fix));
     }
     if logins.behind > 0 {
-        let message =
-            "Old passwords end within a day, and their users have not logged in with the new ones.";
+        let message = "Old passwords end within a day, and some of their clients have not logged in with the new ones.";
         let fix = "raftmq ctl user list --old-password names them. Give them their new passwords, or more time: \
             raftmq ctl user set NAME --keep-old 7d.";
         let finding = Finding::new(Severity::Warning, "old_password_ends", message);

@@ -368,8 +368,12 @@ async fn import(manager: Manager, JsonBody(body): JsonBody<Body>) -> Result<Resp
     for (name, user) in &mut import.users {
         if user.has_chosen_password() && (updates || !dry_run) {
             let present = api.replicated().directory().read()?.user(name);
-            let present = present.filter(|_| updates).map(|it| it.password_hash);
-            let hashed = user.hash_password(present).await;
+            let unchanged = present
+                .as_ref()
+                .filter(|_| updates)
+                .map(|user| user.password_hash.clone());
+            let known = unchanged.into_iter().chain(user.hash_to_roll_back(present));
+            let hashed = user.hash_password(known.collect()).await;
             hashed.map_err(|message| invalid(named("user", name, &message)))?;
         }
     }

@@ -16,6 +16,10 @@ pub(super) fn old_password_row(user: &User, api: &Api) -> Option<OldPasswordRow>
         valid_until: precise_time(on_calendar(old.until_ms)),
         connections: api.replicated().connections_with_old_password(&user.name) as u64,
         is_new_one_used: old.is_new_one_used,
+        last_login_at: (old.last_login_ms > 0)
+            .then(|| precise_time(on_calendar(old.last_login_ms))),
+        has_clients: !old.clients.is_empty()
+            || api.replicated().offline_with_old_password(&user.name) > 0,
     })
 }
 
@@ -48,6 +52,8 @@ pub(super) fn change(
         return Ok(());
     };
     let hash = match earlier {
+        // A rollback: the two passwords swap.
+        Some(earlier) if earlier.hash == user.password_hash => before,
         // Nobody has the password that is replaced, for example because its file was lost.
         Some(earlier) if !earlier.is_new_one_used => earlier.hash,
         Some(_) => {
@@ -83,6 +89,7 @@ mod tests {
         assert_eq!(rotate("B", false), Ok(Some("A".into())));
         assert_eq!(rotate("C", false), Ok(Some("A".into())));
         assert_eq!(rotate("C", true), Ok(Some("A".into())));
+        assert_eq!(rotate("A", true), Ok(Some("C".into())));
         assert!(rotate("D", true).is_err());
     }
 }

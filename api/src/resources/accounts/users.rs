@@ -44,7 +44,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             ),
             query::boolean(
                 "uses_old_password",
-                "Only users with a valid old password that a connection has, or who have not used the new one.",
+                "Only users with a valid old password that some client had at its last login, or who have not used the new one.",
             ),
         ]);
     let creating = Operation::json::<UserRow>("create_user", "Create a user")
@@ -204,17 +204,25 @@ impl UserChange {
 
     /// Replaces a chosen password with its hash, which takes long. [`Edit::apply`] ignores a chosen password.
     ///
-    /// The hash is `present` if that fits the password. Another salt would end the user's connections.
-    pub(super) async fn hash_password(&mut self, present: Option<String>) -> Result<(), String> {
+    /// The hash is one of `known` if that fits the password. Another salt would end the user's connections.
+    pub(super) async fn hash_password(&mut self, known: Vec<String>) -> Result<(), String> {
         self.check_password()?;
-        if let Some(Secret(password)) = self.password.take() {
-            let hash = match present {
-                Some(hash) if verify_chosen(&password, &hash).await? => hash,
-                _ => hash_chosen(&password).await?,
-            };
-            self.password_hash = Some(Secret(hash));
+        let Some(Secret(password)) = self.password.take() else {
+            return Ok(());
+        };
+        for hash in known {
+            if verify_chosen(&password, &hash).await? {
+                self.password_hash = Some(Secret(hash));
+                return Ok(());
+            }
         }
+        self.password_hash = Some(Secret(hash_chosen(&password).await?));
         Ok(())
+    }
+
+    /// The hash to which this change would roll a rotation back, if it has that password.
+    pub(super) fn hash_to_roll_back(&self, user: Option<User>) -> Option<String> {
+        Some(user?.old_password?.hash).filter(|_| self.keep_old_password_seconds > Some(0))
     }
 }
 
@@ -301,7 +309,10 @@ async fn write(
     name: String,
     mut edit: UserChange,
 ) -> Result<Response, ApiError> {
-    edit.hash_password(None).await.map_err(invalid)?;
+    let old = edit.hash_to_roll_back(manager.api.replicated().accounts().user(&name));
+    edit.hash_password(Vec::from_iter(old))
+        .await
+        .map_err(invalid)?;
     let (row, password) = object::write(&manager, writing, &name, &edit).await?;
     Ok(reply::json(&UserRow { password, ..row }))
 }

@@ -39,7 +39,14 @@ pub fn shift_times(item: &mut Kind, by_ms: i64) -> Result<(), Malformed> {
         Kind::Account(v1::AccountChange {
             kind: Some(v1::account_change::Kind::PutUser(user)),
             ..
-        }) => (user.old_password.iter_mut()).for_each(|it| shift(&mut it.until_ms)),
+        }) => {
+            if let Some(old) = &mut user.old_password {
+                shift(&mut old.until_ms);
+                if old.last_login_ms > 0 {
+                    shift(&mut old.last_login_ms);
+                }
+            }
+        }
         Kind::Stream(_) | Kind::Connector(_) | Kind::Account(_) | Kind::RemovedUser(_) => {}
     }
     Ok(())

@@ -27,6 +27,7 @@ pub fn client_of(op: &Op) -> Option<&str> {
         | Kind::SetBan(_)
         | Kind::LiftBan(_)
         | Kind::ChangeAccounts(_)
+        | Kind::NoteLogin(_)
         | Kind::SetStream(_)
         | Kind::DeleteStream(_)
         | Kind::SetConnector(_)

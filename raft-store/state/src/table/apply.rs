@@ -144,6 +144,7 @@ impl Run<'_> {
             Some(Kind::SetBan(op)) => self.set_ban(op),
             Some(Kind::LiftBan(op)) => self.lift_ban(op),
             Some(Kind::ChangeAccounts(op)) => self.change_accounts(epoch, op),
+            Some(Kind::NoteLogin(op)) => self.note_login(op),
             Some(Kind::SetStream(op)) => self.set_stream(epoch, op),
             Some(Kind::DeleteStream(op)) => self.delete_stream(epoch, op),
             Some(Kind::SetConnector(op)) => self.set_connector(epoch, op),

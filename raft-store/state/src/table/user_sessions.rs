@@ -116,6 +116,14 @@ impl Table {
         connected.filter(|it| it.has_old_password(version)).count()
     }
 
+    /// The offline sessions of a user whose last login had its old password.
+    pub fn offline_with_old_password(&self, user: &str) -> usize {
+        let version = self.accounts.login(user).map_or(0, |login| login.version);
+        self.sessions_of(user)
+            .filter(|session| !session.connected && session.has_old_password(version))
+            .count()
+    }
+
     /// The connections of a user of the table on one node.
     pub fn connections_of_on(&self, user: &str, node: NodeId) -> usize {
         let connections = self.sessions.users.connections(user);

@@ -85,7 +85,10 @@ impl StreamLogin {
         let mut request = request_of(&engine, user, password);
         bans::check_in(&engine, &request, peer)?;
         let admitted = match table_login::log_in(&engine, &request, peer, &listener, None).await? {
-            Some(admitted) => admitted,
+            Some(admitted) => {
+                table_login::note_login(&engine, &admitted.identity).await;
+                admitted
+            }
             None => {
                 let identity = ask_plugins(&engine, &request, peer, &listener).await?;
                 table_login::admit_other(&engine, &request.client_id, &listener, identity)?

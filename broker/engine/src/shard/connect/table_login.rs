@@ -17,7 +17,7 @@ use crate::{
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_net::{connect_request::ConnectRequest, listener::Listener};
 use raftmq_plugin_api::{AUTHENTICATION_TIME_MAX, Denial, Grant, LoginKind, PasswordMark, secret};
-use raftmq_proto::v1;
+use raftmq_proto::{v1, versions::WITH_LOGIN_NOTES};
 use raftmq_store::table::accounts::Login;
 use raftmq_telemetry::clock::steady_ms;
 use std::{net::SocketAddr, sync::Arc};
@@ -86,6 +86,32 @@ pub(super) async fn log_in(
             accounts_version,
         })
         .map(Some),
+    }
+}
+
+/// Tells the table which of two passwords a login without a claim has used. After a failure, the next login does.
+pub(super) async fn note_login(engine: &Engine, identity: &ClientIdentity) {
+    let login = v1::NoteLogin {
+        user: identity.user_name.as_deref().unwrap_or_default().to_owned(),
+        login_version: identity
+            .account()
+            .and_then(|account| account.login_version())
+            .unwrap_or(0),
+        now_ms: steady_ms(),
+    };
+    let is_news = engine
+        .store
+        .table()
+        .read()
+        .accounts()
+        .is_worth_noting(&login);
+    if is_news && engine.store.uses_protocol(WITH_LOGIN_NOTES) {
+        let kind = Some(v1::op::Kind::NoteLogin(login));
+        _ = tokio::time::timeout(
+            AUTHENTICATION_TIME_MAX,
+            engine.proposer.propose(v1::Op { kind }),
+        )
+        .await;
     }
 }
 

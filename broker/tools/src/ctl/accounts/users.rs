@@ -310,6 +310,10 @@ fn old_password(user: &UserRow) -> String {
     let used = match (old.connections, old.is_new_one_used) {
         (number @ 1.., _) => count(number, "connection has it", "connections have it"),
         (_, false) => "the new one was never used".to_owned(),
+        _ if old.has_clients => match old.last_login_at.as_deref().and_then(shown_rfc3339) {
+            Some(time) => format!("a client may still need it (last login {time})"),
+            None => "a client may still need it".to_owned(),
+        },
         (_, true) => "not in use".to_owned(),
     };
     old_until(user).map_or(String::new(), |time| format!("until {time}, {used}"))

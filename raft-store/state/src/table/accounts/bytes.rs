@@ -8,7 +8,7 @@ use super::{Accounts, State, user::texts_of};
 /// A user in its tree, the header of its texts, and a profile of its own.
 const USER_BYTES: u64 = 140;
 /// An old password, and its deadline in their tree.
-const OLD_PASSWORD_BYTES: u64 = 160;
+const OLD_PASSWORD_BYTES: u64 = 256;
 const LINK_BYTES: u64 = 14;
 /// A role, group or token with its entries in all indexes.
 const OBJECT_BYTES: u64 = 450;

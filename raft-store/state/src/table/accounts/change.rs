@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raftmq_proto::v1::{self, account_change::Kind};
+use raftmq_proto::versions::WITH_LOGIN_NOTES;
 
 use super::bytes::of_change;
 use super::user::{Profile, User};
@@ -82,6 +83,9 @@ pub(in crate::table) struct Effects {
     pub logged_out: Vec<String>,
     /// Users that lose one of two passwords, with their login versions before the change.
     pub partly_logged_out: Vec<(String, u64, Lost)>,
+    /// Users whose two passwords were swapped, with their login versions before the change. `None` before protocol
+    /// version 16, when the clients of the returning password must log in again.
+    pub rolled_back: Option<Vec<(String, u64)>>,
     /// Logins were not required before.
     pub begins_to_require_login: bool,
 }
@@ -99,7 +103,9 @@ impl Accounts {
         position: u64,
     ) -> Result<Accounts, (usize, AccountRefusal)> {
         let mut changed = self.clone();
-        changed.change(op, position).map(|_| changed)
+        changed
+            .change(op, position, WITH_LOGIN_NOTES)
+            .map(|_| changed)
     }
 
     /// Applies all changes or none.
@@ -107,11 +113,13 @@ impl Accounts {
         &mut self,
         op: &v1::ChangeAccounts,
         position: u64,
+        protocol: u32,
     ) -> Result<Effects, (usize, AccountRefusal)> {
         if op.changes.len() > CHANGES_MAX {
             return Err((CHANGES_MAX, AccountRefusal::TooMany));
         }
         let (mut state, mut effects) = (State::clone(&self.0), Effects::default());
+        effects.rolled_back = (protocol >= WITH_LOGIN_NOTES).then(Vec::new);
         for (at, change) in op.changes.iter().enumerate() {
             let changed = state.change(change, position, &mut effects);
             changed.map_err(|refusal| (at, refusal))?;
@@ -229,7 +237,13 @@ impl State {
         });
         let mut new = User::new(user, profile, version);
         let known = self.users.get(user.name.as_bytes());
-        let lost = rotation::follow(&mut new, known, version);
+        let lost = match (known, &mut effects.rolled_back) {
+            (Some(known), Some(rolled_back)) if rotation::roll_back(&mut new, known) => {
+                rolled_back.push((user.name.clone(), known.login_version));
+                Lost::default()
+            }
+            _ => rotation::follow(&mut new, known, version),
+        };
         if let Some(old) = known {
             if lost == Lost::ALL {
                 effects.logged_out.push(user.name.clone());

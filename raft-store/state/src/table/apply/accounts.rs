@@ -3,18 +3,22 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use raftmq_proto::v1;
+use raftmq_proto::{v1, versions::WITH_LOGIN_NOTES};
 
 use super::super::accounts::{AccountRefusal, Effects};
 use super::super::{EndReason, Epoch, Outcome, Refusal, Restored, Session, TableEvent};
-use super::Run;
+use super::{Attributes, Run};
 
 /// The steps of a slice that the change of a user takes.
 const USER_STEPS: usize = 4;
 
 impl Run<'_> {
     pub(super) fn change_accounts(&mut self, epoch: Epoch, op: &v1::ChangeAccounts) -> Outcome {
-        match self.table.accounts.change(op, epoch.0) {
+        match self
+            .table
+            .accounts
+            .change(op, epoch.0, self.table.protocol_in_use)
+        {
             Ok(effects) => {
                 self.enforce(effects, op.audit.as_ref().map_or(0, |entry| entry.at_ms));
                 Outcome::AccountsChanged
@@ -96,10 +100,43 @@ impl Run<'_> {
             return false;
         };
         let is_old = old.login_version == op.login_version;
-        if !is_old && !old.is_new_one_used {
+        if self.table.protocol_in_use >= WITH_LOGIN_NOTES {
+            accounts.note_login(name, &op.client_id, op.login_version, op.now_ms);
+        } else if !is_old && !old.is_new_one_used {
             accounts.note_new_password(name);
         }
         is_old
+    }
+
+    pub(super) fn note_login(&mut self, op: &v1::NoteLogin) -> Outcome {
+        self.table
+            .accounts
+            .note_login(&op.user, "", op.login_version, op.now_ms);
+        Outcome::Recorded
+    }
+
+    /// After a rollback, the sessions of the old password have the present one, and the others the old one.
+    fn swap_passwords(&mut self, name: &str, login_version: u64) {
+        let swapped: Vec<_> = self
+            .table
+            .sessions_of(name)
+            .map(|session| {
+                let by_old_password = !session.has_old_password(login_version);
+                (
+                    session.client_id.clone(),
+                    v1::ClientAttributes {
+                        by_old_password,
+                        ..session.attributes()
+                    },
+                )
+            })
+            .collect();
+        for (client_id, attributes) in swapped {
+            let attributes = Attributes::new(&attributes, &mut self.table.sessions.kinds);
+            self.table
+                .sessions
+                .update(&client_id, |session| session.attributes = attributes);
+        }
     }
 
     pub(super) fn expire_old_passwords(&mut self, epoch: Epoch, now_ms: u64) {
@@ -135,6 +172,9 @@ impl Run<'_> {
             for client_id in Vec::from_iter(sessions.map(|it| it.client_id.clone())) {
                 self.log_out(&client_id, now_ms, "its password is no longer valid");
             }
+        }
+        for (name, login_version) in effects.rolled_back.iter().flatten() {
+            self.swap_passwords(name, *login_version);
         }
         if effects.begins_to_require_login && self.table.accounts.policy().requires_login {
             for client_id in self.clients_that(|session| session.is_unchecked) {
