@@ -357,6 +357,10 @@ impl ReplicatedView for View {
         0
     }
 
+    fn count_suspensions(&self, _after: Accounts) -> BoxFuture<'_, u64> {
+        Box::pin(async { 0 })
+    }
+
     fn connections_of(&self, user: &str) -> usize {
         let sessions = self.sessions.lock().unwrap();
         sessions

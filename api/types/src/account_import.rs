@@ -27,6 +27,13 @@ pub struct AccountImportReport<'a> {
     pub created: ByKind<u64>,
     pub replaced: ByKind<u64>,
     pub kept: ByKind<u64>,
+    /// Absent in the answer of a node before 0.4.0, which knows neither `remove` nor `count_suspensions`.
+    pub removed: Option<ByKind<u64>>,
+    /// Only with `count_suspensions`: the subscriptions that the roles allow now, and would deny afterwards.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub suspended_subscriptions: Option<u64>,
+    /// The denials of the given roles that can never apply.
+    pub warnings: Vec<String>,
     /// The names that the cluster had already.
     pub existing: ByKind<Vec<String>>,
     /// The generated passwords. No later answer shows them. Empty in a dry run.

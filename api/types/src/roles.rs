@@ -18,6 +18,9 @@ pub struct RoleRow {
     pub allow_wildcards: bool,
     pub text_name: String,
     pub text_description: String,
+    /// Only in the answer to a change, and if the role has denials that can never apply.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warnings: Option<Vec<String>>,
 }
 
 /// The request that a rule decides. A literal rule matches only the same filter; the others match every topic or filter

@@ -3,6 +3,7 @@
 //! The first of these decides a request: the topic prefix, the rule for the [control topics](is_control), the right of a
 //! superuser, the first matching rule of a role, a default of "deny". A default of "allow" leaves it to the plugins' rules.
 
+mod forecast;
 mod news;
 mod receivers;
 

@@ -241,6 +241,10 @@ impl ReplicatedView for TableView {
             .offline_with_old_password(user)
     }
 
+    fn count_suspensions(&self, after: Accounts) -> BoxFuture<'_, u64> {
+        Box::pin(self.engine.count_suspensions(after))
+    }
+
     fn connections_of(&self, user: &str) -> usize {
         self.engine.store.table().read().connections_of(user)
     }

@@ -8,12 +8,14 @@ use raftmq_api_types::{AccountImportReport, ByKind, Code, GeneratedPassword, Ref
 use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::text::{Keep, shortened};
 use raftmq_proto::v1::{
-    AccountChange, AccountLink, ChangeAccounts, Group, Role, account_change::Kind,
+    AccountChange, AccountLink, ChangeAccounts, Group, Role, User, account_change::Kind,
 };
+use raftmq_store::table::accounts::shadowed_denials;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::change::{Manager, checked, described, invalid};
+use super::fields::only_object;
 use super::groups::{GroupChange, NewGroup};
 use super::object::{Edit, Object};
 use super::policy::PolicyChange;
@@ -69,6 +71,21 @@ struct Body {
     /// Only checks.
     #[serde(default)]
     dry_run: bool,
+    #[serde(default, deserialize_with = "only_object")]
+    remove: Option<Removals>,
+    /// With `dry_run`: counts the subscriptions that the change would suspend. That reads all sessions.
+    #[serde(default)]
+    count_suspensions: bool,
+}
+
+/// The names of objects to remove in the same step. Names that do not exist are ignored.
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(rename = "AccountRemovals")]
+struct Removals {
+    roles: Vec<String>,
+    groups: Vec<String>,
+    users: Vec<String>,
 }
 
 /// The treatment of a name that the cluster has already. With `replace`, a user keeps its password unless it brings
@@ -93,6 +110,7 @@ struct Import {
     users: Vec<(String, UserChange)>,
     policy: Option<PolicyChange>,
     existing: Existing,
+    remove: Removals,
 }
 
 /// The changes that an import makes to one version of the accounts.
@@ -106,6 +124,8 @@ struct Plan<'a> {
     /// The object behind each change, without a message.
     origins: Vec<RefusedAccount<'static>>,
     report: AccountImportReport<'static>,
+    /// The accounts with all changes, unless the table refuses one.
+    after: Option<Accounts>,
 }
 
 impl Import {
@@ -126,6 +146,7 @@ impl Import {
             changes: Vec::new(),
             origins: Vec::new(),
             report: AccountImportReport::default(),
+            after: None,
         };
         plan.add_all(&self.roles);
         plan.add_all(&self.groups);
@@ -134,6 +155,11 @@ impl Import {
             let change = plan.change_policy(policy);
             plan.record("policy", 0, "", change.map(Some));
         }
+        plan.report.removed = Some(ByKind {
+            users: plan.remove_all::<User>(&self.remove.users),
+            groups: plan.remove_all::<Group>(&self.remove.groups),
+            roles: plan.remove_all::<Role>(&self.remove.roles),
+        });
         plan.try_out();
         plan
     }
@@ -153,11 +179,21 @@ impl Import {
             .take(NAMED_MAX)
             .map(|(name, _)| name)
             .collect();
-        let action = format!(
+        let mut action = format!(
             "imported accounts (created: {}; replaced: {}; first users: {first:?})",
             counts(&report.created),
             counts(&report.replaced)
         );
+        let Removals {
+            roles,
+            groups,
+            users,
+        } = &self.remove;
+        for (kind, names) in [("users", users), ("groups", groups), ("roles", roles)] {
+            if !names.is_empty() {
+                action += &format!("; removed {} {kind}: {names:?}", names.len());
+            }
+        }
         described(action, &self.policy)
     }
 }
@@ -172,6 +208,23 @@ impl Plan<'_> {
             };
             self.record(<E::Object as Object>::KIND, index, name, added);
         }
+    }
+
+    /// Returns the number of those that exist.
+    fn remove_all<T: Object>(&mut self, names: &[String]) -> u64 {
+        let mut count = 0;
+        for (index, name) in (0..).zip(names) {
+            if let Some(known) = T::get(self.accounts, name) {
+                self.record(
+                    T::KIND,
+                    index,
+                    name,
+                    checked(T::remove(name.clone()), known.version()).map(Some),
+                );
+                count += 1;
+            }
+        }
+        count
     }
 
     fn record(
@@ -209,6 +262,7 @@ impl Plan<'_> {
                 if self.existing == Existing::Update && self.report.refused.is_empty() {
                     self.leave_out_equal(&mut op.changes, &after);
                 }
+                self.after = Some(after);
             }
             // Otherwise the cause may be a link to a refused object.
             Err((change, refusal)) if self.report.refused.is_empty() => {
@@ -226,6 +280,12 @@ impl Plan<'_> {
         let (report, mut origins) = (&mut self.report, self.origins.iter());
         let differences = report.differences.insert(Vec::new());
         changes.retain(|change| {
+            if matches!(
+                change.kind,
+                Some(Kind::RemoveUser(_) | Kind::RemoveGroup(_) | Kind::RemoveRole(_))
+            ) {
+                return true;
+            }
             let difference = account_difference(change, [self.accounts, after], self.api);
             let kind = origins.next().map(|origin| origin.kind);
             if let (None, Some(kind)) = (&difference, kind.filter(|kind| *kind != "policy")) {
@@ -265,6 +325,7 @@ impl Plan<'_> {
                 .collect::<Vec<_>>()
         };
         match &change.kind {
+            Some(Kind::PutRole(role)) => self.report.warnings.extend(shadowed_denials(role)),
             Some(Kind::PutGroup(group)) => self.can_link::<Role>(names(&group.roles))?,
             Some(Kind::PutUser(user)) => {
                 self.can_link::<Role>(names(&user.roles))?;
@@ -346,13 +407,16 @@ async fn import(manager: Manager, JsonBody(body): JsonBody<Body>) -> Result<Resp
         users: body.users.into_iter().map(Into::into).collect(),
         policy: body.policy,
         existing: body.existing,
+        remove: body.remove.unwrap_or_default(),
     };
     let chosen = import
         .users
         .iter()
         .filter(|(_, user)| user.has_chosen_password())
         .count();
-    if import.roles.len() + import.groups.len() + import.users.len() > OBJECTS_MAX
+    let removed =
+        import.remove.roles.len() + import.remove.groups.len() + import.remove.users.len();
+    if import.roles.len() + import.groups.len() + import.users.len() + removed > OBJECTS_MAX
         || chosen > CHOSEN_PASSWORDS_MAX
     {
         let message = format!(
@@ -378,10 +442,13 @@ async fn import(manager: Manager, JsonBody(body): JsonBody<Body>) -> Result<Resp
         }
     }
     if dry_run {
-        report = import
-            .plan(api, &api.replicated().directory().read()?)
-            .report;
+        let accounts = api.replicated().directory().read()?;
+        let plan = import.plan(api, &accounts);
+        report = plan.report;
         report.passwords.clear();
+        if let Some(after) = plan.after.filter(|_| body.count_suspensions) {
+            report.suspended_subscriptions = Some(api.replicated().count_suspensions(after).await);
+        }
     } else {
         let importing = manager.change(|accounts| {
             let plan = import.plan(api, accounts);

@@ -6,6 +6,7 @@ use axum::response::Response;
 use raftmq_accounts::Accounts;
 use raftmq_api_types::{Action, Code, Limits, RoleRow, Rule};
 use raftmq_proto::v1::{Role, RoleLimits, RoleRule, RuleKind, account_change::Kind};
+use raftmq_store::table::accounts::shadowed_denials;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -265,6 +266,7 @@ impl Object for Role {
             allow_wildcards: !self.denies_wildcards,
             text_name: self.text_name,
             text_description: self.text_description,
+            warnings: None,
         }
     }
 }
@@ -327,7 +329,7 @@ impl Edit for RoleChange {
 async fn create(manager: Manager, JsonBody(role): JsonBody<NewRole>) -> Result<Response, ApiError> {
     let (name, edit): (String, RoleChange) = role.into();
     let (row, _) = object::write(&manager, Writing::Create, &name, &edit).await?;
-    Ok(reply::json(&row))
+    Ok(reply::json(&with_warnings(row)))
 }
 
 async fn change(
@@ -336,5 +338,17 @@ async fn change(
     JsonBody(edit): JsonBody<RoleChange>,
 ) -> Result<Response, ApiError> {
     let (row, _) = object::write(&manager, Writing::Change, &name, &edit).await?;
-    Ok(reply::json(&row))
+    Ok(reply::json(&with_warnings(row)))
+}
+
+fn with_warnings(row: RoleRow) -> RoleRow {
+    let warnings = shadowed_denials(&Role {
+        name: row.name.clone(),
+        rules: row.rules.iter().map(stored_rule).collect(),
+        ..Role::default()
+    });
+    RoleRow {
+        warnings: (!warnings.is_empty()).then_some(warnings),
+        ..row
+    }
 }

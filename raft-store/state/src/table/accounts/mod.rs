@@ -31,7 +31,7 @@ pub(super) use bytes::{of_change, of_removed};
 pub(super) use change::Effects;
 pub use change::{AccountRefusal, CHANGES_MAX, Concerned, GROUPS_MAX, ROLES_MAX, TOKENS_MAX};
 pub use check::{LINKS_MAX, NAME_BYTES_MAX, RULES_MAX, check};
-pub use permissions::{Decision, Names, Permissions, Request};
+pub use permissions::{Decision, Names, Permissions, Request, shadowed_denials};
 pub(super) use rotation::Lost;
 pub use user::Login;
 

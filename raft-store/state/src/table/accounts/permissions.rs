@@ -245,6 +245,33 @@ impl Permissions {
     }
 }
 
+/// Describes the denials of a role that can never decide, because an earlier rule allows all their topics.
+pub fn shadowed_denials(role: &v1::Role) -> Vec<String> {
+    /// The search is quadratic, and a role can have 10,000 rules.
+    const DENIALS_MAX: usize = 200;
+    let mut rules = Vec::from_iter(&role.rules);
+    rules.sort_by_key(|rule| std::cmp::Reverse(rule.priority));
+    let placeholders = Names {
+        client_id: "%c",
+        user_name: "%u",
+    };
+    let denials = rules
+        .iter()
+        .enumerate()
+        .filter(|(_, rule)| !rule.allow)
+        .take(DENIALS_MAX);
+    let shadowed = denials.filter_map(|(at, denial)| {
+        let mut earlier = rules[..at].iter().filter(|rule| rule.kind == denial.kind);
+        let first = earlier.find(|rule| match denial.kind() {
+            RuleKind::SubscribeLiteral | RuleKind::UnsubscribeLiteral => rule.topic == denial.topic,
+            _ => covers(rule, placeholders, &denial.topic),
+        })?;
+        let denial = Decision::Rule { role: &role.name, rule: denial };
+        first.allow.then(|| format!("{denial} never applies, because an earlier rule allows {:?}. Put the denial first, or give it a higher priority", first.topic))
+    });
+    shadowed.collect()
+}
+
 /// Whether [`covers`] follows the ordinary matching of topic names for this request.
 fn is_plain(who: Names<'_>, topic: &str) -> bool {
     let has_one_level = |name: &str| !name.as_bytes().contains(&b'/');
