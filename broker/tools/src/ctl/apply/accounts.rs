@@ -2,25 +2,26 @@
 
 use super::{
     cluster::{Setback, call},
+    imports::{self, Limits},
     plan::{Action, Step, links},
+    report::Report,
     wanted::{Kind, Wanted},
 };
-use crate::ctl::request::{Server, typed};
-use raftmq_api_types::AccountImportReport;
+use crate::ctl::{
+    encoding::segment,
+    output::warn,
+    request::{Server, typed},
+};
+use raftmq_api_types::{AccountDifference, AccountImportReport};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+
+const IMPORT: &str = "/accounts/import";
 
 /// The API takes 5,000 objects, 2 MiB and 100 chosen passwords. It may have to hash each of those twice.
 const OBJECTS_MAX: usize = 4_000;
 const BYTES_MAX: usize = 900_000;
 const PASSWORDS_MAX: usize = 50;
-
-#[derive(Clone, Copy)]
-pub enum Mode<'a> {
-    /// With the steps before, which have not been made.
-    Compare(&'a [Step]),
-    Change,
-}
 
 /// The additions and changes of all accounts, and the mistakes.
 pub async fn compare(
@@ -31,7 +32,7 @@ pub async fn compare(
     for kind in [Kind::Role, Kind::Group, Kind::User, Kind::Policy] {
         let names = Vec::from_iter(wanted.of(kind).map(|(name, _)| name));
         for batch in batches(wanted, kind, &names) {
-            let (found, refused) = send(server, wanted, kind, batch, Mode::Compare(&steps)).await?;
+            let (found, refused) = compare_batch(server, wanted, kind, batch, &steps).await?;
             steps.extend(found);
             mistakes.extend(refused);
         }
@@ -44,7 +45,7 @@ pub async fn compare(
 }
 
 /// Splits the names so that each part fits into a request, together with the objects that it links to.
-pub fn batches<'a>(wanted: &Wanted, kind: Kind, mut names: &'a [&'a str]) -> Vec<&'a [&'a str]> {
+fn batches<'a>(wanted: &Wanted, kind: Kind, mut names: &'a [&'a str]) -> Vec<&'a [&'a str]> {
     let mut batches = Vec::new();
     while !names.is_empty() {
         let (mut objects, mut bytes, mut passwords) = (0, 0, 0);
@@ -64,52 +65,132 @@ pub fn batches<'a>(wanted: &Wanted, kind: Kind, mut names: &'a [&'a str]) -> Vec
     batches
 }
 
-pub async fn send(
+/// `earlier` are the steps before, which have not been made.
+async fn compare_batch(
     server: &Server,
     wanted: &Wanted,
     kind: Kind,
     names: &[&str],
-    mode: Mode<'_>,
+    earlier: &[Step],
 ) -> Result<(Vec<Step>, Vec<String>), Setback> {
     let objects = names.iter().filter_map(|name| wanted.get(kind, name));
-    let objects = Vec::from_iter(objects.map(|it| &it.fields));
-    let mut body = json!({"existing": "update", "roles": [], "groups": []});
-    if let Mode::Compare(earlier) = mode {
-        body["dry_run"] = true.into();
-        // Empty objects stand in for those that do not exist yet.
-        let linked = BTreeSet::from_iter(objects.iter().flat_map(|it| links(it)));
-        let added = earlier.iter().filter(|it| it.action == Action::Add);
-        for step in added.filter(|it| linked.contains(&(it.kind, &it.name))) {
-            let list = body[step.kind.section()].as_array_mut();
-            list.into_iter()
-                .for_each(|it| it.push(json!({"name": step.name})));
+    let objects = Vec::from_iter(objects.map(|declared| &declared.fields));
+    let mut body = json!({"existing": "update", "dry_run": true, "roles": [], "groups": []});
+    // Empty objects stand in for those that do not exist yet.
+    let linked = BTreeSet::from_iter(objects.iter().flat_map(|fields| links(fields)));
+    let added = earlier.iter().filter(|step| step.action == Action::Add);
+    for step in added.filter(|step| linked.contains(&(step.kind, &step.name))) {
+        if let Some(list) = body[step.kind.section()].as_array_mut() {
+            list.push(json!({"name": step.name}));
         }
     }
     body[kind.section()] = match kind {
         Kind::Policy => json!(objects.first()),
         _ => json!(objects),
     };
-    let answer: Value = call(server, "POST", "/accounts/import", Some(&body)).await?;
+    let answer: Value = call(server, "POST", IMPORT, Some(&body)).await?;
     let answer: AccountImportReport<'_> = typed(&answer)?;
-    let own = answer
-        .differences
+    answer.warnings.iter().for_each(|warning| warn(warning));
+    let steps = answer.differences.into_iter().flatten().map(step_of);
+    let mistakes = answer.refused.iter().map(|refused| {
+        let place = wanted
+            .get(kind, &refused.name)
+            .map_or("", |declared| &declared.place);
+        format!("{place}: {}: {}", kind.with(&refused.name), refused.message)
+    });
+    Ok((
+        steps.filter(|step| step.kind == kind).collect(),
+        mistakes.collect(),
+    ))
+}
+
+fn step_of(difference: AccountDifference<'_>) -> Step {
+    let action = if difference.is_new {
+        Action::Add
+    } else {
+        Action::Change
+    };
+    let kind = Kind::NAMED
         .into_iter()
-        .flatten()
-        .filter(|it| it.kind == kind.word());
-    let steps = own.map(|it| {
-        let action = if it.is_new {
-            Action::Add
-        } else {
-            Action::Change
-        };
-        Step {
-            fields: it.fields,
-            ..Step::new(action, kind, &it.name)
+        .find(|kind| kind.word() == difference.kind);
+    Step {
+        fields: difference.fields,
+        ..Step::new(action, kind.unwrap_or(Kind::Policy), &difference.name)
+    }
+}
+
+/// Whether the import can remove and count. That of version 0.3.0 cannot.
+async fn has_full_import(server: &Server) -> Result<bool, Setback> {
+    let answer = call(server, "POST", IMPORT, Some(&json!({"dry_run": true}))).await?;
+    Ok(typed::<AccountImportReport<'_>>(&answer)?.removed.is_some())
+}
+
+/// Warns of the effects that the steps for accounts do not show. Returns the number of subscriptions that they suspend.
+pub async fn forecast(server: &Server, wanted: &Wanted, steps: &[Step]) -> Result<u64, Setback> {
+    let ends = |step: &Step, field| step.fields.get(field).is_some_and(|[old, _]| *old == true);
+    for step in steps {
+        if ends(step, "require_login") {
+            warn(
+                "the policy stops requiring logins. To keep the cluster closed, write require_login = true",
+            );
         }
-    });
-    let mistakes = answer.refused.iter().map(|it| {
-        let place = wanted.get(kind, &it.name).map_or("", |it| &it.place);
-        format!("{place}: {}: {}", kind.with(&it.name), it.message)
-    });
-    Ok((steps.collect(), mistakes.collect()))
+        if ends(step, "disabled") {
+            warn(&format!(
+                "{} is disabled, and the files enable it again. To keep it out, write disabled = true",
+                step.kind.with(&step.name)
+            ));
+        }
+    }
+    if imports::plan(wanted, steps, Limits::OF_API).mixes_rights {
+        warn(
+            "the changes of accounts exceed one step, so some users have a mix of old and new rights during the run",
+        );
+    }
+    let Some(import) = imports::forecast(wanted, steps) else {
+        return Ok(0);
+    };
+    if !has_full_import(server).await? {
+        return Ok(0);
+    }
+    let mut body = import.body();
+    body["dry_run"] = true.into();
+    body["count_suspensions"] = true.into();
+    let answer = call(server, "POST", IMPORT, Some(&body)).await?;
+    Ok(typed::<AccountImportReport<'_>>(&answer)?
+        .suspended_subscriptions
+        .unwrap_or(0))
+}
+
+/// Makes the steps for accounts.
+pub async fn change(
+    server: &Server,
+    wanted: &Wanted,
+    steps: &[Step],
+    report: &mut Report,
+) -> Result<(), Setback> {
+    let can_remove = has_full_import(server).await?;
+    for import in imports::plan(wanted, steps, Limits::OF_API).all {
+        let mut body = import.body();
+        if !can_remove && let Some(fields) = body.as_object_mut() {
+            fields.remove("remove");
+        }
+        let answer = call(server, "POST", IMPORT, Some(&body)).await?;
+        let answer: AccountImportReport<'_> = typed(&answer)?;
+        for difference in answer.differences.into_iter().flatten() {
+            report.made(&step_of(difference))?;
+        }
+        for step in import.removals() {
+            if !can_remove {
+                call(
+                    server,
+                    "DELETE",
+                    &format!("{}/{}", step.kind.path(), segment(&step.name)),
+                    None,
+                )
+                .await?;
+            }
+            report.made(step)?;
+        }
+    }
+    Ok(())
 }

@@ -1,8 +1,7 @@
 //! Reads the objects of the cluster for a plan, and makes its steps.
 
 use super::{
-    accounts::{self, Mode},
-    mistakes,
+    accounts, mistakes,
     plan::{self, Action, Present, Step},
     report::Report,
     wanted::{Declared, Kind, Pattern, Wanted},
@@ -204,23 +203,15 @@ pub async fn change(
     report: &mut Report,
 ) -> Result<(), Setback> {
     report.note_new_streams(steps);
-    let is_import = |step: &Step| step.kind >= Kind::Role && step.action != Action::Remove;
-    for run in
-        steps.chunk_by(|one, next| is_import(one) && is_import(next) && one.kind == next.kind)
-    {
+    for run in plan::runs(steps) {
         let step = &run[0];
+        if step.is_for_accounts() {
+            accounts::change(server, wanted, run, report).await?;
+            continue;
+        }
         let path = format!("{}/{}", step.kind.path(), segment(&step.name));
         let made = match wanted.get(step.kind, &step.name) {
             None => call(server, "DELETE", &path, None).await.map(drop),
-            Some(_) if is_import(step) => {
-                let names = Vec::from_iter(run.iter().map(|it| it.name.as_str()));
-                for batch in accounts::batches(wanted, step.kind, &names) {
-                    let (made, _) =
-                        accounts::send(server, wanted, step.kind, batch, Mode::Change).await?;
-                    made.iter().try_for_each(|it| report.made(it))?;
-                }
-                continue;
-            }
             Some(declared) => put(server, step, declared, report).await,
         };
         let named =

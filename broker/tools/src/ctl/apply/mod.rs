@@ -6,6 +6,7 @@
 //! | `wanted`, `fields` | the objects of all files; the fields of one, as the HTTP API takes them |
 //! | `plan`, `losses` | the steps from the present objects to the wanted ones, as a pure function; what they destroy |
 //! | `cluster`, `accounts` | reading the cluster, and making the steps. The node compares accounts: it has the hashes |
+//! | `imports` | the steps for accounts as requests, so that no user gets a mix of old and new rights |
 //! | `report` | the steps as text |
 //! | `definitions` | the other direction |
 
@@ -14,6 +15,7 @@ mod cluster;
 mod definitions;
 mod document;
 mod fields;
+mod imports;
 mod losses;
 mod plan;
 mod report;
@@ -115,15 +117,9 @@ impl Apply {
         let server = Server::choose(clients.to_vec(), Format::Text).await;
         let server = server.map_err(Setback::Passing)?;
         let steps = cluster::plan(&server, wanted).await?;
-        let ends_logins = |step: &plan::Step| {
-            let change = step.fields.get("require_login");
-            change.is_some_and(|[old, _]| *old == true)
-        };
-        if steps.iter().any(ends_logins) {
-            warn(
-                "the policy stops requiring logins. To keep the cluster closed, write require_login = true",
-            );
-        }
+        let of_accounts = plan::runs(&steps).find(|run| run[0].is_for_accounts());
+        report
+            .suspends(accounts::forecast(&server, wanted, of_accounts.unwrap_or_default()).await?);
         let losses = steps.iter().filter(|step| step.loss.is_some()).count();
         let is_refused = losses > 0 && !self.allow_loss;
         if !self.dry_run && !is_refused {

@@ -45,6 +45,15 @@ impl Step {
             loss: None,
         }
     }
+
+    pub fn is_for_accounts(&self) -> bool {
+        self.kind >= Kind::Role
+    }
+}
+
+/// The steps of a plan that are made together: all for accounts, and each other one alone.
+pub fn runs(steps: &[Step]) -> impl Iterator<Item = &[Step]> {
+    steps.chunk_by(|one, next| one.is_for_accounts() && next.is_for_accounts())
 }
 
 /// The rows of the HTTP API that a plan needs: the policy, all streams and connectors, and the owned accounts.

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::ctl::{
     Failure, Format,
-    output::{count, json_line, print, printable},
+    output::{count, json_line, print, printable, warn},
     streams::measures::{shown_age, shown_size},
 };
 use serde_json::{Value, json};
@@ -16,6 +16,7 @@ pub struct Report {
     format: Format,
     planned: Vec<Value>,
     made: Vec<Value>,
+    suspended_subscriptions: u64,
     /// The streams that some attempt of this run has found missing.
     new_streams: Vec<String>,
 }
@@ -26,6 +27,7 @@ impl Report {
             format,
             planned: Vec::new(),
             made: Vec::new(),
+            suspended_subscriptions: 0,
             new_streams: Vec::new(),
         }
     }
@@ -43,6 +45,16 @@ impl Report {
 
     pub fn is_new_stream(&self, name: &str) -> bool {
         self.new_streams.iter().any(|it| it == name)
+    }
+
+    pub fn suspends(&mut self, subscriptions: u64) {
+        if subscriptions > 0 {
+            self.suspended_subscriptions = subscriptions;
+            let subscriptions = count(subscriptions, "subscription", "subscriptions");
+            warn(&format!(
+                "the new rights suspend {subscriptions}. Restore a right within mqtt.revocation_grace to undo that"
+            ));
+        }
     }
 
     /// A step that is not made.
@@ -83,7 +95,9 @@ impl Report {
     pub fn end(self, apply: &Apply, ended: Result<(), Failure>) -> Result<(), Failure> {
         let changes = |steps: &[Value]| count(steps.len() as u64, "change", "changes");
         let printed = print(&match (self.format, &ended) {
-            (Format::Json, _) => json_line(&json!({"made": self.made, "planned": self.planned})),
+            (Format::Json, _) => json_line(
+                &json!({"made": self.made, "planned": self.planned, "suspended_subscriptions": self.suspended_subscriptions}),
+            ),
             (_, Err(_)) => String::new(),
             _ if !self.planned.is_empty() => {
                 format!("A real run would make {}.\n", changes(&self.planned))
