@@ -313,7 +313,7 @@ impl Layout {
                 Some(Column::Superuser) => user.superuser = flag(cell, at)?,
                 Some(Column::Disabled) => user.disabled |= flag(cell, at)?,
                 Some(Column::Enabled) => user.disabled |= !flag(cell, at)?,
-                Some(Column::Status) => user.disabled |= is_out_of_use(cell)?,
+                Some(Column::Status) => user.disabled |= is_disabled_by(cell, origin, catalog),
                 Some(Column::Role) => add_links(intact(cell)?, &mut user.roles),
                 Some(Column::Group) => add_links(intact(cell)?, &mut user.groups),
                 Some(Column::Description) => user.text_description = cell.to_owned(),
@@ -322,7 +322,7 @@ impl Layout {
                         && restricts(&simplified(heading), cell, self.table)
                     {
                         let column = format!("column {}", name(heading));
-                        return Err(Mistake::Options(unapplied(&column)));
+                        unapplied(&column, cell, origin, catalog)?;
                     }
                 }
                 None => return Err(format!("column {} has a value, but no heading", at + 1).into()),
@@ -358,12 +358,31 @@ impl Layout {
     }
 }
 
-/// The refusal of a column or key that limits a login.
-pub fn unapplied(what: &str) -> String {
-    format!(
+/// Reports a column or key that seems to limit a login. Only a clear yes, no or "blocked" stops the import, because a
+/// date or a text can also describe a device.
+pub fn unapplied(
+    what: &str,
+    cell: &str,
+    origin: Origin,
+    catalog: &mut Catalog,
+) -> Result<(), Mistake> {
+    let why = format!(
         "the {what} seems to limit a login, and the import cannot apply it. Express it with roles or the column \
          disabled, and give --ignore-column"
-    )
+    );
+    if flag(cell, 0).is_ok() || is_out_of_use(cell) == Ok(true) {
+        return Err(Mistake::Options(why));
+    }
+    catalog.findings.warning_once(origin.at(0), why);
+    Ok(())
+}
+
+/// Whether a status disables its user. An unknown word, such as the state in an address, causes a warning.
+pub fn is_disabled_by(status: &str, origin: Origin, catalog: &mut Catalog) -> bool {
+    is_out_of_use(status).unwrap_or_else(|why| {
+        catalog.findings.warning_once(origin.at(0), why);
+        false
+    })
 }
 
 /// The error does not quote the cell: in a row that has slipped, it may be a password.

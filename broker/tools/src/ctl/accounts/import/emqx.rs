@@ -4,9 +4,9 @@ use super::{
     Import, JsonLines,
     catalog::{Catalog, Origin, Secret, User},
     cells,
-    columns::{Mistake, flag, unapplied},
+    columns::{Mistake, flag, is_disabled_by, unapplied},
     headings::{Column, column, simplified},
-    restrictions::{Table, is_out_of_use, restricts},
+    restrictions::{Table, restricts},
 };
 use crate::{ctl::output::name, json_text};
 use clap::Args;
@@ -57,9 +57,13 @@ impl Hashing {
             ("", hash) => hash,
             (_, "") if !salt.is_empty() => password,
             (_, "") if is_hash && !is_marked && self.algorithm.is_none() => {
-                let why = "the column of the passwords seems to have hashes: give --algorithm and --salt-position. If \
-                           these are the passwords themselves, give --algorithm plain";
-                return Err(Mistake::Options(why.to_owned()));
+                // Random passwords look like digests, too.
+                let why = "some passwords look like hashes, and are imported as passwords. If they are hashes, give \
+                           --algorithm and --salt-position. --algorithm plain ends this warning";
+                catalog
+                    .findings
+                    .warning_once(Origin::default(), why.to_owned());
+                return Ok(Secret::Plain(password.to_owned()));
             }
             (_, "") if is_hash || is_encoded && self.is_given() => password,
             (_, "") => return Ok(Secret::Plain(password.to_owned())),
@@ -161,13 +165,17 @@ fn user(
             Some(Column::Salt) => secrets[2] = secret()?,
             Some(Column::Superuser) => user.superuser = flag()?,
             Some(Column::Disabled) => user.disabled |= flag()?,
-            Some(Column::Status) => user.disabled |= is_out_of_use(value.trim_matches('"'))?,
+            Some(Column::Status) => {
+                user.disabled |= is_disabled_by(value.trim_matches('"'), origin, catalog)
+            }
             Some(Column::ClientId) => user.client_id = text()?,
             _ if restricts(&key, value.trim_matches('"'), Table::OfLogins) => {
-                return Err(Mistake::Options(unapplied(&format!(
-                    "key {}",
-                    name(&member.name)
-                ))));
+                unapplied(
+                    &format!("key {}", name(&member.name)),
+                    value.trim_matches('"'),
+                    origin,
+                    catalog,
+                )?;
             }
             _ => catalog
                 .findings

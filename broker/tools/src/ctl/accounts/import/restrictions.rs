@@ -94,8 +94,10 @@ pub fn is_out_of_use(status: &str) -> Result<bool, String> {
     match status.to_lowercase().as_str() {
         word if admitting.contains(&word) => Ok(false),
         word if refusing.contains(&word) => Ok(true),
-        _ => Err("the status or state does not say whether the user may log in. Write active or disabled, or give \
+        _ => Err(
+            "users with an unknown status or state are enabled. Write active or disabled, or give \
                   --ignore-column"
-            .to_owned()),
+                .to_owned(),
+        ),
     }
 }

@@ -3,6 +3,11 @@
 use super::{DIGEST, Secret, assert_refused, good, hash};
 use serde_json::json;
 
+fn assert_warned(file: &str, cause: &str) {
+    let warnings = good("", &[file.as_bytes()]).findings.warnings();
+    assert!(warnings.concat().contains(cause), "{file}: {warnings:?}");
+}
+
 #[test]
 fn a_hash_never_becomes_a_password() {
     let (digest, options) = ("ab".repeat(32), "--algorithm sha256 --salt-position suffix");
@@ -39,8 +44,6 @@ fn a_hash_never_becomes_a_password() {
         );
     }
     for (cells, cause) in [
-        (digest.as_str(), "--algorithm plain"),
-        (DIGEST, "--algorithm plain"),
         ("pw,pepper", "--algorithm"),
         ("{SSHA}0123456789abcdefghijklmn", "the hash is not"),
         ("pbkdf2_sha256$1000$salt$0123456789", "the hash is not"),
@@ -61,7 +64,6 @@ fn the_hashes_of_other_programs_stop_the_import() {
         ("AQAAAA", 78, "the hash is not"),
         ("{SMD5}", 28, "the hash is not"),
         ("SCRAM-SHA-256$4096:", 60, "the hash is not"),
-        ("pepper:", 64, "seems to have hashes"),
     ] {
         let file = format!("name,password\na,{start}{}", "c".repeat(digits));
         assert_refused("", &file, cause);
@@ -69,9 +71,10 @@ fn the_hashes_of_other_programs_stop_the_import() {
 }
 
 #[test]
-fn a_digest_is_found_however_its_cell_wraps_it() {
+fn a_password_that_looks_like_a_digest_is_imported_with_a_warning() {
     let (hex, base64) = ("ab".repeat(32), &DIGEST[..43]);
     for cell in [
+        hex[..32].to_owned(),
         format!("{hex}.ab12"),
         format!("{hex}ab12cd34"),
         format!("b'{hex}'"),
@@ -83,7 +86,8 @@ fn a_digest_is_found_however_its_cell_wraps_it() {
         DIGEST[..50].to_owned(),
     ] {
         let file = format!("name,password\na,{cell}");
-        assert_refused("", &file, "seems to have hashes");
+        assert_warned(&file, "look like hashes");
+        assert!(good("", &[file.as_bytes()]).users[0].secret == Secret::Plain(cell.clone()));
         let user = good("--algorithm plain", &[file.as_bytes()])
             .users
             .remove(0);
@@ -139,25 +143,24 @@ fn a_column_that_restricts_is_applied_or_stops_the_import() {
         );
     }
     for (file, heading) in [
-        ("name,expires_at\na,\nb,2020-01-01", "expires_at"),
         ("name,pw_hash\na,00", "pw_hash"),
         ("name,account_locked\na,Y", "account_locked"),
         ("name,is_suspended\na,1", "is_suspended"),
-        ("name,banned_until\na,2099-01-01", "banned_until"),
         ("name,user_status\na,blocked", "user_status"),
-        ("name,status\na,active\nb,pending", "status"),
         (
             r#"[{"user_id": "a", "password": "x", "enabled": null}]"#,
             "enabled",
-        ),
-        (
-            r#"[{"user_id": "a", "password": "x", "acl": ["a"]}]"#,
-            "acl",
         ),
     ] {
         assert_refused("", file, heading);
         good(&format!("--ignore-column {heading}"), &[file.as_bytes()]);
     }
+    assert_warned("name,state\na,Texas", "unknown status");
+    assert_warned("name,warranty_expires\na,2030-01-01", "seems to limit");
+    assert_warned(
+        r#"[{"user_id": "a", "password": "x", "acl": ["a"]}]"#,
+        "seems to limit",
+    );
     assert_refused("", "name,enabled\na,1\nb,", "column 2 is empty");
 }
 
@@ -185,10 +188,14 @@ fn heading_and_cell_together_tell_whether_an_unknown_column_restricts() {
         ("ipaddr", "10.0.0.7", ""),
         ("mqtt_client_id", "pc-1", ""),
     ] {
-        assert_refused("", &file(heading, restricting), heading);
         good("", &[file(heading, harmless).as_bytes()]);
         let user = json!([{"user_id": "a", "password": "x", heading: restricting}]);
-        assert_refused("", &user.to_string(), heading);
+        for file in [file(heading, restricting), user.to_string()] {
+            match restricting.contains(['-', '/', '.']) {
+                true => assert_warned(&file, "seems to limit"),
+                false => assert_refused("", &file, heading),
+            }
+        }
     }
     for (heading, cell) in [
         ("place", "hall 3"),
