@@ -7,8 +7,10 @@ use jiff::{Timestamp, tz::TimeZone};
 
 use crate::cell::Cell;
 
-/// The years 1990 to 2099. A number that is a time outside them in each unit is something else, such as a date of digits.
+/// The years 1990 to 2099. A number that is a time outside them in each unit may be a date of digits.
 const PLAUSIBLE_MICROS: Range<i64> = 631_152_000_000_000..4_102_444_800_000_000;
+/// From March 1973 on, the size of a number tells its unit. The end is the year 5138.
+const UNAMBIGUOUS_MICROS: Range<i64> = 100_000_000_000_000..100_000_000_000_000_000;
 const MONTHS: [&str; 12] = [
     "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
 ];
@@ -65,7 +67,10 @@ pub(crate) fn of(cell: &Cell<'_>) -> Result<Option<i64>, String> {
     let is_plausible = |micros: &i64| PLAUSIBLE_MICROS.contains(micros);
     let found = Some(guessed)
         .filter(is_plausible)
-        .or_else(|| of_digits(text).filter(is_plausible));
+        .or_else(|| of_digits(text).filter(is_plausible))
+        .or_else(|| {
+            Some(guessed).filter(|micros| UNAMBIGUOUS_MICROS.contains(micros) && !may_be_date(text))
+        });
     let unknown = || {
         "the number is no time between 1990 and 2100; name its unit or format in the mapping"
             .to_owned()
@@ -86,6 +91,16 @@ fn of_digits(text: &str) -> Option<i64> {
     }
     .read(text)
     .ok()
+}
+
+/// Whether digits may be a date with a time of day, also a mistyped one.
+fn may_be_date(text: &str) -> bool {
+    let has_format = |pattern: &&str| strtime::parse(pattern, text).is_ok();
+    match text.len() {
+        12 => ["%y%m%d%H%M%S", "%Y%m%d%H%M"].iter().any(has_format),
+        14 | 17 => text.starts_with("20"),
+        _ => false,
+    }
 }
 
 /// RFC 3339 and its relatives, also with a space before the offset, and the dates of e-mail and HTTP.
@@ -144,6 +159,21 @@ mod tests {
             "Thu, 24 Dec 2026 18:00:00 GMT",
         ] {
             assert_eq!(of(&Cell::Text(text.into())), Ok(Some(EVENING)), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_unix_time_before_1990_or_after_2099_needs_no_unit() {
+        for (text, seconds) in [
+            ("315964800", 315_964_800),
+            ("315964800000", 315_964_800),
+            ("4294967295", 4_294_967_295),
+        ] {
+            assert_eq!(
+                of(&Cell::Number(text)),
+                Ok(Some(seconds * 1_000_000)),
+                "{text}"
+            );
         }
     }
 
