@@ -203,6 +203,24 @@ impl Administrator {
         administrator
     }
 
+    /// Replaces the rules of the first user, which all ordinary clients have.
+    pub fn setting_rules(cluster: &mut Cluster, rules: Vec<v1::RoleRule>) -> Administrator {
+        let editions = &mut cluster.history.accounts;
+        let edition = Edition {
+            begun_at_ms: now_ms(),
+            returned_at_ms: None,
+            ..editions.0[0].clone()
+        };
+        let role = v1::Role {
+            name: USERS[0].into(),
+            rules,
+            ..v1::Role::default()
+        };
+        let mut administrator = Administrator::default();
+        administrator.begin(edition, vec![Kind::PutRole(role)], editions);
+        administrator
+    }
+
     pub fn step(&mut self, cluster: &mut Cluster, is_calm: bool) {
         let editions = &mut cluster.history.accounts;
         let latest = editions.0.last_mut().expect("the first change has begun");

@@ -82,8 +82,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub fn new(mut dice: StdRng) -> Cluster {
-        let setup = Setup::new(&mut dice);
+    pub fn new(setup: Setup, mut dice: StdRng) -> Cluster {
         let node = |_| Node {
             process: None,
             image: Image::default(),

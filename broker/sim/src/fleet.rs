@@ -215,6 +215,24 @@ impl Fleet {
         fleet
     }
 
+    /// Two publishers, followed by two readers that must get all their messages.
+    pub fn of_persistent_pairs(nodes: usize, dice: &mut StdRng) -> Fleet {
+        let mut fleet = Fleet {
+            clients: Vec::new(),
+            is_calm: false,
+            nodes,
+        };
+        for (name, qos, work) in [
+            ("meter", ExactlyOnce, Work::Publish),
+            ("pump", AtLeastOnce, Work::Publish),
+            ("archive", ExactlyOnce, Work::Read),
+            ("backend", AtLeastOnce, Work::Read),
+        ] {
+            fleet.add(role(name, Session::Persistent, qos, work), dice);
+        }
+        fleet
+    }
+
     pub fn add_users(&mut self, dice: &mut StdRng) {
         self.add(
             role(

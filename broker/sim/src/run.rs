@@ -1,5 +1,7 @@
 //! One run: the cluster forms, suffers faults, recovers, survives an outage, recovers, and is checked.
 
+mod mistakes;
+
 use crate::{
     accounts::Administrator,
     checker,
@@ -12,6 +14,7 @@ use crate::{
     fleet::Fleet,
     inspection::{self, RetainedWatch},
     machine::{self, CLOCK_ERRORS_MS, JUMP_MS, now_ms},
+    node::Setup,
     outages,
     streams::{self, StreamOperator, StreamWatch},
 };
@@ -63,15 +66,28 @@ impl fmt::Display for Report {
     }
 }
 
+/// The seeds from this one on play [`mistakes`] instead of faults. The odd ones have a single node.
+const FIRST_SEED_OF_MISTAKES: u64 = 1_000_000_000;
+
 pub fn run(seed: u64) -> Report {
-    let mut cluster = Cluster::new(StdRng::seed_from_u64(!seed));
+    let mut dice = StdRng::seed_from_u64(!seed);
+    let mut setup = Setup::new(&mut dice);
+    let has_mistakes = seed >= FIRST_SEED_OF_MISTAKES;
+    if has_mistakes {
+        setup.nodes = if seed % 2 == 1 { 1 } else { 3 };
+        setup.has_little_room = false;
+    }
+    let mut cluster = Cluster::new(setup, dice);
     cluster.network.set_distance(Distance::of(seed));
     // Each slice of a broadcast waits for a commit. If commits are slow, the clients' repeats and wills pile up.
     if outages::has_slow_commits(seed) || cluster.network.is_slow() {
         cluster.setup.broadcasts = Default::default();
     }
     tracing::info!("{:?}, {:?}", cluster.setup, cluster.network.distance());
-    let fleet = Fleet::new(cluster.setup.nodes, &mut cluster.dice);
+    let fleet = match has_mistakes {
+        true => Fleet::of_persistent_pairs(cluster.setup.nodes, &mut cluster.dice),
+        false => Fleet::new(cluster.setup.nodes, &mut cluster.dice),
+    };
     let mut run = Run {
         retained: RetainedWatch::new(&fleet),
         cluster,
@@ -84,7 +100,11 @@ pub fn run(seed: u64) -> Report {
         administrator: None,
         is_fleet_held: false,
     };
-    if run.phases().is_ok() {
+    let ended = match has_mistakes {
+        true => run.phases_with_mistakes(),
+        false => run.phases(),
+    };
+    if ended.is_ok() {
         let roles: Vec<_> = run.fleet.clients.iter().map(|client| client.role).collect();
         let found = checker::check(&run.cluster.history, &roles);
         run.cluster.history.violations.extend(found);

@@ -29,6 +29,11 @@ fn the_guarantees_hold_in_each_outage() {
     simulated(&["0..20"]);
 }
 
+#[test]
+fn a_corrected_mistake_costs_no_message() {
+    simulated(&["1000000000..1000000006"]);
+}
+
 /// `scripts/test --quick` leaves this test out.
 #[test]
 fn the_guarantees_hold_in_two_more_rounds_of_the_outages() {
@@ -40,5 +45,6 @@ mod long {
     #[ignore = "long: scripts/test --long runs it"]
     fn the_guarantees_hold_in_a_thousand_seeds() {
         super::simulated(&["60..1000"]);
+        super::simulated(&["1000000006..1000000100"]);
     }
 }
