@@ -7,9 +7,9 @@ use std::time::Instant;
 static ROOM: Room = Room::new(u64::MAX);
 static REFUSALS: LogLimit = LogLimit::new(1);
 
-/// Limits the memory of password hashes. One hash of the default cost always fits.
+/// Limits the memory of password hashes. A hash of up to twice as much runs alone, and so does one of the default cost.
 pub fn limit_memory(bytes: u64) {
-    ROOM.kib.lock().max = (bytes >> 10).max(argon2::Params::DEFAULT_M_COST.into());
+    ROOM.kib.lock().max = (bytes >> 10).max(argon2::Params::DEFAULT_M_COST.div_ceil(2).into());
 }
 
 /// # Errors
@@ -56,7 +56,7 @@ impl Room {
     }
 
     fn check(&self, kib: u32) -> Result<(), String> {
-        match self.kib.lock().max {
+        match self.kib.lock().max.saturating_mul(2) {
             max if u64::from(kib) <= max => Ok(()),
             max => Err(format!(
                 "the hash needs {kib} KiB of memory, and node.max_memory leaves {max} KiB for that; set the password anew"
@@ -90,7 +90,8 @@ mod tests {
     #[test]
     fn hashes_take_turns_within_the_room_and_a_larger_one_is_refused() {
         let room = Room::new(100);
-        assert!(room.take(101).is_err());
+        assert!(room.take(200).is_ok());
+        assert!(room.take(201).is_err());
         std::thread::scope(|scope| {
             for kib in [30, 40, 60, 100] {
                 let room = &room;
