@@ -8,15 +8,14 @@ fn renamed() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 /// Replaces the released module paths in the directives of a filter. A directive for a module also applies to its parts
-/// that have moved to another crate.
+/// that have moved elsewhere.
 pub(super) fn with_present_paths(directives: &str) -> String {
     let (mut inherited, mut own) = (Vec::new(), Vec::new());
     for directive in directives.split(',').map(str::trim) {
         let end = directive.find(['=', '[']).unwrap_or(directive.len());
         let (target, rest) = directive.split_at(end);
         let present = present(target);
-        let is_covered =
-            |moved: &str| moved.starts_with(&present) || crate_of(moved) == crate_of(&present);
+        let is_covered = |moved: &str| moved.starts_with(&present);
         let is_part = |released| below(released, target).is_some_and(|part| !part.is_empty());
         let parts = renamed().filter(|(released, moved)| is_part(released) && !is_covered(moved));
         inherited.extend(parts.map(|(_, moved)| (target.len(), format!("{moved}{rest}"))));
@@ -36,10 +35,6 @@ fn present(target: &str) -> String {
         || target.to_owned(),
         |(present, rest)| format!("{present}{rest}"),
     )
-}
-
-fn crate_of(path: &str) -> &str {
-    path.split_once("::").map_or(path, |(name, _)| name)
 }
 
 /// The rest of `path`, if it is `module` or lies in it.
@@ -76,6 +71,11 @@ mod tests {
         let both = "raftmq::plugin::bridge=off,raftmq::plugin=debug";
         assert_eq!(bridge(both).as_deref(), Some("off"));
         assert_eq!(bridge("raftmq::shard=debug"), None);
+        let network = with_present_paths("raftmq_store::network=debug");
+        assert!(
+            network.contains("raftmq_store::raft::client=debug,"),
+            "{network}"
+        );
         let node = with_present_paths("raftmq::node=off");
         assert!(
             node.starts_with("raftmq_engine::lifecycle::cluster_watch=off,"),
