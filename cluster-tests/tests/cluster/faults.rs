@@ -6,5 +6,6 @@ mod fatal;
 mod kill;
 mod links;
 mod minority;
+mod mistakes;
 mod mosquitto_clients;
 mod suspended_node;

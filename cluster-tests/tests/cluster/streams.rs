@@ -5,6 +5,7 @@ mod backup;
 mod capture;
 mod changes;
 mod ctl;
+mod damage;
 mod dead_letters;
 mod durability;
 mod files;

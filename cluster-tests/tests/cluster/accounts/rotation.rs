@@ -1,7 +1,9 @@
 //! Passwords that rotate without an outage, and nodes that are closed from their start.
 
 use raftmq_cluster_tests::{Client, Cluster, SOON, START, Setup, eventually};
-use serde_json::Value;
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use super::ctl::{Ctl, is_admitted, login};
 
@@ -162,4 +164,52 @@ async fn the_setting_requires_logins_before_any_command_and_against_each() {
             .stdout
             .contains("login_not_required")
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_login_counts_and_a_rollback_disconnects_nobody() {
+    let cluster = Cluster::start(1).await;
+    let ctl = Ctl::of(&cluster).await;
+    let http = cluster.node(1).http();
+    ctl.ok("role add all --allow # --allow-subscribe $stream/s")
+        .await;
+    ctl.ok("stream add s --topic a").await;
+    ctl.ok("user add ann --role all").await;
+    let set = async |password: &str, seconds: u64| {
+        let change = json!({"password": password, "keep_old_password_seconds": seconds});
+        http.patch("/api/v1/accounts/users/ann", &change)
+            .await
+            .status
+    };
+    let ann = |id: &str, password: &str| cluster.connect(1, id).username("ann").password(password);
+    assert_eq!([set("old", 0).await, set("new", 3_600).await], [200; 2]);
+
+    let mut socket = TcpStream::connect(cluster.node(1).http_address())
+        .await
+        .expect("a connection");
+    // The login is ann:new.
+    let request = "GET /api/v1/streams/s/messages HTTP/1.0\r\nHost: localhost\r\nAuthorization: Basic YW5uOm5ldw==\r\n\r\n";
+    socket
+        .write_all(request.as_bytes())
+        .await
+        .expect("a request");
+    let mut answer = String::new();
+    socket.read_to_string(&mut answer).await.expect("an answer");
+    assert!(answer.contains(" 200 OK"), "{answer}");
+    assert!(in_need(&ctl).await.is_empty());
+    assert_eq!(set("third", 3_600).await, 400);
+
+    ann("sleeper", "old").open().await.disconnect().await;
+    let mut of_new = ann("tester", "new").open().await;
+    assert_eq!(in_need(&ctl).await, ["ann"]);
+    ann("sleeper", "new").open().await.disconnect().await;
+    assert!(in_need(&ctl).await.is_empty());
+
+    let of_old = ann("other", "old").open().await;
+    assert_eq!(set("old", 3_600).await, 200);
+    assert!(is_served(&of_old).await && is_served(&of_new).await);
+    ctl.ok("user set ann --keep-old 0").await;
+    of_new.wait_closed(SOON).await;
+    assert!(is_served(&of_old).await);
+    assert!(is_admitted(ann("later", "old")).await && !is_admitted(ann("later", "new")).await);
 }

@@ -20,11 +20,18 @@ const HOUR_SECONDS: u32 = 3600;
 const TOLERANCE_SECONDS: i64 = 120;
 
 /// The wall clocks of the nodes. Each is a file that libfaketime reads once a second.
-struct Clocks(TempDir);
+pub(super) struct Clocks(TempDir);
 
 impl Clocks {
     /// Starts a cluster whose clocks are ahead by these seconds. `None`: libfaketime is not installed.
     async fn start(ahead_seconds: &[i64]) -> Option<(Clocks, Cluster)> {
+        let (clocks, mut cluster) = Clocks::build(ahead_seconds)?;
+        cluster.start_all();
+        cluster.all_ready().await;
+        Some((clocks, cluster))
+    }
+
+    pub(super) fn build(ahead_seconds: &[i64]) -> Option<(Clocks, Cluster)> {
         let mut show = std::process::Command::new(needed_program("faketime")?);
         let shown = show
             .args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"])
@@ -43,8 +50,6 @@ impl Clocks {
             let file = clocks.file(id).display().to_string();
             cluster.node_mut(id).set("FAKETIME_TIMESTAMP_FILE", &file);
         }
-        cluster.start_all();
-        cluster.all_ready().await;
         Some((clocks, cluster))
     }
 
@@ -52,7 +57,7 @@ impl Clocks {
         self.0.path().join(node.to_string())
     }
 
-    fn set(&self, node: u64, ahead_seconds: i64) {
+    pub(super) fn set(&self, node: u64, ahead_seconds: i64) {
         let new = self.0.path().join("new");
         std::fs::write(&new, format!("{ahead_seconds:+}\n")).expect("a file");
         std::fs::rename(new, self.file(node)).expect("a file");

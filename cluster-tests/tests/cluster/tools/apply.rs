@@ -328,6 +328,61 @@ async fn a_run_says_when_a_new_connector_leaves_out_the_history_of_its_stream() 
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_moves_to_another_role_in_one_step_and_a_dry_run_names_the_side_effects() {
+    // Without a grace time, a moment without the right would end the subscription.
+    let cluster = Setup::nodes(1)
+        .set("RAFTMQ_MQTT_REVOCATION_GRACE", "0s")
+        .start()
+        .await;
+    let site = Site::of(&cluster);
+    let file = |of_app: &str, other: &str| {
+        format!(
+            "{OWNS_ALL}[roles.app]\nrules = [{of_app}]\n[roles.{other}]\nrules = [{{action = 'subscribe', topic = '{other}/#'}}]\n\
+             [users.ann]\npassword_file = 'password'\nroles = ['app', '{other}']\n"
+        )
+    };
+    let grant = "{action = 'subscribe', topic = 'b/#'}";
+    site.apply(&file(grant, "a"), "").await;
+    let mut ann = login(&cluster, "ann", SECRET).open().await;
+    ann.subscribed("b/#", 1).await;
+    let changes = async || {
+        site.ok("accounts audit --json")
+            .await
+            .matches("\"number\"")
+            .count()
+    };
+    let before = changes().await;
+    assert_eq!(site.try_apply(&file("", "b"), "").await.stderr, "");
+    assert_eq!(changes().await, before + 1);
+    ann.expect_no_more(&cluster.connect(1, "writer").open().await, "b/fence")
+        .await;
+
+    let ran = site.try_apply(&file("", "c"), "--dry-run --json").await;
+    assert!(
+        ran.stderr.contains("suspend 1 subscription.")
+            && ran.stdout.contains("suspended_subscriptions"),
+        "{ran:?}"
+    );
+    site.ok("user disable ann").await;
+    let denial = "{action = 'subscribe', topic = 'b/+/keys', allow = false}";
+    for (rules, is_shadowed) in [([grant, denial], true), ([denial, grant], false)] {
+        let said = site
+            .try_apply(&file(&rules.join(","), "b"), "--dry-run")
+            .await
+            .stderr;
+        assert_eq!(
+            said.contains("\"b/+/keys\" never applies"),
+            is_shadowed,
+            "{said}"
+        );
+        assert!(
+            said.contains("user ann is disabled, and the files enable it"),
+            "{said}"
+        );
+    }
+}
+
 /// One object of each kind. The file owns everything.
 fn numbered(round: usize, url: &str) -> String {
     format!(

@@ -29,6 +29,7 @@ mod slices;
 mod snapshots;
 mod streams;
 mod successors;
+mod suspensions;
 mod users;
 mod wills;
 

@@ -115,3 +115,74 @@ fn a_job_moves_once_and_only_to_a_queue_with_room() {
     }
     assert!(replica.seen.lost.is_empty());
 }
+
+fn withhold(replica: &mut Replica, numbers: &[u64], until_ms: u64) {
+    let numbers = &packed(numbers);
+    replica.apply(Record::Withheld {
+        claim: FIRST,
+        until_ms,
+        numbers,
+    });
+    let saved = snapshot(&replica.queues);
+    let bytes = replica.queues.bytes();
+    replica.queues = Queues::read_from(&mut &saved[..]).unwrap();
+    assert_eq!(
+        (snapshot(&replica.queues), replica.queues.bytes()),
+        (saved, bytes)
+    );
+}
+
+#[test]
+fn withheld_deliveries_return_in_their_order_behind_those_that_were_sent() {
+    let mut replica = Replica::connected(ROOMY);
+    replica.fill(&[1, 2, 1, 2, 1]);
+    replica.disconnect(FIRST, Some(2));
+    withhold(&mut replica, &[1, 2, 4], 100);
+    assert_eq!(
+        replica.serials(),
+        [2, 3, 5],
+        "the client may have the second"
+    );
+    replica.connect(SECOND, ROOMY);
+    replica.apply(Record::Reinstated {
+        claim: FIRST,
+        sent_upto: None,
+    });
+    assert_eq!(replica.queues.withheld_count(), 2, "that claim is stale");
+    replica.apply(Record::Reinstated {
+        claim: SECOND,
+        sent_upto: Some(3),
+    });
+    assert_eq!(replica.serials(), [2, 3, 1, 4, 5]);
+    assert_eq!(
+        (replica.queues.withheld_count(), replica.seen.lost.len()),
+        (0, 0)
+    );
+}
+
+#[test]
+fn withheld_deliveries_end_with_their_grace_time_or_their_session_and_give_way_first() {
+    let mut replica = Replica::offline(ROOMY);
+    replica.fill(&[1, 1, 1, 1]);
+    withhold(&mut replica, &[1], 100);
+    withhold(&mut replica, &[2, 3], 200);
+    for (at_ms, left) in [(99, 3), (100, 2)] {
+        replica.apply(Record::Lapsed {
+            session: FIRST.session,
+            at_ms,
+        });
+        assert_eq!(replica.queues.withheld_count(), left);
+    }
+    replica
+        .queues
+        .shrink(FIRST.session, 1, Loss::NoRoom, &mut replica.seen);
+    replica.apply(Record::Ended(FIRST.session));
+    let expected = [
+        (1, Loss::Purged),
+        (2, Loss::NoRoom),
+        (3, Loss::Purged),
+        (4, Loss::SessionEnded),
+    ];
+    assert_eq!(replica.seen.lost, expected);
+    assert_eq!(replica.queues.message_bytes(), 0);
+}
