@@ -6,7 +6,7 @@
 //! one claims.
 
 use super::settings::Entry;
-use raftmq_plugin_api::{Host, NodeStatus};
+use raftmq_plugin_api::{Agreement, Host, NodeStatus};
 use std::time::{Duration, Instant};
 
 /// Polling interval for the owner of the local client.
@@ -17,7 +17,7 @@ const HEAD_START: Duration = Duration::from_millis(500);
 /// Whether this node may claim an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Claim {
-    /// This node cannot run any entry now.
+    /// This node cannot run any entry now, or its version of this one is outvoted.
     NotServing,
     /// Another node runs the entry.
     Taken { by: u64 },
@@ -36,6 +36,12 @@ pub(super) fn look(host: &dyn Host, entry: &Entry) -> Claim {
         && client.node_id != own_id
     {
         return Claim::Taken { by: client.node_id };
+    }
+    if matches!(
+        entry.agreement(host),
+        Agreement::Minority | Agreement::Pending
+    ) {
+        return Claim::NotServing;
     }
     let nodes = host.nodes().into_iter();
     let before = nodes.filter(|node| node.is_up && node.id < own_id);

@@ -137,7 +137,7 @@ impl Entry {
             .filter(|former| host.session(&former.local_client_id()).is_some())
     }
 
-    fn filters(&self) -> impl Iterator<Item = &str> {
+    pub fn filters(&self) -> impl Iterator<Item = &str> {
         let plain = self.prefixed.is_none().then_some(&*self.filter);
         let prefixed = self.prefixed.iter().flatten();
         prefixed.map(|one| &*one.filter).chain(plain)

@@ -20,6 +20,7 @@
 //! | `two_way`, `two_way_flow` | both directions over one connection |
 //! | `from_stream` | outgoing messages that wait in a stream |
 //! | `findings` | warnings about valid files |
+//! | `majority` | compares the entries with those of the other nodes |
 //! | `loop_check` | detects configurations that loop |
 //! | `mapping` | maps topic, QoS and RETAIN, and adds marks against loops |
 //! | `relay`, `pending` | messages in flight and their acknowledgements, without socket or clock |
@@ -48,6 +49,7 @@ mod isolation;
 mod last_will;
 mod limits;
 mod loop_check;
+mod majority;
 mod mapping;
 mod mirror;
 mod pace;
@@ -157,7 +159,9 @@ impl Prepared for PreparedBridge {
         self.service.trouble()
     }
 
-    fn extend(&self, _: &mut Extensions) {}
+    fn extend(&self, extensions: &mut Extensions) {
+        extensions.fingerprints.extend(self.settings.fingerprints());
+    }
 
     fn begin(&self) {
         self.loop_settings.activate();

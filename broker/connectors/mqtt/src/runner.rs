@@ -28,6 +28,18 @@ pub(super) enum Order {
     Retire,
 }
 
+impl Order {
+    /// The order to follow now. An entry works on until a majority has removed it, and a closed channel stops it.
+    pub fn in_force(orders: &watch::Receiver<Order>, host: &dyn Host, entry: &Entry) -> Order {
+        let given = *orders.borrow();
+        match given {
+            Order::Retire if entry.is_removal_agreed(host) => Order::Retire,
+            Order::Work | Order::Retire if orders.has_changed().is_ok() => Order::Work,
+            _ => Order::StepDown,
+        }
+    }
+}
+
 /// The state of an entry's task.
 pub(super) struct Runner {
     pub host: Arc<dyn Host>,
@@ -66,7 +78,7 @@ impl Runner {
     }
 
     fn is_wanted(&self) -> bool {
-        *self.orders.borrow() == Order::Work && self.orders.has_changed().is_ok()
+        Order::in_force(&self.orders, &*self.host, &self.entry) == Order::Work
     }
 
     /// Claims the local client and runs the entry. Returns the delay before the next attempt.

@@ -96,7 +96,7 @@ impl Service {
                 }
             }
         }
-        state.stop_changed_entries(settings);
+        state.stop_changed_entries(&*self.host, settings);
         for entry in &settings.entries {
             if !state.running.contains_key(&entry.id) {
                 state.start_entry(self, entry);
@@ -150,7 +150,8 @@ impl Service {
 
     /// The problems of the first entries that cannot forward messages.
     pub fn trouble(&self) -> Option<String> {
-        let state = self.state.lock();
+        let mut state = self.state.lock();
+        state.forget_finished();
         let entries = state.running.values();
         let mut all: Vec<_> = entries
             .filter_map(|at| at.tally.trouble(&at.entry))
@@ -162,7 +163,8 @@ impl Service {
 
     /// For the plugin's attributes.
     pub fn shown(&self) -> Value {
-        let state = self.state.lock();
+        let mut state = self.state.lock();
+        state.forget_finished();
         let entries = state.running.values();
         let entries: Vec<_> = entries.map(|at| at.tally.shown(&at.entry)).collect();
         json!({ "entries": entries })
@@ -195,26 +197,36 @@ impl State {
         self.running.insert(entry.id.clone(), running);
     }
 
-    /// Stops the entries that were changed, disabled or removed.
-    fn stop_changed_entries(&mut self, settings: &BridgeSettings) {
+    fn forget_finished(&mut self) {
         self.leaving.retain(|_, task| !task.is_finished());
+        self.running
+            .retain(|_, at| *at.orders.borrow() != Order::Retire || !at.task.is_finished());
+    }
+
+    /// Stops the entries that were changed, disabled or removed.
+    fn stop_changed_entries(&mut self, host: &dyn Host, settings: &BridgeSettings) {
+        self.forget_finished();
         let running = std::mem::take(&mut self.running);
         for (id, at) in running {
             let wanted = settings.entries.iter().find(|entry| entry.id == id);
-            if wanted.is_some_and(|entry| entry.fingerprint == at.entry.fingerprint) {
+            let was_removed = *at.orders.borrow() == Order::Retire;
+            if !was_removed && wanted.is_some_and(|entry| entry.fingerprint == at.entry.fingerprint)
+            {
                 self.running.insert(id, at);
                 continue;
             }
-            let stays = wanted.is_some() || settings.disabled.contains(&id);
-            self.stop_entry(
-                id,
-                at,
-                if stays {
-                    Order::StepDown
-                } else {
-                    Order::Retire
-                },
-            );
+            if wanted.is_some() || settings.disabled.contains(&id) {
+                self.stop_entry(id, at, Order::StepDown);
+            } else if at.entry.is_removal_agreed(host) {
+                self.stop_entry(id, at, Order::Retire);
+            } else {
+                tracing::info!(
+                    entry = id,
+                    "a removed bridge entry runs until a majority of the nodes has removed it"
+                );
+                at.orders.send_replace(Order::Retire);
+                self.running.insert(id, at);
+            }
         }
     }
 

@@ -6,6 +6,7 @@ mod forwarding;
 mod from_mosquitto;
 mod from_stream;
 mod loops;
+mod other_file;
 mod plant_to_centre;
 mod plugin;
 mod progress;

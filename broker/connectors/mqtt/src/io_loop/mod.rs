@@ -16,7 +16,7 @@ use super::{
 use futures::future::BoxFuture;
 use raftmq_mqtt::codec::QoS;
 use raftmq_net::mqtt_client::{Broken, Incoming, Outgoing, SessionEnd, Wire};
-use raftmq_plugin_api::{Host, NodeStatus};
+use raftmq_plugin_api::{Agreement, Host, NodeStatus};
 use std::{
     future::pending,
     io,
@@ -263,7 +263,8 @@ impl Serving {
         if self.order() != Order::Work {
             return Err(Ended::Ordered);
         }
-        if self.host.status() != NodeStatus::Serving {
+        let is_outvoted = self.entry.agreement(&*self.host) == Agreement::Minority;
+        if self.host.status() != NodeStatus::Serving || is_outvoted {
             return Err(Ended::NotServing);
         }
         let reads = self.readable();
@@ -324,13 +325,8 @@ impl Serving {
         Ok(())
     }
 
-    /// The current order. A closed channel turns `Work` into `StepDown`.
     fn order(&self) -> Order {
-        let order = *self.orders.borrow();
-        match self.orders.has_changed() {
-            Err(_) if order == Order::Work => Order::StepDown,
-            _ => order,
-        }
+        Order::in_force(&self.orders, &*self.host, &self.entry)
     }
 
     fn far_is_up(&mut self, accepted: Accepted) {

@@ -1,0 +1,58 @@
+//! Keeps a node with another file than the majority's from skipping or deleting the messages of an entry.
+//!
+//! Servers and credentials are not compared. They may differ between nodes, and a wrong one only delays messages.
+
+use super::settings::{BridgeSettings, Entry};
+use raftmq_plugin_api::{Agreement, Fingerprint, Host};
+
+fn selection_part(id: &str) -> String {
+    format!("bridge {id}")
+}
+
+fn session_part(id: &str) -> String {
+    format!("session of bridge {id}")
+}
+
+impl BridgeSettings {
+    /// The parts that this node reports. A disabled entry votes for its session, but not on the selection.
+    pub fn fingerprints(&self) -> impl Iterator<Item = (String, Fingerprint)> {
+        let ids = self
+            .entries
+            .iter()
+            .map(|entry| &entry.id)
+            .chain(&self.disabled);
+        let sessions = ids.map(|id| (session_part(id), Fingerprint(0)));
+        let selections = self
+            .entries
+            .iter()
+            .map(|entry| (selection_part(&entry.id), entry.selection()));
+        sessions.chain(selections)
+    }
+}
+
+impl Entry {
+    /// The settings that decide which messages the entry keeps.
+    fn selection(&self) -> Fingerprint {
+        let incoming = self
+            .two_way
+            .iter()
+            .flat_map(|two_way| two_way.back.filters());
+        let settings = serde_json::json!([
+            Vec::from_iter(self.filters()),
+            Vec::from_iter(incoming),
+            self.queue_messages_max,
+            self.expiry_seconds,
+        ]);
+        Fingerprint::of(&settings.to_string())
+    }
+
+    /// Whether the other nodes with this entry select the same messages.
+    pub fn agreement(&self, host: &dyn Host) -> Agreement {
+        host.agreement(&selection_part(&self.id), Some(self.selection()))
+    }
+
+    /// Whether a majority lacks the entry, given that this node does.
+    pub fn is_removal_agreed(&self, host: &dyn Host) -> bool {
+        host.agreement(&session_part(&self.id), None) == Agreement::Majority
+    }
+}
