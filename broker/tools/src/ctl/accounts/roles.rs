@@ -3,7 +3,7 @@
 use super::{Listing, One, Removal, changes, facts, given, path};
 use crate::ctl::{
     Failure, habits,
-    output::{cells, name, table::Table},
+    output::{cells, name, table::Table, warn},
     request::{Server, json, typed},
     streams::measures::size,
 };
@@ -220,6 +220,7 @@ pub async fn perform(server: &Server, command: RoleCommand) -> Result<(), Failur
             body["name"] = role.name.as_str().into();
             body["rules"] = object!(role.rules(DENY_PRIORITY));
             let answer = json(&server.post(ROLES, &given(body)).await?)?;
+            print_warnings(&answer);
             server.show(&answer, |_| format!("Added role {}.\n", name(&role.name)))
         }
         RoleCommand::List(listing) => {
@@ -232,6 +233,7 @@ pub async fn perform(server: &Server, command: RoleCommand) -> Result<(), Failur
             let path = path("role", &set.role.name);
             let body = set.changes(&typed::<RoleRow>(&server.get(&path).await?)?.rules)?;
             let answer = json(&server.patch(&path, &body).await?)?;
+            print_warnings(&answer);
             server.show(&answer, |_| {
                 format!("Changed role {}.\n", name(&set.role.name))
             })
@@ -243,6 +245,11 @@ pub async fn perform(server: &Server, command: RoleCommand) -> Result<(), Failur
             removal.run(server, "role").await
         }
     }
+}
+
+fn print_warnings(role: &Value) {
+    let warnings = role["warnings"].as_array().into_iter().flatten();
+    warnings.filter_map(Value::as_str).for_each(warn);
 }
 
 /// The limits that are set, with the names of their options.
