@@ -320,7 +320,8 @@ impl Health {
 
 impl QueueHealth for Health {
     fn is_stalled(&self) -> bool {
-        let (now, batch) = (Moment::now(), *self.uncommitted_since.lock());
+        let now = Moment::now();
+        let batch = *self.uncommitted_since.lock();
         let is_old = |at: Moment| now.since(at) > self.stall;
         let contact = self.group.quorum_contact().max(self.group.leader_seen.at());
         batch.is_some_and(is_old) || contact.is_none_or(is_old)
