@@ -12,7 +12,7 @@ if [ "$$" != 1 ]; then
     here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
     # shellcheck source=cluster-tests/prepare.sh
     . "$here/../prepare.sh"
-    need ip mosquitto_sub root unshare
+    need curl ip jq mosquitto_sub root unshare
     RAFTMQ_BIN=$(program)
     scratch=$(mktemp -d)
     trap 'rm -rf "$scratch"' EXIT

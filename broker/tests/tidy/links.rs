@@ -19,6 +19,24 @@ fn links_in_the_documentation_lead_to_files_and_headings_that_exist() {
 }
 
 #[test]
+fn each_alert_has_a_section_in_the_troubleshooting_page() {
+    let rules = read(Path::new("deploy/alerts.yml"));
+    let alerts: BTreeSet<_> = rules
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("- alert: "))
+        .collect();
+    let page = read(Path::new("docs/troubleshooting.md"));
+    let sections: BTreeSet<_> = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("### "))
+        .filter(|heading| heading.starts_with("Raftmq"))
+        .collect();
+    let unpaired = alerts.symmetric_difference(&sections);
+    let faults: Vec<_> = unpaired.map(|name| (*name).to_owned()).collect();
+    report("an alert without a section, or the reverse", &faults);
+}
+
+#[test]
 fn links_and_anchors_are_read_as_github_does() {
     let page = "# `raftmq ctl`: a_b, *Ä*\n\n## Twice\n## Twice\n[`code`](a.md#b \"title\") `[no](link)`\n\n    # indented\n    [no](link)\n\n\
                 ```sh\n# fenced\n[no](link)\n```\n[same](#twice-1)\n";
