@@ -1,5 +1,5 @@
 // @ts-check
-// The page of one client: its state, losses, subscriptions and queue, and the dialog that ends its session.
+// The page of one client: its state, losses, subscriptions and queue, and the dialogs that end its connection or session.
 
 import { adminButton, badge, facts, failure, h, heading, missing, notice, show, update } from "./dom.js";
 import { ask, query } from "./api.js";
@@ -105,8 +105,9 @@ class ClientPage {
       if (this.row) askToEnd(this.row, (text) => this.ended(text));
     };
     update(this.actions,
+      row.connected ? adminButton("Disconnect…", () => askToDisconnect(this.row, (text) => this.say(text)), { "data-action": "disconnect" }) : null,
       adminButton("Ban…", () => askToBan({ as: "clientid", who: this.id }, (text) => this.say(text)), { class: "danger" }),
-      adminButton(row.connected ? "Disconnect…" : "End session…", end, { class: "danger", "data-action": "kick" }));
+      adminButton("End session…", end, { class: "danger", "data-action": "kick" }));
     const list = facts(factsOf(row));
     list.classList.add("paired");
     const whole = shortened(this.id) === this.id ? null : facts([["Identifier", this.id]]);
@@ -223,6 +224,27 @@ function sessionOf(row) {
 }
 
 /**
+ * Asks before a connection is closed, and says whether its session stays.
+ * @param {any} row
+ * @param {(text: string) => void} done
+ */
+function askToDisconnect({ clientid, expiry_interval: expiry, last_will: will }, done) {
+  const id = shortened(clientid);
+  confirm({
+    title: "Disconnect this client?",
+    content: [
+      expiry ? h("p", {}, `${id} keeps its session, with its subscriptions and queued messages.`)
+        : notice("warn", `The session of ${id} is not persistent, so it ends with the connection.`),
+      h("p", {}, `${will ? "Its will is published, as after a lost connection. " : ""}The client can connect again.`),
+    ],
+    verb: "Disconnect",
+    act: () => ask(`/client/connection${query({ clientid })}`, { method: "DELETE" }),
+    done: () => done(`${id} was disconnected.`),
+    isHarmless: expiry > 0,
+  });
+}
+
+/**
  * Asks before a session ends, and says what is lost with it.
  * @param {any} row
  * @param {(text: string) => void} done
@@ -235,9 +257,9 @@ function askToEnd(row, done) {
   const queued = isKnown ? `${plural(queue, "queued message")} ${queue === 1 ? "is" : "are"} lost.`
     : `Its queued messages are lost. Their number is unknown, because node ${node} does not answer.`;
   confirm({
-    title: connected ? "Disconnect this client?" : "End this session?",
+    title: "End this session?",
     content: [h("p", {}, first), queue || !isKnown ? notice("warn", queued) : h("p", {}, "No messages are queued."), h("p", {}, "The client can connect again.")],
-    verb: queue || !isKnown ? `End session (${lost})` : connected ? "Disconnect" : "End session",
+    verb: queue || !isKnown ? `End session (${lost})` : "End session",
     act: () => ask(`/client${query({ clientid })}`, { method: "DELETE" }),
     done: () => done(connected ? `${id} was disconnected, and its session ended.` : `The session of ${id} was ended.`),
   });

@@ -32,6 +32,8 @@ killed=0
 readonly left_out=(
     --exclude-path /api/v1/tail --exclude-operation-id drain_node
     --exclude-operation-id put_cluster_node --exclude-operation-id delete_cluster_node
+    # It could let /ready fail for minutes.
+    --exclude-operation-id start_rebalance
     # Their events never end either, or only after minutes.
     --exclude-operation-id follow_stream --exclude-operation-id watch_messages --exclude-operation-id trace
     # A generated filter could switch off the log, which this script searches for panics.

@@ -131,7 +131,8 @@ pub const VERSIONS: [Version; 16] = [
                   the table has the fingerprints of each node's plugin files; \
                   a withdrawn right suspends subscriptions and wills, and the queues withhold its messages; \
                   nodes report their share of memory, and how far the clocks were set back; \
-                  the table notes each login with an old password, and a rotation can be rolled back",
+                  the table notes each login with an old password, and a rotation can be rolled back; \
+                  a node disconnects clients on request, and reports lost protections",
     },
 ];
 

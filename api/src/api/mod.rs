@@ -6,7 +6,7 @@ mod probes;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::{BoxFuture, join_all};
 use raftmq_api_types::{Code, Finding};
@@ -76,6 +76,7 @@ struct Inner {
     followers: Arc<Followers>,
     comparing: Semaphore,
     findings: Mutex<Vec<Finding<'static>>>,
+    uneven_since: Mutex<Option<Instant>>,
     rate_limits: RateLimits,
     retained_bookmarks: Bookmarks<String>,
     delayed_bookmarks: Bookmarks<(u64, u64)>,
@@ -152,6 +153,7 @@ impl Api {
             phase: parts.phase,
             comparing: Semaphore::new(1),
             findings: Mutex::default(),
+            uneven_since: Mutex::default(),
         };
         Self {
             inner: Arc::new(inner),
@@ -222,6 +224,17 @@ impl Api {
     pub(crate) fn findings(&self) -> MutexGuard<'_, Vec<Finding<'static>>> {
         let findings = self.inner.findings.lock();
         findings.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Since when each of the doctor's rounds has found the clients spread unevenly.
+    pub(crate) fn uneven_since(&self) -> MutexGuard<'_, Option<Instant>> {
+        let since = self.inner.uneven_since.lock();
+        since.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn uneven_for(&self) -> Duration {
+        self.uneven_since()
+            .map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Checks that this node has joined its cluster, which queries between nodes require.

@@ -2,9 +2,9 @@
 //!
 //! These rounds leave out the comparison of tables and queues, which reads all data and writes a log entry.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use super::doctor::{Evidence, Logins, Streams, diagnose};
+use super::doctor::{Evidence, Logins, Streams, diagnose, is_uneven};
 use super::table_hashes::Comparison;
 use super::{connectors, evidence};
 use crate::api::Api;
@@ -31,6 +31,8 @@ async fn examine(api: Api) {
         pause = (pause * 2).min(PAUSE_MAX);
         let nodes = evidence::collect_for_doctor(&api).await;
         let connectors = connectors::of_answering(&api, &nodes).await;
+        let since = api.uneven_since().unwrap_or_else(Instant::now);
+        *api.uneven_since() = is_uneven(&nodes).then_some(since);
         let findings = diagnose(&Evidence {
             nodes,
             connectors,
@@ -40,6 +42,7 @@ async fn examine(api: Api) {
             }),
             queues: None,
             logins: Logins::of(&api),
+            uneven_for: api.uneven_for(),
             streams: Streams::of(&api),
         });
         let mut known = api.findings();

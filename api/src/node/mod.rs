@@ -34,6 +34,7 @@ pub use raftmq_proto::v1::{
     UncheckedClient, UncheckedReply,
 };
 pub use raftmq_proto::v1::{MessagesReply, WatchedMessage};
+pub use raftmq_proto::v1::{RebalanceOrder, RebalanceState, disconnect_request::Selection};
 use raftmq_proto::versions::{Speaker, Spoken};
 use raftmq_store::Dialer;
 
@@ -155,6 +156,12 @@ pub trait Node: Send + Sync + 'static {
 
     /// This node's clients and sessions, and the progress of its drain.
     fn drain(&self) -> Answer<'_, DrainReply>;
+
+    /// Disconnects one client, or begins this node's part of a rebalance. Sessions are kept.
+    ///
+    /// # Errors
+    /// [`NodeError::ClientOffline`].
+    fn disconnect(&self, selection: Selection) -> Answer<'_, ()>;
 
     /// The hash of this node's table at the checkpoint with this log index. Waits until the node has
     /// applied it.

@@ -388,6 +388,16 @@ impl Node for PeerNode {
         Box::pin(self.ask(ask, |reply| reply))
     }
 
+    fn disconnect(&self, selection: super::Selection) -> Answer<'_, ()> {
+        let ask = |mut client: NodeQueryClient<_>, origin| async move {
+            let origin = Some(origin);
+            let selection = Some(selection);
+            let request = v1::DisconnectRequest { origin, selection };
+            client.disconnect(request).await
+        };
+        Box::pin(self.ask(ask, |_| ()))
+    }
+
     fn table_hash(&self, index: u64) -> Answer<'_, u64> {
         let ask = move |mut client: NodeQueryClient<_>, origin| async move {
             let origin = Some(origin);

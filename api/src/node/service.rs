@@ -336,6 +336,19 @@ impl NodeQuery for QueryService {
         self.node.drain().await.map(Response::new).map_err(status)
     }
 
+    async fn disconnect(
+        &self,
+        r: Request<v1::DisconnectRequest>,
+    ) -> Result<Response<v1::DisconnectReply>, Status> {
+        let r = r.into_inner();
+        self.admit(r.origin)?;
+        let selection = r
+            .selection
+            .ok_or_else(|| Status::invalid_argument("no client is selected"))?;
+        self.node.disconnect(selection).await.map_err(status)?;
+        Ok(Response::new(v1::DisconnectReply {}))
+    }
+
     async fn table_hash(
         &self,
         r: Request<v1::TableHashRequest>,

@@ -194,6 +194,10 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn has_lease(&self) -> bool;
     /// Whether this node may serve, else why not.
     fn readiness(&self) -> Result<(), String>;
+    /// Whether a rebalance wants load balancers to avoid this node, although it accepts clients.
+    fn steers_clients_away(&self) -> bool {
+        false
+    }
 }
 
 /// Why the replicated state could not be changed or read linearizably; 503. Whether a change

@@ -260,6 +260,7 @@ async fn examine(api: &Api) -> Evidence {
         tables,
         queues,
         logins: Logins::of(api),
+        uneven_for: api.uneven_for(),
         streams: Streams::of(api),
     }
 }

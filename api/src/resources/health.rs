@@ -1,6 +1,7 @@
 //! `/live` and `/ready`: for load balancers and orchestrators, outside `/api/v1` and without a token.
 
 use axum::extract::State;
+use axum::http::HeaderMap;
 use axum::response::Response;
 use raftmq_api_types::Code;
 
@@ -12,7 +13,11 @@ use crate::replicated::KnownNode;
 use crate::reply;
 
 const READY_DETAIL: &str = "200 while the listeners are up, the node is not draining, holds its \
-    lease, has caught up and belongs to its cluster; else 503 with the reason.";
+    lease, has caught up and belongs to its cluster; else 503 with the reason. Also 503 if the request header \
+    X-Expected-Node has the number of another node.";
+
+/// The request header in which a load balancer names the number of the node that it means to check.
+const EXPECTED_NODE: &str = "x-expected-node";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints
@@ -45,7 +50,21 @@ async fn live() -> Response {
 
 /// Readiness for new clients: the listeners are up, and the node is not draining, holds its lease, has caught up, and
 /// answers the other nodes' queries.
-async fn ready(State(api): State<Api>) -> Result<Response, ApiError> {
+async fn ready(State(api): State<Api>, headers: HeaderMap) -> Result<Response, ApiError> {
+    // This node may have got the address of a stopped one.
+    let expected = headers
+        .get(EXPECTED_NODE)
+        .and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+    if let Some(other) = expected.filter(|id| *id != api.own_id()) {
+        let message = format!("This is node {}, not node {other}.", api.own_id());
+        return Err(ApiError::new(Code::NotReady, message));
+    }
+    if api.replicated().steers_clients_away() {
+        return Err(ApiError::new(
+            Code::Draining,
+            "A rebalance sends new clients to other nodes.",
+        ));
+    }
     // Load balancers ask every second, so the probes have an outcome before an operator needs it.
     api.start_probes();
     let own = |node: &KnownNode| node.id == api.own_id() && node.drain.is_some();

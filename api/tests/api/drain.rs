@@ -34,6 +34,7 @@ fn loaded() -> TestNode {
             offline_messages: 44,
             leads: true,
             progress: None,
+            rebalance: None,
         },
         inspection: InspectReply {
             connections: 250,

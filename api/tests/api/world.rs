@@ -816,6 +816,9 @@ impl Node for TestNode {
     fn drain(&self) -> Answer<'_, DrainReply> {
         now(Ok(self.drain.clone()))
     }
+    fn disconnect(&self, _: raftmq_api::node::Selection) -> Answer<'_, ()> {
+        now(Ok(()))
+    }
     fn table_hash(&self, index: u64) -> Answer<'_, u64> {
         assert_eq!(index, 43, "that of the checkpoint");
         let none = || NodeError::Failed("no hash".into());

@@ -208,8 +208,9 @@ impl<'a> Finding<'a> {
 
     /// Whether the finding is a hole in logins, access rules or tokens.
     pub fn concerns_access(&self) -> bool {
-        const CODES: [&str; 5] = [
+        const CODES: [&str; 6] = [
             "access_mistake",
+            "cluster_opened",
             "token_differs",
             "plugin_differs",
             "plugin_settings_differ",

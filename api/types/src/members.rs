@@ -24,6 +24,35 @@ pub struct DrainForecast {
     pub quorum: Quorum,
 }
 
+/// How the clients are spread over the nodes.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct Balance {
+    /// Whether a node is executing its part of a rebalance.
+    pub running: bool,
+    /// Clients that the running rebalance has yet to disconnect.
+    pub pending: u64,
+    /// The fewest clients that must move, so that the nodes differ by at most one.
+    pub surplus: u64,
+    /// The time that moving them takes.
+    pub seconds: u64,
+    pub nodes: Vec<NodeBalance>,
+    /// Nodes that take no part: they are silent, not ready, draining, or of an older version.
+    pub left_out: Vec<u64>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct NodeBalance {
+    pub node_id: u64,
+    /// Connected clients, without bridges and those on Unix sockets.
+    pub clients: u64,
+    /// Its clients in an even cluster.
+    pub target: u64,
+}
+
 /// A node that would take clients.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]

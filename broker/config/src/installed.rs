@@ -6,7 +6,7 @@ use std::{fs, io, path::Path};
 const FOLDER: &str = "/etc/raftmq";
 
 /// Adds the installed file if no setting is given at all, and `node.env` if that file is read. Also returns a note if
-/// this user may not read `node.env`.
+/// this user may not read `node.env`, or if systemd ignores lines of it.
 pub fn completed(sources: Sources) -> (Sources, Option<String>) {
     completed_from(Path::new(FOLDER), sources)
 }
@@ -56,7 +56,34 @@ fn completed_from(folder: &Path, mut sources: Sources) -> (Sources, Option<Strin
             sources.environment.push((name.into(), value.into()));
         }
     }
-    (sources, None)
+    let warnings: Vec<_> = (1..).zip(text.lines()).filter_map(|(number, line)| {
+        let file = variables.display();
+        Some(format!("warning: {file}:{number}: systemd ignores this line, so the node starts without it: {}", flaw(line)?))
+    }).collect();
+    (sources, (!warnings.is_empty()).then(|| warnings.join("\n")))
+}
+
+/// The remedy for a line that names a variable of the node, and does not set it. It never quotes the line, which may
+/// hold a secret.
+fn flaw(line: &str) -> Option<&'static str> {
+    let visible = line.trim_start_matches('\u{feff}').trim();
+    let name = line.split('=').next()?.trim_ascii();
+    let is_ours = ["RAFTMQ_", "RMQTT_"]
+        .iter()
+        .any(|prefix| name.to_ascii_uppercase().contains(prefix));
+    let is_valid = line.contains('=')
+        && name
+            .chars()
+            .all(|letter| letter.is_ascii_alphanumeric() || letter == '_');
+    if is_valid || !is_ours || visible.starts_with(['#', ';']) {
+        None
+    } else if line.starts_with('\u{feff}') {
+        Some("save the file without a byte order mark")
+    } else if visible.starts_with("export") {
+        Some("remove the word export")
+    } else {
+        Some("write NAME=VALUE")
+    }
 }
 
 /// A line of systemd's `EnvironmentFile`.
@@ -72,6 +99,28 @@ fn assignment(line: &str) -> Option<(&str, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_line_that_systemd_ignores_is_named_without_its_value() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let lines = "\u{feff}RAFTMQ_A=secret\nexport RAFTMQ_B=secret\nRAFTMQ_C: secret\n# RAFTMQ_D\n\n RAFTMQ_E = 1\r\n";
+        fs::write(folder.path().join("raftmq.toml"), "").expect("a file");
+        fs::write(folder.path().join("node.env"), lines).expect("a file");
+        let note = completed_from(folder.path(), Sources::default())
+            .1
+            .expect("warnings");
+        assert_eq!(note.lines().count(), 3, "{note}");
+        for (line, words) in note.lines().zip([
+            [":1:", "byte order"],
+            [":2:", "export"],
+            [":3:", "NAME=VALUE"],
+        ]) {
+            assert!(
+                words.iter().all(|word| line.contains(word)) && !line.contains("secret"),
+                "{line}"
+            );
+        }
+    }
 
     #[test]
     fn the_installed_files_count_unless_another_node_is_meant() {

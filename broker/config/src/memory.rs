@@ -33,6 +33,7 @@ impl Config {
         let total_bytes = self.node.max_memory.fixed_bytes().unwrap_or_else(|| {
             let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
             let machine = raftmq_telemetry::machine::memory_bytes();
+            let machine = machine.map(|bytes| bytes * u64::from(self.node.memory_percent) / 100);
             usable_bytes(machine, &groups, Path::new("/sys/fs/cgroup"))
         });
         let chosen = [

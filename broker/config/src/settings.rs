@@ -54,6 +54,9 @@ settings! {
         /// The memory budget, of which each part of the node gets a share. `auto` is the memory of the machine
         /// or of the node's control group, whichever is less. Give a size if other programs share that memory.
         max_memory: MemoryLimit = MemoryLimit::Auto, 64 * MIB => 65_536 * GIB;
+        /// The most that `max_memory = "auto"` takes of the machine's memory, in percent. Lower it if several nodes
+        /// share a machine.
+        memory_percent: u32 = 100, 1 => 100;
         /// `rmqtt` gives plugin files, reasons and answers the meaning that they have in RMQTT where it differs from
         /// the documented one. `off` selects the documented meaning. If the setting is not given, the documented
         /// meaning applies as well, but the log and `/cluster/doctor` name each place in the plugin files where the
@@ -237,6 +240,8 @@ settings! {
         /// Second token, for monitoring. It can change nothing, and it cannot read the settings of plugins. It needs
         /// `bearer_token`, and must differ from it.
         read_only_token: Option<Secret> = None, 1 => 4_096;
+        /// Confirms that `bearer_token` was removed on purpose. Otherwise its loss is a critical finding.
+        allow_without_token: bool = false;
         /// Maximum number of rows in one answer.
         max_row_limit: usize = 10_000, 1 => 1_000_000;
         /// Time limit for another node to answer its part of a request.

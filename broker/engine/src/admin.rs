@@ -260,6 +260,14 @@ fn encode_properties(admin: &AdminPublication) -> Result<Vec<u8>, String> {
     Ok(out)
 }
 
+/// Disconnects a client and keeps its session. Returns whether it was connected. `None`: the node stops.
+pub async fn disconnect(engine: &Engine, client_id: String) -> Option<bool> {
+    let mailbox = engine.mailbox_of(&client_id);
+    mailbox
+        .ask(move |shard| shard.disconnector().disconnect_client(&client_id))
+        .await
+}
+
 /// Subscribes inside a client's session. `None`: the node stops.
 pub async fn subscribe(
     engine: &Arc<Engine>,

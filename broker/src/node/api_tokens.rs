@@ -44,7 +44,7 @@ pub(super) async fn remember(engine: &Engine, data_dir: &Path) -> bool {
         let has_tokens = are_in_table || (has_marker && !is_current);
         if has_tokens != has_marker {
             let written = if has_tokens {
-                create(&dir)
+                create(&dir, MARKER)
             } else {
                 fs::remove_file(dir.join(MARKER))
             };
@@ -61,8 +61,9 @@ pub(super) async fn remember(engine: &Engine, data_dir: &Path) -> bool {
     updating.await.unwrap_or(are_in_table)
 }
 
-fn create(data_dir: &Path) -> io::Result<()> {
-    File::create(data_dir.join(MARKER))?.sync_all()?;
+/// Creates an empty file durably.
+pub(super) fn create(data_dir: &Path, marker: &str) -> io::Result<()> {
+    File::create(data_dir.join(marker))?.sync_all()?;
     File::open(data_dir)?.sync_all()
 }
 

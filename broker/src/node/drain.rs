@@ -29,6 +29,11 @@ pub(super) async fn reply(engine: &Engine) -> DrainReply {
         offline_messages: offline.deliveries(),
         leads: engine.store.leads(),
         progress: progress(engine, load.clients),
+        rebalance: Some(v1::RebalanceState {
+            takes_clients: super::vitals::readiness(engine).is_ok() && !engine.settings.is_closed,
+            clients: load.movable_clients,
+            pending: engine.draining.rebalance.pending(),
+        }),
     }
 }
 

@@ -15,10 +15,10 @@ use raftmq_api::{
         AdminPublication, Answer, BrokerReply, ClientPage, ClientQuery, ClientRow, ConnectorRun,
         DrainReply, EventFeed, ExplainQuestion, ExplainReply, FeaturesReply, HistoryQuery,
         InspectReply, LogChange, LogReply, MessageFeed, NodeReply, PluginCommand, PluginRow,
-        UncheckedReply, VitalsReply,
+        Selection, UncheckedReply, VitalsReply,
     },
 };
-use raftmq_config::Config;
+use raftmq_config::Loaded;
 use raftmq_engine::{Engine, SubscribeRefusal, Terms, admin};
 use raftmq_mqtt::codec::QoS;
 use raftmq_plugins::{Command, CommandError, PluginRegistry};
@@ -60,7 +60,7 @@ impl LocalNode {
     pub fn new(
         engine: Arc<Engine>,
         plugins: Arc<PluginRegistry>,
-        config: &Config,
+        loaded: &Loaded,
         sampler: Arc<Sampler>,
         phase: watch::Receiver<Phase>,
         http: Arc<HttpControl>,
@@ -69,8 +69,8 @@ impl LocalNode {
         LocalNode {
             engine,
             plugins,
-            data_dir: config.node.data_dir.clone(),
-            posture: Posture::new(config, http),
+            data_dir: loaded.config.node.data_dir.clone(),
+            posture: Posture::new(loaded, http),
             started: Instant::now(),
             started_at_ms: raftmq_telemetry::clock::machine_clock_ms(),
             phase,
@@ -292,6 +292,23 @@ impl Node for LocalNode {
 
     fn drain(&self) -> Answer<'_, DrainReply> {
         Box::pin(async { Ok(drain::reply(&self.engine).await) })
+    }
+
+    fn disconnect(&self, selection: Selection) -> Answer<'_, ()> {
+        Box::pin(async move {
+            match selection {
+                Selection::ClientId(client_id) => {
+                    let was_connected = admin::disconnect(&self.engine, client_id)
+                        .await
+                        .ok_or_else(stopped)?;
+                    was_connected.then_some(()).ok_or(NodeError::ClientOffline)
+                }
+                Selection::Rebalance(order) => {
+                    self.engine.draining.rebalance.start(order);
+                    Ok(())
+                }
+            }
+        })
     }
 
     fn table_hash(&self, index: u64) -> Answer<'_, u64> {

@@ -1,13 +1,18 @@
 //! This node's part of the responses of `/cluster` and `/cluster/doctor`.
 
 use super::{
-    budget_watch, certificates, drain, fingerprints::Fingerprints, local::LocalNode,
-    longest_queues, plugins::HttpControl, queue_view, vitals,
+    budget_watch, certificates, drain,
+    fingerprints::Fingerprints,
+    local::LocalNode,
+    longest_queues,
+    plugins::HttpControl,
+    protections::{OfAccounts, Protections},
+    queue_view, vitals,
 };
 use raftmq_api::node::{
     CertificateState, ClientLoss, FlushState, InspectReply, LinkState, MemberState, TakeoverCount,
 };
-use raftmq_config::Config;
+use raftmq_config::Loaded;
 use raftmq_engine::{Engine, LinkStatus};
 use raftmq_plugin_api::AccessDigest;
 use raftmq_plugins::PluginRegistry;
@@ -35,12 +40,15 @@ pub(super) struct Posture {
     shared_settings: BTreeMap<String, String>,
     http: Arc<HttpControl>,
     heartbeat: Duration,
+    protections: Protections,
     fingerprints: Fingerprints,
 }
 
 impl Posture {
-    pub fn new(config: &Config, http: Arc<HttpControl>) -> Posture {
+    pub fn new(loaded: &Loaded, http: Arc<HttpControl>) -> Posture {
+        let config = &loaded.config;
         Posture {
+            protections: Protections::new(loaded),
             shared_settings: config.shared_settings(),
             http,
             heartbeat: config.cluster.heartbeat,
@@ -58,6 +66,32 @@ impl LocalNode {
         digests.push(("http.read_only_token", of_token(http.read_only_token)));
         let cluster_id = self.engine.cluster_id();
         self.posture.fingerprints.of(&cluster_id, digests).await
+    }
+
+    async fn lost_protections(&self) -> Vec<raftmq_proto::v1::LostProtection> {
+        let requires_login = self
+            .engine
+            .store
+            .table()
+            .read()
+            .accounts()
+            .policy()
+            .requires_login;
+        let protections = self.posture.protections.clone();
+        let http = self.posture.http.clone();
+        let data_dir = self.data_dir.clone();
+        // Without a lease, the accounts may be outdated, and must not remove a marker.
+        let is_current = self.engine.lease.is_held();
+        let examining = tokio::task::spawn_blocking(move || {
+            let accounts = OfAccounts {
+                requires_login: requires_login && is_current,
+                has_tokens: super::api_tokens::existed(&data_dir),
+            };
+            protections.remember(&http, accounts);
+            protections.lost(&http, accounts)
+        });
+        // The task fails only while the node stops.
+        examining.await.unwrap_or_default()
     }
 
     pub(super) async fn inspection(&self) -> InspectReply {
@@ -107,6 +141,7 @@ impl LocalNode {
             plugin_notices: self.plugins.notices().await,
             access_fingerprints: self.access_fingerprints().await,
             peers_outside: peers_outside(engine),
+            lost_protections: self.lost_protections().await,
             protocol_version: engine.store.peer_versions().own().newest_version,
             queues: Some(queue_view::state(engine)),
             memory: Some(budget_watch::state(engine)),

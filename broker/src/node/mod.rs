@@ -31,6 +31,7 @@ mod plugins;
 mod preparation;
 pub(crate) mod private_files;
 mod progress;
+mod protections;
 mod query_threads;
 mod queue_view;
 mod reload;

@@ -72,6 +72,7 @@ impl Preparation {
             return Err(StartError::all(problems));
         };
         notes.extend(of_upgrade);
+        notes.extend(super::protections::Protections::new(loaded).notes(&http_control));
         notes.extend(loaded.data_dir_warning().map(Note::warning));
         notes.extend(config.remarks().into_iter().map(Note::info));
         notes.extend(config.memory_warning().map(Note::warning));

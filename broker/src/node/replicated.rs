@@ -407,4 +407,8 @@ impl ReplicatedView for TableView {
     fn readiness(&self) -> Result<(), String> {
         vitals::readiness(&self.engine)
     }
+
+    fn steers_clients_away(&self) -> bool {
+        self.engine.draining.rebalance.steers()
+    }
 }

@@ -92,7 +92,7 @@ impl Node {
         let http_face = http.face(&config.node.data_dir);
         let query_threads = QueryThreads::start().map_err(StartError::Thread)?;
         let mut servers = servers(
-            config,
+            loaded,
             &lifecycle,
             http,
             ports.rpc,
@@ -218,7 +218,7 @@ fn shard_count(config: &Config) -> usize {
 }
 
 fn servers(
-    config: &Config,
+    loaded: &Loaded,
     lifecycle: &Lifecycle,
     http: Http,
     rpc: TcpListener,
@@ -226,13 +226,14 @@ fn servers(
     query_threads: Handle,
     connectors: NodeConnectors,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
+    let config = &loaded.config;
     let engine = lifecycle.engine();
     let identity = Arc::new(Identity::new(config.node.id).dialing(engine.cluster_port.dialer()));
     let sampler = Arc::new(Sampler::new(engine.clone()));
     let node = LocalNode::new(
         engine.clone(),
         http.plugins.clone(),
-        config,
+        loaded,
         sampler.clone(),
         phase.clone(),
         http.control.clone(),

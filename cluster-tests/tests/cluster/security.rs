@@ -6,5 +6,6 @@ mod cluster_tls;
 mod http_api;
 mod mistakes;
 mod neighbours;
+mod opened;
 mod passwords;
 mod sessions;

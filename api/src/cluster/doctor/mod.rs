@@ -6,6 +6,7 @@
 
 mod access;
 mod backlog;
+mod balance;
 mod certificates;
 mod clocks;
 mod cluster_port;
@@ -24,6 +25,7 @@ mod memory;
 mod naming;
 mod nodes;
 mod non_member;
+mod opened;
 mod peers;
 mod platform;
 mod plugin_notices;
@@ -47,6 +49,7 @@ use super::connectors::Report;
 use super::evidence::NodeEvidence;
 use super::table_hashes::Comparison;
 
+pub(crate) use self::balance::is_uneven;
 pub(crate) use self::logins::Logins;
 pub(crate) use self::streams::Streams;
 
@@ -61,6 +64,8 @@ pub(crate) struct Evidence {
     /// The same for the queues; `None` if no comparison was tried.
     pub(crate) queues: Option<Result<Comparison, String>>,
     pub(crate) logins: Logins,
+    /// For how long each regular round has found the clients spread unevenly.
+    pub(crate) uneven_for: std::time::Duration,
     /// `None`: there is no stream.
     pub(crate) streams: Option<Streams>,
     pub(crate) connectors: Vec<Report>,
@@ -97,7 +102,8 @@ const OF_MEMBERS: [Rule; 14] = [
 ];
 
 /// Rules about single nodes and their clients.
-const OF_NODES: [Rule; 15] = [
+const OF_NODES: [Rule; 17] = [
+    opened::findings,
     flushes::findings,
     plugin_notices::findings,
     takeovers::findings,
@@ -111,6 +117,7 @@ const OF_NODES: [Rule; 15] = [
     exposure::findings,
     connections::findings,
     storms::findings,
+    balance::findings,
     certificates::findings,
     share_groups::findings,
 ];
@@ -131,6 +138,7 @@ pub(crate) fn diagnose(evidence: &Evidence) -> Vec<Finding> {
                 tables: evidence.tables.clone(),
                 queues: None,
                 logins: evidence.logins,
+                uneven_for: evidence.uneven_for,
                 streams: None,
                 connectors: Vec::new(),
             };

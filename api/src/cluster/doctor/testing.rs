@@ -123,6 +123,7 @@ pub(crate) fn of_another_version(id: u64) -> NodeEvidence {
 pub(crate) fn healthy() -> Evidence {
     Evidence {
         logins: super::Logins::default(),
+        uneven_for: std::time::Duration::ZERO,
         nodes: (1..=3).map(|id| node(id, |_| {})).collect(),
         queues: None,
         streams: None,

@@ -3,7 +3,9 @@
 //! The request is written to the replicated table, so any node accepts it for any node, and all nodes show it. The
 //! draining node itself reports the progress. `dry_run=true` returns a forecast instead.
 
+mod connection;
 mod forecast;
+mod rebalance;
 
 use axum::extract::State;
 use axum::response::Response;
@@ -32,7 +34,7 @@ const RATE_DESCRIPTION: &str = "Clients to disconnect per second; 0: they stay, 
     new ones are refused.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
-    endpoints
+    let endpoints = endpoints
         .get(
             "/nodes/{node}/drain",
             status,
@@ -66,7 +68,8 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                 "Let a draining node take clients again",
             )
             .fails([Code::NoLeader]),
-        )
+        );
+    connection::endpoints(rebalance::endpoints(endpoints))
 }
 
 /// The answer to an order: how far it is, or what it would mean.

@@ -64,6 +64,13 @@ pub const CASES: &[Case] = &[
     ),
     ask("drain_node.unknown_node", "PUT /api/v1/nodes/9/drain"),
     ask("undrain_node", "DELETE /api/v1/nodes/2/drain"),
+    ask("get_rebalance", "GET /api/v1/cluster/rebalance"),
+    ask("start_rebalance", "PUT /api/v1/cluster/rebalance"),
+    ask("stop_rebalance", "DELETE /api/v1/cluster/rebalance"),
+    ask(
+        "disconnect_client",
+        "DELETE /api/v1/client/connection?clientid=sensor-1",
+    ),
     send(
         "put_cluster_node",
         "PUT /api/v1/cluster/nodes/3",

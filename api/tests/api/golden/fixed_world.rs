@@ -169,6 +169,11 @@ fn node(id: u64, clock: Clock) -> TestNode {
             offline_messages: 2,
             leads: id == 2,
             progress: None,
+            rebalance: Some(raftmq_api::node::RebalanceState {
+                takes_clients: true,
+                clients: 6 * id,
+                pending: None,
+            }),
         },
         vitals: VitalsReply {
             leader_id: Some(2),

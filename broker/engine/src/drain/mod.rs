@@ -7,7 +7,9 @@
 //!
 //! - This file: the order, its progress, and the nodes to which clients are redirected.
 //! - [`run`]: the task that executes the order.
+//! - [`rebalance`]: a drain of only some clients.
 
+mod rebalance;
 mod run;
 
 pub use run::run;
@@ -45,6 +47,8 @@ pub struct Draining {
     disconnected: AtomicU64,
     /// Round-robin counter for the Server Reference.
     turn: AtomicUsize,
+    /// This node's part of a rebalance.
+    pub rebalance: rebalance::Rebalance,
 }
 
 impl Draining {
@@ -55,6 +59,7 @@ impl Draining {
             step: Mutex::default(),
             disconnected: AtomicU64::new(0),
             turn: AtomicUsize::new(0),
+            rebalance: rebalance::Rebalance::default(),
         }
     }
 
@@ -80,10 +85,18 @@ impl Draining {
     /// The Server Reference of another node, chosen round-robin (MQTT 5 §4.13). `None` if no node that accepts clients
     /// has one.
     pub fn next_server(&self, store: &Store, own: NodeId) -> Option<String> {
+        self.next_server_among(store, |id| id != own)
+    }
+
+    fn next_server_among(
+        &self,
+        store: &Store,
+        is_wanted: impl Fn(NodeId) -> bool,
+    ) -> Option<String> {
         let table = store.table().read();
         let others: Vec<_> = table
             .nodes()
-            .filter(|(id, node)| *id != own && node.takes_clients())
+            .filter(|(id, node)| is_wanted(*id) && node.takes_clients())
             .filter(|(_, node)| !node.server_reference.is_empty())
             .map(|(_, node)| &node.server_reference)
             .collect();

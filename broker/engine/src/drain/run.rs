@@ -9,7 +9,7 @@ use std::{
 };
 
 /// Time between two groups of clients.
-const TICK: Duration = Duration::from_millis(100);
+pub(super) const TICK: Duration = Duration::from_millis(100);
 /// Timeout of a leadership transfer, and the pause before a retry.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(5);
 
@@ -27,7 +27,7 @@ pub async fn run(engine: Arc<Engine>) {
         }
     };
     tokio::select! {
-        () = forever => {}
+        _ = futures::future::join(forever, super::rebalance::run(&engine)) => {}
         _ = ended.wait_for(|end| *end) => {}
     }
 }

@@ -251,6 +251,10 @@ impl Plugin for HttpApi {
         let tls = self.0.tls.as_ref().map(|tls| tls.read_again());
         let identity = tls.transpose().map_err(|error| format!("TLS: {error}"))?;
         let listening = self.0.state.lock().listening;
+        if listening.is_none() {
+            // The checks before a start need to know whether this file has a token.
+            self.0.state.lock().settings = settings.clone();
+        }
         let before = listening.filter(|address| *address != settings.address);
         let listener = before.map(|before| {
             listen_beside(before, settings.address).map_err(|error| {

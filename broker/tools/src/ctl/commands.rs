@@ -2,8 +2,8 @@
 
 use super::{
     Detail, Failure, accounts, apply, backup, bans, cleanup, clients, cluster, connectors, doctor,
-    drain, explain, kick, log, membership, nodes, plan, plugins, publish, request::Server, routes,
-    streams, sub, tail, top,
+    drain, explain, kick, log, membership, nodes, plan, plugins, publish, rebalance,
+    request::Server, routes, streams, sub, tail, top,
 };
 
 #[expect(missing_docs, reason = "a comment would become the help text")]
@@ -45,6 +45,11 @@ pub enum Command {
     Sub(sub::Sub),
     /// Publish a message
     Publish(publish::Publication),
+    /// Disconnect a client and keep its session
+    #[command(
+        after_help = "As after a lost connection, its will is published, and a session that is not persistent ends."
+    )]
+    Disconnect(kick::Disconnect),
     /// Disconnect a client and end its session
     #[command(
         after_help = "Its subscriptions and queued messages are lost. The client may connect again: see 'ban'."
@@ -105,6 +110,11 @@ pub enum Command {
     Drain(drain::Drain),
     /// Let a drained node take clients again
     Undrain(drain::Undrain),
+    /// Even out the clients of the nodes, for example after a restart
+    #[command(
+        after_help = "Sessions are kept. The command waits for the end, but the nodes go on without it."
+    )]
+    Rebalance(rebalance::Rebalance),
     /// Let a running node join the cluster, replace a lost node, or change the address of a node
     Join(membership::Join),
     /// Remove a node from the cluster for good
@@ -128,6 +138,7 @@ pub async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
         Command::Top(wish) => top::watch(server, wish).await,
         Command::Sub(wish) => Box::pin(wish.run(server)).await,
         Command::Publish(publication) => publish::publish(server, publication).await,
+        Command::Disconnect(wish) => kick::disconnect(server, wish).await,
         Command::Kick(wish) => kick::kick(server, wish).await,
         Command::Queue(wish) => cleanup::queue(server, wish).await,
         Command::Purge(stored) => cleanup::purge(server, &stored).await,
@@ -150,6 +161,7 @@ pub async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
         Command::Import(wish) => backup::import(server, wish).await,
         Command::Drain(wish) => drain::drain(server, wish).await,
         Command::Undrain(wish) => drain::undrain(server, wish).await,
+        Command::Rebalance(wish) => rebalance::rebalance(server, wish).await,
         Command::Join(wish) => membership::join(server, wish).await,
         Command::Remove(wish) => membership::remove(server, wish).await,
     }

@@ -1,4 +1,4 @@
-//! `kick`: disconnects a client and ends its session.
+//! `kick`: disconnects a client and ends its session. `disconnect` keeps the session.
 
 use super::{
     Extent, Failure,
@@ -6,7 +6,7 @@ use super::{
     confirmation::{self, Forecast, Yes},
     encoding::{query, segment},
     output::{count, name},
-    request::{Server, typed},
+    request::{Server, Verb, typed},
 };
 use raftmq_api_types::ClientJson;
 
@@ -17,6 +17,26 @@ pub struct Kick {
     client_id: String,
     #[command(flatten)]
     consent: Yes,
+}
+
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct Disconnect {
+    /// Client identifier
+    #[arg(value_name = "CLIENTID")]
+    client_id: String,
+}
+
+pub async fn disconnect(server: &Server, wish: Disconnect) -> Result<(), Failure> {
+    let path = format!(
+        "/client/connection{}",
+        query([("clientid", &*wish.client_id)])
+    );
+    let reply = server.ask(Verb::Delete, &path).await?;
+    let client = name(&wish.client_id);
+    server.show_text(
+        &reply,
+        &format!("Client {client} is disconnected. A persistent session is kept."),
+    )
 }
 
 pub async fn kick(server: &Server, wish: Kick) -> Result<(), Failure> {

@@ -40,6 +40,7 @@ mod own_node;
 mod plan;
 mod plugins;
 mod publish;
+mod rebalance;
 mod request;
 mod routes;
 mod service;

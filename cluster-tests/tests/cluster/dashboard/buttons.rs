@@ -214,6 +214,28 @@ async fn a_client_stays_when_its_disconnection_is_not_confirmed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_disconnected_client_keeps_its_session() {
+    let Some(browser) = Browser::start() else {
+        return;
+    };
+    let cluster = Cluster::start(1).await;
+    let connect = cluster.connect(1, "sensor-1").persistent();
+    let mut client = connect.clone().open().await;
+    let page = dashboard(&browser, &cluster, 1).await;
+    view(&page, "clients").await;
+    page.click("[data-client='sensor-1'] a", SOON).await;
+    page.click(".view [data-action=disconnect]", SOON).await;
+    page.wait_for_text("dialog", "keeps its session", SOON)
+        .await;
+    pictures(&page, "disconnect").await;
+    page.click(CONFIRM, SOON).await;
+    assert_eq!(client.wait_closed(SOON).await.code, Some(0x98));
+    page.wait_for_text(".view .facts", "Offline", SOON).await;
+    assert!(connect.open().await.session_present());
+    assert_quiet(&page, &base(&cluster, 1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_theme_follows_the_system_until_the_user_chooses_one() {
     let Some(browser) = Browser::start() else {
         return;

@@ -5,6 +5,7 @@ mod changes;
 mod cleanup;
 mod log_filter;
 mod outage;
+mod rebalance;
 mod recovery;
 mod rolling_upgrade;
 mod streams;

@@ -2,8 +2,10 @@
 
 use super::Inspector;
 use crate::shard::{
-    Shard, ShardRef, policy::login::LoginCheck, sessions::SessionKey, subscribe::flow::Source,
+    Shard, ShardRef, connection::state::Connection, policy::login::LoginCheck,
+    sessions::SessionKey, subscribe::flow::Source,
 };
+use raftmq_config::TransportKind;
 use raftmq_mqtt::codec::{QoS, SubscriptionOptions};
 use raftmq_proto::v1;
 use raftmq_store::table::Outcome;
@@ -29,6 +31,19 @@ pub struct DrainLoad {
     pub clients: u64,
     /// Connected clients with persistent sessions.
     pub persistent_clients: u64,
+    /// Connected clients that could use another node.
+    pub movable_clients: u64,
+}
+
+/// A candidate for a rebalance.
+pub(crate) struct MovableClient {
+    pub client_id: Arc<str>,
+    pub is_persistent: bool,
+}
+
+/// Clients on a Unix socket, which include the bridges, can only return to the same node.
+fn is_movable(connection: &Connection) -> bool {
+    connection.listener.transport != TransportKind::Unix
 }
 
 /// Why the HTTP API cannot subscribe for a client.
@@ -49,6 +64,7 @@ impl std::ops::Add for DrainLoad {
         DrainLoad {
             clients: self.clients + other.clients,
             persistent_clients: self.persistent_clients + other.persistent_clients,
+            movable_clients: self.movable_clients + other.movable_clients,
         }
     }
 }
@@ -62,12 +78,28 @@ impl Inspector<'_> {
             .iter()
             .filter(|(_, entry)| entry.ownership.epoch() != 0)
         {
-            if entry.connection.is_some() {
+            if let Some(connection) = &entry.connection {
                 load.clients += 1;
+                load.movable_clients += u64::from(is_movable(connection));
                 load.persistent_clients += u64::from(entry.expiry_seconds > 0);
             }
         }
         load
+    }
+
+    /// Up to `count` clients that could use another node, those with persistent sessions first.
+    pub(crate) fn movable_clients(&self, count: usize) -> Vec<MovableClient> {
+        let of_kind = |is_persistent| {
+            self.sessions
+                .iter()
+                .filter(|(_, entry)| entry.connection.as_deref().is_some_and(is_movable))
+                .filter(move |(_, entry)| (entry.expiry_seconds > 0) == is_persistent)
+                .map(move |(_, entry)| MovableClient {
+                    client_id: entry.client_id.clone(),
+                    is_persistent,
+                })
+        };
+        of_kind(true).chain(of_kind(false)).take(count).collect()
     }
 
     /// The connected clients without a login: their number, and the first `limit` by client identifier.

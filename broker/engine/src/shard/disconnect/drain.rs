@@ -1,6 +1,8 @@
-//! Disconnects clients when an operator drains the node. Their sessions are released as after any other disconnection.
+//! Disconnects clients at an operator's request. Their sessions are released as after any other disconnection.
 
 use super::{Disconnector, end::End};
+use crate::shard::report::reasons;
+use raftmq_mqtt::codec::ReasonCode;
 
 impl Disconnector<'_> {
     /// Disconnects up to `count` clients, and returns how many it disconnected.
@@ -19,5 +21,28 @@ impl Disconnector<'_> {
             self.end_connection(*key, End::Redirected { server_reference });
         }
         keys.len()
+    }
+
+    /// Sends a client to another node, if it is still connected.
+    pub(crate) fn redirect_client(&mut self, client_id: &str, server_reference: Option<String>) {
+        if let Some(key) = self.deliverer.sessions.find(client_id) {
+            self.end_connection(key, End::Redirected { server_reference });
+        }
+    }
+
+    /// Disconnects a client with 0x98 (Administrative action). Returns whether it was connected.
+    pub(crate) fn disconnect_client(&mut self, client_id: &str) -> bool {
+        let sessions = &self.deliverer.sessions;
+        let is_connected = |key: &_| {
+            sessions
+                .get(*key)
+                .is_some_and(|entry| entry.connection.is_some())
+        };
+        let Some(key) = sessions.find(client_id).filter(is_connected) else {
+            return false;
+        };
+        let reason = ReasonCode::AdministrativeAction;
+        self.close(key, reason, reasons::of_end(reason));
+        true
     }
 }
