@@ -42,6 +42,7 @@ cargo-fmt      rustup  rustfmt
 cargo-deny     cargo   cargo-deny
 cargo-nextest  cargo   cargo-nextest
 actionlint     conda   actionlint
+compose-2      conda   docker-compose=2
 helm           conda   kubernetes-helm
 '
 readonly tool_list
@@ -74,6 +75,7 @@ has() { # <tool>
         ca-certificates) [ -r /etc/ssl/certs/ca-certificates.crt ] ;;
         cgroup-v1) [ -d /sys/fs/cgroup/memory ] ;;
         chromium) command -v chromium || command -v chromium-browser || command -v google-chrome ;;
+        compose-2) [ -x "$prebuilt/docker-compose=2/bin/docker-compose" ] ;;
         conda) conda_client ;;
         docker) docker version ;;
         docker-compose) docker compose version || command -v docker-compose ;;

@@ -153,9 +153,10 @@ impl Request {
 
     fn haproxy_cfg(&self) -> String {
         [8883, 6060].iter().fold(HAPROXY.to_owned(), |text, port| {
+            // HAProxy 2.6 ignores tcp-ut in a default-server line.
             let servers = (1..)
                 .zip(&self.machines)
-                .map(|(id, host)| format!("server node{id} {host}:{port}"));
+                .map(|(id, host)| format!("server node{id} {host}:{port} tcp-ut 30s"));
             text.replace(
                 &format!("{{servers {port}}}"),
                 &Vec::from_iter(servers).join("\n    "),

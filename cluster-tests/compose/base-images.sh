@@ -31,7 +31,7 @@ fail() { # <message> [status]
 
 # Reads a program's image name from the files in deploy/, so that the name is defined only there.
 image_of() { # <program>
-    sed -nE "s/^(FROM|ARG [A-Z_]+=| *image:) *($1:[^ ]+).*/\2/p" \
+    sed -nE "s/^(FROM|ARG [A-Z_]+=| *image:) *((prom\/)?$1:[^ ]+).*/\2/p" \
         "$deploy/Dockerfile" "$deploy/docker-compose.yml" "$deploy/postgresql/docker-compose.yml" | head -n 1
 }
 
@@ -144,6 +144,14 @@ END
         'ENV PATH=/usr/lib/postgresql/15/bin:/usr/local/bin:/usr/bin:/bin'
 }
 
+# The user and the data directory match the official image.
+make_prometheus() { # <image>
+    copy_root prometheus
+    install_packages prometheus prometheus
+    chroot "$root/prometheus" install -d -o nobody /prometheus
+    import prometheus "$1" 'USER nobody' 'ENTRYPOINT ["/bin/prometheus"]'
+}
+
 provide() { # <program>
     local program=$1 image started=$SECONDS
     image=$(image_of "$program")
@@ -167,5 +175,5 @@ remove() { # <program>
 docker version >/dev/null 2>&1 || fail "the docker daemon does not answer"
 action=provide
 if [ "${1:-}" = --remove ]; then action=remove; shift; fi
-if [ "$#" = 0 ]; then set -- debian rust haproxy postgres; fi
+if [ "$#" = 0 ]; then set -- debian rust haproxy postgres prometheus; fi
 for program; do "$action" "$program"; done

@@ -46,5 +46,5 @@ def test_the_context_has_every_file_that_the_compiler_has_read(tmp_path):
 def test_one_service_of_the_compose_file_builds_the_image_of_all_nodes():
     services = yaml.safe_load((ROOT / "deploy/docker-compose.yml").read_text())["services"]
     # docker-compose 1.29 builds or pulls in the order of the file.
-    assert ["build" in service for service in services.values()] == [True, False, False, False]
+    assert ["build" in service for service in services.values()] == [True, False, False, False, False]
     assert len({services[f"raftmq{node}"]["image"] for node in [1, 2, 3]}) == 1

@@ -44,7 +44,7 @@ services:
 
   # The load balancer of the centre, and the only way from the plant to it.
   line:
-    image: haproxy:2.6-bookworm
+    image: haproxy:3.0
     environment:
       HAPROXY_FOLLOW_DNS: "1"
     volumes: ["../haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]

@@ -61,7 +61,7 @@ services:
       db: {condition: service_started}
 
   haproxy:
-    image: haproxy:2.6-bookworm
+    image: haproxy:3.0
     environment:
       HAPROXY_FOLLOW_DNS: "1"
     ports: ["127.0.0.1:${MQTT_PORT:-1883}:1883", "127.0.0.1:${HTTP_PORT:-6060}:6060"]

@@ -49,7 +49,7 @@ impl Haproxy {
         for node in cluster.nodes() {
             let (id, http) = (node.id(), node.http_address());
             let mqtt = format!("{} port {}", node.mqtt(), http.port());
-            replace(&format!(" raftmq{id}:1883\n"), &format!(" {mqtt}\n"));
+            replace(&format!(" raftmq{id}:1883 "), &format!(" {mqtt} "));
             replace(&format!(" raftmq{id}:6060\n"), &format!(" {http}\n"));
         }
         let file = cluster.node(1).data_dir().with_extension("haproxy");

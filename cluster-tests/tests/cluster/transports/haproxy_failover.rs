@@ -87,6 +87,16 @@ async fn a_node_that_says_that_it_is_not_ready_keeps_its_clients() {
     is_there(&mut clients[0]).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_at_the_address_of_another_one_gets_no_clients_in_its_name() {
+    let Some(setup) = setup() else { return };
+    let cluster = setup.start().await;
+    let haproxy = Haproxy::start_with(&cluster, |text| {
+        text.replace("server raftmq2 ", "server raftmq4 ")
+    });
+    haproxy.shows(["UP", "NOLB", "UP"]).await;
+}
+
 mod timed {
     use raftmq_cluster_tests::bound;
 
@@ -122,5 +132,36 @@ mod timed {
             is_there(client).await;
         }
         gone.sigcont();
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: scripts/test --long runs it"]
+    async fn clients_of_a_dead_machine_are_released_after_a_reload() {
+        let Some(setup) = setup() else { return };
+        let cluster = setup.start().await;
+        let mut haproxy = Haproxy::start(&cluster);
+        haproxy.shows(["UP", "UP", "UP"]).await;
+        let mut clients = haproxy.clients(&cluster).await;
+        haproxy.start_process();
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        let ends = [2, 3].map(|id| (cluster.node(id).mqtt(), None));
+        let Some(_unplugged) = Unplugged::between(&ends) else {
+            return;
+        };
+        // TCP sends no probes while it has unacknowledged data, so a silent client and a sending one differ.
+        clients[2].send(&packet::PINGREQ).await;
+        for client in &mut clients[1..] {
+            assert!(
+                client
+                    .frames_until_closed(Duration::from_secs(60))
+                    .await
+                    .is_empty()
+            );
+        }
+        is_there(&mut clients[0]).await;
     }
 }

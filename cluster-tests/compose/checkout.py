@@ -1,0 +1,90 @@
+"""A copy of the folder deploy, with ports and a project of its own, in which the commands of docs/compose.md run."""
+
+import json
+import os
+import re
+import shutil
+import socket
+import subprocess
+import textwrap
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+HERE = Path(__file__).parent
+ROOT = HERE.parent.parent
+PAGE = (ROOT / "docs/compose.md").read_text()
+PORTS = ["MQTT", "MQTTS", "WEBSOCKET", "HTTP", "NODE1_HTTP", "NODE2_HTTP", "NODE3_HTTP", "STATISTICS", "PROMETHEUS"]
+# A busy machine must not cause elections, because a single failed connect fails a test.
+TIMING = {"HEARTBEAT": "500ms", "ELECTION_MIN": "1500ms", "ELECTION_MAX": "4s", "DOWN_AFTER": "8s"}
+OVERRIDE = {"environment": {f"RAFTMQ_CLUSTER_{name}": time for name, time in TIMING.items()}, "healthcheck": {"interval": "20s"}}
+WITHOUT_PLUGIN = 'docker() { if [ "$1" = compose ]; then docker-compose "${@:2}"; else command docker "$@"; fi; }\n'
+
+
+def free_ports() -> Iterator[int]:
+    """Below the ports that the kernel hands out, because they are free for a moment at each restart."""
+    for port in range(29_000 + os.getpid() % 100 * 20, 32_000):
+        with socket.socket() as probe:
+            if probe.connect_ex(("127.0.0.1", port)) != 0:
+                yield port
+
+
+def blocks(heading: str) -> list[str]:
+    section = PAGE.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return [textwrap.dedent(block) for block in re.findall(r"(?:^    .*\n)+", section, re.MULTILINE)]
+
+
+class Checkout:
+    """Begins with the released files. Each command gets a new shell, without the variables of an earlier one."""
+
+    def __init__(self, scratch: Path) -> None:
+        self.folder = scratch / "deploy"
+        self.ca = self.folder / "site/ca.crt"
+        self.ports = dict(zip(PORTS, free_ports(), strict=False))
+        self.environment = {name: value for name, value in os.environ.items() if name in ("PATH", "HOME") or name.startswith("DOCKER_")}
+        if plugin := os.environ.get("COMPOSE_PLUGIN"):
+            (scratch / "cli-plugins").mkdir()
+            (scratch / "cli-plugins/docker-compose").symlink_to(plugin)
+            self.environment["DOCKER_CONFIG"] = str(scratch)
+        has_plugin = subprocess.run(["docker", "compose", "version"], env=self.environment, capture_output=True).returncode == 0
+        assert has_plugin or not plugin
+        self.prelude = "" if has_plugin else WITHOUT_PLUGIN
+        shutil.copytree(HERE / "released", self.folder)
+        # That saves a second base image.
+        haproxy = re.findall(r"image: (haproxy:\S+)", (ROOT / "deploy/docker-compose.yml").read_text())[0]
+        self.run(f"sed -i 's/haproxy:2.6-bookworm/{haproxy}/' docker-compose.yml")
+        services = {f"raftmq{node}": OVERRIDE for node in (1, 2, 3)}
+        (self.folder / "docker-compose.override.yml").write_text(json.dumps({"services": services}))
+        lines = [f"{name}_PORT={port}" for name, port in self.ports.items()]
+        lines += [f"COMPOSE_PROJECT_NAME=raftmq-page-{os.getpid()}", f"RAFTMQ_IMAGE={os.environ['OLD_IMAGE']}", ""]
+        (self.folder / ".env").write_text("\n".join(lines))
+
+    def pull(self) -> None:
+        own = shutil.ignore_patterns(".*", "site", "backups", "*.override.yml")
+        shutil.copytree(ROOT / "deploy", self.folder, dirs_exist_ok=True, ignore=own)
+
+    def attempt(self, commands: str) -> subprocess.CompletedProcess[str]:
+        line = ["bash", "-eo", "pipefail", "-c", self.prelude + commands]
+        return subprocess.run(line, cwd=self.folder, env=self.environment, input="", capture_output=True, text=True, timeout=900)
+
+    def run(self, commands: str) -> str:
+        ran = self.attempt(commands)
+        assert ran.returncode == 0, f"{commands}\n{ran.stdout}{ran.stderr}"
+        return ran.stdout
+
+    def refuses(self, commands: str, words: str) -> None:
+        ran = self.attempt(commands)
+        assert ran.returncode == 1 and words in ran.stderr, f"{commands}\n{ran.stdout}{ran.stderr}"
+
+    def follow(self, heading: str) -> str:
+        commands = "".join(blocks(heading))
+        assert commands, heading
+        output = self.run(commands.replace("raftmq:new", os.environ["NEW_IMAGE"]))
+        print(f"\n{commands}{output[-1500:]}")
+        return output
+
+    def ctl(self, arguments: str) -> Any:
+        return json.loads(self.run(f"./cluster.sh ctl {arguments} --json"))
+
+    def containers(self) -> set[str]:
+        return set(self.run("docker compose ps -q raftmq1 raftmq2 raftmq3").split())

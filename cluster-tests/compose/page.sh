@@ -1,0 +1,23 @@
+#!/usr/bin/env bash
+# Runs the commands of docs/compose.md on real containers, while 60 devices publish. Arguments go to pytest.
+#
+#   page.sh -k upgrade    only the roll-out from the compose file of 0.3.0, of which the folder `released` has a copy
+#   page.sh               the whole page
+#
+# Environment: RAFTMQ_BIN (the program), RELEASED_BIN (the program that makes the volumes; by default the same),
+# COMPOSE_PLUGIN (a program to use as `docker compose`).
+set -euo pipefail
+
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+readonly here
+. "$here/../prepare.sh"
+need docker docker-compose python3-venv
+
+environment=$(python_environment "$here/../interop")
+binary=$(program)
+export OLD_IMAGE=raftmq:page-old-$$ NEW_IMAGE=raftmq:page-new-$$
+trap 'docker rmi --no-prune "$OLD_IMAGE" "$NEW_IMAGE" >/dev/null' EXIT
+"$here/base-images.sh" debian haproxy
+"$here/image.sh" "$binary" "$NEW_IMAGE" >/dev/null
+if [ -n "${RELEASED_BIN:-}" ]; then "$here/image.sh" "$RELEASED_BIN" "$OLD_IMAGE" >/dev/null; else docker tag "$NEW_IMAGE" "$OLD_IMAGE"; fi
+PYTHONDONTWRITEBYTECODE=1 "$environment/bin/python" -m pytest -p no:cacheprovider -v -s --no-header --tb=short "$here" "$@"

@@ -1,0 +1,106 @@
+# Three RaftMQ nodes behind HAProxy, on one machine:
+#
+#   docker compose -f deploy/docker-compose.yml up --build --wait
+#
+# MQTT is on port 1883 and the HTTP API on port 6060, each for the whole cluster. On the loopback address:
+# HAProxy's statistics on 8404, and the HTTP API of the single nodes on 6061, 6062 and 6063.
+# Also works with docker-compose 1.29 (without --wait: `docker-compose -f ... up --build -d`).
+
+# The nodes differ in --id only. They may start in any order, and none waits for another: a name that
+# does not resolve yet is tried again.
+x-node: &node
+  image: ${RAFTMQ_IMAGE:-raftmq:local}
+  environment:
+    RAFTMQ_CLUSTER_PEERS: 1@raftmq1:5363,2@raftmq2:5363,3@raftmq3:5363
+    # HAProxy says who the client is; it is believed because its address is a private one.
+    RAFTMQ_MQTT_PROXY_PROTOCOL: v2
+    # The same for HTTP (X-Forwarded-For): limits of rates count each client, not the load balancer.
+    RAFTMQ_HTTP_PROXY_TRUSTED: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
+    # For a WebSocket listener (docs/listeners.md). HAProxy then needs a second `listen` section like the one for 1883:
+    # RAFTMQ_LISTENER_WEB_TRANSPORT: ws
+    # RAFTMQ_LISTENER_WEB_ADDR: 0.0.0.0:8083
+    # An empty variable is a setting that is not given.
+    RAFTMQ_LOG_FILTER: ${RAFTMQ_LOG_FILTER:-}
+    RAFTMQ_MQTT_REQUIRE_LOGIN: ${RAFTMQ_MQTT_REQUIRE_LOGIN:-}
+    RAFTMQ_HTTP_BEARER_TOKEN: ${RAFTMQ_HTTP_BEARER_TOKEN:-}
+  # Ready is more than alive: the node takes part in the cluster, holds its lease and has caught up. The
+  # settings are those above, so this holds with TLS and a token, too.
+  healthcheck: &health
+    test: ["CMD", "raftmq", "health"]
+    interval: 2s
+    timeout: 3s
+    retries: 15
+    start_period: 30s
+  restart: unless-stopped
+  # Longer than node.stop_timeout: the broker disconnects its clients, flushes its data and hands over leadership.
+  stop_grace_period: 15s
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  logging: &logging
+    driver: json-file
+    options: {max-size: 10m, max-file: "3"}
+
+services:
+  raftmq1:
+    <<: *node
+    # One service builds the image for all. Parallel builds of one tag fail with the containerd image store.
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
+      args:
+        CARGO_PROFILE: ${CARGO_PROFILE:-dist}
+    hostname: raftmq1
+    command: ["run", "--id", "1"]
+    ports: ["127.0.0.1:${NODE1_HTTP_PORT:-6061}:6060"]
+    volumes: ["raftmq1:/var/lib/raftmq"]
+
+  raftmq2:
+    <<: *node
+    hostname: raftmq2
+    command: ["run", "--id", "2"]
+    ports: ["127.0.0.1:${NODE2_HTTP_PORT:-6062}:6060"]
+    volumes: ["raftmq2:/var/lib/raftmq"]
+
+  raftmq3:
+    <<: *node
+    hostname: raftmq3
+    command: ["run", "--id", "3"]
+    ports: ["127.0.0.1:${NODE3_HTTP_PORT:-6063}:6060"]
+    volumes: ["raftmq3:/var/lib/raftmq"]
+
+  haproxy:
+    image: haproxy:2.6-bookworm
+    environment:
+      # Containers get new addresses, and their names resolve only while they run.
+      HAPROXY_FOLLOW_DNS: "1"
+    ports:
+      - "${MQTT_PORT:-1883}:1883"
+      - "${HTTP_PORT:-6060}:6060"
+      - "127.0.0.1:${STATISTICS_PORT:-8404}:8404"
+    volumes: ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
+    # The same question, through the load balancer: healthy as soon as one node is ready behind it. The image
+    # has no HTTP client, but it has bash.
+    healthcheck:
+      <<: *health
+      test:
+        - CMD
+        - bash
+        - -c
+        - exec 3<>/dev/tcp/127.0.0.1/6060; printf 'GET /ready HTTP/1.0\r\n\r\n' >&3; head -n 1 <&3 | grep -q ' 200 '
+    restart: unless-stopped
+    # A soft stop: HAProxy takes no new connections, and HTTP requests can end. MQTT connections would stay, so docker ends
+    # the process after this time.
+    stop_signal: SIGUSR1
+    stop_grace_period: 5s
+    # To one node there is one connection per local port, so all of them are needed.
+    sysctls:
+      net.ipv4.ip_local_port_range: 10000 65535
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    logging: *logging
+
+volumes:
+  raftmq1:
+  raftmq2:
+  raftmq3:
