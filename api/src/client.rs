@@ -220,7 +220,9 @@ impl Client {
                 }
                 _ => error.to_string(),
             };
-            TcpStream::connect(&*addresses).await.map_err(refused)
+            raftmq_net::mqtt_client::connect_any(addresses)
+                .await
+                .map_err(refused)
         };
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
         let late = |_| Err(format!("no connection in {CONNECT_TIMEOUT:?}"));

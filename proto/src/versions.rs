@@ -132,7 +132,8 @@ pub const VERSIONS: [Version; 16] = [
                   a withdrawn right suspends subscriptions and wills, and the queues withhold its messages; \
                   nodes report their share of memory, and how far the clocks were set back; \
                   the table notes each login with an old password, and a rotation can be rolled back; \
-                  a node disconnects clients on request, and reports lost protections",
+                  a node disconnects clients on request, and reports lost protections; \
+                  streams have salts for the ids of their messages, and bridges have dead letters",
     },
 ];
 
@@ -159,6 +160,8 @@ pub const WITH_CALENDAR: u32 = 15;
 
 /// The version from which an order can name single dead letters, and an inbound connector has a position.
 pub const WITH_SINGLE_LETTERS: u32 = 15;
+/// The version from which the ids of messages have a salt, and a bridge with a stream has dead letters.
+pub const WITH_SALTS: u32 = 16;
 /// The version from which the cluster has connectors.
 pub const WITH_CONNECTORS: u32 = 11;
 /// The version from which the cluster has streams.

@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use raftmq_connector_api::ConnectorChange;
-use raftmq_connector_api::{Definition, Failure, Message, Target};
+use raftmq_connector_api::{Definition, Failure, Message, Preview, Target};
 use raftmq_store::ConnectorError;
 use raftmq_store::{ReadLimits, StoredEntry};
 
@@ -26,7 +26,7 @@ pub trait ConnectorsView: Send + Sync {
         &'a self,
         definition: &'a Definition,
         message: Message<'a>,
-    ) -> BoxFuture<'a, Result<Option<Vec<serde_json::Value>>, Failure>>;
+    ) -> BoxFuture<'a, Result<Option<Vec<Preview>>, Failure>>;
     /// Completes when the change is committed, and applied here. Returns the number of dead letters that it concerns,
     /// or for a rewind the sequence number of the next message.
     fn change<'a>(

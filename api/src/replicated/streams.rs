@@ -27,8 +27,15 @@ pub trait StreamsView: Send + Sync {
     fn named(&self, name: &str) -> Option<KnownStream>;
     /// The `count` durable readers with the lowest positions, the lowest first.
     fn slowest_readers(&self, stream: StreamId, count: usize) -> Vec<KnownReader>;
-    /// The ascending sequence numbers of a group's dead letters. `None`: there is no such group.
-    fn dead_letters(&self, stream: StreamId, group: &ReaderChoice) -> Option<Vec<u64>>;
+    /// How many dead letters a group or a bridge has, and at most `count` of their ascending sequence numbers. `None`:
+    /// there is no such reader.
+    fn dead_letters(
+        &self,
+        stream: StreamId,
+        reader: &ReaderChoice,
+        from: u64,
+        count: usize,
+    ) -> Option<(u64, Vec<u64>)>;
     /// The state of the files.
     fn storage(&self) -> StreamStorage;
     /// Completes when the change is committed, and applied here.

@@ -6,7 +6,9 @@ use futures::future::{BoxFuture, ready};
 use raftmq_api::connectors::{ConnectorsView, DeadLetters, KnownConnector, KnownDeadLetter};
 use raftmq_api::node::ConnectorRun;
 use raftmq_connector_api::ConnectorChange;
-use raftmq_connector_api::{Definition, Direction, Failure, Message, Opened, Setting, Target};
+use raftmq_connector_api::{
+    Definition, Direction, Failure, Message, Opened, Preview, Setting, Target, preview_of,
+};
 use raftmq_store::ConnectorError;
 use raftmq_store::ReadLimits;
 use reqwest::Method;
@@ -90,7 +92,7 @@ impl ConnectorsView for Connectors {
         &'a self,
         _: &'a Definition,
         _: Message<'a>,
-    ) -> BoxFuture<'a, Result<Option<Vec<Value>>, Failure>> {
+    ) -> BoxFuture<'a, Result<Option<Vec<Preview>>, Failure>> {
         Box::pin(ready(Ok(None)))
     }
     fn change<'a>(
@@ -146,10 +148,10 @@ impl Target for Sql {
     fn check(&self, _: &Definition) -> Result<(), String> {
         Ok(())
     }
-    fn preview(&self, _: &Definition, message: &Message<'_>) -> Result<Vec<Value>, String> {
-        Ok(vec![
-            json!({"topic": message.publication.topic, "bytes": message.publication.payload.len()}),
-        ])
+    fn preview(&self, _: &Definition, message: &Message<'_>) -> Result<Vec<Preview>, String> {
+        Ok(vec![preview_of(
+            &json!({"topic": message.publication.topic, "bytes": message.publication.payload.len()}),
+        )?])
     }
     fn probe<'a>(
         &'a self,

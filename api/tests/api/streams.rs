@@ -93,6 +93,7 @@ impl Streams {
         StoredEntry {
             sequence,
             at_ms: time_of(sequence),
+            written_ms: time_of(sequence),
             user: "ada".into(),
             frame: frame.into(),
         }
@@ -165,8 +166,10 @@ impl StreamsView for Streams {
         &self,
         _: StreamId,
         group: &raftmq_api::streams::ReaderChoice,
-    ) -> Option<Vec<u64>> {
-        (group.name == "workers").then(|| vec![4])
+        from: u64,
+        _: usize,
+    ) -> Option<(u64, Vec<u64>)> {
+        (group.name == "workers").then(|| (1, Vec::from_iter(from.max(4)..5)))
     }
     fn storage(&self) -> StreamStorage {
         StreamStorage {

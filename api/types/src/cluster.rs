@@ -327,7 +327,7 @@ impl Service {
 #[schemars(!default)]
 #[schemars(rename = "Stall")]
 pub struct StallRow<'a> {
-    /// `session`, `stream_reader`, `stream_group`, `connector`, `bridge` or `web_hook`.
+    /// `session`, `stream_reader`, `stream_group`, `connector`, `bridge`, `bridge_session` or `web_hook`.
     pub kind: &'a str,
     pub name: &'a str,
     /// The stream or the filter that it reads; may be empty.

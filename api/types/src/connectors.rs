@@ -149,7 +149,8 @@ pub struct ConnectorTestResult {
     /// Sentences for the operator, such as about a table that the connector will create.
     pub remarks: Vec<String>,
     /// The rows, records or requests for the sample. Null without a sample, and for a dead letter.
-    pub output: Option<Vec<Value>>,
+    #[schemars(with = "Option<Vec<Value>>")]
+    pub output: Option<Vec<Box<serde_json::value::RawValue>>>,
     /// The reason why the sample would become a dead letter.
     pub dead_letter: Option<String>,
 }

@@ -1,10 +1,12 @@
 //! Topic filters that read a stream: `$stream/<name>[@<start>][/<filter>]`. This is an extension that EMQX also has,
 //! without the start; MQTT leaves such filters to the server (§4.7.2).
 
+mod id;
 mod stamps;
 mod time;
 
-pub use stamps::Stamps;
+pub use id::message_id;
+pub use stamps::{BridgeStamp, Stamps};
 pub use time::write_rfc3339;
 
 use crate::topic::{TopicError, validate_filter};
@@ -20,10 +22,17 @@ pub const SEQUENCE_PROPERTY: &str = "stream-sequence";
 pub const TIME_PROPERTY: &str = "stream-time";
 /// The user property of a delivery that counts the messages which the stream dropped just before it.
 pub const GAP_PROPERTY: &str = "stream-gap";
-/// The user property by which a bridge names a message of its stream: `<cluster>-<stream>-<sequence number>`.
+/// The user property by which a bridge names a message of its stream: see [`message_id`].
 pub const BRIDGED_ID_PROPERTY: &str = "raftmq-id";
 /// The user property in which a bridge passes on the time of the capture, in RFC 3339.
 pub const BRIDGED_TIME_PROPERTY: &str = "raftmq-time";
+/// The user properties in which the node gives its own bridge the publisher's user name, and the id and the time that the
+/// message came with. The bridge never sends them on.
+pub const UPSTREAM_PROPERTIES: [&str; 3] = [
+    "raftmq-upstream-user",
+    "raftmq-upstream-id",
+    "raftmq-upstream-time",
+];
 
 /// A start from this number on is a time in Unix microseconds (September 2001), not a sequence number.
 const MICROSECONDS_MIN: u64 = 1_000_000_000_000_000;

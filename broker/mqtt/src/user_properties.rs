@@ -58,6 +58,19 @@ pub fn append_without<const N: usize>(out: &mut Vec<u8>, mut properties: &[u8], 
     out.extend_from_slice(properties);
 }
 
+/// The value of the first user property with this name, in the encoded `properties` of a message.
+pub fn value_of<'p>(mut properties: &'p [u8], wanted: &str) -> Option<&'p [u8]> {
+    /// The identifier of the property, and the lengths of name and value.
+    const FRAMING_BYTES: usize = 5;
+    loop {
+        let (whole, name) = first_property(properties)?;
+        if name == wanted.as_bytes() {
+            return whole.get(FRAMING_BYTES + name.len()..);
+        }
+        properties = &properties[whole.len()..];
+    }
+}
+
 /// Appends a user property. A value that is too long for MQTT is left out.
 #[inline]
 pub fn append_pair(out: &mut Vec<u8>, name: &str, value: &[u8]) {

@@ -4,7 +4,7 @@ use super::{Agreement, Fingerprint};
 use futures::future::BoxFuture;
 use raftmq_mqtt::codec::QoS;
 use raftmq_telemetry::counters::{LossReason, Metrics, Stats};
-use std::io;
+use std::{io, sync::Arc};
 use tokio::net::UnixStream;
 
 /// The node, as a plugin sees it. A plugin that only adds [`Extensions`](super::Extensions) does not need it.
@@ -37,6 +37,9 @@ pub trait Host: Send + Sync {
 
     /// Looks up a stream, and the part that the persistent session of this client has yet to read.
     fn stream(&self, name: &str, client_id: &str) -> Option<KnownStream>;
+
+    /// The backlog of a local client, which reads this stream or none. `None`: the node does not run.
+    fn backlog(&self, client_id: &str, stream: Option<&str>) -> Option<Arc<dyn crate::Backlog>>;
 
     /// Looks up the retained message of a topic.
     fn retained(&self, topic: &str) -> Option<KnownRetained>;

@@ -167,6 +167,7 @@ mod accounts;
 mod agreement;
 mod authentication;
 mod auto_subscription;
+mod backlog;
 mod enhanced_authentication;
 mod extensions;
 pub mod file;
@@ -199,6 +200,7 @@ pub use authentication::{
     LoginError, LoginKind, Logins, PasswordChecker, admits_undecided, decide, note_on_anonymous,
 };
 pub use auto_subscription::AutoSubscription;
+pub use backlog::{Backlog, LetterChange, LetterState, StoredPublish};
 pub use enhanced_authentication::{AuthenticationMethod, Exchange, Proven, Step};
 pub use extensions::{Extensions, ExtensionsCell, ExtensionsView, MessageStorage, RetainLimits};
 pub use flapping::{BrokenOn, FlappingDetector};

@@ -166,6 +166,10 @@ impl Host for TestHost {
         None
     }
 
+    fn backlog(&self, _: &str, _: Option<&str>) -> Option<Arc<dyn crate::Backlog>> {
+        None
+    }
+
     fn retained(&self, _: &str) -> Option<KnownRetained> {
         None
     }

@@ -195,8 +195,10 @@ pub struct ConnectorHistory {
     pub added_at_ms: Option<u64>,
     /// In the order of their commits.
     pub rows: Vec<Row>,
-    /// The sequence numbers of the messages that the target has ever refused.
+    /// The sequence numbers of the messages that the target has refused for their content.
     pub refused: BTreeSet<u64>,
+    /// Those that may arrive late, because they have failed alone.
+    pub retried: BTreeSet<u64>,
     pub letters: Vec<Letter>,
     pub progress: Progress,
     /// The sequence number of the latest rewind.

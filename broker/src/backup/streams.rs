@@ -12,7 +12,7 @@ use raftmq_engine::{
 };
 use raftmq_proto::v1::{self, backup_item::Kind, backup_stream::Part};
 use raftmq_store::{
-    streams::{ReaderKey, Stream, StreamId, connector_of},
+    streams::{ReaderKey, Stream, StreamId, StreamRecord, connector_of},
     table::Restored,
 };
 use raftmq_tools::backup::file::entries_in;
@@ -159,6 +159,16 @@ async fn add_reader(
                 &reader.dead_letters,
             )
             .await;
+    }
+    if restored.is_ok() && !reader.bridge_letters.is_empty() {
+        let record = StreamRecord::BridgeLetters {
+            stream: id,
+            reader: key,
+            added: &reader.bridge_letters,
+            removed: &[],
+            executed: 0,
+        };
+        restored = streams.record_for_bridge(record).await;
     }
     match restored {
         Ok(()) => Ok(Restored::Added),

@@ -1,13 +1,12 @@
 //! The connectors of this node: their targets, their threads and their supervisor.
 
 use parking_lot::Mutex;
-use raftmq_connector_api::{Definition, Failure, Message, Setup, Target};
+use raftmq_connector_api::{Definition, Failure, Message, Preview, Setup, Target};
 use raftmq_connector_runner::{
     Connectors, Status, Statuses, Supervisor, dry_run, probe, secrets, timeout_of,
 };
 use raftmq_engine::{Engine, permanent, survive_panics};
 use raftmq_proto::v1::{ClaimConnector, ConnectorTestReply};
-use serde_json::Value;
 use std::{fmt::Display, io, sync::Arc, time::Duration};
 use tokio::{
     runtime::{Builder, Handle, Runtime},
@@ -119,7 +118,7 @@ impl NodeConnectors {
         &self,
         definition: &Definition,
         sample: Message<'_>,
-    ) -> Result<Option<Vec<Value>>, Failure> {
+    ) -> Result<Option<Vec<Preview>>, Failure> {
         let it = sample.publication;
         let [topic, publisher, user] = [it.topic, it.publisher, sample.user].map(str::to_owned);
         let (payload, at_ms) = (it.payload.to_vec(), sample.at_ms);

@@ -6,7 +6,7 @@ use raftmq_api::{
     connectors::{ConnectorsView, DeadLetters, KnownConnector, KnownDeadLetter},
     node::ConnectorRun,
 };
-use raftmq_connector_api::{ConnectorChange, Definition, Failure, Message, Target};
+use raftmq_connector_api::{ConnectorChange, Definition, Failure, Message, Preview, Target};
 use raftmq_connector_runner::{ConnectorError, DeadLetter, Known, State, Status};
 use raftmq_engine::Engine;
 use raftmq_store::{ReadLimits, StoredEntry};
@@ -97,7 +97,7 @@ impl ConnectorsView for NodeConnectorsView {
         &'a self,
         definition: &'a Definition,
         message: Message<'a>,
-    ) -> BoxFuture<'a, Result<Option<Vec<serde_json::Value>>, Failure>> {
+    ) -> BoxFuture<'a, Result<Option<Vec<Preview>>, Failure>> {
         Box::pin(self.connectors.dry_run(definition, message))
     }
 
@@ -145,6 +145,7 @@ fn dead_letter(entry: &StoredEntry) -> Result<KnownDeadLetter, ConnectorError> {
         message: StoredEntry {
             sequence: letter.sequence,
             at_ms: letter.at_ms,
+            written_ms: letter.at_ms,
             user: (&*letter.user).into(),
             frame: entry.frame.clone(),
         },

@@ -79,8 +79,11 @@ impl NodeStreams {
                     .limit(name, group_key(&group), deliveries_max, &[])
                     .await
             }
-            StreamChange::Letters(group, order) => {
-                streams.order_letters(name, group_key(&group), order).await
+            StreamChange::Letters(choice, order) => {
+                let reader = self.chosen(self.current(name).await?, &choice)?;
+                streams
+                    .order_letters(name, key(&choice, reader.0, &reader.1), order)
+                    .await
             }
             StreamChange::Forget(choice) => {
                 let (session, filter) = self.chosen(self.current(name).await?, &choice)?;
@@ -216,7 +219,7 @@ fn described(queues: &Queues, state: &Stream, reader: &Reader) -> Option<KnownRe
         in_flight,
         is_connected,
         deliveries_max: reader.deliveries_max(),
-        dead_letters: reader.dead_letters(state).len() as u64,
+        dead_letters: reader.dead_letter_count(state),
     })
 }
 
@@ -285,10 +288,19 @@ impl StreamsView for NodeStreams {
         found
     }
 
-    fn dead_letters(&self, stream: StreamId, group: &ReaderChoice) -> Option<Vec<u64>> {
+    fn dead_letters(
+        &self,
+        stream: StreamId,
+        choice: &ReaderChoice,
+        from: u64,
+        count: usize,
+    ) -> Option<(u64, Vec<u64>)> {
+        let chosen = self.chosen(stream, choice).ok()?;
         let queues = self.0.store.queues().read();
         let state = queues.stream(stream)?;
-        Some(state.reader(group_key(group))?.dead_letters(state).to_vec())
+        let reader = state.reader(key(choice, chosen.0, &chosen.1))?;
+        let numbers = reader.dead_letters_from(state, from).take(count).collect();
+        Some((reader.dead_letter_count(state), numbers))
     }
 
     fn storage(&self) -> StreamStorage {

@@ -14,6 +14,7 @@ mod runner_damage;
 mod runner_inbound;
 mod runner_memory;
 mod runner_nodes;
+mod runner_outages;
 mod runner_trying;
 mod secrets;
 

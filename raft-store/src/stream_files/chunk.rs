@@ -21,6 +21,8 @@ pub struct StoredEntry {
     pub sequence: u64,
     /// When it arrived, in Unix milliseconds.
     pub at_ms: u64,
+    /// The time in the file. It differs from `at_ms` after a repair of the times, which must change no id.
+    pub written_ms: u64,
     /// The user name of the publisher; empty: none.
     pub user: UserName,
     /// The encoded publication.
@@ -248,6 +250,7 @@ pub(super) fn decode(part: &Bytes, entries: &mut Vec<StoredEntry>) -> Result<(),
         entries.push(StoredEntry {
             sequence: entry.sequence,
             at_ms: entry.at_ms,
+            written_ms: entry.at_ms,
             user: UserName(part.slice_ref(entry.user.as_bytes())),
             frame: part.slice_ref(entry.frame),
         });

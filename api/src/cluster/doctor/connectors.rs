@@ -54,21 +54,30 @@ fn of_state(report: &Report) -> Option<Finding> {
     let lasted_ms = report
         .run()
         .map_or(0, |run| report.now_ms.saturating_sub(run.since_ms));
+    let skipping = match report.known.definition.direction {
+        Direction::Out if lag > 0 => format!(
+            " Its position holds until the target accepts a new message. To skip the next one: raftmq ctl connector \
+             rewind {name} --to {}",
+            report.known.next + 1
+        ),
+        _ => String::new(),
+    };
     let (severity, code, message, fix) = match report.state() {
         ConnectorState::Misconfigured => (
             Severity::Critical,
             "connector_misconfigured",
             format!("The connector {name} cannot use its target: {error}. {waiting}"),
-            format!("Correct the target, or the connector with 'raftmq ctl connector set {name}'. It then goes on."),
+            format!("Correct the target, or the connector with 'raftmq ctl connector set {name}'. It then goes on.{skipping}"),
         ),
         ConnectorState::Held => (
-            Severity::Critical,
+            // No other message waits behind a refused one that is the latest.
+            if whole.contains("has taken no other yet") { Severity::Warning } else { Severity::Critical },
             "connector_held",
             format!("The connector {name} is held: {error}. {waiting}"),
             match whole.strip_prefix("no node has ").and_then(|it| it.split_once("intact; ")) {
                 Some((_, remedy)) => format!("The messages cannot be recovered. So, {remedy}"),
-                None if whole.contains("has taken no other yet") => "Correct the target or the mapping. If the message \
-                    is at fault, it becomes a dead letter when the target has taken a later one.".to_owned(),
+                None if whole.contains("has taken no other yet") => format!("Correct the target or the mapping. If the message \
+                    is at fault, it becomes a dead letter when the target has taken a later one.{skipping}"),
                 None => format!("'raftmq ctl connector dead-letters {name}' shows the reasons. Correct them, then use 'resend'."),
             },
         ),
@@ -76,7 +85,7 @@ fn of_state(report: &Report) -> Option<Finding> {
             Severity::Warning,
             "connector_retrying",
             format!("The connector {name} has failed for {} s: {error}. {waiting}", lasted_ms / 1_000),
-            "Start the target, or repair the network. The connector goes on by itself.".to_owned(),
+            format!("Start the target, or repair the network. The connector goes on by itself.{skipping}"),
         ),
         ConnectorState::Paused => (
             Severity::Notice,

@@ -78,6 +78,10 @@ fn fix(stall: &Stall) -> &'static str {
             "Correct or restart the members. To set jobs aside on which they fail: raftmq ctl stream limit STREAM \
              --group GROUP --max-deliveries 5"
         }
+        ("bridge_session", _) => {
+            "To send its messages, enable the bridge, or put the entry back with its former name and filter. To give them \
+             up and end the session: raftmq ctl kick 'CLIENTID'"
+        }
         ("connector", _) => {
             "Check its target: raftmq ctl connector test NAME. To connect anew, pause and resume it."
         }

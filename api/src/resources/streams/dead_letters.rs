@@ -1,9 +1,11 @@
-//! `/streams/{name}/delivery-limit` and `dead-letters`: the jobs on which the workers of a group keep failing.
+//! `/streams/{name}/delivery-limit` and `dead-letters`: the jobs on which the workers of a group keep failing, and the
+//! messages that a bridge has skipped.
 
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use raftmq_api_types::{Code, ReaderKind, StreamDeadLetters};
+use raftmq_net::connect_request::STREAM_BRIDGE_PREFIX;
 use raftmq_store::ReadLimits;
 use raftmq_store::streams::{DELIVERIES_MIN, LetterOrder};
 use schemars::JsonSchema;
@@ -30,6 +32,7 @@ const PAGE_LETTERS_MAX: usize = 100;
 const PAGE_BYTES_MAX: usize = 1 << 20;
 
 const GROUP: &str = "The name of the group.";
+const BRIDGE: &str = "The name of a bridge that sends from the stream.";
 const FILTER: &str = "The group's filter, as in the list of readers; empty if left out.";
 const LIMITING: &str = "A delivery fails if its connection ends before the acknowledgement. A job has its last attempt \
     alone, and then becomes a dead letter.";
@@ -42,7 +45,11 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     ];
     let group = || {
         [
-            query::text("group", GROUP).required(),
+            query::text(
+                "group",
+                "The name of the group. Give either this or `bridge`.",
+            ),
+            query::text("bridge", BRIDGE),
             query::text("filter", FILTER),
         ]
     };
@@ -62,7 +69,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     .fails([Code::InvalidParameter]);
     let listing = Operation::json::<StreamDeadLetters>(
         "get_stream_dead_letters",
-        "Return a page of the dead letters of a group",
+        "Return a page of the dead letters of a group or a bridge",
     )
     .query(group())
     .query([query::number(
@@ -79,17 +86,27 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     ]);
     let resending = order(
         "resend_stream_dead_letters",
-        "Give the dead letters of a group to its members again",
+        "Send the dead letters of a group or a bridge again",
         Text::Ok,
     )
     .destructive();
     let discarding = order(
         "discard_stream_dead_letters",
-        "Discard the dead letters of a group",
+        "Discard the dead letters of a group or a bridge",
         Text::OK_OR_FORECAST,
     )
     .bulk_deletion();
+    let skipping = Operation::text(
+        "skip_stream_message",
+        "Make the message at which a bridge stands a dead letter",
+        Text::Ok,
+    )
+    .query([query::text("bridge", BRIDGE).required()])
+    .fails(change::FAILURES)
+    .fails(failures)
+    .destructive();
     endpoints
+        .post("/streams/{name}/dead-letters/skip", skip, skipping)
         .put("/streams/{name}/delivery-limit", limit, limiting)
         .get("/streams/{name}/dead-letters", list, listing)
         .post("/streams/{name}/dead-letters/resend", resend, resending)
@@ -113,11 +130,33 @@ fn group(name: String, filter: Option<String>) -> ReaderChoice {
     ReaderChoice { kind, name, filter }
 }
 
-fn group_in(parameters: &Parameters) -> Result<ReaderChoice, ApiError> {
-    Ok(group(
-        parameters.required("group")?,
-        parameters.text("filter"),
-    ))
+fn bridge(stream: &str, name: &str) -> ReaderChoice {
+    ReaderChoice {
+        kind: ReaderKind::Session,
+        name: format!("{STREAM_BRIDGE_PREFIX}{name}:{stream}"),
+        filter: None,
+    }
+}
+
+fn reader_in(stream: &str, parameters: &Parameters) -> Result<ReaderChoice, ApiError> {
+    match parameters.text("bridge") {
+        None => Ok(group(
+            parameters.required("group")?,
+            parameters.text("filter"),
+        )),
+        Some(_)
+            if parameters
+                .text("group")
+                .or(parameters.text("filter"))
+                .is_some() =>
+        {
+            Err(ApiError::new(
+                Code::InvalidParameter,
+                "'bridge' goes with neither 'group' nor 'filter'.",
+            ))
+        }
+        Some(name) => Ok(bridge(stream, &name)),
+    }
 }
 
 fn unknown_group(group: &ReaderChoice) -> ApiError {
@@ -159,18 +198,19 @@ async fn list(
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let (group, from) = (
-        group_in(&parameters)?,
+        reader_in(&name, &parameters)?,
         parameters.number("from")?.unwrap_or(0),
     );
     freshen(&api, parameters.consistency()?).await?;
     let (stream, streams) = (find(&api, &name)?.id, api.replicated().streams());
-    let numbers = streams
-        .dead_letters(stream, &group)
-        .ok_or_else(|| unknown_group(&group))?;
+    let Some((count, numbers)) = streams.dead_letters(stream, &group, from, PAGE_LETTERS_MAX + 1)
+    else {
+        return Err(unknown_group(&group));
+    };
     let (mut page, mut bytes) = (StreamDeadLetters::default(), 0);
-    page.count = numbers.len() as u64;
-    for number in numbers.into_iter().filter(|number| *number >= from) {
-        if page.items.len() >= PAGE_LETTERS_MAX || bytes >= PAGE_BYTES_MAX {
+    page.count = count;
+    for (index, number) in numbers.into_iter().enumerate() {
+        if index >= PAGE_LETTERS_MAX || bytes >= PAGE_BYTES_MAX {
             page.next = Some(number);
             break;
         }
@@ -210,6 +250,7 @@ async fn order(
     let verb = match order {
         LetterOrder::Resend => "resent",
         LetterOrder::Discard => "discarded",
+        LetterOrder::Skip => "added the next message to",
     };
     let action = format!(
         "{verb} the dead letters of {} of stream {stream:?}",
@@ -236,7 +277,7 @@ async fn resend(
         &api,
         caller,
         &stream,
-        group_in(&parameters)?,
+        reader_in(&stream, &parameters)?,
         LetterOrder::Resend,
     )
     .await
@@ -248,14 +289,24 @@ async fn discard(
     Segment(stream): Segment,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let group = group_in(&parameters)?;
+    let group = reader_in(&stream, &parameters)?;
     if parameters.dry_run()? {
-        let letters = api
-            .replicated()
-            .streams()
-            .dead_letters(find(&api, &stream)?.id, &group);
-        let count = letters.ok_or_else(|| unknown_group(&group))?.len();
+        let letters =
+            api.replicated()
+                .streams()
+                .dead_letters(find(&api, &stream)?.id, &group, 0, 0);
+        let count = letters.ok_or_else(|| unknown_group(&group))?.0;
         return Ok(reply::forecast(&format!("{count} dead letters")));
     }
     order(&api, caller, &stream, group, LetterOrder::Discard).await
+}
+
+async fn skip(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Segment(stream): Segment,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let bridge = bridge(&stream, &parameters.required("bridge")?);
+    order(&api, caller, &stream, bridge, LetterOrder::Skip).await
 }

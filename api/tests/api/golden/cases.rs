@@ -396,6 +396,10 @@ pub const CASES: &[Case] = &[
         "discard_stream_dead_letters",
         "DELETE /api/v1/streams/telemetry/dead-letters?group=workers",
     ),
+    ask(
+        "skip_stream_message",
+        "POST /api/v1/streams/telemetry/dead-letters/skip?bridge=central",
+    ),
     ask("repair_stream_times", "PUT /api/v1/stream_times/repair"),
     ask("empty_stream", "DELETE /api/v1/streams/telemetry/messages"),
     ask(

@@ -1,6 +1,7 @@
 //! The kinds of errors of a target. A kind that comes from a server's code is a hint: the runner finds out by trying
 //! whether a message is to blame.
 
+use crate::retry::Answer;
 use std::{error::Error, time::Duration};
 
 /// An error of a target. Its text names the cause for an operator, and has no secret. It quotes a server only behind
@@ -12,6 +13,12 @@ pub enum Failure {
     /// The connection, or an error of the server.
     #[error("{0}")]
     Unavailable(String),
+    /// There is no connection, so the target has seen no message.
+    #[error("{0}")]
+    Unreachable(String),
+    /// Like [`Failure::Misconfigured`], for a cause that cannot depend on a message, such as a certificate.
+    #[error("{0}")]
+    Denied(String),
     /// The target asks for patience, as with a rate limit, a lock or a full disk. No message is ever blamed for it.
     #[error("{reason}")]
     Busy {
@@ -56,10 +63,33 @@ impl Failure {
         matches!(self, Self::BadMessage { .. } | Self::Unfit { .. })
     }
 
+    /// Its meaning for a message that was sent alone.
+    pub fn answer(&self) -> Answer {
+        match self {
+            Self::Busy { .. } | Self::Unreachable(_) | Self::Denied(_) | Self::Superseded => {
+                Answer::Later
+            }
+            Self::BadMessage { .. } | Self::Unfit { .. } => Answer::Refused,
+            Self::Unavailable(_) | Self::Misconfigured(_) => Answer::Failed,
+        }
+    }
+
+    /// The same failure, if it came before any message was sent.
+    #[must_use]
+    pub fn before_sending(self) -> Self {
+        match self {
+            Self::Unavailable(text) => Self::Unreachable(text),
+            Self::Misconfigured(text) => Self::Denied(text),
+            other => other,
+        }
+    }
+
     /// The same kind with another text.
     #[must_use]
     pub fn with_text(mut self, change: impl FnOnce(String) -> String) -> Self {
         if let Self::Unavailable(text)
+        | Self::Unreachable(text)
+        | Self::Denied(text)
         | Self::Misconfigured(text)
         | Self::Busy { reason: text, .. }
         | Self::BadMessage { reason: text, .. }

@@ -9,6 +9,8 @@ mod definition;
 mod failure;
 mod hiding;
 mod message;
+mod preview;
+pub mod retry;
 pub mod rmqtt;
 mod room;
 mod secret;
@@ -21,10 +23,13 @@ pub use definition::{Definition, Direction, WhenFull};
 pub use failure::Failure;
 pub use hiding::{HIDDEN, shown_url};
 pub use message::{Incoming, Message, Properties};
+pub use preview::{Preview, preview_of};
 pub use raftmq_mqtt::budget::{Account, Holding};
 pub use raftmq_mqtt::codec::QoS;
 pub use raftmq_mqtt::publication::{Origin, Publication};
 pub use room::Room;
 pub use secret::{Secret, SecretSource};
-pub use target::{Batch, Break, Opened, Position, Setting, Setup, Sink, Source, Target};
+pub use target::{
+    Batch, Break, Opened, Position, RETRY_SETTING, Rehearsal, Setting, Setup, Sink, Source, Target,
+};
 pub use template::Template;

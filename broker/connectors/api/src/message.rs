@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use raftmq_mqtt::codec::{PayloadFormat, Property, PublishProperties, QoS};
 use raftmq_mqtt::publication::{Origin, Publication};
-use raftmq_mqtt::stream_filter::write_rfc3339;
+use raftmq_mqtt::stream_filter::{message_id, write_rfc3339};
 
 /// A message for a sink. It is the same on every node and in every attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +12,8 @@ pub struct Message<'a> {
     pub origin: &'a str,
     /// The number in the stream, from 1.
     pub sequence: u64,
+    /// Makes the id differ from those in copies of the stream; 0 for a message from before protocol version 16.
+    pub salt: u64,
     /// When the broker received the message, in Unix milliseconds.
     pub at_ms: u64,
     /// The user name of the publisher; empty: none.
@@ -26,6 +28,7 @@ impl<'a> Message<'a> {
         Self {
             origin: "sample",
             sequence: 1,
+            salt: 0,
             at_ms: 0,
             user: "",
             publication: Publication {
@@ -44,7 +47,13 @@ impl<'a> Message<'a> {
 
     /// The id by which a receiver recognises a repeat.
     pub fn id(&self) -> String {
-        format!("{}-{}", self.origin, self.sequence)
+        message_id(
+            self.origin,
+            self.sequence,
+            self.salt,
+            self.publication.topic,
+            self.publication.payload,
+        )
     }
 
     /// When the broker received the message, such as `2026-12-24T18:00:00.000Z`.

@@ -1,6 +1,6 @@
 //! The traits that a target implements.
 
-use crate::{Definition, Direction, Failure, Incoming, Message, Room, Secret, hiding};
+use crate::{Definition, Direction, Failure, Incoming, Message, Preview, Room, Secret, hiding};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub trait Target: Send + Sync {
         &self,
         definition: &Definition,
         message: &Message<'_>,
-    ) -> Result<Vec<serde_json::Value>, String>;
+    ) -> Result<Vec<Preview>, String>;
 
     /// Tests connection, login, permissions and mapping. Leaves no data behind, and disturbs no running connector.
     /// Returns remarks for the operator, such as a table that the connector will create.
@@ -38,7 +38,7 @@ pub trait Target: Send + Sync {
         &'a self,
         _setup: &'a Setup,
         _message: Message<'a>,
-    ) -> BoxFuture<'a, Result<Option<Vec<serde_json::Value>>, Failure>> {
+    ) -> BoxFuture<'a, Result<Option<Vec<Preview>>, Failure>> {
         Box::pin(async { Ok(None) })
     }
 
@@ -67,6 +67,23 @@ pub struct Setting {
     pub is_secret: bool,
     /// One line with its effect and its default.
     pub help: &'static str,
+}
+
+/// A setting of every outbound target, which the runner reads.
+pub const RETRY_SETTING: Setting = Setting {
+    name: "retry_dead_letters",
+    is_secret: false,
+    help: "false: a refused message stays a dead letter until you resend it; default: true",
+};
+
+/// The question that a [rehearsal](Sink::rehearse) answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rehearsal {
+    /// Whether the target stores a new message. One that it has already must fail, and one of which nothing would be
+    /// written is [`Failure::Unfit`].
+    Probe,
+    /// Whether the target would take a dead letter now.
+    Retry,
 }
 
 /// All that a target needs for a connection.
@@ -136,9 +153,8 @@ pub trait Sink: Send {
     /// position in one transaction, and only if its position is still the one that this sink has last read or written.
     fn write<'a>(&'a mut self, batch: Batch<'a>) -> BoxFuture<'a, Result<(), Failure>>;
 
-    /// Asks the server for a sign of life, with a request that has no message. A sink that stores positions fails if its
-    /// position has changed. By default the opening was sign enough.
-    fn knock(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+    /// Fails if the position in the target is not the one that this sink has last read or written.
+    fn check_position(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async { Ok(()) })
     }
 
@@ -147,11 +163,29 @@ pub trait Sink: Send {
         false
     }
 
-    /// Writes a message in a transaction that is rolled back. The target may have the message already. One of which
-    /// nothing would be written is [`Failure::Unfit`].
-    fn rehearse<'a>(&'a mut self, _message: Message<'a>) -> BoxFuture<'a, Result<(), Failure>> {
+    /// Writes a message in a transaction that is rolled back.
+    fn rehearse<'a>(
+        &'a mut self,
+        _message: Message<'a>,
+        _question: Rehearsal,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
         let why = "the target has no transactions".to_owned();
         Box::pin(async { Err(Failure::Misconfigured(why)) })
+    }
+
+    /// Whether a message replaces the values of earlier ones, in a target with transactions.
+    fn replaces_values(&self) -> bool {
+        false
+    }
+
+    /// Finds the values of a dead letter that these later messages have replaced. The next write of the letter leaves out
+    /// all that were found. Returns whether none is left.
+    fn omit_replaced<'a>(
+        &'a mut self,
+        _letter: Message<'a>,
+        _later: &'a [Message<'a>],
+    ) -> BoxFuture<'a, Result<bool, Failure>> {
+        Box::pin(async { Ok(false) })
     }
 
     /// The most memory that writing these messages takes. The default allows for a record of each, and two encoded copies.

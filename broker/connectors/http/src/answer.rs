@@ -50,8 +50,10 @@ pub(crate) fn failure(
         reason.extend(line.chars().take(QUOTED_CHARACTERS_MAX));
     }
     let remedy = match status.as_u16() {
-        413 | 429 | 503 if let Some(wait) = pause => return Failure::Busy { wait, reason },
-        429 => return Failure::busy(reason),
+        408 | 409 | 413 | 423 | 425 | 429 | 500.. if let Some(wait) = pause => {
+            return Failure::Busy { wait, reason };
+        }
+        423 | 425 | 429 | 503 => return Failure::busy(reason),
         400 | 413 | 422 => {
             return Failure::BadMessage {
                 index: None,
@@ -59,14 +61,17 @@ pub(crate) fn failure(
             };
         }
         // 409: the server still works on a request with the same key.
-        408 | 409 | 423 | 425 | 500.. => return Failure::Unavailable(reason),
+        408 | 409 | 500.. => return Failure::Unavailable(reason),
         300..400 => "; the connector follows no redirect, so give it the final URL",
         401 | 403 => "; check the login",
         404 | 405 | 410 => "; check the path of the URL, which must take POST",
         415 => "; check the setting format, or set header.Content-Type",
         _ => "",
     };
-    Failure::Misconfigured(reason + remedy)
+    match status.as_u16() {
+        300..=399 | 401 | 405 | 407 | 415 => Failure::Denied(reason + remedy),
+        _ => Failure::Misconfigured(reason + remedy),
+    }
 }
 
 #[cfg(test)]
@@ -83,10 +88,16 @@ mod tests {
             let is_bad = matches!(of(status, ""), Failure::BadMessage { .. });
             assert_eq!(is_bad, [400, 413, 422].contains(&status), "{status}");
         }
-        for status in [301, 307, 401, 403, 404] {
+        for status in [301, 307, 401, 423, 429, 503] {
+            assert_eq!(
+                of(status, "").answer(),
+                raftmq_connector_api::retry::Answer::Later
+            );
+        }
+        for status in [403, 404] {
             assert!(matches!(of(status, ""), Failure::Misconfigured(_)));
         }
-        for status in [408, 500, 503] {
+        for status in [408, 500, 502] {
             assert!(matches!(of(status, ""), Failure::Unavailable(_)));
         }
     }

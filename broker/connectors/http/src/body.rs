@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
 /// The usual size of an [`Object`] as JSON, without its payload.
-const OBJECT_BYTES: usize = 256;
+const OBJECT_BYTES: usize = 288;
 
 /// The form of a batch.
 #[derive(Clone, Copy)]

@@ -65,8 +65,15 @@ impl Endpoint {
         let request = self.client.post(self.settings.url.clone());
         let request = request.header("idempotency-key", body::idempotency_key(&body));
         let response = request.body(body).send().await;
-        let response =
-            response.map_err(|error| Failure::of_connection(&self.server, &error.without_url()))?;
+        let response = response.map_err(|error| {
+            let is_unsent = error.is_connect();
+            let failure = Failure::of_connection(&self.server, &error.without_url());
+            if is_unsent {
+                failure.before_sending()
+            } else {
+                failure
+            }
+        })?;
         let (status, pause) = (response.status(), answer::asked_pause(&response));
         let text = answer::beginning_of(response).await;
         match status.is_success() {

@@ -11,7 +11,8 @@ mod settings;
 use endpoint::Endpoint;
 use futures::future::BoxFuture;
 use raftmq_connector_api::{
-    Batch, Definition, Direction, Failure, Message, Opened, Setting, Setup, Sink, Target,
+    Batch, Definition, Direction, Failure, Message, Opened, Preview, Setting, Setup, Sink, Target,
+    preview_of,
 };
 use settings::Settings;
 
@@ -36,10 +37,9 @@ impl Target for Http {
         &self,
         definition: &Definition,
         message: &Message<'_>,
-    ) -> Result<Vec<serde_json::Value>, String> {
+    ) -> Result<Vec<Preview>, String> {
         let object = body::Object::new(message, Settings::read(definition)?.payload);
-        let shown = serde_json::to_value(object).map_err(|error| error.to_string())?;
-        Ok(vec![shown])
+        Ok(vec![preview_of(&object)?])
     }
 
     fn probe<'a>(&'a self, setup: &'a Setup) -> BoxFuture<'a, Result<Vec<String>, Failure>> {
@@ -75,10 +75,6 @@ impl Sink for Endpoint {
                 messages => self.post(messages).await,
             }
         })
-    }
-
-    fn knock(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
-        Box::pin(self.post(&[]))
     }
 
     fn memory_for(&self, messages: &[Message<'_>]) -> usize {

@@ -57,6 +57,7 @@ pub(crate) const ALL: &[Setting] = &[
     tls::CA_FILE,
     tls::CERT_FILE,
     tls::KEY_FILE,
+    raftmq_connector_api::RETRY_SETTING,
 ];
 
 /// The checked settings, without secrets.

@@ -25,7 +25,8 @@ use futures::future::BoxFuture;
 use inbound::Inbound;
 use outbound::Outbound;
 use raftmq_connector_api::{
-    Definition, Direction, Failure, Message, Opened, Setting, Setup, Source, Target,
+    Definition, Direction, Failure, Message, Opened, Preview, Setting, Setup, Source, Target,
+    preview_of,
 };
 
 /// The target for URLs such as `kafka://host:9092/topic`. The scheme `kafkas` adds TLS.
@@ -59,9 +60,9 @@ impl Target for Kafka {
         &self,
         definition: &Definition,
         message: &Message<'_>,
-    ) -> Result<Vec<serde_json::Value>, String> {
+    ) -> Result<Vec<Preview>, String> {
         let record = Outbound::read(definition)?.record(message)?;
-        Ok(vec![outbound::shown(&record)])
+        Ok(vec![preview_of(&outbound::shown(&record))?])
     }
 
     fn probe<'a>(&'a self, setup: &'a Setup) -> BoxFuture<'a, Result<Vec<String>, Failure>> {

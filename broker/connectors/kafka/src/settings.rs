@@ -87,6 +87,7 @@ pub(crate) static OUTBOUND: LazyLock<Vec<Setting>> = LazyLock::new(|| {
             "max_record_bytes",
             "a larger record is a dead letter; default: Kafka decides",
         ),
+        raftmq_connector_api::RETRY_SETTING,
     ];
     [&own[..], &CONNECTION[..]].concat()
 });

@@ -41,6 +41,7 @@ fn message<'a>(topic: &'a str, properties: &'a [u8]) -> Message<'a> {
     };
     Message {
         origin: "o",
+        salt: 0,
         sequence: 7,
         at_ms: 1_000,
         user: "",
@@ -133,8 +134,12 @@ fn a_publisher_can_forge_neither_the_id_nor_a_topic() {
         "topic": "plant.a-__b", "key": "a/ü b", "timestamp": 1_000, "headers": headers, "value": "21.5",
     });
     assert_eq!(
-        Kafka.preview(&definition, &message("a/ü b", &properties)),
-        Ok(vec![record])
+        json!(
+            Kafka
+                .preview(&definition, &message("a/ü b", &properties))
+                .unwrap()
+        ),
+        json!([record])
     );
     let long = "x".repeat(250);
     assert!(

@@ -14,7 +14,7 @@ use raftmq_mqtt::codec::{
 use raftmq_net::{
     connect_request::BRIDGE_PROPERTY,
     engine_settings::EXPIRY_NEVER,
-    mqtt_client::{Broken, Wire, reach},
+    mqtt_client::{Broken, SessionEnd, Wire, reach},
 };
 use raftmq_plugin_api::{Host, LocalClient};
 use raftmq_telemetry::log_limit::LogLimit;
@@ -32,6 +32,9 @@ const LISTENER: &str = "bridge";
 const USER_NAME: &str = "$bridge";
 /// Timeout for the local CONNACK. The node may have to wait for a new leader.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Begins the error for a connection that ends before CONNACK.
+const UNANSWERED: &str = "no answer to CONNECT";
 
 /// A connection that has been accepted.
 pub(super) struct Accepted {
@@ -88,34 +91,96 @@ pub(super) async fn local(host: &dyn Host, entry: &Entry) -> Result<Accepted, Br
         .unwrap_or_else(|_| Err(Broken("no answer to CONNECT".into())))
 }
 
-/// Connects to the remote broker.
+/// Connects a local client without a session, which only shows that it is there.
+///
+/// # Errors
+/// As [`local`].
+pub(super) async fn marker(host: &dyn Host, client_id: &str) -> Result<Accepted, Broken> {
+    let client = LocalClient {
+        client_id,
+        listener: LISTENER,
+        queue_messages_max: 1,
+        queues_qos_0: None,
+    };
+    let stream = host
+        .connect(client)
+        .map_err(|error| Broken(error.to_string()))?;
+    let connect = Connect {
+        version: Version::V5,
+        is_bridge: false,
+        clean_start: true,
+        keep_alive: 0,
+        client_id,
+        will: None,
+        user_name: Some(USER_NAME),
+        password: None,
+        properties: ConnectProperties::default(),
+    };
+    handshake(
+        Wire::new(Box::new(stream), Version::V5, PACKET_SIZE_MAX),
+        &connect,
+    )
+    .await
+}
+
+/// Connects to the remote broker. Each `attempt` prefers another address.
 ///
 /// # Errors
 /// The connection failed, was refused or timed out.
-pub(super) async fn remote(entry: Arc<Entry>, cluster_id: String) -> Result<Accepted, Broken> {
-    let mut outcome = remote_at(&entry, &entry.remote, &cluster_id).await;
+pub(super) async fn remote(
+    entry: Arc<Entry>,
+    cluster_id: String,
+    attempt: usize,
+) -> Result<Accepted, Broken> {
+    let mut outcome = remote_at(
+        &entry,
+        &entry.remote,
+        &cluster_id,
+        attempt,
+        SessionEnd::AtExpiry,
+    )
+    .await;
     for fallback in &entry.remote.fallbacks {
         if outcome.is_err() {
-            outcome = remote_at(&entry, fallback, &cluster_id).await;
+            outcome = remote_at(&entry, fallback, &cluster_id, attempt, SessionEnd::AtExpiry).await;
         }
     }
     outcome
 }
 
-/// Connects to one address of the remote broker.
-async fn remote_at(entry: &Entry, remote: &Remote, cluster_id: &str) -> Result<Accepted, Broken> {
+/// Ends the remote session of a removed entry with MQTT 3, where it has no expiry and only a clean session ends it. An
+/// exact client identifier stays, because the entry's successor may use it.
+pub(super) async fn end_old_session(entry: &Entry, cluster_id: &str) {
+    let remote = &entry.remote;
+    let has_session = entry.direction == Direction::Ingress || entry.two_way.is_some();
+    if remote.version != Version::V5
+        && has_session
+        && entry.remote_client_id(cluster_id).ends_with(&entry.id)
+        && let Ok(accepted) = remote_at(entry, remote, cluster_id, 0, SessionEnd::Now).await
+    {
+        accepted.wire.disconnect(SessionEnd::AtExpiry).await;
+    }
+}
+
+/// Connects to one server of the remote broker.
+async fn remote_at(
+    entry: &Entry,
+    remote: &Remote,
+    cluster_id: &str,
+    attempt: usize,
+    session: SessionEnd,
+) -> Result<Accepted, Broken> {
     let limit = remote.connect_timeout;
     let two_way = entry.two_way.as_ref();
     let state = two_way.and_then(|two_way| two_way.remote_state.as_ref());
     let connecting = async {
-        let stream = reach(&remote.host, remote.port, remote.tls.as_ref()).await?;
         let is_source = entry.direction == Direction::Ingress || two_way.is_some();
         let client_id = entry.remote_client_id(cluster_id);
         let own = [(BRIDGE_PROPERTY, cluster_id)];
         let mut connect = Connect {
             version: remote.version,
             is_bridge: two_way.is_some_and(|two_way| two_way.announces_bridge),
-            clean_start: remote.clean_start || !is_source,
+            clean_start: remote.clean_start || !is_source || session == SessionEnd::Now,
             keep_alive: remote.keep_alive_seconds,
             client_id: &client_id,
             will: remote
@@ -130,19 +195,16 @@ async fn remote_at(entry: &Entry, remote: &Remote, cluster_id: &str) -> Result<A
                 _ => ConnectProperties::default(),
             },
         };
-        let wire = Wire::new(stream, remote.version, remote.packet_bytes_max);
-        let mut answer = handshake(wire, &connect).await;
+        let mut answer = open(remote, &connect, attempt).await;
+        if remote.version == Version::V5 && answer.as_ref().is_err_and(may_be_of_properties) {
+            answer = without_properties(remote, &mut connect, attempt).await;
+        }
         // A broker that does not know the bridge flag takes it for an unknown version.
         if connect.is_bridge
             && answer.as_ref().err() == Some(&refusal(ReasonCode::UnsupportedProtocolVersion))
         {
             connect.is_bridge = false;
-            let wire = Wire::new(
-                reach(&remote.host, remote.port, remote.tls.as_ref()).await?,
-                remote.version,
-                remote.packet_bytes_max,
-            );
-            answer = handshake(wire, &connect).await;
+            answer = open(remote, &connect, attempt).await;
         }
         let mut accepted = answer?;
         // MQTT 3.1.1 has no Receive Maximum, so apply the entry's own limit.
@@ -155,6 +217,50 @@ async fn remote_at(entry: &Entry, remote: &Remote, cluster_id: &str) -> Result<A
     tokio::time::timeout(limit, Box::pin(connecting))
         .await
         .unwrap_or_else(|_| Err(Broken("not connected within connect_timeout".into())))
+}
+
+async fn open(remote: &Remote, connect: &Connect<'_>, attempt: usize) -> Result<Accepted, Broken> {
+    let stream = reach(&remote.host, remote.port, remote.tls.as_ref(), attempt).await?;
+    handshake(
+        Wire::new(stream, remote.version, remote.packet_bytes_max),
+        connect,
+    )
+    .await
+}
+
+/// Connects to a broker that has ended a CONNECT with user properties, as Azure Event Grid does.
+async fn without_properties(
+    remote: &Remote,
+    connect: &mut Connect<'_>,
+    attempt: usize,
+) -> Result<Accepted, Broken> {
+    let own = std::mem::take(&mut connect.properties.user_properties);
+    open(remote, connect, attempt)
+        .await?
+        .wire
+        .disconnect(SessionEnd::AtExpiry)
+        .await;
+    // The broker may just have recovered. RaftMQ needs the property against loops.
+    connect.properties.user_properties = own;
+    if let Ok(accepted) = open(remote, connect, attempt).await {
+        return Ok(accepted);
+    }
+    connect.properties.user_properties = UserProperties::default();
+    open(remote, connect, attempt).await
+}
+
+/// Whether a user property can be the cause of a failed CONNECT.
+fn may_be_of_properties(broken: &Broken) -> bool {
+    use ReasonCode::{
+        ImplementationSpecificError, MalformedPacket, ProtocolError, UnspecifiedError,
+    };
+    let codes = [
+        ImplementationSpecificError,
+        MalformedPacket,
+        ProtocolError,
+        UnspecifiedError,
+    ];
+    codes.map(refusal).contains(broken) || broken.0.starts_with(UNANSWERED)
 }
 
 fn properties<'a>(
@@ -173,7 +279,7 @@ fn properties<'a>(
 
 /// Sends CONNECT and waits for CONNACK.
 async fn handshake(mut wire: Wire, connect: &Connect<'_>) -> Result<Accepted, Broken> {
-    let lost = |error: std::io::Error| Broken(format!("no answer to CONNECT: {error}"));
+    let lost = |error: std::io::Error| Broken(format!("{UNANSWERED}: {error}"));
     let mut bytes = Vec::new();
     connect
         .encode(PACKET_SIZE_MAX, &mut bytes)

@@ -11,6 +11,7 @@ use raftmq_mqtt::{
     codec::{Publish, QoS},
     stream_filter::{
         BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY, GAP_PROPERTY, Start, StreamFilter,
+        UPSTREAM_PROPERTIES,
     },
     topic,
     user_properties::append_pair,
@@ -30,9 +31,21 @@ pub(super) enum Supply {
     /// that bridge, so it removes ids and times.
     QueueBesideStream,
     /// In the stream. `former` is the same entry without it.
-    Stream { name: String, former: Arc<Entry> },
+    Stream {
+        name: String,
+        former: Arc<Entry>,
+        options: StreamOptions,
+    },
     /// In a queue that the stream of this name replaces.
     FormerQueue(String),
+}
+
+/// The settings that only a bridge with a stream has.
+#[derive(Hash)]
+pub(super) struct StreamOptions {
+    pub retries_letters: bool,
+    /// The users whose messages keep the id and the time that an earlier bridge gave them.
+    pub trusted_users: Vec<String>,
 }
 
 /// The node's additions to a message of the stream.
@@ -62,9 +75,30 @@ impl Stored {
 }
 
 /// Appends the id and the time of a message of the stream.
-pub(super) fn append_identity(publish: &Publish<'_>, out: &mut Vec<u8>) {
-    for (name, value) in publish.properties.user_properties().iter() {
-        if [BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY].contains(&name) {
+pub(super) fn append_identity(publish: &Publish<'_>, trusted_users: &[String], out: &mut Vec<u8>) {
+    let pairs = publish.properties.user_properties();
+    let value_of = |wanted: &str| {
+        pairs
+            .iter()
+            .find(|(name, _)| *name == wanted)
+            .map(|(_, value)| value)
+    };
+    let names = [BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY];
+    let [user, upstream @ ..] = UPSTREAM_PROPERTIES;
+    // Only a node that salts its ids has removed a publisher's own properties with these names.
+    let is_salted = || {
+        value_of(BRIDGED_ID_PROPERTY)
+            .and_then(|id| id.rsplit('-').nth(1))
+            .is_some_and(|hash| hash.len() == 16)
+    };
+    let is_trusted = !trusted_users.is_empty()
+        && value_of(user).is_some_and(|user| trusted_users.iter().any(|trusted| trusted == user))
+        && is_salted();
+    for (name, source) in names
+        .into_iter()
+        .zip(if is_trusted { upstream } else { names })
+    {
+        if let Some(value) = value_of(source) {
             append_pair(out, name, value.as_bytes());
         }
     }
@@ -80,7 +114,12 @@ impl Entry {
     ///
     /// # Errors
     /// The entry cannot have a stream.
-    pub fn sending_from(self, stream: &str, mut former: Entry) -> Result<Entry, String> {
+    pub fn sending_from(
+        self,
+        stream: &str,
+        mut former: Entry,
+        options: StreamOptions,
+    ) -> Result<Entry, String> {
         if StreamFilter::is_one(&self.filter) {
             return Err(
                 "local.topic_filter: write the topics here, and the stream in stream".into(),
@@ -92,9 +131,11 @@ impl Entry {
             id: format!("{kind}{}:{stream}", self.bridge),
             // A broker may pass on QoS 2 only at PUBREL, so that a later message with QoS 1 would overtake it.
             qos: self.qos.or(Some(QoS::AtLeastOnce)),
+            fingerprint: crate::mirror::fingerprint((self.fingerprint, &options)),
             supply: Supply::Stream {
                 name: stream.to_owned(),
                 former: Arc::new(former),
+                options,
             },
             ..self
         })

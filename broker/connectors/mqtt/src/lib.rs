@@ -26,14 +26,16 @@
 //! | `relay`, `pending` | messages in flight and their acknowledgements, without socket or clock |
 //! | `subscriptions` | SUBSCRIBE and SUBACK at the source |
 //! | `pace` | window and rate towards the target |
-//! | `isolation` | finds a message that the target never accepts |
+//! | `refused_topics` | the topics whose messages keep failing |
+//! | `backlog` | stores and retries dead letters, and reads probes from behind the window |
 //! | `mirror` | makes the retained messages agree after an outage |
 //! | `connecting` | CONNECT and CONNACK |
-//! | `election` | elects the node that runs an entry |
+//! | `election`, `reach` | elect the node that runs an entry, and replace one that cannot connect |
 //! | `runner`, `io_loop` | the task of an entry |
 //! | `service` | runs all tasks on a dedicated thread |
 //! | `tally` | status and counters of an entry |
 
+mod backlog;
 mod checks;
 mod connecting;
 mod defaults;
@@ -45,7 +47,6 @@ mod from_stream;
 #[cfg(test)]
 mod host_tests;
 mod io_loop;
-mod isolation;
 mod last_will;
 mod limits;
 mod loop_check;
@@ -56,6 +57,8 @@ mod pace;
 mod pending;
 #[cfg(test)]
 mod progress_tests;
+mod reach;
+mod refused_topics;
 mod relay;
 mod remote;
 mod runner;

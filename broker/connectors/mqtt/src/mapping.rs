@@ -11,7 +11,9 @@ use super::{
 };
 use raftmq_mqtt::{
     codec::{Property, Publish, QoS},
-    stream_filter::{BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY, GAP_PROPERTY},
+    stream_filter::{
+        BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY, GAP_PROPERTY, UPSTREAM_PROPERTIES,
+    },
     topic,
     user_properties::append_without,
 };
@@ -146,9 +148,17 @@ impl Entry {
         let mut properties = Vec::new();
         publish.properties.append_forwardable(&mut properties);
         if !matches!(self.supply, Supply::Queue) {
+            let [user, id, time] = UPSTREAM_PROPERTIES;
             let (all, own) = (
                 std::mem::take(&mut properties),
-                [BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY, GAP_PROPERTY],
+                [
+                    BRIDGED_ID_PROPERTY,
+                    BRIDGED_TIME_PROPERTY,
+                    GAP_PROPERTY,
+                    user,
+                    id,
+                    time,
+                ],
             );
             append_without(&mut properties, &all, own);
         }
@@ -159,8 +169,8 @@ impl Entry {
             properties.len(),
             self.reads_stream().then(|| Stored::of(publish)),
         );
-        if stored.is_some() {
-            from_stream::append_identity(publish, &mut properties);
+        if let Supply::Stream { options, .. } = &self.supply {
+            from_stream::append_identity(publish, &options.trusted_users, &mut properties);
         }
         Ok(Message {
             topic,

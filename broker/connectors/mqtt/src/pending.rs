@@ -1,6 +1,6 @@
 //! A message that the relay has received and not yet acknowledged to its source.
 
-use super::{from_stream::Stored, isolation::Record, mapping::Message};
+use super::{from_stream::Stored, mapping::Message};
 use raftmq_mqtt::codec::{PacketId, QoS};
 use raftmq_mqtt::text::{Keep, shortened};
 use std::time::Instant;
@@ -18,7 +18,26 @@ pub(super) struct Pending {
     pub is_repeated: bool,
     /// When the target first refused the message with 0x97 (Quota exceeded).
     pub refused_at: Option<Instant>,
-    pub record: Record,
+    /// Counts the relay's messages in their order of arrival, from 1.
+    pub number: u64,
+    /// Counts the packets of the relay, whose order differs after a retry.
+    pub sent_as: u64,
+    /// Whether it has failed, and waits for a probe or for its turn as the oldest message.
+    pub has_failed: bool,
+    /// The connections that have ended while it was in flight.
+    pub interruptions: u32,
+    pub retain_test: RetainTest,
+}
+
+/// 0x97 (Quota exceeded) for a retained message can mean "later", or that the target cannot retain it. A copy without
+/// RETAIN tells which.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RetainTest {
+    Untested,
+    /// The next or the present attempt is that copy.
+    Testing,
+    /// The target has accepted the copy.
+    Delivered,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,6 +45,8 @@ pub(super) enum State {
     Waiting,
     /// PUBACK, PUBREC or PUBCOMP is outstanding.
     Sent(PacketId),
+    /// It is a dead letter with this sequence number, which the cluster has yet to store.
+    Skipped(u64),
     Done,
 }
 
@@ -43,12 +64,30 @@ impl Pending {
             taken_at: now,
             is_repeated: false,
             refused_at: None,
-            record: Record::default(),
+            number: 0,
+            sent_as: 0,
+            has_failed: false,
+            interruptions: 0,
+            retain_test: RetainTest::Untested,
         }
     }
 
     pub fn is_in_flight(&self) -> bool {
         matches!(self.state, State::Sent(_))
+    }
+
+    /// Whether it waits or is in flight.
+    pub fn is_open(&self) -> bool {
+        matches!(self.state, State::Waiting | State::Sent(_))
+    }
+
+    /// Its number in the entry's stream.
+    pub fn sequence(&self) -> Option<u64> {
+        Some(self.message.as_ref()?.stored?.sequence)
+    }
+
+    pub fn topic(&self) -> &str {
+        self.message.as_ref().map_or("", |message| &message.topic)
     }
 
     /// The topic, if the message has RETAIN.

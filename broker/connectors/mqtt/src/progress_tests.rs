@@ -1,6 +1,10 @@
 //! A relay against targets that throttle, forget, close and flap, in simulated time.
 
+mod outages;
+mod source;
+
 use super::{
+    backlog::BacklogWork,
     mapping::Ends,
     relay::{Relay, Target},
     settings::{BridgeSettings, Direction, Entry},
@@ -8,13 +12,13 @@ use super::{
 };
 use raftmq_config::Compatibility;
 use raftmq_mqtt::codec::{
-    self, Ack, Disconnect, OutgoingPublish, Packet, PacketId, QoS, ReasonCode, ReasonCodes, SubAck,
-    Version,
+    self, Ack, Disconnect, Packet, PacketId, QoS, ReasonCode, ReasonCodes, SubAck, Version,
 };
 use serde_json::Value;
+use source::Source;
 use std::{
-    collections::VecDeque,
     sync::Arc,
+    task::{Context, Waker},
     time::{Duration, Instant},
 };
 
@@ -29,6 +33,9 @@ enum Answer {
     Accept,
     Ignore,
     Throttle,
+    Refuse(ReasonCode),
+    /// As mosquitto 2.0.11 does.
+    RefuseAndClose,
     Close,
     Disconnect(ReasonCode),
 }
@@ -37,6 +44,7 @@ enum Answer {
 struct Seen {
     number: usize,
     bytes: usize,
+    retain: bool,
     time: Duration,
 }
 
@@ -52,6 +60,11 @@ struct Run {
     lifetime: Duration,
     /// The topic of all messages, which then have RETAIN.
     retained_topic: Option<&'static str>,
+    /// Otherwise, the topic of each message.
+    topic_of: fn(usize) -> String,
+    source: Arc<Source>,
+    /// The run also waits until only this many dead letters are left.
+    letters_max: usize,
 }
 
 fn entry(direction: Direction, keys: &str) -> Arc<Entry> {
@@ -93,26 +106,52 @@ impl Run {
             time: Duration::ZERO,
             lifetime: Duration::MAX,
             retained_topic: None,
+            topic_of: |number| number.to_string(),
+            source: Arc::default(),
+            letters_max: usize::MAX,
         }
     }
 
     /// Forwards messages of these sizes, until all are done or ten minutes have passed.
     fn forward(mut self, sizes: &[usize], mut target: impl FnMut(&Seen) -> Answer) -> Run {
         let start = Instant::now();
-        let mut source: VecDeque<_> = sizes.iter().copied().enumerate().collect();
+        let topic_of = |number| {
+            self.retained_topic
+                .map_or_else(|| (self.topic_of)(number), str::to_owned)
+        };
+        self.source = Arc::new(Source::new(sizes, topic_of, self.retained_topic.is_some()));
+        let source = self.source.clone();
+        let mut unsent = source.packets.iter();
+        let mut work = BacklogWork::new(source.clone(), self.tally.clone(), start);
         let (mut opened_at, mut reconnect_at) = (None, Duration::ZERO);
-        while (!source.is_empty() || self.relay.pending() > 0) && self.time.as_secs() < 600 {
-            self.time += STEP;
+        while (unsent.len() > 0
+            || self.relay.pending() > 0
+            || source.skipped().len() > self.letters_max)
+            && self.time.as_secs() < 600
+        {
+            // A long wait needs no fine steps.
+            let wait = self
+                .relay
+                .wake_at()
+                .map_or(STEP, |at| at - (start + self.time));
+            self.time += wait.clamp(STEP, 10 * STEP);
             let now = start + self.time;
             if opened_at.is_none() && self.time >= reconnect_at {
                 self.connect(now);
                 opened_at = Some(self.time);
             }
             while self.relay.wants_more()
-                && let Some((number, bytes)) = source.pop_front()
+                && let Some(bytes) = unsent.next()
             {
-                self.take(number, bytes, now);
+                each_packet(Version::V5, bytes, |packet| {
+                    assert_eq!(self.relay.handle_source_packet(packet, now), Ok(()))
+                });
             }
+            let _ = work.poll(
+                &mut self.relay,
+                now,
+                &mut Context::from_waker(Waker::noop()),
+            );
             self.relay.pump(now);
             let Some(since) = opened_at else { continue };
             let is_open = self.time - since < self.lifetime && self.answer(&mut target, now);
@@ -138,24 +177,6 @@ impl Run {
         self.connections += 1;
     }
 
-    fn take(&mut self, number: usize, bytes: usize, now: Instant) {
-        let mut payload = vec![0; bytes.max(8)];
-        payload[..8].copy_from_slice(&(number as u64).to_be_bytes());
-        let topic = self
-            .retained_topic
-            .map_or(number.to_string(), str::to_owned);
-        let mut packet = OutgoingPublish::new(&topic, &payload);
-        (packet.qos, packet.packet_id) = (QoS::AtLeastOnce, Some(PacketId::MIN));
-        packet.retain = self.retained_topic.is_some();
-        let mut bytes = Vec::new();
-        packet
-            .encode(Version::V5, u32::MAX, &mut bytes)
-            .expect("valid");
-        each_packet(Version::V5, &bytes, |packet| {
-            assert_eq!(self.relay.handle_source_packet(packet, now), Ok(()));
-        });
-    }
-
     /// Lets the target answer. Returns whether the connection is still open.
     fn answer(&mut self, target: &mut impl FnMut(&Seen) -> Answer, now: Instant) -> bool {
         let mut is_open = true;
@@ -168,6 +189,7 @@ impl Run {
             let seen = Seen {
                 number: u64::from_be_bytes(*number) as usize,
                 bytes: publish.payload.len(),
+                retain: publish.retain,
                 time: self.time,
             };
             let id = publish.packet_id.expect("QoS 1");
@@ -177,14 +199,19 @@ impl Run {
                     Packet::PubAck(Ack::new(id, ReasonCode::Success))
                 }
                 Answer::Throttle => Packet::PubAck(Ack::new(id, ReasonCode::QuotaExceeded)),
+                Answer::Refuse(code) => Packet::PubAck(Ack::new(id, code)),
                 Answer::Disconnect(code) => Packet::Disconnect(Disconnect::new(code)),
+                Answer::RefuseAndClose => {
+                    is_open = false;
+                    Packet::PubAck(Ack::new(id, ReasonCode::NotAuthorized))
+                }
                 Answer::Ignore => return,
                 Answer::Close => {
                     is_open = false;
                     return;
                 }
             };
-            is_open = self.relay.handle_target_packet(&answer, now).is_ok();
+            is_open &= self.relay.handle_target_packet(&answer, now).is_ok();
         });
         is_open
     }
@@ -227,6 +254,7 @@ fn an_unacknowledged_message_is_repeated_and_does_not_replace_a_newer_retained_o
 #[test]
 fn only_messages_that_the_target_never_accepts_are_dropped_and_the_others_keep_their_order() {
     let refusals = [
+        Answer::RefuseAndClose,
         Answer::Close,
         Answer::Ignore,
         Answer::Disconnect(ReasonCode::NotAuthorized),
@@ -240,7 +268,7 @@ fn only_messages_that_the_target_never_accepts_are_dropped_and_the_others_keep_t
             run.assert_all_arrived_but(200, bad);
             assert!(run.numbers().is_sorted());
             assert!(
-                run.connections as usize <= 1 + 6 * bad.len(),
+                run.connections as usize <= 4 + 7 * bad.len(),
                 "{}",
                 run.connections
             );
@@ -255,11 +283,11 @@ fn only_messages_that_the_target_never_accepts_are_dropped_and_the_others_keep_t
 }
 
 #[test]
-fn large_messages_that_leave_no_room_for_a_witness_are_dropped() {
-    let sizes = [1, LARGE, LARGE, LARGE, 1, LARGE];
+fn large_messages_that_leave_no_room_for_a_probe_are_dropped() {
+    let sizes = [1, LARGE, LARGE, LARGE, 1, LARGE, 1];
     let run = Run::new("v5.receive_maximum = 2");
     let run = run.forward(&sizes, |seen| unless(seen.bytes == LARGE, Answer::Close));
-    run.assert_all_arrived_but(6, &[1, 2, 3, 5]);
+    run.assert_all_arrived_but(7, &[1, 2, 3, 5]);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use super::{
     election::{self, Claim, ClaimDelay, LOOK_INTERVAL},
     io_loop::{Ended, Serving},
     loop_check::LoopCheck,
+    reach::Relief,
     settings::Entry,
     tally::{Role, Tally},
 };
@@ -56,6 +57,7 @@ impl Runner {
             let _ = before.await;
         }
         let mut delay = ClaimDelay::default();
+        let mut relief = Relief::default();
         while self.is_wanted() {
             let former = self.entry.unfinished_former(&*self.host);
             let entry = former.unwrap_or(&self.entry).clone();
@@ -65,7 +67,9 @@ impl Runner {
                 Claim::NotServing | Claim::Free { .. } => Role::Idle,
             });
             let mut rest = LOOK_INTERVAL;
-            if delay.is_over(claim, Instant::now()) {
+            let is_needed = matches!(claim, Claim::Taken { by } if relief.is_due(&*self.host, &entry, by, Instant::now()));
+            if delay.is_over(claim, Instant::now()) || is_needed {
+                relief = Relief::default();
                 delay = ClaimDelay::default();
                 rest = self.run_once(entry).await;
             }

@@ -5,7 +5,7 @@ use super::{
     defaults::Defaults,
     entries::{EgressEntry, Flow, IngressEntry, Written},
     findings::Findings,
-    from_stream::Supply,
+    from_stream::{StreamOptions, Supply},
     limits::LimitsTable,
     remote::{Link, ProtocolVersion, Remote, V4, V5},
     two_way::TwoWayTable,
@@ -91,6 +91,8 @@ struct Bridge<E> {
     entries: Vec<toml::Spanned<E>>,
     queue_qos0: Option<bool>,
     stream: Option<String>,
+    retry_dead_letters: Option<bool>,
+    keep_ids_from: Option<Vec<String>>,
     client_id: Option<String>,
     client_id_prefix: Option<String>,
     server: String,
@@ -173,7 +175,11 @@ impl BridgeSettings {
             let all: Vec<Arc<Entry>> = match (&bridge.stream, read()?.into_iter()) {
                 (Some(stream), all) => all
                     .zip(read()?)
-                    .map(|(entry, former)| entry.sending_from(stream, former).map(Arc::new))
+                    .map(|(entry, former)| {
+                        entry
+                            .sending_from(stream, former, bridge.stream_options())
+                            .map(Arc::new)
+                    })
                     .collect::<Result<_, _>>()
                     .map_err(at)?,
                 (None, all) if has_stream => all.map(Entry::beside_stream).map(Arc::new).collect(),
@@ -320,6 +326,13 @@ impl<E: Written> Bridge<E> {
         }
     }
 
+    fn stream_options(&self) -> StreamOptions {
+        StreamOptions {
+            retries_letters: self.retry_dead_letters.unwrap_or(true),
+            trusted_users: self.keep_ids_from.clone().unwrap_or_default(),
+        }
+    }
+
     fn link(&self, defaults: &Defaults) -> Link<'_> {
         Link {
             queue_qos0: self.queue_qos0,
@@ -366,6 +379,9 @@ impl<E: Written> Bridge<E> {
                 );
             }
             (Some(_), Some(two_way)) => two_way.check_for_stream()?,
+            (None, _) if self.retry_dead_letters.is_some() || self.keep_ids_from.is_some() => {
+                return Err("retry_dead_letters and keep_ids_from need a stream".into());
+            }
             _ => {}
         }
         if self.client_id.is_some() && connections > 1 {
@@ -441,6 +457,8 @@ impl<E: Written> Bridge<E> {
         shown["concurrent_client_limit"] = self.concurrent_client_limit.into();
         if let Some(stream) = &self.stream {
             shown["stream"] = stream.clone().into();
+            shown["retry_dead_letters"] = self.stream_options().retries_letters.into();
+            shown["keep_ids_from"] = self.stream_options().trusted_users.into();
         }
         if let Some(interval) = &self.expiry_interval {
             shown["expiry_interval"] = interval.clone().into();

@@ -7,9 +7,10 @@ use super::{
     tally::Tally,
 };
 use raftmq_config::Compatibility;
+use raftmq_connector_api::Message;
 use raftmq_mqtt::{
     codec::{self, OutgoingPublish, Packet, PacketId, QoS, Version},
-    stream_filter::Stamps,
+    stream_filter::{BridgeStamp, Stamps},
 };
 use raftmq_plugin_api::KnownStream;
 use std::{sync::Arc, time::Instant};
@@ -68,7 +69,16 @@ fn forward(relay: &mut Relay, topic: &str, gap: u64) -> Option<Vec<String>> {
     let (mut stamps, mut bytes) = (Stamps::default(), Vec::new());
     let mut packet = OutgoingPublish::new(topic, b"x");
     (packet.qos, packet.packet_id) = (QoS::AtLeastOnce, PacketId::new(1));
-    packet.forwardable = stamps.add_for_bridge(&[], "c-1-9", 7, gap);
+    packet.forwardable = stamps.add_for_bridge(
+        &Message::sample(topic, b"x").publication,
+        BridgeStamp {
+            origin: "c-1",
+            sequence: 9,
+            at_ms: 7,
+            gap,
+            ..BridgeStamp::default()
+        },
+    );
     packet.encode(Version::V5, u32::MAX, &mut bytes).unwrap();
     let taken = relay.handle_source_packet(&decoded(&bytes).unwrap(), Instant::now());
     assert_eq!(taken, Ok(()));

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
@@ -69,6 +69,10 @@ pub(super) struct Tally {
     bad_topic: AtomicU64,
     not_connected: AtomicU64,
     missed: AtomicU64,
+    /// The dead letters of the entry, while this node runs it.
+    letters: AtomicU64,
+    /// Whether the position holds at a message that has failed.
+    is_held: AtomicBool,
     /// The message that has told of the last gap. The node repeats it after a new local connection.
     last_gap: Mutex<Stored>,
     stream: Mutex<Option<StreamState>>,
@@ -86,7 +90,7 @@ impl Tally {
         self.forwarded.fetch_add(1, Relaxed);
     }
 
-    pub fn dropped(&self, why: Unforwarded) {
+    fn count(&self, why: Unforwarded) {
         let counter = match why {
             Unforwarded::Loop => &self.looping,
             Unforwarded::TooLarge => &self.too_large,
@@ -96,6 +100,10 @@ impl Tally {
             Unforwarded::NotConnected => &self.not_connected,
         };
         counter.fetch_add(1, Relaxed);
+    }
+
+    pub fn dropped(&self, why: Unforwarded) {
+        self.count(why);
         let reason = match why {
             // The target has the message already, or is offline for a message with QoS 0.
             Unforwarded::Loop | Unforwarded::NotConnected => return,
@@ -113,6 +121,20 @@ impl Tally {
     pub fn lost(&self, why: Unforwarded, dropped: String) {
         self.name_dropped(dropped);
         self.dropped(why);
+    }
+
+    /// Like [`Tally::lost`], for a message that the stream keeps as a dead letter.
+    pub fn skipped(&self, why: Unforwarded, skipped: String) {
+        self.name_dropped(skipped + "; it is a dead letter now");
+        self.count(why);
+    }
+
+    pub fn set_letters(&self, count: u64) {
+        self.letters.store(count, Relaxed);
+    }
+
+    pub fn set_held(&self, is_held: bool) {
+        self.is_held.store(is_held, Relaxed);
     }
 
     fn name_dropped(&self, dropped: String) {
@@ -188,6 +210,7 @@ impl Tally {
             self.set_pending(0);
             self.set_backlog(0);
             self.set_stall(None);
+            self.set_letters(0);
             *self.stream.lock() = None;
         }
         if matches!(role, Role::Standby { .. }) {
@@ -231,8 +254,13 @@ impl Tally {
         let is_cut_off = *self.role.lock() == Role::Running && !*self.remote_is_up.lock();
         let stall = self.stall.lock().clone();
         let stall = stall.filter(|(time, _)| *time >= STALL_REPORTED_AFTER);
-        let stall =
-            stall.map(|(time, message)| format!("{message} waits for {} s", time.as_secs()));
+        let stall = stall.map(|(time, message)| {
+            format!(
+                "{message} waits for {} s{}",
+                time.as_secs(),
+                self.way_on(entry)
+            )
+        });
         match (error, stall) {
             (Some(error), stall) if is_cut_off => {
                 let stall = stall.map(|stall| format!("; {stall}")).unwrap_or_default();
@@ -248,8 +276,34 @@ impl Tally {
                     "bridge {bridge} makes no progress with {place}: {stall}{error}"
                 ))
             }
-            _ => of_stream,
+            _ => of_stream.or_else(|| self.about_letters(entry)),
         }
+    }
+
+    /// Continues the report of a stall with the command that ends it.
+    fn way_on(&self, entry: &Entry) -> String {
+        let held = "; the position holds until the other broker accepts a new message";
+        match entry.stream().filter(|_| entry.reads_stream()) {
+            _ if !self.is_held.load(Relaxed) => String::new(),
+            Some(stream) => format!(
+                "{held}, or you skip this one with 'raftmq ctl stream skip {stream} --bridge {}'",
+                entry.bridge
+            ),
+            None => format!(
+                "{held}, or you drop all waiting messages with: raftmq ctl kick '{}'",
+                entry.local_client_id()
+            ),
+        }
+    }
+
+    fn about_letters(&self, entry: &Entry) -> Option<String> {
+        let count = Some(self.letters.load(Relaxed)).filter(|count| *count > 0)?;
+        let bridge = &entry.bridge;
+        let stream = entry.stream()?;
+        Some(format!(
+            "bridge {bridge} has dead letters: {count}; 'raftmq ctl stream dead-letters {stream} --bridge {bridge}' \
+             shows them, then use 'resend' or 'discard'"
+        ))
     }
 
     /// For the plugin's attributes.
@@ -287,6 +341,7 @@ impl Tally {
         if let Some(name) = entry.stream() {
             let state = self.stream.lock().clone();
             shown["stream"] = name.into();
+            shown["dead_letters"] = self.letters.load(Relaxed).into();
             shown["dropped"]["missed"] = self.missed.load(Relaxed).into();
             shown["backlog_seconds"] = state.as_ref().map(|it| it.age_seconds).into();
             shown["stream_full_in_seconds"] = state.and_then(|it| it.full_in_seconds).into();

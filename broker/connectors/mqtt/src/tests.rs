@@ -690,15 +690,21 @@ fn an_unforwardable_message_is_acknowledged_and_counted() {
     });
     assert_eq!(played.source_gets(), [(PubAck, 2)]);
     assert_eq!(played.shown("/dropped/too_large"), 1);
-    played.take(&Arriving::new(3));
-    let refused = ack(1, ReasonCode::NotAuthorized);
-    assert_eq!(
-        played.handle_target_packet(&Packet::PubAck(refused)),
-        Ok(())
-    );
-    assert_eq!(played.source_gets(), [(PubAck, 3)]);
-    assert_eq!(played.shown("/dropped/refused"), 1);
     assert_eq!(played.shown("/forwarded"), 0);
+}
+
+#[test]
+fn a_refused_message_is_dropped_only_if_it_fails_again_behind_an_accepted_one() {
+    let mut played = Played::new().up();
+    let refusal = |id| Packet::PubAck(ack(id, ReasonCode::NotAuthorized));
+    played.take(&Arriving::new(1));
+    played.take(&Arriving::new(2));
+    assert_eq!(played.handle_target_packet(&refusal(1)), Ok(()));
+    played.acknowledged(2);
+    assert_eq!(played.source_gets(), []);
+    assert_eq!(played.handle_target_packet(&refusal(3)), Ok(()));
+    assert_eq!(played.source_gets(), [(PubAck, 1), (PubAck, 2)]);
+    assert_eq!(played.shown("/dropped/refused"), 1);
 }
 
 #[test]

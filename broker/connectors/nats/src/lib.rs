@@ -23,7 +23,8 @@ use inbound::Inbound;
 use link::Link;
 use outbound::Outbound;
 use raftmq_connector_api::{
-    Definition, Direction, Failure, Message, Opened, Setting, Setup, Source, Target,
+    Definition, Direction, Failure, Message, Opened, Preview, Setting, Setup, Source, Target,
+    preview_of,
 };
 use servers::Servers;
 
@@ -58,9 +59,9 @@ impl Target for Nats {
         &self,
         definition: &Definition,
         message: &Message<'_>,
-    ) -> Result<Vec<serde_json::Value>, String> {
+    ) -> Result<Vec<Preview>, String> {
         let record = Outbound::read(definition)?.form.record(message)?;
-        Ok(vec![record.shown()])
+        Ok(vec![preview_of(&record.shown())?])
     }
 
     fn probe<'a>(&'a self, setup: &'a Setup) -> BoxFuture<'a, Result<Vec<String>, Failure>> {

@@ -70,6 +70,7 @@ pub(crate) static OUTBOUND: LazyLock<Vec<Setting>> = LazyLock::new(|| {
             "skip_levels",
             "the number of levels to remove from the start of the MQTT topic",
         ),
+        raftmq_connector_api::RETRY_SETTING,
     ];
     [&own[..], &CONNECTION[..]].concat()
 });

@@ -13,7 +13,7 @@ fn definition(fields: Value) -> Definition {
 
 fn shown(settings: Value, message: &Message<'_>) -> Result<Value, String> {
     let definition = definition(json!({"settings": settings}));
-    Ok(Nats.preview(&definition, message)?.remove(0))
+    Ok(serde_json::json!(Nats.preview(&definition, message)?[0]))
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use jiff::Timestamp;
+use raftmq_connector_api::{Preview, preview_of};
 use serde_json::Value;
 
 use crate::encode::hexadecimal;
@@ -117,8 +118,8 @@ impl<'a> Cell<'a> {
     }
 
     /// The value for a preview.
-    pub fn to_value(&self) -> Value {
-        match self {
+    pub fn preview(&self) -> Result<Preview, String> {
+        let value = match self {
             Self::Null => Value::Null,
             Self::Bool(value) => (*value).into(),
             Self::Integer(number) => (*number).into(),
@@ -135,9 +136,10 @@ impl<'a> Cell<'a> {
             }
             Self::Number(_) | Self::Json(_) => {
                 let json = self.as_str().unwrap_or_default();
-                serde_json::from_str(json).unwrap_or_else(|_| json.into())
+                return serde_json::from_str(json).or_else(|_| preview_of(&json));
             }
-        }
+        };
+        preview_of(&value)
     }
 }
 

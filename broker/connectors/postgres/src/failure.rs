@@ -66,10 +66,12 @@ pub(crate) fn of_rows(error: &Error) -> Failure {
             reason: describe(error),
         };
     }
-    // A lock or a full disk can concern one row and spare the others.
+    // A lock, a deadlock or a full disk can concern one row and spare the others.
     let code = error.code().map_or("", |code| code.code());
     match cannot("write the rows", error) {
-        Failure::Unavailable(text) if ["55P03", "53100"].contains(&code) => Failure::busy(text),
+        Failure::Unavailable(text) if ["55P03", "40P01", "40001", "53100"].contains(&code) => {
+            Failure::busy(text)
+        }
         failure => failure,
     }
 }

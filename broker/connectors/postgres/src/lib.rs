@@ -25,9 +25,8 @@ mod transfer;
 
 use futures::future::BoxFuture;
 use raftmq_connector_api::{
-    Definition, Direction, Failure, Message, Opened, Setting, Setup, Target,
+    Definition, Direction, Failure, Message, Opened, Preview, Setting, Setup, Target, preview_of,
 };
-use serde_json::Value;
 
 use crate::options::Options;
 
@@ -54,14 +53,15 @@ impl Target for Postgres {
         &self,
         definition: &Definition,
         message: &Message<'_>,
-    ) -> Result<Vec<Value>, String> {
+    ) -> Result<Vec<Preview>, String> {
         let mapping = mapping::Mapping::of(definition)?;
         let mut rows = Vec::new();
         mapping.for_each_row(message, |cells| {
-            let names = mapping.columns.iter().map(|(name, _)| name.clone());
-            rows.push(Value::Object(
-                names.zip(cells.iter().map(cell::Cell::to_value)).collect(),
-            ));
+            let mut row = std::collections::BTreeMap::new();
+            for ((name, _), cell) in mapping.columns.iter().zip(cells) {
+                row.insert(name, cell.preview()?);
+            }
+            rows.push(preview_of(&row)?);
             Ok(())
         })?;
         Ok(rows)
@@ -75,7 +75,7 @@ impl Target for Postgres {
         &'a self,
         setup: &'a Setup,
         message: Message<'a>,
-    ) -> BoxFuture<'a, Result<Option<Vec<Value>>, Failure>> {
+    ) -> BoxFuture<'a, Result<Option<Vec<Preview>>, Failure>> {
         Box::pin(probe::dry_run(setup, message))
     }
 

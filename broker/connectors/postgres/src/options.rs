@@ -27,6 +27,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
         is_secret: true,
         help: "The password of the URL's user",
     },
+    raftmq_connector_api::RETRY_SETTING,
 ];
 
 /// The reaction to a row that breaks a unique key.

@@ -183,6 +183,17 @@ impl Plan {
         )
     }
 
+    /// Takes the same arrays, and returns for each of the first `count` rows whether one of the others has its key.
+    pub fn replaced_statement(&self, count: usize) -> String {
+        let value = |index: &usize| format!("c{index}::{}", self.columns[*index].declared);
+        let key = join(self.updated_key.iter().map(value));
+        format!(
+            "SELECT latest > {count} FROM (SELECT place, max(place) OVER (PARTITION BY {key}) AS latest FROM {}) \
+             AS keyed WHERE place <= {count} ORDER BY place",
+            self.given()
+        )
+    }
+
     fn given(&self) -> String {
         let indexes = || 0..self.columns.len();
         let parameters = join(indexes().map(|index| format!("${}", index + 1)));

@@ -1,7 +1,6 @@
 //! Tries all that a connector will do, in a transaction that is rolled back.
 
-use raftmq_connector_api::{Failure, Message, Position, Setup};
-use serde_json::Value;
+use raftmq_connector_api::{Failure, Message, Position, Preview, Setup};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
@@ -70,7 +69,7 @@ pub(crate) async fn probe(setup: &Setup) -> Result<Vec<String>, Failure> {
 pub(crate) async fn dry_run(
     setup: &Setup,
     message: Message<'_>,
-) -> Result<Option<Vec<Value>>, Failure> {
+) -> Result<Option<Vec<Preview>>, Failure> {
     let options = Options::of(&setup.definition).map_err(Failure::Misconfigured)?;
     let id = format!("probe {}", setup.definition.name);
     let connection = Connection::open(&options.address, setup, &id).await?;

@@ -1,7 +1,7 @@
 //! Writes each batch and its position in one transaction.
 
 use futures::future::BoxFuture;
-use raftmq_connector_api::{Batch, Failure, Message, Opened, Setup, Sink};
+use raftmq_connector_api::{Batch, Failure, Message, Opened, Rehearsal, Setup, Sink};
 
 use crate::catalog::Table;
 use crate::connection::Connection;
@@ -17,6 +17,8 @@ struct TableSink {
     plan: Plan,
     claim: Claim,
     skipped: u64,
+    /// The sequence number of a dead letter, and for each of its rows whether a later message has replaced it.
+    replaced: Option<(u64, Vec<bool>)>,
 }
 
 pub(crate) async fn open(setup: &Setup) -> Result<Opened, Failure> {
@@ -49,6 +51,7 @@ pub(crate) async fn open(setup: &Setup) -> Result<Opened, Failure> {
             plan,
             claim,
             skipped: 0,
+            replaced: None,
         }),
     })
 }
@@ -70,7 +73,7 @@ impl Sink for TableSink {
         })
     }
 
-    fn knock(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+    fn check_position(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(self.claim.verify(&self.connection.client))
     }
 
@@ -78,11 +81,25 @@ impl Sink for TableSink {
         true
     }
 
-    fn rehearse<'a>(&'a mut self, message: Message<'a>) -> BoxFuture<'a, Result<(), Failure>> {
+    fn rehearse<'a>(
+        &'a mut self,
+        message: Message<'a>,
+        question: Rehearsal,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(async move {
-            let way = match message.sequence < self.claim.reached {
-                true => self.options.on_conflict.for_repeats(),
-                false => self.options.on_conflict,
+            if question == Rehearsal::Retry {
+                // An operator may have changed the table for the letter.
+                self.renew_plan().await?;
+            }
+            let way = match (question, self.options.on_conflict) {
+                (Rehearsal::Retry, way) => way,
+                // After a rewind there may be no new message.
+                (Rehearsal::Probe, way) if message.sequence < self.claim.reached => {
+                    way.for_repeats()
+                }
+                // A skipped row fires no trigger and meets no foreign key.
+                (Rehearsal::Probe, OnConflict::Skip) => OnConflict::DeadLetter,
+                (Rehearsal::Probe, way) => way,
             };
             self.connection.begin().await?;
             let rehearsed =
@@ -95,9 +112,35 @@ impl Sink for TableSink {
             }
             self.connection.roll_back().await?;
             let reason = "the message has no row".to_owned();
-            rehearsed?
+            (rehearsed? || question == Rehearsal::Retry)
                 .then_some(())
                 .ok_or(Failure::Unfit { index: 0, reason })
+        })
+    }
+
+    fn replaces_values(&self) -> bool {
+        self.options.on_conflict == OnConflict::Update
+    }
+
+    fn omit_replaced<'a>(
+        &'a mut self,
+        letter: Message<'a>,
+        later: &'a [Message<'a>],
+    ) -> BoxFuture<'a, Result<bool, Failure>> {
+        Box::pin(async move {
+            let mut rows =
+                transfer::replaced_rows(&self.connection.client, &self.plan, &letter, later)
+                    .await?;
+            let known = self
+                .replaced
+                .take()
+                .filter(|(sequence, _)| *sequence == letter.sequence);
+            for (row, was_replaced) in rows.iter_mut().zip(known.unwrap_or_default().1) {
+                *row |= was_replaced;
+            }
+            let is_none_left = !rows.contains(&false);
+            self.replaced = Some((letter.sequence, rows));
+            Ok(is_none_left)
         })
     }
 
@@ -122,7 +165,12 @@ impl TableSink {
         let (may_exist, new) = batch.messages.split_at(self.skipping_conflicts(&batch));
         let way = self.options.on_conflict;
         self.skipped = 0;
-        if !may_exist.is_empty() {
+        if let Some((sequence, replaced)) = &self.replaced
+            && let [letter] = may_exist
+            && letter.sequence == *sequence
+        {
+            transfer::update_others(client, &self.plan, letter, replaced).await?;
+        } else if !may_exist.is_empty() {
             self.skipped += send(client, &self.plan, may_exist, 0, way.for_repeats()).await?;
         }
         if !new.is_empty() {

@@ -1,11 +1,10 @@
 //! Sends the rows of messages in the open transaction: by `COPY` where it works, else as arrays of parameters.
 
-use std::{mem::take, ops::Range};
+use std::{collections::BTreeMap, mem::take, ops::Range};
 
 use bytes::Bytes;
 use futures::SinkExt;
-use raftmq_connector_api::{Failure, Message};
-use serde_json::Value;
+use raftmq_connector_api::{Failure, Message, Preview, preview_of};
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Error};
 
@@ -139,15 +138,53 @@ async fn insert(
     Ok(skipped)
 }
 
+/// For each row of a dead letter, whether one of the later messages has a row with the same key. The server compares the
+/// keys, because different texts can be the same value.
+pub(crate) async fn replaced_rows(
+    client: &Client,
+    plan: &Plan,
+    letter: &Message<'_>,
+    later: &[Message<'_>],
+) -> Result<Vec<bool>, Failure> {
+    let mut rows = Rows::of(plan, letter)?;
+    let count = rows.len();
+    for message in later {
+        // The message was written under another mapping, or it is a discarded dead letter. Its keys are unknown.
+        rows.add(message)
+            .map_err(|reason| Failure::Unfit { index: 0, reason })?;
+    }
+    let statement = plan.replaced_statement(count);
+    let found = client
+        .query_typed(&statement, &parameters(&rows.part(0..rows.len())))
+        .await;
+    let flags = found.and_then(|found| found.iter().map(|row| row.try_get(0)).collect());
+    flags.map_err(|error| of_rows(&error))
+}
+
+/// Writes those rows of a dead letter that are not `replaced`.
+pub(crate) async fn update_others(
+    client: &Client,
+    plan: &Plan,
+    letter: &Message<'_>,
+    replaced: &[bool],
+) -> Result<(), Failure> {
+    let mut rows = Rows::of(plan, letter)?;
+    for array in &mut rows.arrays {
+        let mut flags = replaced.iter();
+        array.retain(|_| flags.next() == Some(&false));
+    }
+    rows.insert(client, OnConflict::Update)
+        .await
+        .map_err(|error| of_rows(&error))
+}
+
 /// The rows of a message that the table has taken, with the values of its columns.
 pub(crate) async fn shown(
     client: &Client,
     plan: &Plan,
     message: &Message<'_>,
-) -> Result<Vec<Value>, Failure> {
-    let mut rows = Rows::new(plan);
-    rows.add(message)
-        .map_err(|reason| Failure::Unfit { index: 0, reason })?;
+) -> Result<Vec<Preview>, Failure> {
+    let rows = Rows::of(plan, message)?;
     let (statement, arrays) = (plan.showing_statement(), rows.part(0..rows.len()));
     let found = client.query_typed(&statement, &parameters(&arrays)).await;
     let texts = found.and_then(|found| {
@@ -156,12 +193,17 @@ pub(crate) async fn shown(
             .map(|it| it.try_get(0))
             .collect::<Result<Vec<String>, _>>()
     });
-    let value = |text: String| serde_json::from_str(&text).unwrap_or(Value::String(text));
-    Ok(texts
-        .map_err(|error| of_rows(&error))?
-        .into_iter()
-        .map(value)
-        .collect())
+    // The map sorts the columns by name.
+    let row = |text: &String| match serde_json::from_str::<BTreeMap<String, Preview>>(text) {
+        Ok(columns) => preview_of(&columns),
+        Err(_) => preview_of(text),
+    };
+    let texts = texts.map_err(|error| of_rows(&error))?;
+    texts
+        .iter()
+        .map(row)
+        .collect::<Result<_, _>>()
+        .map_err(Failure::Unavailable)
 }
 
 /// Rows as one array of texts for each column.
@@ -179,6 +221,13 @@ impl<'p> Rows<'p> {
             arrays,
             bytes: 0,
         }
+    }
+
+    fn of(plan: &'p Plan, message: &Message<'_>) -> Result<Self, Failure> {
+        let mut rows = Self::new(plan);
+        rows.add(message)
+            .map_err(|reason| Failure::Unfit { index: 0, reason })?;
+        Ok(rows)
     }
 
     fn len(&self) -> usize {

@@ -1,7 +1,7 @@
 //! Guards each call of a target: with a time limit, against panics, and against secrets in its errors.
 
 use futures::FutureExt;
-use raftmq_connector_api::{Definition, Failure, Message, Setup, Target};
+use raftmq_connector_api::{Definition, Failure, Message, Preview, Setup, Target};
 use raftmq_mqtt::text::{Keep, shortened};
 use std::{panic::AssertUnwindSafe, time::Duration};
 
@@ -39,7 +39,7 @@ pub async fn dry_run(
     target: &dyn Target,
     setup: &Setup,
     message: Message<'_>,
-) -> Result<Option<Vec<serde_json::Value>>, Failure> {
+) -> Result<Option<Vec<Preview>>, Failure> {
     let running = async { target.dry_run(setup, message).await };
     guarded(setup, setup.timeout, "the dry run", running).await
 }

@@ -31,8 +31,21 @@ pub struct DeadLetter<'a> {
     pub is_resent: bool,
     /// The number of rewinds before the letter.
     pub generation: u64,
+    /// See [`Message::salt`].
+    pub salt: u64,
+    /// `None`: only an operator sends it again.
+    pub refusal: Option<Refusal>,
     /// The message. The topic of an inbound one need not be valid.
     pub publication: Publication<'a>,
+}
+
+/// The target's first refusal of a message, from which its automatic retries count. Streams and backups hold it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal {
+    /// The first number of the letter. It gets another one when it moves to the end.
+    pub number: u64,
+    /// The cluster's steady time, in milliseconds.
+    pub at_ms: u64,
 }
 
 /// Streams and backups hold it, so a field is never renamed or removed.
@@ -46,6 +59,8 @@ struct Label<'a> {
     source_id: Cow<'a, str>,
     is_resent: bool,
     generation: u64,
+    salt: u64,
+    refusal: Option<Refusal>,
 }
 
 fn cut(text: &str, bytes_max: usize) -> &str {
@@ -71,6 +86,8 @@ impl<'a> DeadLetter<'a> {
             source_id: label.source_id,
             is_resent: label.is_resent,
             generation: label.generation,
+            salt: label.salt,
+            refusal: label.refusal,
             publication,
         })
     }
@@ -79,6 +96,7 @@ impl<'a> DeadLetter<'a> {
     pub fn message<'m>(&'m self, origin: &'m str) -> Message<'m> {
         Message {
             origin,
+            salt: self.salt,
             sequence: self.sequence,
             at_ms: self.at_ms,
             user: &self.user,
@@ -96,6 +114,8 @@ impl<'a> DeadLetter<'a> {
             source_id: cut(&self.source_id, TEXT_BYTES_MAX).into(),
             is_resent: self.is_resent,
             generation: self.generation,
+            salt: self.salt,
+            refusal: self.refusal,
         };
         let publication = Publication {
             topic: cut(self.publication.topic, u16::MAX.into()),
@@ -129,6 +149,11 @@ mod tests {
             source_id: "s".into(),
             is_resent: true,
             generation: 2,
+            salt: u64::MAX,
+            refusal: Some(Refusal {
+                number: 3,
+                at_ms: 4,
+            }),
             publication: Publication {
                 topic: &long,
                 payload: b"\xff\0",
@@ -147,6 +172,7 @@ mod tests {
         let stored = StoredEntry {
             sequence: 1,
             at_ms: entry.at_ms,
+            written_ms: entry.at_ms,
             user: entry.user.into(),
             frame: entry.frame.to_vec().into(),
         };

@@ -28,7 +28,7 @@ mod supervisor;
 mod turns;
 
 pub use calls::{dry_run, probe, timeout_of};
-pub use dead_letter::DeadLetter;
+pub use dead_letter::{DeadLetter, Refusal};
 pub use ledger::{Ledger, LedgerError};
 pub use operations::{ConnectorError, Connectors, Known, checked};
 pub use status::{Counts, LastError, State, Status};

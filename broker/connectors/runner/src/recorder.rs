@@ -103,7 +103,10 @@ impl Recorder {
         entries: &[StoredEntry],
         has_successor: impl Fn(u64) -> bool,
     ) -> Result<(usize, usize), Setback> {
-        let fate = |entry: &StoredEntry| connector.fate_of(entry.sequence);
+        let fate = |entry: &StoredEntry| match connector.fate_of(entry.sequence) {
+            Fate::Resent if entry.sequence >= connector.resend_before => Fate::Kept,
+            fate => fate,
+        };
         let is_resent = |entry: &&StoredEntry| fate(entry) == Fate::Resent;
         let passed = &entries[..entries.iter().take_while(|it| !is_resent(it)).count()];
         let Some(last) = passed.last() else {

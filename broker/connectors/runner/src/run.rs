@@ -23,7 +23,7 @@ const MESSAGE_BYTES_MIN: usize = 128;
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// The longest pause that a target can ask for. A wrong header must not stop a connector for a day.
-const ASKED_PAUSE_MAX: Duration = Duration::from_secs(300);
+pub(crate) const ASKED_PAUSE_MAX: Duration = Duration::from_secs(300);
 /// How long a run that must stop waits for the answer to its last batch. Without the answer, the batch is sent again.
 pub(crate) const STOP_GRACE: Duration = Duration::from_secs(1);
 /// How often a run looks for the lease, or for room in the log, while it has none.
@@ -46,10 +46,13 @@ impl From<Failure> for Setback {
     fn from(failure: Failure) -> Setback {
         let state = match failure {
             Failure::Busy { wait, reason } => return Setback::Throttled(wait, reason),
-            Failure::Unavailable(_) | Failure::Superseded => State::Retrying,
-            Failure::Misconfigured(_) | Failure::BadMessage { .. } | Failure::Unfit { .. } => {
-                State::Misconfigured
+            Failure::Unavailable(_) | Failure::Unreachable(_) | Failure::Superseded => {
+                State::Retrying
             }
+            Failure::Misconfigured(_)
+            | Failure::Denied(_)
+            | Failure::BadMessage { .. }
+            | Failure::Unfit { .. } => State::Misconfigured,
         };
         Setback::Failed(state, failure.to_string())
     }

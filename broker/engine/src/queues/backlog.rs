@@ -3,6 +3,7 @@
 //! A round visits all sessions, a bounded number in each second. So the message path keeps no index for these figures,
 //! and a million sessions make them older, not more expensive.
 
+use raftmq_net::connect_request::is_reserved;
 use raftmq_proto::v1::{Backlog, QueueMark};
 use raftmq_store::{
     queues::{Growth, Queue, Queues},
@@ -50,6 +51,7 @@ impl BacklogScan {
     }
 
     /// After a complete round: the clients that are connected, or were a moment ago, and for which messages wait.
+    /// The session of a bridge never expires, so it always counts.
     pub fn take_waiting(&mut self) -> Vec<Arc<str>> {
         std::mem::take(&mut self.waiting)
     }
@@ -65,8 +67,9 @@ impl BacklogScan {
         };
         let age_ms = now_ms.saturating_sub(queues.message(first).at_ms);
         found.messages += counts.deliveries();
-        let is_present =
-            session.connected || now_ms.saturating_sub(session.disconnected_at_ms) < AWAY_MS;
+        let is_present = session.connected
+            || is_reserved(&session.client_id)
+            || now_ms.saturating_sub(session.disconnected_at_ms) < AWAY_MS;
         if is_present && age_ms >= WATCHED_AGE_MS && self.waiting.len() < WATCHED_MAX {
             self.waiting.push(session.client_id.clone());
         }

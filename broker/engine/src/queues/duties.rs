@@ -47,6 +47,8 @@ struct Work {
     freeing: Freeing,
     holders: Holders,
     readers: ReaderReview,
+    /// Whether this leader has proposed its own salt. Its data directory may be a copy.
+    has_salted: bool,
 }
 
 impl Work {
@@ -65,6 +67,7 @@ impl Work {
             engine.store.queues().stream_shortfall_bytes(),
         );
         crate::streams::budget_readers(queues, table, records);
+        self.has_salted = self.has_salted || crate::streams::renew_salt(table, records);
         stream_limits::enforce(queues, table, steady_ms(), records);
         self.freeing.step(queues, missing_bytes, now, records);
         self.holders.check(queues, table, now, records);

@@ -28,10 +28,10 @@ pub use operations::Streams;
 pub use raftmq_store::StreamError;
 pub(crate) use readers::Readers;
 
-use raftmq_proto::versions::WITH_TENANT_LIMITS;
+use raftmq_proto::versions::{WITH_SALTS, WITH_TENANT_LIMITS};
 use raftmq_store::{
     queues::{Queues, Record, Records},
-    streams::{Limits, StreamRecord, When, encode_connectors, encode_limits},
+    streams::{Limits, Salts, StreamId, StreamRecord, When, encode_connectors, encode_limits},
     table::Table,
 };
 
@@ -47,6 +47,17 @@ pub struct Streaming {
     pub joined_groups: JoinedGroups,
 }
 
+impl crate::engine::Engine {
+    /// The salts for the ids of a stream's messages. Call it after reading them. Locks the queues.
+    pub fn salts(&self, stream: StreamId) -> Salts {
+        let queues = self.store.queues().read();
+        queues
+            .stream(stream)
+            .map(|state| state.salts().clone())
+            .unwrap_or_default()
+    }
+}
+
 /// The only topic filter of a stream whose import is not complete.
 pub const INCOMPLETE: &str = "$SYS/import-in-progress";
 
@@ -56,6 +67,9 @@ pub const INCOMPLETE: &str = "$SYS/import-in-progress";
 /// definition, whether or not its client is connected. An imported stream gets the positions of its backup instead.
 pub fn push_definitions(queues: &Queues, table: &Table, records: &mut Records) {
     budget_readers(queues, table, records);
+    if !queues.are_streams_salted() {
+        renew_salt(table, records);
+    }
     let limits = table.streams().map(|(id, it)| (id, Limits::from(it)));
     records.push(&Record::Stream(StreamRecord::Defined {
         version: table.streams_version(),
@@ -88,4 +102,15 @@ pub(crate) fn budget_readers(queues: &Queues, table: &Table, records: &mut Recor
     if !queues.are_readers_budgeted() && table.protocol_in_use() >= WITH_TENANT_LIMITS {
         records.push(&Record::Stream(StreamRecord::Budgeted));
     }
+}
+
+/// Gives the further messages of all streams a new salt for their ids. Returns `false` while a node does not know salts.
+pub(crate) fn renew_salt(table: &Table, records: &mut Records) -> bool {
+    let is_known = table.protocol_in_use() >= WITH_SALTS;
+    if is_known {
+        records.push(&Record::Stream(StreamRecord::Salted {
+            salt: rand::random(),
+        }));
+    }
+    is_known
 }

@@ -5,7 +5,7 @@ use crate::engine::Engine;
 use raftmq_proto::versions::WITH_DELIVERY_LIMITS;
 use raftmq_proto::{
     v1,
-    versions::{WITH_CALENDAR, WITH_STREAMS},
+    versions::{WITH_CALENDAR, WITH_SALTS, WITH_STREAMS},
 };
 use raftmq_store::streams::LetterOrder;
 use raftmq_store::{
@@ -220,7 +220,7 @@ impl Streams {
         .await
     }
 
-    /// Sends all dead letters of a group again, or discards them.
+    /// Sends all dead letters of a group or a bridge again, or discards them.
     ///
     /// # Errors
     /// As for [`Streams::limit`].
@@ -231,12 +231,28 @@ impl Streams {
         order: LetterOrder,
     ) -> Result<(), StreamError> {
         let stream = self.with_limits(name, reader).await?;
-        self.record(StreamRecord::LettersOrdered {
+        let record = StreamRecord::LettersOrdered {
             stream,
             reader,
             order,
-        })
-        .await
+        };
+        match reader {
+            ReaderKey::Group { .. } => self.record(record).await,
+            ReaderKey::Session { .. } => self.record_for_bridge(record).await,
+        }
+    }
+
+    /// Proposes a record about the dead letters of a bridge.
+    ///
+    /// # Errors
+    /// [`StreamError::NotUpgraded`] while a member is older, and others.
+    pub async fn record_for_bridge(&self, record: StreamRecord<'_>) -> Result<(), StreamError> {
+        if !self.0.store.queues().read().are_streams_salted() {
+            let upgraded = self.0.store.use_protocol(WITH_SALTS).await;
+            upgraded.map_err(StreamError::NotUpgraded)?;
+            self.record_definitions().await?;
+        }
+        self.record(record).await
     }
 
     /// The stream, if it has this group and all members know limits on deliveries.

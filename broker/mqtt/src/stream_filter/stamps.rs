@@ -2,9 +2,27 @@
 
 use super::{
     BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY, GAP_PROPERTY, SEQUENCE_PROPERTY, TIME_PROPERTY,
-    write_rfc3339,
+    UPSTREAM_PROPERTIES, message_id, write_rfc3339,
 };
-use crate::user_properties::{append_pair, append_without};
+use crate::publication::Publication;
+use crate::user_properties::{append_pair, append_without, value_of};
+
+/// The facts about a stored message that a bridge gets with it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BridgeStamp<'a> {
+    /// Names the cluster and the stream.
+    pub origin: &'a str,
+    /// The number in the stream.
+    pub sequence: u64,
+    /// See [`message_id`].
+    pub salt: u64,
+    /// The time of the capture, in Unix milliseconds.
+    pub at_ms: u64,
+    /// The user name of the publisher; empty: none.
+    pub user: &'a str,
+    /// The messages that the stream has dropped just before this one.
+    pub gap: u64,
+}
 
 /// Builds the properties of deliveries, and reuses its buffers.
 #[derive(Debug, Default)]
@@ -28,13 +46,38 @@ impl Stamps {
     }
 
     /// Like [`Stamps::add_to`], with the properties that a bridge sends to another broker.
-    pub fn add_for_bridge(&mut self, properties: &[u8], id: &str, at_ms: u64, gap: u64) -> &[u8] {
+    pub fn add_for_bridge(&mut self, message: &Publication<'_>, stamp: BridgeStamp<'_>) -> &[u8] {
         let out = &mut self.properties;
         out.clear();
-        let own = [BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY, GAP_PROPERTY];
-        append_without(out, properties, own);
+        let [user_name, id_name, time_name] = UPSTREAM_PROPERTIES;
+        let own = [
+            BRIDGED_ID_PROPERTY,
+            BRIDGED_TIME_PROPERTY,
+            GAP_PROPERTY,
+            user_name,
+            id_name,
+            time_name,
+        ];
+        append_without(out, message.properties, own);
+        // A salt shows that all nodes are upgraded. An older bridge would send these properties on.
+        if stamp.salt != 0
+            && !stamp.user.is_empty()
+            && let Some(id) = value_of(message.properties, BRIDGED_ID_PROPERTY)
+            && let Some(time) = value_of(message.properties, BRIDGED_TIME_PROPERTY)
+        {
+            append_pair(out, user_name, stamp.user.as_bytes());
+            append_pair(out, id_name, id);
+            append_pair(out, time_name, time);
+        }
+        let id = message_id(
+            stamp.origin,
+            stamp.sequence,
+            stamp.salt,
+            message.topic,
+            message.payload,
+        );
         append_pair(out, BRIDGED_ID_PROPERTY, id.as_bytes());
-        self.finish(BRIDGED_TIME_PROPERTY, at_ms, gap)
+        self.finish(BRIDGED_TIME_PROPERTY, stamp.at_ms, stamp.gap)
     }
 
     fn finish(&mut self, time_name: &str, at_ms: u64, gap: u64) -> &[u8] {

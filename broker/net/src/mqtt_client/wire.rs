@@ -11,6 +11,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, Wr
 
 /// Buffer space reserved for each read.
 const READ_BYTES: usize = 16 << 10;
+/// A packet of this size takes seconds on a slow line.
+const LARGE_BYTES: usize = 4 << 10;
 /// Timeout for sending DISCONNECT and closing.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -46,6 +48,8 @@ pub struct Incoming {
     bytes: BytesMut,
     packet_bytes_max: u32,
     received_at: Instant,
+    /// Whether a read has continued a packet.
+    has_moved: bool,
     skips_unreadable: bool,
     /// A PUBLISH that was skipped. No further packet is read until the caller has taken it.
     unreadable: Option<Unreadable>,
@@ -88,6 +92,8 @@ pub struct Outgoing {
     stream: WriteHalf<Box<dyn Stream>>,
     bytes: BytesMut,
     is_flushed: bool,
+    /// Whether the socket has taken a part of the waiting bytes.
+    has_moved: bool,
 }
 
 impl Wire {
@@ -101,6 +107,7 @@ impl Wire {
                 bytes: BytesMut::new(),
                 packet_bytes_max,
                 received_at: now,
+                has_moved: false,
                 skips_unreadable: false,
                 unreadable: None,
                 skipped_bytes: 0,
@@ -109,6 +116,7 @@ impl Wire {
                 stream: writing,
                 bytes: BytesMut::new(),
                 is_flushed: true,
+                has_moved: false,
             },
             version,
             keep_alive: Duration::ZERO,
@@ -129,6 +137,12 @@ impl Wire {
     /// For how long the peer has been silent.
     pub fn silence(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.incoming.received_at)
+    }
+
+    /// Whether a transfer that is larger than the socket's buffer has advanced since the last call, in either direction. An
+    /// answer can wait behind it.
+    pub fn take_progress(&mut self) -> bool {
+        std::mem::take(&mut self.incoming.has_moved) | std::mem::take(&mut self.outgoing.has_moved)
     }
 
     /// Makes [`packets`](Self::packets) stop at an unreadable PUBLISH instead of failing.
@@ -240,11 +254,13 @@ impl Incoming {
     /// # Errors
     /// The connection is lost.
     pub async fn receive(&mut self) -> io::Result<()> {
+        let is_amid_large_packet = self.bytes.len() >= LARGE_BYTES || self.skipped_bytes > 0;
         self.bytes.reserve(READ_BYTES);
         match self.stream.read_buf(&mut self.bytes).await? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             _ => {
                 self.received_at = Instant::now();
+                self.has_moved |= is_amid_large_packet;
                 Ok(())
             }
         }
@@ -283,6 +299,7 @@ impl Outgoing {
             return Err(io::ErrorKind::WriteZero.into());
         }
         self.bytes.advance(sent);
+        self.has_moved |= !self.bytes.is_empty();
         self.is_flushed = false;
         Ok(())
     }

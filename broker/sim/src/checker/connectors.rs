@@ -1,4 +1,5 @@
-//! G12: each acknowledged message is one row or one dead letter, and the rows are in order.
+//! G12: each acknowledged message is one row or one dead letter, only bad messages stay dead letters, and the
+//! rows are in order.
 
 #[cfg(test)]
 mod tests;
@@ -39,12 +40,11 @@ pub(super) fn check(checker: &mut Checker<'_>) {
     streams::check_export(checker, connector, items.collect());
 }
 
-/// Exception: a refused message can be sent again, at any later time.
+/// Exception: a message that was refused, or has failed alone, can be sent again, at any later time.
 fn order(connector: &ConnectorHistory, faults: &mut Vec<String>) {
-    let rows = connector
-        .rows
-        .iter()
-        .filter(|row| !connector.refused.contains(&row.sequence));
+    let rows = connector.rows.iter().filter(|row| {
+        !connector.refused.contains(&row.sequence) && !connector.retried.contains(&row.sequence)
+    });
     let place = |row: &Row| (row.generation, row.sequence);
     for (earlier, row) in rows.clone().zip(rows.skip(1)) {
         if place(row) <= place(earlier) {
@@ -68,6 +68,8 @@ fn gaps(connector: &ConnectorHistory, seen: &BTreeSet<u64>, faults: &mut Vec<Str
         .letters
         .iter()
         .filter(|it| !refused.contains(&it.sequence))
+        // Exception: a rewind ends the retries of a dead letter.
+        .filter(|letter| progress.generation == 0 || !connector.retried.contains(&letter.sequence))
     {
         faults.push(format!("the target has never refused {letter:?}"));
     }

@@ -8,7 +8,8 @@ use crate::{
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use raftmq_connector_api::{
-    Batch, Definition, Direction, Failure, Message, Opened, Position, Setting, Setup, Sink, Target,
+    Batch, Definition, Direction, Failure, Message, Opened, Position, Preview, Rehearsal, Setting,
+    Setup, Sink, Target,
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
@@ -24,7 +25,7 @@ const LATE_MS_MAX: u64 = 5000;
 
 /// The most messages in a batch for a database that misleads.
 const BATCH_MESSAGES_MAX: usize = 11;
-/// The least time between two periods in which it refuses all messages. A hearing ends within it.
+/// The least time between two periods in which it refuses all messages.
 const WHOLE_MS: u64 = 15_000;
 
 type Answer = Result<Option<Position>, Failure>;
@@ -44,8 +45,12 @@ pub struct Server {
     broken_ms: std::ops::Range<u64>,
     /// In the order of their commits.
     pub rows: Vec<Row>,
-    /// The sequence numbers of the messages that it has ever refused.
+    /// The sequence numbers of the messages that it has refused for their content.
     pub refused: BTreeSet<u64>,
+    /// Those that have come alone and got no confirmation, for any reason, with the number of such attempts.
+    pub unconfirmed: BTreeMap<u64, u32>,
+    /// It takes the bad messages from this sequence number on.
+    pub mended_from: u64,
     epoch: u64,
     position: Option<Position>,
     /// The number of rows and the position after each commit.
@@ -72,6 +77,10 @@ struct Transaction {
     rows: Result<Vec<Row>, Failure>,
 }
 
+pub fn is_bad(item: Item) -> bool {
+    matches!(item, Item::Message(_, number) if number % BAD_EVERY == 5)
+}
+
 fn unavailable(why: &str) -> Failure {
     Failure::Unavailable(why.to_owned())
 }
@@ -86,6 +95,8 @@ impl Database {
             broken_ms: 0..0,
             rows: Vec::new(),
             refused: BTreeSet::new(),
+            unconfirmed: BTreeMap::new(),
+            mended_from: u64::MAX,
             epoch: 0,
             position: None,
             commits: Vec::new(),
@@ -213,8 +224,7 @@ impl Server {
 
     /// Refuses messages that are good.
     fn mislead(&mut self, messages: usize) -> Result<(), Failure> {
-        // A plain one breaks like a gateway, which also refuses an empty batch.
-        if !self.misleads || (messages == 0 && !self.is_plain) {
+        if !self.misleads || messages == 0 {
             return Ok(());
         }
         if self.has_faults
@@ -239,15 +249,19 @@ impl Server {
 
     /// The statements run at once. Only the commit can be late.
     fn rows_of(&mut self, batch: Batch<'_>) -> Result<Vec<Row>, Failure> {
+        // A plain one recognises repeats, and takes them even while it is broken.
+        let is_known =
+            |message: &Message<'_>| self.rows.iter().any(|row| row.sequence == message.sequence);
+        if self.is_plain && batch.messages.iter().all(is_known) {
+            return Ok(Vec::new());
+        }
         self.mislead(batch.messages.len())?;
         let mut rows = Vec::new();
         for (index, message) in batch.messages.iter().enumerate() {
             let publication = message.publication;
             let item = Item::of(publication.topic.as_bytes(), publication.payload)
                 .expect("a message of the fleet");
-            if self.refuses_some
-                && matches!(item, Item::Message(_, number) if number % BAD_EVERY == 5)
-            {
+            if self.refuses_some && is_bad(item) && message.sequence < self.mended_from {
                 self.refused.insert(message.sequence);
                 let (index, reason) = (
                     self.dice.random::<bool>().then_some(index),
@@ -286,7 +300,7 @@ impl Target for Database {
         Ok(())
     }
 
-    fn preview(&self, _: &Definition, _: &Message<'_>) -> Result<Vec<serde_json::Value>, String> {
+    fn preview(&self, _: &Definition, _: &Message<'_>) -> Result<Vec<Preview>, String> {
         Ok(Vec::new())
     }
 
@@ -331,7 +345,26 @@ impl Connection {
             position,
             rows: self.database.0.lock().rows_of(batch),
         };
+        // The runner drops this call at its time limit.
+        if let [number] = numbers[..] {
+            *self
+                .database
+                .0
+                .lock()
+                .unconfirmed
+                .entry(number)
+                .or_default() += 1;
+        }
         self.position = self.database.ask(self.epoch, Some(transaction)).await?;
+        if let [number] = numbers[..] {
+            *self
+                .database
+                .0
+                .lock()
+                .unconfirmed
+                .entry(number)
+                .or_default() -= 1;
+        }
         Ok(())
     }
 }
@@ -341,7 +374,7 @@ impl Sink for Connection {
         Box::pin(self.transact(batch.messages, Some(batch.position)))
     }
 
-    fn knock(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+    fn check_position(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(self.transact(&[], None))
     }
 
@@ -349,7 +382,11 @@ impl Sink for Connection {
         !self.database.0.lock().is_plain
     }
 
-    fn rehearse<'a>(&'a mut self, message: Message<'a>) -> BoxFuture<'a, Result<(), Failure>> {
+    fn rehearse<'a>(
+        &'a mut self,
+        message: Message<'a>,
+        _: Rehearsal,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(async move { self.transact(&[message], None).await })
     }
 }

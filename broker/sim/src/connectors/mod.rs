@@ -6,14 +6,14 @@ pub use database::Database;
 
 use crate::{
     cluster::Cluster,
-    history::{ConnectorHistory, Item, Letter},
+    history::{ConnectorHistory, Item, Letter, Row},
     machine::now_ms,
     run::{RECOVERY_MS, Run, Stuck},
 };
 use raftmq_connector_api::Definition;
 use raftmq_connector_runner::{ConnectorError, Connectors, DeadLetter, Known};
 use raftmq_engine::Engine;
-use raftmq_mqtt::stream_filter::Start;
+use raftmq_mqtt::{publication::Publication, stream_filter::Start};
 use raftmq_proto::v1;
 use raftmq_store::{ReadLimits, streams::MAX_BYTES_MIN};
 use rand::RngExt;
@@ -193,11 +193,13 @@ pub fn await_rest(run: &mut Run) -> Result<(), Stuck> {
     }
     let database = run.cluster.database.clone();
     run.until("the late requests", RECOVERY_MS, |_| database.is_idle())?;
-    let reading = |engine| {
-        let connectors = handle(engine, &database);
+    let reading = |engine: Arc<Engine>| {
+        let connectors = handle(engine.clone(), &database);
+        let database = database.clone();
         async move {
             loop {
-                match at_rest(&connectors).await {
+                mend_last_messages(&engine, &connectors, &database).await;
+                match settled(&connectors, &database).await {
                     Some(found) => return found,
                     None => tokio::time::sleep(Duration::from_millis(RETRY_MS)).await,
                 }
@@ -209,16 +211,70 @@ pub fn await_rest(run: &mut Run) -> Result<(), Stuck> {
         .process(1)
         .map(|it| it.begin(reading))
         .unwrap_or_default();
-    run.until("the last batch of the connector", RECOVERY_MS / 3, |_| {
+    run.until("the last batch of the connector", 2 * RECOVERY_MS, |_| {
         result.get().is_some()
     })?;
-    let (known, letters) = result.get().cloned().ok_or(Stuck)?;
+    let Some((known, letters, rows)) = result.get().cloned() else {
+        return Err(Stuck);
+    };
     let history = run.cluster.history.connector.as_mut().ok_or(Stuck)?;
     let server = database.0.lock();
-    (history.rows, history.refused, history.letters) =
-        (server.rows.clone(), server.refused.clone(), letters);
+    (history.rows, history.refused, history.letters) = (rows, server.refused.clone(), letters);
+    // A database gets its probes in transactions that are rolled back, so only a dead letter can come late.
+    let failures_min = if server.is_plain { 1 } else { 2 };
+    let retried = server
+        .unconfirmed
+        .iter()
+        .filter(|(_, count)| **count >= failures_min);
+    history.retried = retried.map(|(sequence, _)| *sequence).collect();
     (history.progress, history.start) = (known.progress, known.connector.start);
     Ok(())
+}
+
+/// The position holds at bad messages that no new good one follows. The operator lets the database take those.
+async fn mend_last_messages(
+    engine: &Engine,
+    connectors: &Connectors,
+    database: &Database,
+) -> Option<()> {
+    let known = connectors.named(NAME)?;
+    let next = known.progress.next;
+    let read = engine
+        .store
+        .queues()
+        .streams()
+        .read(known.connector.stream?, next, READ)
+        .await
+        .ok()?;
+    let mut server = database.0.lock();
+    for entry in &read.entries {
+        let message = Publication::parse(&entry.frame).ok()?.0;
+        let item = Item::of(message.topic.as_bytes(), message.payload)?;
+        let is_filtered =
+            known.connector.definition.stream.is_some() && matches!(item, Item::Will(..));
+        let is_kept =
+            server.is_plain && server.rows.iter().any(|row| row.sequence == entry.sequence);
+        (database::is_bad(item) || is_filtered || is_kept).then_some(())?;
+    }
+    read.at_end
+        .then(|| server.mended_from = server.mended_from.min(next))
+}
+
+/// The connector, its letters and the rows, once the retries have brought all good messages, and none is under way.
+async fn settled(
+    connectors: &Connectors,
+    database: &Database,
+) -> Option<(Known, Vec<Letter>, Vec<Row>)> {
+    let before = at_rest(connectors).await?.0;
+    let rows = database.0.lock().rows.clone();
+    tokio::time::sleep(Duration::from_millis(5 * RETRY_MS)).await;
+    let after = at_rest(connectors).await?;
+    let server = database.0.lock();
+    let is_final = |letter: &Letter| {
+        server.refused.contains(&letter.sequence) || before.progress.generation > 0
+    };
+    let is_still = server.rows.len() == rows.len() && before == after.0;
+    (is_still && after.1.iter().all(is_final)).then_some((before, after.1, rows))
 }
 
 /// The connector, and the dead letters that wait.

@@ -1,5 +1,6 @@
 //! The [`Host`] of a real node: the only way from a plugin's tasks to the engine.
 
+use super::backlog::BridgeBacklog;
 use crate::node::{local::LocalNode, unread};
 use futures::future::BoxFuture;
 use raftmq_engine::{Engine, PublishOutcome, admin};
@@ -8,8 +9,8 @@ use raftmq_mqtt::{
     topic,
 };
 use raftmq_plugin_api::{
-    Agreement, Counters, Fingerprint, Host, KnownClient, KnownRetained, KnownStream, LocalClient,
-    Message, NodeState, NodeStatus, PublishError, Receipt, StorageCounts,
+    Agreement, Backlog, Counters, Fingerprint, Host, KnownClient, KnownRetained, KnownStream,
+    LocalClient, Message, NodeState, NodeStatus, PublishError, Receipt, StorageCounts,
 };
 use raftmq_telemetry::{clock::steady_ms, counters::LossReason};
 use std::{
@@ -123,6 +124,14 @@ impl Host for NodeHost {
 
     fn stream(&self, name: &str, client_id: &str) -> Option<KnownStream> {
         Some(unread::of(&*self.engine()?, name, client_id)?.known)
+    }
+
+    fn backlog(&self, client_id: &str, stream: Option<&str>) -> Option<Arc<dyn Backlog>> {
+        Some(Arc::new(BridgeBacklog {
+            engine: Arc::downgrade(&self.engine()?),
+            client_id: client_id.to_owned(),
+            stream: stream.unwrap_or_default().to_owned(),
+        }))
     }
 
     fn retained(&self, topic: &str) -> Option<KnownRetained> {

@@ -1,6 +1,7 @@
 //! Connects the plugins to this node: the list of all plugins, their [`Host`](raftmq_plugin_api::Host), and the
 //! one plugin that configures the node itself.
 
+mod backlog;
 #[cfg(test)]
 mod examples;
 mod host;

@@ -28,6 +28,8 @@ pub(super) async fn all(node: &LocalNode, interval: Duration) -> Vec<Reading> {
     for piece in node.sampler.waiting_sessions().chunks(PIECE_SESSIONS) {
         let of_clients = piece.iter().filter(|client_id| !is_reserved(client_id));
         readings.extend(of_clients.filter_map(|it| of_queue(engine, it, interval)));
+        let of_bridges = piece.iter().filter(|client_id| is_reserved(client_id));
+        readings.extend(of_bridges.filter_map(|client_id| of_unused_session(engine, client_id)));
         tokio::task::yield_now().await;
     }
     readings.extend(of_groups(engine));
@@ -110,6 +112,18 @@ fn of_queue(engine: &Engine, client_id: &str, interval: Duration) -> Option<Read
         }
         .to_owned(),
         ..Reading::default()
+    })
+}
+
+/// The session of a bridge that was changed, removed or disabled. A running bridge is always connected to its own node.
+fn of_unused_session(engine: &Engine, client_id: &str) -> Option<Reading> {
+    let reading = of_queue(engine, client_id, Duration::ZERO)?;
+    (!reading.is_present).then(|| Reading {
+        name: ("bridge_session", client_id.to_owned(), String::new()),
+        is_present: true,
+        cause: "no node runs a bridge with this session, which keeps collecting messages"
+            .to_owned(),
+        ..reading
     })
 }
 

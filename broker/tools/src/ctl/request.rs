@@ -236,6 +236,14 @@ impl Server {
         })
     }
 
+    /// As [`Server::show`], for an answer whose numbers must keep all their digits.
+    pub fn show_verbatim(&self, reply: &Reply, text: String) -> Result<(), Failure> {
+        print(&match self.format {
+            Format::Json => super::output::json(String::from_utf8_lossy(&reply.body).trim()) + "\n",
+            Format::Text => text,
+        })
+    }
+
     /// As [`Server::show`]. Only text needs the type, so `--json` passes on the answers of every version.
     pub fn show_as<'a, T: Deserialize<'a>>(
         &self,

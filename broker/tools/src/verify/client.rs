@@ -85,6 +85,7 @@ impl<'t> Client<'t> {
             &endpoint.address.host,
             endpoint.address.port,
             endpoint.tls.as_ref(),
+            0,
         );
         let reached = timeout(plan.answer_timeout(), Box::pin(reaching)).await;
         let stream = reached.map_err(|_| self.late("the connection attempt"))?;

@@ -220,7 +220,7 @@ async fn only_a_full_token_reaches_connectors_and_their_messages() {
     add_connector(&cluster, hook(&url)).await;
     server.reject(&["private"]);
     let publisher = cluster.connect(1, "writer").open().await;
-    for payload in ["public", "private"] {
+    for payload in ["private", "public"] {
         publisher
             .publish("a/x", 1, payload)
             .await

@@ -32,7 +32,7 @@ async fn with_rows(nodes: u64) -> Option<(Cluster, Postgres)> {
     let server = Postgres::start(cluster.address().port(PORT)).await?;
     add_connector(
         &cluster,
-        json!({"name": "readings", "url": server.url(), "topics": ["a"]}),
+        json!({"name": "readings", "url": server.url(), "topics": ["a"], "settings": {"retry_dead_letters": "false"}}),
     )
     .await;
     publish(&cluster, 1..=2).await;
@@ -48,10 +48,11 @@ async fn an_imported_connector_has_its_unsent_messages_and_letters_but_no_passwo
     server
         .execute("ALTER TABLE readings ADD CONSTRAINT no_3 CHECK (payload <> '3')")
         .await;
-    publish(&old, 3..=3).await;
+    publish(&old, 3..=4).await;
     dead_letters(&old, 1, "readings", 1).await;
+    connector_when(&old, 1, "readings", "no lag", |row| row["lag"] == 0).await;
     ctl(&old, &["connector", "pause", "readings"]).await;
-    publish(&old, 4..=5).await;
+    publish(&old, 5..=5).await;
     let folder = tempfile::tempdir().expect("a folder");
     let [file, password] =
         ["backup", "password"].map(|name| folder.path().join(name).display().to_string());
@@ -103,9 +104,9 @@ async fn an_imported_connector_has_its_unsent_messages_and_letters_but_no_passwo
     )
     .await;
     ctl(&new, &["connector", "resume", "readings"]).await;
-    server.shows(ROWS, &["4:4", "5:5", "6:60"]).await;
+    server.shows(ROWS, &["5:5", "6:60"]).await;
     ctl(&new, &["connector", "resend", "readings"]).await;
-    server.shows(ROWS, &["4:4", "5:5", "6:60", "3:3"]).await;
+    server.shows(ROWS, &["5:5", "6:60", "3:3"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

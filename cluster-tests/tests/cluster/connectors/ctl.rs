@@ -126,7 +126,7 @@ async fn dead_letters_are_read_in_pages_sent_again_and_discarded() {
     server.reject(&["foul"]);
     add_stream(&cluster, "s", "a/#").await;
     let publisher = cluster.connect(1, "writer").open().await;
-    for payload in ["foul \u{1b}[2J", "1", "foul 2", "foul 3"] {
+    for payload in ["foul \u{1b}[2J", "1", "foul 2", "foul 3", "2"] {
         publisher
             .publish("a/x", 1, payload)
             .await
@@ -134,7 +134,7 @@ async fn dead_letters_are_read_in_pages_sent_again_and_discarded() {
     }
     shown(
         &cluster,
-        &format!("add hook --stream s --start earliest --to {url}"),
+        &format!("add hook --stream s --start earliest --to {url} --set retry_dead_letters=false"),
     )
     .await;
     dead_letters(&cluster, 1, "hook", 3).await;

@@ -273,8 +273,8 @@ async fn a_topic_that_kafka_does_not_create_stops_no_other_message() {
     add_connector(&cluster, definition).await;
     let publisher = cluster.connect(1, "meter").open().await;
     for round in 0..20 {
-        publish(&publisher, "out/t", round * 10..round * 10 + 10).await;
         publish(&publisher, "out/missing", 0..1).await;
+        publish(&publisher, "out/t", round * 10..round * 10 + 10).await;
     }
     assert_complete(&numbers_in(&kafka.distinct("t", 200).await), 200);
     dead_letters(&cluster, 1, "out", 20).await;

@@ -4,6 +4,7 @@ mod connecting;
 mod failover;
 mod faults;
 mod mapping;
+mod outages;
 mod tables;
 mod timed;
 mod trying;

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::{
     CONNECTORS, add_connector, connector_when, dead_letters, http_target, numbers_taken, runner_of,
 };
+use crate::diagnostics::{printed, prints};
 use crate::streams::{add_stream, publish_numbers};
 
 /// How long a test watches a server that must get nothing.
@@ -139,10 +140,11 @@ async fn a_target_that_hangs_counts_as_down_and_gets_the_same_batch_again() {
 
 #[tokio::test]
 async fn a_bad_message_becomes_one_dead_letter_and_can_be_sent_again() {
-    let (mut cluster, server, publisher) = start(json!({})).await;
+    let (mut cluster, server, publisher) =
+        start(json!({"settings": {"retry_dead_letters": "false"}})).await;
     server.reject(&["foul-"]);
     order(&cluster, "pause", json!({})).await;
-    let is_bad = |number: &u64| [1, 150, 151, 300].contains(number);
+    let is_bad = |number: &u64| [1, 150, 151, 299].contains(number);
     let payload = |number| format!("{}{number}", if is_bad(&number) { "foul-" } else { "" });
     publish_all(&publisher, (1..=300).map(payload)).await;
     order(&cluster, "resume", json!({})).await;
@@ -159,7 +161,7 @@ async fn a_bad_message_becomes_one_dead_letter_and_can_be_sent_again() {
         .iter()
         .map(|letter| letter["sequence"].clone())
         .collect();
-    assert_eq!(numbers, [1, 150, 151, 300]);
+    assert_eq!(numbers, [1, 150, 151, 299]);
     assert!(
         letters[0]["reason"].to_string().contains("422"),
         "{}",
@@ -170,7 +172,7 @@ async fn a_bad_message_becomes_one_dead_letter_and_can_be_sent_again() {
     order(&cluster, "dead-letters/resend", json!({})).await;
     assert_eq!(
         payloads(&server, 299).await[296..],
-        ["foul-1", "foul-150", "foul-300"]
+        ["foul-1", "foul-150", "foul-299"]
     );
     let resent = server
         .taken()
@@ -191,47 +193,38 @@ async fn a_run_of_bad_messages_from_one_device_does_not_block() {
     publish_numbers(&publisher, "t/1", 1..=1).await;
     assert_eq!(payloads(&server, 1).await, ["1"]);
     shows(&cluster, "dead_letters", json!(220)).await;
-    assert!(!cluster.node(1).log_text().contains("nearly all"));
 }
 
 #[tokio::test]
-async fn a_target_that_refuses_nearly_all_clients_holds_the_connector() {
-    let (cluster, server, first) = start(json!({})).await;
-    let second = cluster.connect(1, "other").open().await;
-    server.reject(&["foul-"]);
-    publish_numbers(&first, "t/1", 1..=1).await;
-    for publisher in [&first, &second] {
-        publish_all(publisher, (1..=60).map(|number| format!("foul-{number}"))).await;
-    }
-    let row = shows(&cluster, "state", json!("held")).await;
-    assert!(
-        row["last_error"].to_string().contains("nearly all"),
-        "{row}"
-    );
-    server.reject(&[]);
-    order(&cluster, "dead-letters/resend", json!({})).await;
-    shows(&cluster, "sent", json!(121)).await;
-    shows(&cluster, "state", json!("running")).await;
+async fn the_doctor_names_the_command_that_skips_a_refused_message() {
+    let cluster = Cluster::start(1).await;
+    let server = connected(&cluster, json!({})).await;
+    server.reject(&["foul"]);
+    publish_all(
+        &cluster.connect(1, "device").open().await,
+        ["1", "foul"].map(String::from),
+    )
+    .await;
+    let command = "connector rewind out --to 3";
+    prints(&cluster, "doctor", &["position holds", command]).await;
+    printed(&cluster, command).await;
+    shows(&cluster, "lag", json!(0)).await;
+    assert_eq!(shows(&cluster, "state", json!("running")).await["sent"], 1);
 }
 
 #[tokio::test]
 async fn full_dead_letters_hold_the_connector_and_drop_nothing() {
     let (cluster, server, publisher) = start(json!({"max_bytes": 65_536})).await;
     server.reject(&["foul-"]);
-    publish_all(&publisher, ["a witness".to_owned()]).await;
     // Each letter also has its reason, so these fit the stream but not the dead letters.
     publish_all(
         &publisher,
         (1..=300).map(|number| format!("foul-{number:0100}")),
     )
     .await;
-    let row = shows(&cluster, "state", json!("held")).await;
-    assert!(
-        row["last_error"]
-            .to_string()
-            .contains("dead letters are full"),
-        "{row}"
-    );
+    publish_all(&publisher, ["a probe".to_owned()]).await;
+    let row = super::error_with(&cluster, 1, "out", "dead letters are full").await;
+    assert_eq!(row["state"], "held");
     server.reject(&[]);
     order(&cluster, "dead-letters/resend", json!({})).await;
     let mut taken = payloads(&server, 301).await.split_off(1);

@@ -30,7 +30,6 @@ async fn has_all_in_order(server: &HookServer, last: u64) {
     assert_eq!(taken.first_copies().numbers(), Vec::from_iter(1..=last));
 }
 
-/// The first bad message has no earlier one as a witness, and the last has no later one.
 async fn bad_messages_become_letters(nodes: u64, reply: HookReply) {
     let cluster = Cluster::start(nodes).await;
     let server = connected(&cluster, json!({})).await;
@@ -40,7 +39,7 @@ async fn bad_messages_become_letters(nodes: u64, reply: HookReply) {
     });
     backlog(
         &cluster,
-        ["foul", "1", "2", "foul", "foul", "3", "foul"].map(String::from),
+        ["foul", "1", "2", "foul", "foul", "3", "foul", "4"].map(String::from),
     )
     .await;
     let letters = dead_letters(&cluster, 1, "out", 4).await;
@@ -48,8 +47,8 @@ async fn bad_messages_become_letters(nodes: u64, reply: HookReply) {
         Vec::from_iter(letters.iter().map(|it| &it["sequence"])),
         [1, 4, 5, 7]
     );
-    has_all_in_order(&server, 3).await;
-    assert_eq!(shows(&cluster, "lag", json!(0)).await["sent"], 3);
+    gets_once(&server, 4).await;
+    assert_eq!(shows(&cluster, "lag", json!(0)).await["sent"], 4);
 }
 
 #[tokio::test]
@@ -93,7 +92,7 @@ async fn a_server_that_refuses_the_empty_batch_gets_past_a_bad_message() {
 }
 
 #[tokio::test]
-async fn a_passing_failure_of_a_witness_lets_no_message_overtake_it() {
+async fn a_probe_that_has_overtaken_a_good_message_comes_again_in_its_place() {
     let cluster = Cluster::start(1).await;
     let server = connected(&cluster, json!({})).await;
     let has_failed = AtomicBool::new(false);
@@ -106,7 +105,7 @@ async fn a_passing_failure_of_a_witness_lets_no_message_overtake_it() {
         })
     });
     backlog(&cluster, ["foul", "1", "2", "3"].map(String::from)).await;
-    has_all_in_order(&server, 3).await;
+    assert_eq!(numbers_taken(&server, 3).await.numbers(), [2, 1, 2, 3]);
 }
 
 #[tokio::test]

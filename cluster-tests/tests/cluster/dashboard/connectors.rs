@@ -27,6 +27,7 @@ async fn a_connector_is_tested_added_watched_changed_and_removed() {
         ("name", "hook"),
         ("topics", "house/#\n"),
         ("secret_token", "s3cret"),
+        ("setting_retry_dead_letters", "false"),
         ("sample_topic", "house/kitchen"),
         ("sample_payload", "21.5"),
     ] {
@@ -49,7 +50,7 @@ async fn a_connector_is_tested_added_watched_changed_and_removed() {
 
     server.reject(&["harmed"]);
     let publisher = cluster.connect(1, "thermometer").open().await;
-    for payload in ["shut", HOSTILE] {
+    for payload in [HOSTILE, "shut"] {
         let published = publisher.publish("house/door", 1, payload).await;
         published.expect("a PUBACK");
     }

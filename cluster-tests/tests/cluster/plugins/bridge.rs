@@ -5,11 +5,14 @@ mod durability;
 mod forwarding;
 mod from_mosquitto;
 mod from_stream;
+mod ids;
 mod loops;
 mod other_file;
 mod plant_to_centre;
 mod plugin;
 mod progress;
+mod reaching;
+mod refusals;
 mod tls;
 
 use std::net::SocketAddr;

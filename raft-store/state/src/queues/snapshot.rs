@@ -79,7 +79,7 @@ impl Queues {
     fn oldest_format(&self) -> u16 {
         let streams = &self.streams;
         let states_growth = |(_, queue): (_, &Queue)| queue.limits().growth != Growth::Unstated;
-        if self.withheld_count > 0 {
+        if self.withheld_count > 0 || streams.salt != 0 {
             QUEUES_FORMAT
         } else if streams.is_budgeted || streams.has_offsets() || streams.has_delivery_limits() {
             WITHOUT_WITHHELD

@@ -23,6 +23,11 @@ fn position((stream, state): (&v1::Stream, &Stream), client_id: &str, reader: &R
         start: reader.start().to_owned(),
         deliveries_max: reader.deliveries_max(),
         dead_letters: reader.dead_letters(state).to_vec(),
+        bridge_letters: reader
+            .bridge_letters()
+            .map(|letters| letters.encoded())
+            .unwrap_or_default()
+            .into(),
     }))
 }
 

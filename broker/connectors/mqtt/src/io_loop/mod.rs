@@ -4,9 +4,11 @@
 //! connection is re-established as needed, while the source keeps the unacknowledged messages.
 
 use super::{
+    backlog::BacklogWork,
     connecting::{self, Accepted},
     mapping::Ends,
     mirror::{Flows, Mirror},
+    reach::Distress,
     relay::Relay,
     runner::{Order, Runner},
     settings::{Direction, Entry},
@@ -18,9 +20,10 @@ use raftmq_mqtt::codec::QoS;
 use raftmq_net::mqtt_client::{Broken, Incoming, Outgoing, SessionEnd, Wire};
 use raftmq_plugin_api::{Agreement, Host, NodeStatus};
 use std::{
-    future::pending,
+    future::{pending, poll_fn},
     io,
     sync::Arc,
+    task::Poll,
     time::{Duration, Instant},
 };
 use tokio::{
@@ -70,6 +73,11 @@ pub(super) struct Serving {
     /// The incoming direction of a two-way entry.
     back: Option<Relay>,
     mirror: Mirror,
+    /// Only for outgoing messages.
+    work: Option<BacklogWork>,
+    distress: Distress,
+    /// The attempts to connect that have failed.
+    failures: usize,
     near: Wire,
     far: RemoteConnection,
     /// The next reconnect delay.
@@ -120,7 +128,12 @@ impl Serving {
             flows,
         );
         let wait = entry.remote.reconnect_interval / FIRST_WAIT_PART;
+        let backlog = host.backlog(&entry.local_client_id(), entry.stream());
+        let backlog = backlog.filter(|_| entry.direction == Direction::Egress);
         Serving {
+            work: backlog.map(|backlog| BacklogWork::new(backlog, tally.clone(), Instant::now())),
+            distress: Distress::default(),
+            failures: 0,
             host,
             entry,
             tally,
@@ -169,7 +182,12 @@ impl Serving {
         }
         let near_in = Some(&mut self.near.incoming).filter(|_| reads.near);
         let near_out = Some(&mut self.near.outgoing).filter(|outgoing| outgoing.has_more());
+        let working = poll_fn(|context| match &mut self.work {
+            Some(work) => work.poll(&mut self.relay, Instant::now(), context),
+            None => Poll::Pending,
+        });
         tokio::select! {
+            () = working => Event::Due,
             received = receive(near_in) => Event::Near(received),
             sent = send(near_out) => Event::Near(sent),
             received = receive(incoming) => Event::RemoteConnection(received),
@@ -246,6 +264,7 @@ impl Serving {
                 Ok(())
             }
             Event::Connected(Err(broken)) => {
+                self.failures += 1;
                 self.far_is_down(&broken);
                 Ok(())
             }
@@ -274,6 +293,10 @@ impl Serving {
         }
         let stall = self.relays().filter_map(|relay| relay.stall(now)).max();
         self.tally.set_stall(stall);
+        self.tally.set_held(self.relay.is_held());
+        if !matches!(self.far, RemoteConnection::Up { .. }) {
+            self.distress.tick(&self.host, &self.entry, now);
+        }
         let lag = self.follow_stream()?;
         self.tally.set_backlog(self.backlog().saturating_add(lag));
         self.mirror
@@ -289,11 +312,21 @@ impl Serving {
                 if now.saturating_duration_since(*since) > self.entry.remote.reconnect_interval {
                     self.wait = self.entry.remote.reconnect_interval / FIRST_WAIT_PART;
                 }
-                wire.tick(now, reads.far)
+                let is_moving = wire.take_progress();
+                if is_moving {
+                    self.relay.excuse_target();
+                }
+                wire.tick(
+                    now,
+                    reads.far && !is_moving && !self.relay.is_transferring(now),
+                )
             }
             RemoteConnection::Waiting { until } if *until <= now => {
-                let connecting =
-                    connecting::remote(self.entry.clone(), self.relay.ends.own.clone());
+                let connecting = connecting::remote(
+                    self.entry.clone(),
+                    self.relay.ends.own.clone(),
+                    self.failures,
+                );
                 self.far = RemoteConnection::Connecting(Box::pin(connecting));
                 Ok(())
             }
@@ -331,6 +364,7 @@ impl Serving {
 
     fn far_is_up(&mut self, accepted: Accepted) {
         let now = Instant::now();
+        self.distress = Distress::default();
         self.relay.ends.remote_cluster = accepted.cluster_id;
         let version = accepted.wire.version();
         if self.entry.reads_stream() && accepted.target.qos_max == QoS::AtMostOnce {
@@ -374,7 +408,7 @@ impl Serving {
             Direction::Egress => self.relay.target_is_down(now),
             Direction::Ingress => self.relay.source_is_down(now),
         }
-        if self.relay.isolation.take_advance() {
+        if std::mem::take(&mut self.relay.is_advancing) {
             self.wait = self.entry.remote.reconnect_interval / FIRST_WAIT_PART;
         }
         self.tally.set_remote(false);
@@ -396,6 +430,9 @@ impl Serving {
         let far = async {
             if let RemoteConnection::Up { wire, .. } = self.far {
                 wire.disconnect(session).await;
+            }
+            if session == SessionEnd::Now {
+                connecting::end_old_session(&self.entry, &self.relay.ends.own).await;
             }
         };
         let near = async {

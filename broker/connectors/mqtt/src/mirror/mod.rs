@@ -195,7 +195,7 @@ impl Mirror {
         if let Some(outgoing) = flows.outgoing
             && is_in_turn
             && now >= self.push_from
-            && !outgoing.isolation.is_on()
+            && !outgoing.is_isolating()
             && std::mem::take(&mut self.ledger.lock().is_push_due)
         {
             subscribe(outgoing, RetainHandling::SendAtSubscribe);

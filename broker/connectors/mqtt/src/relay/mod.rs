@@ -14,21 +14,23 @@
 //! lost, waiting messages are dropped, because the source resends them. Both cases can duplicate a message, even at QoS
 //! 2, because the two sides share no state.
 //!
-//! This file has the source's side, and `sending` the target's.
+//! This file has the source's side, and `sending` the target's. `answers` applies the rule for messages that fail, and
+//! `extras` has the messages that do not come from the source's connection.
 
 use super::{
     from_stream::Stored,
-    isolation::Isolation,
     mapping::{Ends, Message, Unforwarded},
     mirror::{Ledger, Treatment},
     pace::{SendWindow, Throttle},
     pending::{Pending, State, description},
+    refused_topics::{Failure, RefusedTopics},
     settings::{Direction, Entry},
     subscriptions::Subscriptions,
     tally::Tally,
 };
 use parking_lot::Mutex;
-use raftmq_mqtt::codec::{Ack, AckType, Packet, PacketId, Publish, QoS, Version};
+use raftmq_connector_api::retry::Triage;
+use raftmq_mqtt::codec::{Ack, AckType, Packet, PacketId, Publish, QoS, ReasonCode, Version};
 use raftmq_net::{
     connect_request::{DELETION_COPY, RAISED_MESSAGE},
     mqtt_client::{Broken, Unreadable},
@@ -40,7 +42,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+mod answers;
+mod extras;
 mod sending;
+
+use answers::Plan;
+pub(super) use extras::{Ahead, Extras};
 
 /// Reading from the source pauses when either side has this many unsent bytes.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
@@ -59,13 +66,22 @@ pub(super) struct Target {
     pub rate: Option<Rate>,
 }
 
+/// Where the relay keeps a message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    /// In `pending`.
+    Window(usize),
+    /// A dead letter that is tried again.
+    Letter(usize),
+    /// A probe from behind the window.
+    Ahead,
+}
+
 /// The connection to the target.
 struct Connection {
     target: Target,
     pace: SendWindow,
     opened_at: Instant,
-    /// The time of the CONNACK or of the last acknowledgement.
-    answered_at: Instant,
     /// Number of pending messages that are in flight.
     in_flight: usize,
     /// When the last retained message was sent with QoS 0.
@@ -74,6 +90,10 @@ struct Connection {
     oldest: Option<(PacketId, Instant)>,
     /// When a waiting message may be sent, if only the time holds it back.
     wake_at: Option<Instant>,
+    /// Until then, a slow line may still carry the oldest message.
+    transfer_ends_at: Instant,
+    /// The reason code of the target's DISCONNECT.
+    disconnect: Option<ReasonCode>,
 }
 
 /// One entry's messages.
@@ -97,7 +117,20 @@ pub(super) struct Relay {
     /// Set if the relay's direction mirrors retained messages.
     pub ledger: Option<Arc<Mutex<Ledger>>>,
     throttle: Throttle,
-    pub isolation: Isolation,
+    triage: Triage,
+    /// While the position holds: the number of the oldest open message, and the next step.
+    plan: Option<(u64, Plan)>,
+    /// The messages below this number were in flight when a connection ended, and go one at a time.
+    isolated_below: u64,
+    /// Whether the last failure was a step towards a result, so that a long wait for the next connection is pointless.
+    pub is_advancing: bool,
+    /// Set if the last answer on the present connection was a refusal.
+    last_refusal: Option<Failure>,
+    pub topics: RefusedTopics,
+    pub extras: Extras,
+    /// The last [`Pending::number`], and the last [`Pending::sent_as`].
+    arrivals: u64,
+    packets: u64,
     pub subscriptions: Subscriptions,
     /// Encoded packets to send.
     pub to_source: Vec<u8>,
@@ -121,7 +154,15 @@ impl Relay {
             unwanted: HashMap::new(),
             ledger: None,
             throttle: Throttle::default(),
-            isolation: Isolation::default(),
+            triage: Triage::default(),
+            plan: None,
+            isolated_below: 0,
+            is_advancing: false,
+            last_refusal: None,
+            topics: RefusedTopics::default(),
+            extras: Extras::default(),
+            arrivals: 0,
+            packets: 0,
             to_source: Vec::new(),
             to_target: Vec::new(),
         }
@@ -238,7 +279,7 @@ impl Relay {
         let message = description(&unreadable.topic, unreadable.bytes, unreadable.qos, None);
         self.tally.lost(why, format!("{message}: {because}"));
         let answer = unreadable.packet_id.map(|id| (unreadable.qos, id));
-        self.pending.push_back(Pending::new(answer, None, now));
+        self.hold(Pending::new(answer, None, now));
         self.settle(now);
     }
 
@@ -262,6 +303,9 @@ impl Relay {
         let stored = self.entry.reads_stream().then(|| Stored::of(publish));
         if let Some(stored) = stored.filter(|it| it.gap > 0) {
             self.tally.missed(stored);
+        }
+        if let Some(packet_id) = publish.packet_id {
+            self.extras.last_taken = Some((packet_id, stored.map_or(0, |stored| stored.sequence)));
         }
         let treatment = match &self.ledger {
             _ if stored.is_some() && !self.entry.wants(publish.topic) => Treatment::Skip,
@@ -288,24 +332,32 @@ impl Relay {
             }),
             found => found,
         };
-        let dropped = |why: Unforwarded| match why {
-            Unforwarded::BadTopic => {
+        let why = message.as_ref().err().copied();
+        let mut pending = Pending::new(answer, message.ok(), now);
+        match why {
+            Some(why @ Unforwarded::BadTopic) => {
                 let message =
                     description(publish.topic, publish.payload.len(), publish.qos, stored);
-                self.tally.lost(
-                    why,
-                    format!("{message}: it has no valid topic at the target"),
-                );
+                let text = format!("{message}: it has no valid topic at the target");
+                pending.state = self.set_aside(stored.map(|stored| stored.sequence), why, text);
             }
-            _ => self.tally.dropped(why),
-        };
-        let message = message.map_err(dropped).ok();
-        self.hold(Pending::new(answer, message, now));
+            Some(why) => self.tally.dropped(why),
+            None => {}
+        }
+        self.hold(pending);
         Ok(())
     }
 
-    fn hold(&mut self, pending: Pending) {
+    fn hold(&mut self, mut pending: Pending) {
         if pending.message.is_some() || pending.answer.is_some() {
+            self.arrivals += 1;
+            pending.number = self.arrivals;
+            // The new message can be a probe.
+            if let Some((_, Plan::Refused(at))) = &mut self.plan
+                && pending.is_open()
+            {
+                *at = pending.taken_at;
+            }
             self.pending_bytes += pending.bytes;
             self.pending.push_back(pending);
         }

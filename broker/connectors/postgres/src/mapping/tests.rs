@@ -25,12 +25,15 @@ fn preview(mapping: Value, payload: &str) -> Result<Value, String> {
     };
     let message = Message {
         origin: "o",
+        salt: 0,
         sequence: 5,
         at_ms: 1000,
         user: "",
         publication,
     };
-    Postgres.preview(&definition, &message).map(Value::Array)
+    Postgres
+        .preview(&definition, &message)
+        .map(|rows| json!(rows))
 }
 
 #[test]

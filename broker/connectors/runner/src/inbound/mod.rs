@@ -128,6 +128,8 @@ impl Intake<'_> {
                 source_id: incoming.id.as_str().into(),
                 is_resent: false,
                 generation: 0,
+                salt: 0,
+                refusal: None,
                 publication: check::publication(incoming, encoded, self.publisher, now_ms),
             };
             let topic = check::check_topic(&self.run.engine, &incoming.topic);

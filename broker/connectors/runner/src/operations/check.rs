@@ -4,7 +4,7 @@ use crate::stored::define;
 use percent_encoding::percent_decode_str;
 use raftmq_config::hint;
 use raftmq_connector_api::{
-    Definition, Direction, Secret, SecretSource, Setting, Target, WhenFull,
+    Definition, Direction, RETRY_SETTING, Secret, SecretSource, Setting, Target, WhenFull,
 };
 use raftmq_proto::v1;
 use raftmq_store::{streams, table::check_connector};
@@ -55,6 +55,7 @@ pub fn checked(
     move_password(&mut definition)?;
     move_secrets(&mut definition, known)?;
     check_names(&definition, known)?;
+    definition.choice(RETRY_SETTING.name, &["true", "false"])?;
     check_messages(&definition)?;
     check_range(
         "batch_messages",

@@ -3,22 +3,25 @@
 use super::{
     letters::Letters,
     pace::BatchSizing,
-    refusals::Refusals,
+    probes::Probing,
+    retries::Retrying,
     selection::{Selected, Selection, damaged, select},
-    trial::{Hint, Trial},
     window::Window,
 };
 use crate::{
-    DeadLetter,
+    DeadLetter, Refusal,
     calls::guarded,
     recorder::Recorder,
     run::{Run, Setback},
-    status::State,
     turns::Turn,
 };
-use raftmq_connector_api::{Batch, Failure, Message, Position, Setup, Sink};
+use raftmq_connector_api::{
+    Batch, Failure, Message, Position, Setup, Sink,
+    retry::{Answer, Step},
+};
 use raftmq_mqtt::budget::Part;
 use raftmq_store::{StoredEntry, streams::Progress};
+use raftmq_telemetry::clock::steady_ms;
 use std::ops::Range;
 use tokio::time::Instant;
 
@@ -53,8 +56,8 @@ pub(super) struct Lane<'a> {
 enum Attempted {
     /// The lane continues at this number.
     Next(u64),
-    /// A message has failed alone, and is not proved to be bad.
-    Suspected(Failure),
+    /// A message has failed alone, and the position holds.
+    Held(Step, Failure),
 }
 
 /// One connection to the target.
@@ -64,9 +67,9 @@ pub(super) struct Delivery<'a> {
     pub recorder: &'a Recorder,
     pub origin: &'a str,
     pub selection: Selection<'a>,
-    pub refusals: &'a mut Refusals,
-    pub trial: &'a mut Trial,
-    pub letters: &'a Letters,
+    pub probing: &'a mut Probing,
+    pub retrying: &'a mut Retrying,
+    pub letters: &'a mut Letters,
     pub sink: Box<dyn Sink>,
     /// The position that the sink has last read or written.
     pub stored: Option<Position>,
@@ -125,12 +128,12 @@ impl<'a> Delivery<'a> {
         let (attempted, ahead) = futures::join!(sending, lane.window.read_behind(entries, files));
         // The next `fill` meets a fault again, and reports it.
         lane.window.add(ahead.unwrap_or_default());
-        let failure = match attempted? {
+        let held = match attempted? {
             Attempted::Next(next) => {
                 lane.window.pass(next);
                 None
             }
-            Attempted::Suspected(failure) => Some(failure),
+            Attempted::Held(step, failure) => Some((step, failure)),
         };
         drop(counted);
         if let Some(_turn) = turn {
@@ -140,9 +143,9 @@ impl<'a> Delivery<'a> {
                 self.renew_sink().await?;
             }
         }
-        if let Some(failure) = failure {
+        if let Some((step, failure)) = held {
             let _counted = run.room.hold(lane.window.bytes());
-            Box::pin(self.hear(lane.kind, failure)).await?;
+            Box::pin(self.hold(step, failure)).await?;
         }
         Ok(true)
     }
@@ -161,14 +164,14 @@ impl<'a> Delivery<'a> {
                 (passed, _) => passed as u64,
             }
         } else {
-            match self.trial.ahead.filter(|_| !self.sink.is_transactional()) {
+            match self.probing.ahead {
                 Some(ahead) if ahead == first => self.recorder.note(|progress| {
                     (progress.next, progress.confirmed) = (first + 1, first + 1);
                     progress.sent += 1;
                 }),
                 ahead => return Ok(Some(ahead.filter(|it| *it > first).unwrap_or(lane.end))),
             }
-            self.trial.ahead = None;
+            self.probing.ahead = None;
             self.run.report.sent(1, 0);
             1
         };
@@ -223,7 +226,7 @@ impl<'a> Delivery<'a> {
         let mut letters = Vec::new();
         let selected = self.select(kind, entries, &mut letters)?;
         let numbers = first..first + entries.len() as u64;
-        let attempted = self.send(kind, pace, numbers, &selected).await?;
+        let attempted = self.send(kind, pace, numbers, &selected, entries).await?;
         if matches!(attempted, Attempted::Next(next) if next > first) {
             self.run
                 .report
@@ -243,7 +246,11 @@ impl<'a> Delivery<'a> {
         'a: 's,
     {
         if kind == LaneKind::Messages {
-            return select(entries, self.origin, &self.selection, self.letters);
+            let salts = self
+                .run
+                .engine
+                .salts(self.run.connector.stream.unwrap_or_default());
+            return select(entries, self.origin, &salts, &self.selection, self.letters);
         }
         *letters = entries
             .iter()
@@ -279,6 +286,7 @@ impl<'a> Delivery<'a> {
         pace: &mut BatchSizing,
         numbers: Range<u64>,
         selected: &Selected<'_>,
+        entries: &[StoredEntry],
     ) -> Result<Attempted, Setback> {
         let length = numbers.end - numbers.start;
         let Some(last) = selected.numbers.last() else {
@@ -292,13 +300,18 @@ impl<'a> Delivery<'a> {
             messages: &selected.messages,
             position,
         };
+        let limit = match batch.messages {
+            [message]
+                if kind == LaneKind::DeadLetters
+                    || self.probing.triage.holds_at(message.sequence) =>
+            {
+                self.time_for(message)
+            }
+            _ => self.setup.timeout,
+        };
         let (setup, began, sink) = (self.setup, Instant::now(), &mut self.sink);
         let writing = async { sink.write(batch).await };
-        let Err(failure) = guarded(setup, setup.timeout, "a batch", writing).await else {
-            match pace.is_searching() {
-                true => self.trial.taken_in_search(Instant::now()),
-                false => self.trial.taken(),
-            }
+        let Err(failure) = guarded(setup, limit, "a batch", writing).await else {
             pace.taken(&numbers);
             if began.elapsed() < setup.timeout / 4 {
                 pace.grow(length);
@@ -312,24 +325,29 @@ impl<'a> Delivery<'a> {
             return Ok(Attempted::Next(numbers.start));
         };
         pace.repeat(failed);
-        if self.sink.is_transactional() {
-            self.trial.forget_proof();
-        }
-        match failure {
-            Failure::Superseded | Failure::Busy { .. } => return Err(failure.into()),
-            Failure::Unfit { .. } => {}
-            _ if self
-                .trial
-                .failed(message.sequence, &failure, Instant::now()) =>
-            {
-                // The answer may be all that was lost.
-                Box::pin(self.recover_from(&failure)).await?;
+        let mut refusal = None;
+        match (&failure, kind) {
+            _ if failure.answer() == Answer::Later => return Err(failure.into()),
+            (_, LaneKind::DeadLetters) => {
+                let entry = &entries[(last - numbers.start) as usize];
+                refusal = self.refusal_of(&DeadLetter::parse(entry).map_err(damaged)?);
             }
-            _ => return Ok(Attempted::Suspected(failure)),
+            // The target has not seen the message, and a retry would end alike.
+            (Failure::Unfit { .. }, LaneKind::Messages) => {}
+            (_, LaneKind::Messages) => match self.probing.failed(message.sequence, &failure) {
+                Step::DeadLetter => {
+                    refusal = Some(Refusal {
+                        number: self.end_of_letters(),
+                        at_ms: steady_ms(),
+                    })
+                }
+                step => return Ok(Attempted::Held(step, failure)),
+            },
         }
-        self.store_dead_letter(kind, message, &failure.to_string(), numbers.end)
+        // The answer may be all that was lost.
+        Box::pin(self.recover_from(&failure)).await?;
+        self.store_dead_letter(kind, message, &failure.to_string(), refusal, numbers.end)
             .await?;
-        self.trial.convicted(&failure);
         pace.refused(*last);
         Ok(Attempted::Next(numbers.end))
     }
@@ -353,12 +371,11 @@ impl<'a> Delivery<'a> {
                 Failure::Busy { .. } if !is_first => pace.search(batch.clone(), None),
                 _ => pace.repeat(batch.clone()),
             }
-            if is_first && self.trial.hint_of(&failure) == Hint::Doubtful {
+            if is_first && !self.probing.triage.expects_poison() {
                 return Err(failure.into());
             }
             // A target that is down gets the same batch again.
             self.recover_from(&failure).await?;
-            self.is_alive_after(&failure).await?;
         }
         pace.search(batch, index.and_then(|index| numbers.get(index).copied()));
         Ok(())
@@ -386,14 +403,15 @@ impl<'a> Delivery<'a> {
         }
     }
 
-    fn confirmed(&mut self, kind: LaneKind, batch: Batch<'_>) {
+    pub fn confirmed(&mut self, kind: LaneKind, batch: Batch<'_>) {
         let (count, position) = (batch.messages.len() as u64, batch.position);
         (self.stored, self.seen_at) = (Some(position), Instant::now());
         if kind == LaneKind::Messages {
-            // The witness has overtaken these messages, so it is sent again in its place.
-            self.trial.ahead = None;
+            // The probe has overtaken these messages, so it is sent again in its place.
+            self.probing.ahead = None;
+            self.probing.triage.accepted(position.next - 1);
+            self.retrying.schedule.accepted();
         }
-        self.refusals.stored(count);
         let skipped = self.sink.skipped();
         self.run.report.count(|counts| counts.skipped += skipped);
         self.recorder.note(|progress| {
@@ -420,19 +438,12 @@ impl<'a> Delivery<'a> {
         kind: LaneKind,
         message: &Message<'_>,
         reason: &str,
+        refusal: Option<Refusal>,
         next: u64,
     ) -> Result<(), Setback> {
         let is_resent = kind == LaneKind::DeadLetters;
         if !is_resent {
             self.recorder.check_room(reason).await?;
-        }
-        if !is_resent
-            && self
-                .refusals
-                .holds(message.publication.publisher, Instant::now())
-        {
-            let why = format!("the target refuses nearly all messages: {reason}");
-            return Err(Setback::Failed(State::Held, why));
         }
         let letter = DeadLetter {
             reason: reason.into(),
@@ -441,6 +452,8 @@ impl<'a> Delivery<'a> {
             user: message.user.into(),
             source_id: "".into(),
             is_resent,
+            salt: message.salt,
+            refusal,
             generation: self.recorder.progress().generation,
             publication: message.publication,
         };
@@ -449,9 +462,7 @@ impl<'a> Delivery<'a> {
             progress.dead_letters += 1;
         };
         self.recorder.store(&[letter], pass).await?;
-        if self.run.report.state() != Some(State::Held) {
-            self.run.report.works();
-        }
+        self.run.report.works();
         self.run.report.dead_letter(reason);
         Ok(())
     }

@@ -39,10 +39,7 @@ impl Letters {
         stream: StreamId,
         start: Position,
     ) -> Result<(), Setback> {
-        let (log, resent) = (
-            run.engine.store.queues(),
-            start.next_dead_letter..run.connector.resend_before,
-        );
+        let (log, resent) = (run.engine.store.queues(), start.next_dead_letter..u64::MAX);
         if self.read_upto == 0 || start.next < self.from_message || resent.start < self.resent.start
         {
             *self = Letters::default();
@@ -88,6 +85,19 @@ impl Letters {
 
     pub fn has_message(&self, sequence: u64) -> bool {
         self.messages.contains(&sequence)
+    }
+
+    /// Whether the message is a letter with this number or a higher one.
+    pub fn waits(&self, sequence: u64, lowest: u64) -> bool {
+        self.latest
+            .range((sequence, lowest)..=(sequence, u64::MAX))
+            .next()
+            .is_some()
+    }
+
+    /// The number behind the last letter that has a successor.
+    pub fn end_of_moved(&self) -> u64 {
+        self.refused_again.last().map_or(0, |number| number + 1)
     }
 
     pub fn was_refused_again(&self, number: u64) -> bool {

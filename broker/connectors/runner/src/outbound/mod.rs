@@ -1,22 +1,21 @@
-//! Sends the messages of a stream to a sink, and the dead letters that an operator wants sent again.
+//! Sends the messages of a stream to a sink, and the dead letters that are to be sent again.
 //!
 //! | module | concern |
 //! | --- | --- |
 //! | `window` | the entries that are read ahead |
 //! | `pace` | the length of the next batch; the search for a bad message |
-//! | `trial`, `hearing` | whether a message that fails alone is to blame; the evidence for it |
+//! | `probes` | executes the rule for a message that fails alone |
 //! | `selection` | topic filters and loops |
-//! | `refusals` | holding while the target refuses nearly everything |
+//! | `retries` | the automatic retries of dead letters |
 //! | `letters` | the dead letters that count when the target has lost commits |
 //! | `delivery` | one batch, and the reaction to its answer |
 
 mod delivery;
-mod hearing;
 mod letters;
 mod pace;
-mod refusals;
+mod probes;
+mod retries;
 mod selection;
-mod trial;
 mod window;
 
 use crate::{
@@ -29,13 +28,13 @@ use crate::{
 use delivery::{Delivery, Lane, LaneKind};
 use letters::Letters;
 use pace::BatchSizing;
+use probes::Probing;
 use raftmq_connector_api::{Position, Setup};
 use raftmq_store::streams::{Progress, StreamId};
-use refusals::Refusals;
+use retries::Retrying;
 use selection::Selection;
 use std::{convert::Infallible, time::Duration};
 use tokio::time::{Instant, timeout_at};
-use trial::Trial;
 use window::Window;
 
 /// How often a connector without messages asks a database for its position. A failover can have lost commits.
@@ -45,8 +44,8 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 pub(crate) struct Outbound {
     messages: BatchSizing,
     dead_letters: BatchSizing,
-    refusals: Refusals,
-    trial: Trial,
+    probing: Probing,
+    retrying: Retrying,
     letters: Letters,
     /// The place from which a database needs all again if it has lost its position. Known from the first connection on.
     first: Option<Position>,
@@ -57,8 +56,8 @@ impl Outbound {
         Outbound {
             messages: BatchSizing::new(batch_messages as u64),
             dead_letters: BatchSizing::new(batch_messages as u64),
-            refusals: Refusals::default(),
-            trial: Trial::default(),
+            probing: Probing::default(),
+            retrying: Retrying::default(),
             letters: Letters::default(),
             first: None,
         }
@@ -87,8 +86,13 @@ impl Outbound {
             true => self.stored_or_lost(run, recorder.progress(), opened.position),
             false => None,
         };
+        let known = recorder.progress();
         let resuming = resume(run, recorder, (stream, letters), stored, &mut self.letters);
         let start = run.unless_stopped(Box::pin(resuming)).await??;
+        if start.next < known.next || start.next_dead_letter < known.next_dead_letter {
+            self.probing = Probing::default();
+            self.retrying = Retrying::default();
+        }
         let origin = connector.origin(&run.engine.cluster_id());
         let mut delivery = Delivery {
             run,
@@ -96,9 +100,9 @@ impl Outbound {
             recorder,
             origin: &origin,
             selection: Selection::of(run),
-            refusals: &mut self.refusals,
-            trial: &mut self.trial,
-            letters: &self.letters,
+            probing: &mut self.probing,
+            retrying: &mut self.retrying,
+            letters: &mut self.letters,
             sink: opened.sink,
             stored: opened.position,
             seen_at: Instant::now(),
@@ -113,29 +117,33 @@ impl Outbound {
             kind: LaneKind::DeadLetters,
             window: Window::new(letters, start.next_dead_letter, run.batch_limits()),
             pace: &mut self.dead_letters,
-            end: connector.resend_before,
+            // After a loss of commits, letters that a retry has moved can be there twice.
+            end: connector.resend_before.max(delivery.letters.end_of_moved()),
         };
         let files = run.engine.store.queues().streams();
         loop {
             let check_at = delivery.seen_at + IDLE_CHECK_INTERVAL;
             if Instant::now() >= check_at {
                 if is_transactional {
-                    run.unless_stopped(delivery.knock()).await??;
+                    run.unless_stopped(delivery.check_position()).await??;
                 }
                 delivery.seen_at = Instant::now();
                 continue;
             }
             let has_resent = delivery.step(&mut resent).await?;
-            // The trial has one suspect at a time, so the other lane must not replace this one.
-            if has_resent && delivery.trial.suspect.is_some() {
-                continue;
+            if !has_resent {
+                Box::pin(delivery.retry_letters()).await?;
             }
             if delivery.step(&mut messages).await? || has_resent {
                 // A stream of filtered messages never waits otherwise.
                 tokio::task::yield_now().await;
             } else {
                 run.report.works();
-                let waiting = timeout_at(check_at, files.wait_for(stream, messages.window.next()));
+                let wake_at = delivery
+                    .retrying
+                    .wake_at()
+                    .map_or(check_at, |at| at.min(check_at));
+                let waiting = timeout_at(wake_at, files.wait_for(stream, messages.window.next()));
                 run.unless_stopped(waiting).await?.unwrap_or(Ok(()))?;
             }
         }

@@ -65,10 +65,6 @@ impl BatchSizing {
             .is_some_and(|(batch, _)| next < batch.end)
     }
 
-    pub fn is_searching(&self) -> bool {
-        matches!(self.failed, Some((_, Aim::Search { .. })))
-    }
-
     /// The target has stored a batch. A failed one that has now arrived in pieces was too long.
     pub fn taken(&mut self, batch: &Range<u64>) {
         let done = self.failed.take_if(|(failed, _)| failed.end <= batch.end);

@@ -11,7 +11,7 @@ use raftmq_mqtt::{
     publication::{FrameSeries, Origin},
     topic,
 };
-use raftmq_store::StoredEntry;
+use raftmq_store::{StoredEntry, streams::Salts};
 
 pub(super) struct Selection<'r> {
     /// Empty: all topics.
@@ -51,7 +51,7 @@ impl<'r> Selection<'r> {
         let is_own_id = |value: &str| {
             let number = value
                 .strip_prefix(message.origin)
-                .and_then(|rest| rest.strip_prefix('-'));
+                .and_then(|rest| rest.strip_prefix('-')?.rsplit('-').next());
             number.is_some_and(|number| number.parse::<u64>().is_ok())
         };
         self.can_loop
@@ -81,6 +81,7 @@ pub(super) fn damaged(why: String) -> Setback {
 pub(super) fn select<'e>(
     entries: &'e [StoredEntry],
     origin: &'e str,
+    salts: &Salts,
     selection: &Selection<'_>,
     letters: &Letters,
 ) -> Result<Selected<'e>, Setback> {
@@ -94,6 +95,7 @@ pub(super) fn select<'e>(
         let message = Message {
             origin,
             sequence,
+            salt: salts.of(sequence, entry.written_ms),
             at_ms,
             user: &entry.user,
             publication,

@@ -14,7 +14,7 @@ use raftmq_net::connect_request::STREAM_BRIDGE_PREFIX;
 use raftmq_store::{
     Batch, ReadLimits,
     queues::{ImportedDelivery, Options, Stage},
-    streams::{StreamId, StreamRecord},
+    streams::{Salts, StreamId, StreamRecord},
 };
 use std::{convert::Infallible, time::Duration};
 use tokio::{
@@ -130,10 +130,14 @@ impl Task {
         let (batch, room) = self.read_within_room(stream, at.next, limits).await?;
         let from = at.next;
         // The queue stores the ids, so they outlast a new stream of this name. A connector's ids have the same form.
-        let origin = (self.client.id.starts_with(STREAM_BRIDGE_PREFIX))
-            .then(|| format!("{}-{stream}", self.engine.cluster_id()));
+        let origin = (self.client.id.starts_with(STREAM_BRIDGE_PREFIX)).then(|| {
+            (
+                format!("{}-{stream}", self.engine.cluster_id()),
+                self.engine.salts(stream),
+            )
+        });
         let (mut feed, is_whole) =
-            self.turn(|feeder| feeder.encode(self, &batch, at, origin.as_deref(), count_max))?;
+            self.turn(|feeder| feeder.encode(self, &batch, at, origin.as_ref(), count_max))?;
         drop(batch);
         feed.room = room.filter(|_| !feed.sequences.is_empty());
         match is_whole || at.next > from {
@@ -262,7 +266,7 @@ impl Feeder<'_> {
         task: &Task,
         batch: &Batch,
         at: &mut Position,
-        bridged_from: Option<&str>,
+        bridged_from: Option<&(String, Salts)>,
         count_max: usize,
     ) -> Option<(Feed, bool)> {
         let (mut feed, mut frame) = (Feed::default(), Vec::new());

@@ -13,11 +13,15 @@ use raftmq_mqtt::{
     codec::{PACKET_SIZE_MAX, Version},
     publication::{FrameSeries, Publication},
     session::Delivery,
-    stream_filter::Stamps,
+    stream_filter::{BridgeStamp, Stamps},
     topic,
 };
 use raftmq_proto::versions::WITH_MISSED_JOBS;
-use raftmq_store::{Batch, queues::Record, streams::StreamRecord};
+use raftmq_store::{
+    Batch,
+    queues::Record,
+    streams::{Salts, StreamRecord},
+};
 use raftmq_telemetry::counters::{LossReason, Metric};
 
 /// The most that a PUBLISH has beyond the frame of its message: packet identifier, subscription identifier and lengths.
@@ -64,13 +68,13 @@ pub(super) struct Selected<'m> {
 
 impl Feeder<'_> {
     /// Passes the messages that the client must get to `take`, until that returns `false`. Returns whether the position
-    /// has moved past the whole batch. `bridged_from` is the beginning of the ids, if the client is a bridge.
+    /// has moved past the whole batch. `bridged_from` has the origin and the salts of the ids, if the client is a bridge.
     pub(super) fn select(
         &mut self,
         task: &Task,
         batch: &Batch,
         at: &mut Position,
-        bridged_from: Option<&str>,
+        bridged_from: Option<&(String, Salts)>,
         mut take: impl FnMut(&mut Deliverer<'_>, Selected<'_>) -> bool,
     ) -> Option<bool> {
         let (key, source, granted) = (
@@ -164,9 +168,16 @@ impl Feeder<'_> {
             }
             let publication = Publication {
                 properties: match bridged_from {
-                    Some(origin) => {
-                        let id = format!("{origin}-{}", stored.sequence);
-                        stamps.add_for_bridge(message.properties, &id, stored.at_ms, at.gap)
+                    Some((origin, salts)) => {
+                        let stamp = BridgeStamp {
+                            origin,
+                            sequence: stored.sequence,
+                            salt: salts.of(stored.sequence, stored.written_ms),
+                            at_ms: stored.at_ms,
+                            user: &stored.user,
+                            gap: at.gap,
+                        };
+                        stamps.add_for_bridge(&message, stamp)
                     }
                     None if has_properties => {
                         stamps.add_to(message.properties, stored.sequence, stored.at_ms, at.gap)

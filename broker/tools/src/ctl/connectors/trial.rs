@@ -2,8 +2,8 @@
 
 use crate::ctl::{
     Failure,
-    output::{Page, json_line},
-    request::{Server, json, typed},
+    output::{Page, json},
+    request::Server,
     text_file,
 };
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -62,9 +62,11 @@ pub(super) async fn run(
             ));
         }
     };
-    let answer = json(&server.post("/connector-test", &request).await?)?;
-    let outcome: ConnectorTestResult = typed(&answer)?;
-    server.show(&answer, |_| text(&outcome))?;
+    let reply = server.post("/connector-test", &request).await?;
+    // A `Value` would round the numbers.
+    let outcome: ConnectorTestResult = serde_json::from_slice(&reply.body)
+        .map_err(|error| Failure::Unreadable(error.to_string()))?;
+    server.show_verbatim(&reply, text(&outcome))?;
     outcome.dead_letter.map_or(Ok(()), |reason| {
         Err(Failure::refused(&format!(
             "this message would become a dead letter: {reason}"
@@ -83,6 +85,11 @@ fn text(outcome: &ConnectorTestResult) -> String {
         true => "The target would get nothing for this message.".to_owned(),
         false => "For this message, the target would get:".to_owned(),
     }));
-    let output: String = outcome.output.iter().flatten().map(json_line).collect();
+    let output: String = outcome
+        .output
+        .iter()
+        .flatten()
+        .map(|row| json(row.get()) + "\n")
+        .collect();
     Page::of_terminal().sentences(&sentences) + &output
 }

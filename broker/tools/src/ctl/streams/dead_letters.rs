@@ -1,4 +1,5 @@
-//! `stream limit`, `dead-letters`, `resend` and `discard`: the jobs on which the workers of a group keep failing.
+//! `stream limit`, `dead-letters`, `resend`, `discard` and `skip`: the jobs on which the workers of a group keep failing,
+//! and the messages that a bridge has skipped.
 
 use super::path;
 use crate::ctl::{
@@ -26,10 +27,35 @@ pub struct Group {
     filter: Option<String>,
 }
 
-impl Group {
+/// A group or a bridge, which can have dead letters.
+#[derive(Debug, PartialEq, Args)]
+pub struct Owner {
+    /// Name of the stream
+    #[arg(value_name = "NAME")]
+    stream: String,
+    /// The share group with this name
+    #[arg(long, value_name = "GROUP", required_unless_present = "bridge")]
+    group: Option<String>,
+    /// The group's filter as 'stream readers' prints it, if it has one
+    #[arg(long, value_name = "FILTER")]
+    filter: Option<String>,
+    /// The bridge with this name, which sends from the stream
+    #[arg(long, value_name = "BRIDGE", conflicts_with_all = ["group", "filter"])]
+    bridge: Option<String>,
+}
+
+impl Owner {
+    /// Its kind and its name.
+    fn named(&self) -> (&'static str, &str) {
+        match &self.bridge {
+            Some(bridge) => ("bridge", bridge),
+            None => ("group", self.group.as_deref().unwrap_or_default()),
+        }
+    }
+
     fn address(&self, order: &str) -> String {
         let filter = self.filter.as_deref().map(|filter| ("filter", filter));
-        let query = query([("group", &*self.group)].into_iter().chain(filter));
+        let query = query([self.named()].into_iter().chain(filter));
         format!("{}/dead-letters{order}{query}", path(&self.stream))
     }
 
@@ -48,9 +74,10 @@ impl Group {
     async fn letters(&self, server: &Server) -> Result<String, Failure> {
         let number = self.page(server, u64::MAX).await?.count;
         Ok(format!(
-            "{} of group {}",
+            "{} of {} {}",
             count(number, "dead letter", "dead letters"),
-            name(&self.group)
+            self.named().0,
+            name(self.named().1)
         ))
     }
 
@@ -103,11 +130,11 @@ impl Limit {
     }
 }
 
-/// The group whose dead letters go.
+/// The group or bridge whose dead letters go.
 #[derive(Debug, PartialEq, Args)]
 pub struct Discard {
     #[command(flatten)]
-    of: Group,
+    of: Owner,
     #[command(flatten)]
     consent: Yes,
 }
@@ -117,11 +144,35 @@ impl Discard {
         let letters = self.of.letters(server).await?;
         if self.consent.asks() {
             confirmation::ask(&Forecast {
-                sentences: vec!["No member gets these jobs again.".to_owned()],
+                sentences: vec!["These messages are not sent again.".to_owned()],
                 question: format!("Discard {letters}?"),
             })?;
         }
         let reply = server.ask(Verb::Delete, &self.of.address("")).await?;
         server.show_text(&reply, &format!("Discarded {letters}."))
+    }
+}
+
+/// A bridge that stands at a message.
+#[derive(Debug, PartialEq, Args)]
+pub struct Skip {
+    /// Name of the stream
+    #[arg(value_name = "NAME")]
+    stream: String,
+    /// The bridge with this name, which sends from the stream
+    #[arg(long, value_name = "BRIDGE")]
+    bridge: String,
+}
+
+impl Skip {
+    pub(super) async fn run(self, server: &Server) -> Result<(), Failure> {
+        let query = query([("bridge", &*self.bridge)]);
+        let address = format!("{}/dead-letters/skip{query}", path(&self.stream));
+        let reply = server.post(&address, &object!({})).await?;
+        let text = format!(
+            "If a message waits for bridge {}, the oldest becomes a dead letter.",
+            name(&self.bridge)
+        );
+        server.show_text(&reply, &text)
     }
 }

@@ -65,12 +65,14 @@ pub enum StreamCommand {
         after_help = "Example:\n  raftmq ctl stream limit telemetry --group workers --max-deliveries 5"
     )]
     Limit(dead_letters::Limit),
-    /// Print the jobs that have reached the limit of a group, as JSON
-    DeadLetters(dead_letters::Group),
-    /// Give the dead letters of a group to its members again
-    Resend(dead_letters::Group),
-    /// Discard the dead letters of a group
+    /// Print the dead letters of a group or a bridge, as JSON
+    DeadLetters(dead_letters::Owner),
+    /// Send the dead letters of a group or a bridge again
+    Resend(dead_letters::Owner),
+    /// Discard the dead letters of a group or a bridge
     Discard(dead_letters::Discard),
+    /// Make the message at which a bridge stands a dead letter
+    Skip(dead_letters::Skip),
     /// Print messages as JSON, one on each line
     #[command(
         after_help = "Warnings, such as of messages that the stream has dropped, go to standard error.\n\n\
@@ -103,6 +105,7 @@ pub(super) async fn perform(server: &Server, command: StreamCommand) -> Result<(
         StreamCommand::Forget(forget) => forget.run(server).await,
         StreamCommand::Limit(limit) => limit.run(server).await,
         StreamCommand::DeadLetters(group) => group.print(server).await,
+        StreamCommand::Skip(skip) => skip.run(server).await,
         StreamCommand::Resend(group) => group.resend(server).await,
         StreamCommand::Discard(discard) => discard.run(server).await,
         StreamCommand::Read(read) => read.run(server).await,

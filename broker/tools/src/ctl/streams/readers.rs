@@ -92,7 +92,10 @@ pub fn table(readers: &[StreamReader]) -> String {
             most => format!("at most {most} deliveries of a job"),
         };
         let letters = count(it.dead_letters, "dead letter", "dead letters");
-        format!("Group {} has {limit}, and {letters}.\n", name(&it.name))
+        match it.kind == raftmq_api_types::Word::Known(raftmq_api_types::ReaderKind::Session) {
+            true => format!("Session {} has {letters}.\n", name(&it.name)),
+            false => format!("Group {} has {limit}, and {letters}.\n", name(&it.name)),
+        }
     });
     let left = readers
         .iter()

@@ -65,6 +65,7 @@ async fn a_mapping_fills_columns_of_many_types_with_a_row_for_each_element() {
         ];
         server.shows(&sql, &rows).await;
         publish(&cluster, &format!("{table}/8/data"), &[payload]).await;
+        publish(&cluster, &format!("{table}/7/data"), &[payload]).await;
         let letters = dead_letters(&cluster, 1, table, 2).await;
         assert!(
             letters[1]["reason"].to_string().contains(refusal),
@@ -98,6 +99,7 @@ async fn refused_messages_become_dead_letters_and_can_be_sent_again() {
         ),
     )
     .await;
+    done(&cluster, &["set", "t", "--set", "retry_dead_letters=false"]).await;
     // The pause puts them into one batch.
     done(&cluster, &["pause", "t"]).await;
     publish(

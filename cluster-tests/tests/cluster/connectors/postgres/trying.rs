@@ -179,7 +179,8 @@ async fn single_dead_letters_are_sent_again_or_discarded() {
         .execute("CREATE TABLE t (v int CONSTRAINT small CHECK (v < 10))")
         .await;
     add_connector(&cluster, whole_payload("t", &server.url())).await;
-    publish(&cluster, "t/1", &["1", "11", "12", "13", "14", "15"]).await;
+    done(&cluster, &["set", "t", "--set", "retry_dead_letters=false"]).await;
+    publish(&cluster, "t/1", &["11", "12", "13", "14", "15", "1"]).await;
     let waiting = async |count| {
         let letters = dead_letters(&cluster, 2, "t", count).await;
         Value::from_iter(

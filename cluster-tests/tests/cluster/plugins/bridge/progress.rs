@@ -110,7 +110,7 @@ async fn a_message_at_which_the_other_broker_closes_is_dropped_and_named() {
     for number in 0..10 {
         assert_eq!(publisher.publish("up/a", 1, numbered(number)).await, Ok(0));
     }
-    NumberedStream::receive(&mut far, 9, SOON)
+    NumberedStream::receive(&mut far, 9, START)
         .await
         .assert_exactly(10);
     let entry = bridged.entry(1, EGRESS).await.expect("it");

@@ -34,6 +34,7 @@ impl Features {
         // Since 0.3.0, a message becomes a dead letter only if the target takes another one.
         assert_eq!(publisher.publish("good", 1, "good").await, Ok(0));
         assert_eq!(publisher.publish(DEAD, 1, DEAD).await, Ok(0));
+        assert_eq!(publisher.publish("good", 1, "good").await, Ok(0));
         dead_letters(cluster, 1, "out", 1).await;
         Self {
             target,

@@ -7,15 +7,19 @@ use super::super::fields::{Fields, Malformed};
 use super::super::messages::Slot;
 use super::super::{Claim, Effects, Frame, Message, Queues, SessionId};
 use super::{
-    Applicant, Entry, Limits, Members, Reader, ReaderKey, SEQUENCE_MAX, Stream, StreamId,
-    StreamRecord, Streams, When,
+    Applicant, BridgeLetters, Entry, Limits, Members, Reader, ReaderKey, SEQUENCE_MAX, Stream,
+    StreamId, StreamRecord, Streams, When,
 };
 
 impl Streams {
     /// `None` if the stream has ended. One that is newer than the definitions is created.
     fn created(&mut self, id: StreamId) -> Option<&mut Stream> {
         match id.0 > self.version {
-            true => Some(self.all.entry(id).or_default()),
+            true => Some(
+                self.all
+                    .entry(id)
+                    .or_insert_with(|| Stream::with_salt(self.salt)),
+            ),
             false => self.all.get_mut(&id),
         }
     }
@@ -43,6 +47,25 @@ impl Streams {
         if self.change(id, change) == Some(true) {
             effects.reader_changed(id, key);
         }
+    }
+
+    /// Does nothing before the first salt, which gives the snapshot a format with a place for the letters.
+    fn change_bridge_letters(
+        &mut self,
+        id: StreamId,
+        key: ReaderKey<'_>,
+        change: impl FnOnce(&mut BridgeLetters),
+    ) {
+        if self.salt == 0 {
+            return;
+        }
+        self.change(id, |stream| {
+            stream.readers.change(key, |reader| {
+                let letters = reader.bridge_letters.get_or_insert_default();
+                letters.are_kept = stream.limits.refuses;
+                change(letters);
+            })
+        });
     }
 
     pub(in crate::queues) fn end_session(&mut self, session: SessionId) {
@@ -76,7 +99,10 @@ impl Streams {
             stays
         });
         for (id, limits) in defined {
-            let stream = self.all.entry(id).or_default();
+            let stream = self
+                .all
+                .entry(id)
+                .or_insert_with(|| Stream::with_salt(self.salt));
             stream.limits = limits;
             stream.make_space(id, effects);
         }
@@ -304,6 +330,32 @@ impl Queues {
                 group.limit(deliveries_max, dead_letters.as_chunks().0);
                 true
             }),
+            StreamRecord::Salted { salt } => {
+                self.streams.salt = salt.max(1);
+                for stream in self.streams.all.values_mut() {
+                    stream
+                        .salts
+                        .renew(self.streams.salt, stream.first(), stream.next);
+                }
+            }
+            StreamRecord::BridgeLetters {
+                stream,
+                reader,
+                added,
+                removed,
+                executed,
+            } => self
+                .streams
+                .change_bridge_letters(stream, reader, |letters| {
+                    letters.change(added, removed, executed)
+                }),
+            StreamRecord::LettersOrdered {
+                stream,
+                reader: reader @ ReaderKey::Session { .. },
+                order,
+            } => self
+                .streams
+                .change_bridge_letters(stream, reader, |letters| letters.order(order)),
             StreamRecord::LettersOrdered {
                 stream,
                 reader,
@@ -312,6 +364,7 @@ impl Queues {
                 match order {
                     super::LetterOrder::Resend => group.resend_dead_letters(),
                     super::LetterOrder::Discard => group.discard_dead_letters(),
+                    super::LetterOrder::Skip => {}
                 }
                 true
             }),

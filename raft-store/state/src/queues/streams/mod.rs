@@ -10,10 +10,12 @@
 //! | `reader`, `readers` | one position with its bookings; all positions of a stream |
 //! | `members`, `feeding` | the clients that get a position or join a group; messages for the queue of a reader |
 //! | `connectors` | the progress of the connectors |
+//! | `bridge_letters`, `salts` | the messages that a bridge has skipped; the random part of the ids |
 //! | `record`, `apply` | the records, and the effect of each |
 //! | `snapshot` | the streams as items of the snapshot |
 
 mod apply;
+mod bridge_letters;
 mod connectors;
 mod definition;
 mod entry;
@@ -22,12 +24,14 @@ mod members;
 mod reader;
 mod readers;
 mod record;
+mod salts;
 mod snapshot;
 mod stream;
 
 use std::collections::BTreeMap;
 use std::fmt;
 
+pub use self::bridge_letters::{BridgeLetters, encode_letters};
 pub use self::connectors::{ConnectorState, Progress, encode_connectors};
 pub use self::definition::{
     DEFAULT_MAX_AGE_SECONDS, DEFAULT_MAX_BYTES, Limits, SEGMENT_BYTES_MAX, STREAMS_MAX,
@@ -38,6 +42,7 @@ pub use self::members::{Applicant, Likeness, Members, ReaderRefusal};
 pub use self::reader::{Booking, DEAD_LETTERS_MAX, DELIVERIES_MIN, Reader, ReaderKey};
 pub use self::readers::{GROUPS_MAX, READERS_BYTES_MAX};
 pub use self::record::{LetterOrder, StreamRecord, When};
+pub use self::salts::Salts;
 pub use self::stream::{Segment, Stream};
 pub use super::Malformed;
 use super::Queues;
@@ -73,6 +78,8 @@ pub(super) struct Streams {
     pub readers_bytes: u64,
     /// See [`StreamRecord::Budgeted`].
     pub is_budgeted: bool,
+    /// That of the latest [`StreamRecord::Salted`]; 0: none.
+    pub salt: u64,
 }
 
 impl Streams {
@@ -82,6 +89,7 @@ impl Streams {
             || !self.all.is_empty()
             || self.calendar_offset_ms != 0
             || self.is_budgeted
+            || self.salt != 0
     }
 
     /// Whether the calendar differs from the steady time, or did for a message that is still there.
@@ -128,6 +136,11 @@ impl Queues {
     /// The lead of the calendar over the steady time, as the streams have it.
     pub fn calendar_offset_ms(&self) -> i64 {
         self.streams.calendar_offset_ms
+    }
+
+    /// Whether a [`StreamRecord::Salted`] is applied.
+    pub fn are_streams_salted(&self) -> bool {
+        self.streams.salt != 0
     }
 
     /// The version of the table's definitions that the state has; 0: none.

@@ -9,7 +9,7 @@ use std::ops::Range;
 pub use self::dead_letters::{DEAD_LETTERS_MAX, DELIVERIES_MIN};
 use super::super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::super::{Claim, Queues, SessionId};
-use super::{Members, Stream};
+use super::{BridgeLetters, Members, Stream};
 
 /// The memory of a reader beside its texts: itself, its allocations, and its entries in the indexes.
 const READER_BYTES: u64 = 224;
@@ -115,6 +115,8 @@ pub struct Reader {
     dead_letters: Box<[u64]>,
     /// `None` for a session, and for a group that no member has joined under protocol version 15.
     pub(super) members: Option<Box<Members>>,
+    /// Only the session of a bridge has them.
+    pub(super) bridge_letters: Option<Box<BridgeLetters>>,
 }
 
 impl Reader {
@@ -134,6 +136,7 @@ impl Reader {
             deliveries_max: 0,
             dead_letters: Box::default(),
             members: None,
+            bridge_letters: None,
         }
     }
 
@@ -149,6 +152,11 @@ impl Reader {
     /// The members that a group has had.
     pub fn members(&self) -> Option<&Members> {
         self.members.as_deref()
+    }
+
+    /// The dead letters of a bridge.
+    pub fn bridge_letters(&self) -> Option<&BridgeLetters> {
+        self.bridge_letters.as_deref()
     }
 
     /// The start that its subscription named last; empty: none.
@@ -212,6 +220,7 @@ impl Reader {
             + (texts + size_of_val(&*self.dead_letters)) as u64
             + SPAN_BYTES * self.spans.len() as u64
             + self.members().map_or(0, Members::bytes)
+            + self.bridge_letters().map_or(0, BridgeLetters::bytes)
     }
 
     fn returned(&self) -> impl Iterator<Item = &Span> {
@@ -238,6 +247,11 @@ impl Reader {
         let undelivered = (next - self.next).saturating_sub(delivered);
         self.missed = self.missed.saturating_add(dropped.min(undelivered));
         self.next = next;
+        if let Some(letters) = &mut self.bridge_letters {
+            self.missed = self
+                .missed
+                .saturating_add(letters.forget_below(stream_first));
+        }
     }
 
     /// Skips the dropped numbers that nobody holds.

@@ -15,13 +15,22 @@ pub enum When {
     Always = 2,
 }
 
-/// An operator's order for all dead letters of a group.
+/// An operator's order for all dead letters of a group or a bridge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LetterOrder {
     /// They become jobs again.
     Resend = 0,
     /// They count as finished.
     Discard = 1,
+    /// The message at which a bridge stands becomes one of them. Protocol version 16.
+    Skip = 2,
+}
+
+impl LetterOrder {
+    /// Its bit in a set of orders.
+    pub fn bit(self) -> u8 {
+        1 << self as u8
+    }
 }
 
 /// One change of the streams. A message enters a stream as a [`Target`](crate::queues::Target).
@@ -120,7 +129,18 @@ pub enum StreamRecord<'a> {
         deliveries_max: u32,
         dead_letters: &'a [u8],
     },
-    /// Protocol version 15.
+    /// From here on, the messages of all streams get this [salt](super::Salts). Protocol version 16.
+    Salted { salt: u64 },
+    /// Changes the dead letters of a bridge, by numbers from [`encode_letters`](super::encode_letters), and ends the
+    /// orders whose [bits](LetterOrder::bit) are in `executed`. It follows `Salted`.
+    BridgeLetters {
+        stream: StreamId,
+        reader: ReaderKey<'a>,
+        added: &'a [u8],
+        removed: &'a [u8],
+        executed: u8,
+    },
+    /// Protocol version 15. For the session of a bridge, it follows `Salted`.
     LettersOrdered {
         stream: StreamId,
         reader: ReaderKey<'a>,
@@ -169,6 +189,8 @@ const LETTERS_ORDERED: u8 = 18;
 const BUDGETED: u8 = 19;
 const JOINED: u8 = 20;
 const FED_WITH_POSITIONS: u8 = 21;
+const SALTED: u8 = 22;
+const BRIDGE_LETTERS: u8 = 23;
 
 /// Each record begins with its tag, and with its stream, connector, version or time.
 fn begin(out: &mut Vec<u8>, tag: u8, number: u64) {
@@ -202,6 +224,20 @@ impl<'a> StreamRecord<'a> {
                 put_u64(out, next);
                 put_bytes(out, start.as_bytes());
                 out.push(when as u8);
+            }
+            Self::Salted { salt } => begin(out, SALTED, salt),
+            Self::BridgeLetters {
+                stream,
+                reader,
+                added,
+                removed,
+                executed,
+            } => {
+                begin(out, BRIDGE_LETTERS, stream.0);
+                reader.append_to(out);
+                put_bytes(out, added);
+                put_bytes(out, removed);
+                out.push(executed);
             }
             Self::Budgeted => begin(out, BUDGETED, 0),
             Self::Joined {
@@ -366,6 +402,14 @@ impl<'a> StreamRecord<'a> {
                 stream,
                 reader: ReaderKey::read(from)?,
             },
+            SALTED => Self::Salted { salt: stream.0 },
+            BRIDGE_LETTERS => Self::BridgeLetters {
+                stream,
+                reader: ReaderKey::read(from)?,
+                added: from.bytes()?,
+                removed: from.bytes()?,
+                executed: from.u8()?,
+            },
             BUDGETED => Self::Budgeted,
             JOINED => Self::Joined {
                 stream,
@@ -418,6 +462,7 @@ impl<'a> StreamRecord<'a> {
                 order: match from.u8()? {
                     0 => LetterOrder::Resend,
                     1 => LetterOrder::Discard,
+                    2 => LetterOrder::Skip,
                     _ => return Err(Malformed),
                 },
             },

@@ -4,7 +4,8 @@ use std::io;
 
 use super::super::fields::{Fields, Malformed, put_u64};
 use super::{
-    ConnectorState, Limits, Members, Reader, ReaderKey, Segment, Stream, StreamId, Streams,
+    BridgeLetters, ConnectorState, Limits, Members, Reader, ReaderKey, Salts, Segment, Stream,
+    StreamId, Streams,
 };
 
 const VERSION: u8 = 1;
@@ -19,6 +20,11 @@ const DELIVERY_LIMIT: u8 = 7;
 const BUDGETED: u8 = 8;
 /// Follows a group that knows its members.
 const MEMBERS: u8 = 9;
+const SALT: u8 = 10;
+/// Follows a stream.
+const STREAM_SALTS: u8 = 11;
+/// Follows the reader of a bridge.
+const BRIDGE_LETTERS: u8 = 12;
 
 impl Streams {
     /// Passes each item to `write`.
@@ -37,6 +43,9 @@ impl Streams {
         if self.is_budgeted {
             item(BUDGETED, &|_| {})?;
         }
+        if self.salt != 0 {
+            item(SALT, &|out| put_u64(out, self.salt))?;
+        }
         if self.calendar_offset_ms != 0 {
             item(CALENDAR, &|out| {
                 put_u64(out, self.calendar_offset_ms.cast_unsigned())
@@ -44,6 +53,9 @@ impl Streams {
         }
         for (id, stream) in &self.all {
             item(STREAM, &|out| put_stream(out, *id, stream))?;
+            if !stream.salts.is_empty() {
+                item(STREAM_SALTS, &|out| stream.salts.append_to(out))?;
+            }
             if stream.has_offsets() {
                 item(SEGMENT_OFFSETS, &|out| {
                     for segment in &stream.segments {
@@ -57,6 +69,12 @@ impl Streams {
                     item(DELIVERY_LIMIT, &|out| {
                         reader.key().append_to(out);
                         reader.append_limit_to(out);
+                    })?;
+                }
+                if let Some(letters) = reader.bridge_letters() {
+                    item(BRIDGE_LETTERS, &|out| {
+                        reader.key().append_to(out);
+                        letters.append_to(out);
                     })?;
                 }
                 if let Some(members) = reader.members() {
@@ -113,6 +131,21 @@ impl Streams {
                 self.readers_bytes = self.readers_bytes - before + stream.readers_bytes();
             }
             BUDGETED => self.is_budgeted = true,
+            SALT => self.salt = from.u64()?,
+            STREAM_SALTS => {
+                self.all.values_mut().next_back().ok_or(Malformed)?.salts = Salts::read(from)?
+            }
+            BRIDGE_LETTERS => {
+                let id = *self.all.keys().next_back().ok_or(Malformed)?;
+                let key = ReaderKey::read(from)?;
+                let letters = Some(Box::new(BridgeLetters::read(from)?));
+                let set = self.change(id, |stream| {
+                    stream
+                        .readers
+                        .change(key, |reader| reader.bridge_letters = letters)
+                });
+                set.ok_or(Malformed)?;
+            }
             MEMBERS => {
                 let id = *self.all.keys().next_back().ok_or(Malformed)?;
                 let (key, members) = (ReaderKey::read(from)?, Members::read(from)?);

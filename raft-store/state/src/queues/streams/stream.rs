@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::super::{Effects, Message, SessionId};
 use super::readers::Readers;
-use super::{Entry, Limits, Reader, ReaderKey, StreamId};
+use super::{Entry, Limits, Reader, ReaderKey, Salts, StreamId};
 
 /// Consecutive messages that share a file. A segment is never empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,6 +51,7 @@ pub struct Stream {
     pub(super) bytes: u64,
     pub(super) segments: VecDeque<Segment>,
     pub(super) readers: Readers,
+    pub(super) salts: Salts,
 }
 
 impl Default for Stream {
@@ -63,11 +64,26 @@ impl Default for Stream {
             bytes: 0,
             segments: VecDeque::new(),
             readers: Readers::default(),
+            salts: Salts::default(),
         }
     }
 }
 
 impl Stream {
+    /// An empty stream whose messages get this salt; 0: none.
+    pub(super) fn with_salt(salt: u64) -> Stream {
+        let mut stream = Stream::default();
+        if salt != 0 {
+            stream.salts.renew(salt, 1, 1);
+        }
+        stream
+    }
+
+    /// The salts for the ids of its messages. Get them after the messages, so that they include the latest.
+    pub fn salts(&self) -> &Salts {
+        &self.salts
+    }
+
     /// The sequence number of the oldest message. Equals [`Stream::next`] in an empty stream.
     pub fn first(&self) -> u64 {
         self.segments

@@ -227,3 +227,35 @@ fn a_user_that_has_taken_all_groups_or_all_memory_for_them_leaves_room_for_anoth
         assert_eq!(join(&mut replica, "own", "b", [2, 0, 0]), Ok(()));
     }
 }
+
+#[test]
+fn salts_and_the_dead_letters_of_a_bridge_outlast_a_snapshot() {
+    let mut replica = budgeted();
+    let claim = Claim {
+        session: SessionId(1),
+        epoch: 1,
+    };
+    read(&mut replica, claim, 1..3, 1);
+    run(&mut replica, StreamRecord::Salted { salt: 5 });
+    let added = &crate::streams::encode_letters(&[2]);
+    run(
+        &mut replica,
+        StreamRecord::BridgeLetters {
+            stream: ID,
+            reader: key(claim),
+            added,
+            removed: &[],
+            executed: 0,
+        },
+    );
+    let mut bytes = Vec::new();
+    replica.queues.write_to(&mut bytes).unwrap();
+    let restored = Queues::read_from(&mut &bytes[..]).unwrap();
+    let stream = restored.stream(ID).unwrap();
+    assert_eq!(
+        [10, 11].map(|sequence| stream.salts().of(sequence, 0)),
+        [0, 5]
+    );
+    let reader = stream.reader(key(claim)).unwrap();
+    assert_eq!(Vec::from_iter(reader.dead_letters_from(stream, 0)), [2]);
+}

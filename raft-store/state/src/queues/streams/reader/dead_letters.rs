@@ -24,6 +24,27 @@ impl Reader {
         &self.dead_letters[dropped..]
     }
 
+    /// The count of the dead letters of a group or a bridge that the stream still has.
+    pub fn dead_letter_count(&self, stream: &Stream) -> u64 {
+        match self.bridge_letters() {
+            Some(letters) => letters.count_from(stream.first()),
+            None => self.dead_letters(stream).len() as u64,
+        }
+    }
+
+    /// Their ascending numbers, from `lowest` on.
+    pub fn dead_letters_from(&self, stream: &Stream, lowest: u64) -> impl Iterator<Item = u64> {
+        let lowest = lowest.max(stream.first());
+        let of_bridge = self
+            .bridge_letters()
+            .into_iter()
+            .flat_map(move |letters| letters.numbers_from(lowest));
+        let of_group = self.dead_letters.iter().copied();
+        of_group
+            .filter(move |number| *number >= lowest)
+            .chain(of_bridge)
+    }
+
     /// Whether the member must finish its jobs before it gets another.
     pub fn must_finish_first(&self, claim: Claim) -> bool {
         self.has_last_attempt_for(claim) && self.spans.iter().any(|it| it.holder == Some(claim))
@@ -31,7 +52,10 @@ impl Reader {
 
     /// The lowest number that the reader still needs.
     pub(in super::super) fn kept_from(&self) -> u64 {
-        let letter = self.dead_letters.first().copied();
+        let letter = match self.bridge_letters().filter(|letters| letters.are_kept) {
+            Some(letters) => letters.numbers_from(0).next(),
+            None => self.dead_letters.first().copied(),
+        };
         self.position().min(letter.unwrap_or(u64::MAX))
     }
 

@@ -1,0 +1,200 @@
+//! Executes the steps of the [rule](raftmq_connector_api::retry) while the position holds.
+//!
+//! A target with transactions gets a probe in a transaction that is rolled back, so the order stays. Any other target
+//! keeps the probe that it accepts.
+
+use super::delivery::{Delivery, LaneKind};
+use crate::{calls::guarded, run::Setback, status::State};
+use raftmq_connector_api::{
+    Batch, Failure, Message, Rehearsal,
+    retry::{Answer, Step, Triage},
+};
+use raftmq_store::{ReadLimits, StoredEntry, streams::StreamId};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// One read beside the batches.
+const PIECE: ReadLimits = ReadLimits {
+    messages: 256,
+    bytes: 32 << 10,
+};
+/// A refusal is not reported while the pauses are shorter. A poison message is often just the latest one.
+const QUIET_PAUSE: Duration = Duration::from_secs(1);
+/// A single message that has failed gets the time for a line of this speed, up to the maximum.
+const SLOW_BYTES_PER_SECOND: usize = 1 << 10;
+const TRANSFER_SECONDS_MAX: usize = 256;
+
+/// It outlives a connection.
+#[derive(Default)]
+pub(super) struct Probing {
+    pub triage: Triage,
+    /// The probe that a target without transactions has accepted, unless it must be sent again in its place.
+    pub ahead: Option<u64>,
+    /// The last such probe. It is no new message any more.
+    kept: u64,
+    /// The sequence numbers of the oldest message at its last failure, and of the last probe that has failed.
+    oldest: u64,
+    refused: u64,
+}
+
+impl Probing {
+    pub fn failed(&mut self, sequence: u64, failure: &Failure) -> Step {
+        self.oldest = sequence;
+        self.triage
+            .failed(sequence, failure.answer(), Instant::now().into_std())
+    }
+
+    fn setback(&self, failure: Failure) -> Setback {
+        match failure.answer() {
+            Answer::Refused if self.refused > self.oldest => Setback::Failed(
+                State::Misconfigured,
+                format!("the target refuses all messages: {failure}"),
+            ),
+            Answer::Refused => {
+                let why = format!(
+                    "the target refuses the next message, and has taken no other yet: {failure}"
+                );
+                Setback::Failed(State::Held, why)
+            }
+            Answer::Later | Answer::Failed => failure.into(),
+        }
+    }
+}
+
+impl Delivery<'_> {
+    pub async fn check_position(&mut self) -> Result<(), Failure> {
+        let checking = async { self.sink.check_position().await };
+        guarded(self.setup, self.setup.timeout, "a test", checking).await
+    }
+
+    /// Makes the sink usable after a failure, unless the target needs a pause.
+    pub async fn recover_from(&mut self, failure: &Failure) -> Result<(), Setback> {
+        match failure.answer() {
+            Answer::Later => Err(failure.clone().into()),
+            Answer::Refused => Ok(()),
+            Answer::Failed => self.renew_sink().await,
+        }
+    }
+
+    /// Executes the steps that follow a failure of the oldest message. `Ok`: that message is to be sent again now.
+    pub async fn hold(&mut self, mut step: Step, failure: Failure) -> Result<(), Setback> {
+        // The further attempts can each take the whole timeout.
+        if step == Step::Retry(Duration::ZERO)
+            && let Setback::Failed(state, why) = failure.clone().into()
+        {
+            self.run.report.failed(state, why);
+        }
+        let mut unrecovered = Some(&failure);
+        while let Step::Probe(from) = step {
+            if let Some(failure) = unrecovered.take() {
+                self.recover_from(failure).await?;
+            }
+            step = self.probe(from).await?;
+        }
+        match (step, unrecovered) {
+            (Step::Retry(Duration::ZERO), Some(failure)) => self.recover_from(failure).await,
+            (Step::Retry(Duration::ZERO), None) => Ok(()),
+            (Step::Retry(pause), _) if pause < QUIET_PAUSE && failure.is_of_message() => {
+                self.run.unless_stopped(sleep(pause)).await
+            }
+            // The run pauses, and reads the secrets anew.
+            _ => Err(self.probing.setback(failure)),
+        }
+    }
+
+    /// Sends the connector's first message from this number on.
+    async fn probe(&mut self, mut from: u64) -> Result<Step, Setback> {
+        let stream = self.run.connector.stream.unwrap_or_default();
+        loop {
+            let entries = self.read_piece(stream, from).await?;
+            let Some(last) = entries.last() else {
+                return Ok(self.probing.triage.no_probe(Instant::now().into_std()));
+            };
+            from = last.sequence + 1;
+            let mut letters = Vec::new();
+            let messages = self
+                .select(LaneKind::Messages, &entries, &mut letters)?
+                .messages;
+            let Some(message) = messages
+                .iter()
+                .find(|message| message.sequence != self.probing.kept)
+            else {
+                continue;
+            };
+            let sequence = message.sequence;
+            let Err(failure) = self.offer(message, Rehearsal::Probe).await? else {
+                self.probing.triage.probe_accepted(sequence);
+                if !self.sink.is_transactional() {
+                    self.probing.ahead = Some(sequence);
+                    self.probing.kept = sequence;
+                }
+                return Ok(Step::Retry(Duration::ZERO));
+            };
+            if !matches!(failure, Failure::Unfit { .. }) {
+                self.probing.refused = sequence;
+            }
+            self.recover_from(&failure).await?;
+            let now = Instant::now().into_std();
+            return Ok(self
+                .probing
+                .triage
+                .probe_failed(sequence, failure.answer(), now));
+        }
+    }
+
+    /// Some entries from this number on; none at the end of the stream. It passes those that no node has intact.
+    pub fn read_piece(
+        &self,
+        stream: StreamId,
+        mut from: u64,
+    ) -> impl Future<Output = Result<Vec<StoredEntry>, Setback>> {
+        let run = self.run;
+        async move {
+            tokio::task::yield_now().await;
+            run.permission().await?;
+            let log = run.engine.store.queues();
+            loop {
+                match log.streams().read(stream, from, PIECE).await {
+                    Ok(batch) => return Ok(batch.entries),
+                    Err(error) => from = log.lost_until(stream, from).ok_or(error)?,
+                }
+            }
+        }
+    }
+
+    /// The time limit for a single message that may have failed because its bytes were still on their way.
+    pub fn time_for(&self, message: &Message<'_>) -> Duration {
+        let seconds = message.publication.frame_len() / SLOW_BYTES_PER_SECOND;
+        self.setup.timeout + Duration::from_secs(seconds.min(TRANSFER_SECONDS_MAX) as u64)
+    }
+
+    /// Sends a message out of its turn, or rehearses it. The position stays.
+    pub async fn offer(
+        &mut self,
+        message: &Message<'_>,
+        question: Rehearsal,
+    ) -> Result<Result<(), Failure>, Setback> {
+        let run = self.run;
+        let messages = std::slice::from_ref(message);
+        let bytes = message.publication.frame_len() + self.sink.memory_for(messages);
+        let mut turn = None;
+        if bytes > run.room.own_bytes() {
+            turn = run.unless_stopped(run.turns.take(bytes)).await?;
+        }
+        let _counted = run.room.hold(bytes);
+        run.permission().await?;
+        let position = self.position_behind(LaneKind::Messages, self.recorder.progress().next);
+        let limit = self.time_for(message);
+        let offering = async {
+            match self.sink.is_transactional() {
+                true => self.sink.rehearse(*message, question).await,
+                false => self.sink.write(Batch { messages, position }).await,
+            }
+        };
+        let answer = guarded(self.setup, limit, "a batch", offering).await;
+        if turn.is_some() && self.sink.keeps_buffers() {
+            self.renew_sink().await?;
+        }
+        Ok(answer)
+    }
+}
