@@ -217,12 +217,10 @@ async fn full_dead_letters_hold_the_connector_and_drop_nothing() {
     let (cluster, server, publisher) = start(json!({"max_bytes": 65_536})).await;
     server.reject(&["foul-"]);
     // Each letter also has its reason, so these fit the stream but not the dead letters.
-    publish_all(
-        &publisher,
-        (1..=300).map(|number| format!("foul-{number:0100}")),
-    )
-    .await;
-    publish_all(&publisher, ["a probe".to_owned()]).await;
+    for first in [1, 101, 201] {
+        let bad = (first..first + 100).map(|number| format!("foul-{number:0100}"));
+        publish_all(&publisher, bad.chain(["a probe".to_owned()])).await;
+    }
     let row = super::error_with(&cluster, 1, "out", "dead letters are full").await;
     assert_eq!(row["state"], "held");
     server.reject(&[]);
