@@ -8,6 +8,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqnodedown
           summary: "{{ $labels.instance }} does not answer"
           description: The others serve on. With a majority of the nodes down nobody does.
 
@@ -18,6 +19,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqnoleader
           summary: The cluster has no leader
           description: No CONNECT and no SUBSCRIBE is answered. Are a majority of the nodes up, and do they reach each other on port 5363?
 
@@ -28,6 +30,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqnotready
           summary: "{{ $labels.instance }} takes no clients"
           description: Its /ready says why.
 
@@ -38,6 +41,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqaccessmistake
           summary: Logins, access rules or tokens have a hole, or differ between the nodes
           description: raftmq ctl doctor names the mistake and its remedy.
 
@@ -56,6 +60,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqmessagesdropped
           summary: "{{ $labels.instance }} has dropped messages: {{ $labels.reason }}"
           description: raftmq ctl doctor and the log name the client, the cause and the remedy.
 
@@ -65,6 +70,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqsessionqueuenearlyfull
           summary: "The queue of a session is {{ $value | humanizePercentage }} full"
           description: At mqtt.max_queued_messages it drops messages. raftmq ctl doctor names the client.
 
@@ -73,6 +79,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqsessionexpireswithmessages
           summary: "{{ $value }} messages wait for sessions that will expire soon"
           description: They are lost unless their clients connect. raftmq ctl doctor names the next client.
 
@@ -82,6 +89,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqoldmessages
           summary: "A message has been queued for {{ $value | humanizeDuration }}"
           description: A subscriber is offline, or does not acknowledge. raftmq ctl clients --sort queue shows the longest queues.
 
@@ -95,6 +103,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqmemorynearlyfull
           summary: "The part {{ $labels.part }} of the memory budget is {{ $value | humanizePercentage }} full"
           description: At its limit, clients are refused, slowed or disconnected. raftmq ctl doctor has advice; see docs/memory.md.
 
@@ -104,6 +113,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqqueuegrows
           summary: "{{ $labels.instance }} queues {{ $value }} more messages each second"
           description: Clients read more slowly than is published for them; beyond mqtt.max_queued_messages for each session messages are dropped.
 
@@ -114,6 +124,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqqueuesnearlyfull
           summary: "The queues of persistent sessions use {{ $value | humanizePercentage }} of their memory"
           description: Near mqtt.max_queued_bytes, the largest queues drop messages or their publishers are refused. raftmq ctl clients --sort queue shows the longest queues.
 
@@ -123,6 +134,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqqueueslackdisk
           summary: The queues of persistent sessions lack disk space
           description: QoS 1 and 2 messages with a persistent subscriber are refused. Each disk needs room for a snapshot of all queues.
 
@@ -133,6 +145,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqqueuesbehind
           summary: "{{ $labels.instance }} is behind with the queues"
           description: It refuses persistent sessions. Its disk, its processor or the network is too slow.
 
@@ -142,6 +155,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqlinknearlyfull
           summary: "The link from {{ $labels.instance }} to node {{ $labels.peer }} is nearly full"
           description: From then on QoS 0 to that node is dropped, and publishers of QoS 1 and 2 wait.
 
@@ -152,6 +166,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqcertificateexpires
           summary: "{{ $labels.file }} on {{ $labels.instance }} expires within 21 days, or has expired"
           description: Write the renewed certificate over it. The node uses that within seconds.
 
@@ -161,6 +176,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqcertificatenotreloaded
           summary: "On {{ $labels.instance }}, {{ $labels.owner }} cannot use its changed certificate files"
           description: The old certificates and revocation lists stay in force. raftmq ctl doctor says why.
 
@@ -171,6 +187,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqbridgedown
           summary: "The bridge {{ $labels.bridge }} is not connected"
           description: raftmq ctl doctor says why. Messages wait until the bridge's queue or stream is full.
 
@@ -179,6 +196,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqbridgestalled
           summary: "The bridge {{ $labels.bridge }} has messages and makes no progress"
           description: raftmq ctl doctor names the oldest message and the last error.
 
@@ -189,6 +207,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqbridgebacklog
           summary: "{{ $value }} messages wait for the bridge {{ $labels.bridge }}"
           description: Beyond message_channel_capacity they are dropped. The other broker or the link is too slow.
 
@@ -197,6 +216,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqbridgelate
           summary: "The bridge {{ $labels.bridge }} is over an hour behind its stream"
           description: raftmq ctl doctor says why, and when the stream is full.
 
@@ -208,6 +228,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqbridgestreamfills
           summary: "The stream of the bridge {{ $labels.bridge }} is full within six hours"
           description: It then drops unsent messages, or refuses publishers. Mend the line, or raise the limits of the stream.
 
@@ -217,6 +238,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqbridgedrops
           summary: "The bridge {{ $labels.bridge }} has dropped messages: {{ $labels.reason }}"
           description: The log and last_dropped in the plugin's attributes name the topic.
 
@@ -227,6 +249,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqstreamreaderatrisk
           summary: "A reader of the stream {{ $labels.stream }} is about to lose messages, or to block publishers"
           description: raftmq ctl stream readers names it. Start it, remove it, or raise the limits of the stream.
 
@@ -236,6 +259,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqstreamlosesunread
           summary: "The stream {{ $labels.stream }} has dropped messages that a reader had not read"
           description: raftmq ctl stream readers shows how many each reader has missed.
 
@@ -244,6 +268,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqstreamrefuses
           summary: "The stream {{ $labels.stream }} refuses publishers"
           description: The stream or the disks are full. raftmq ctl doctor says which.
 
@@ -252,6 +277,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqstreamdrops
           summary: "The stream {{ $labels.stream }} has left out QoS 0 messages or wills"
           description: The stream or the disks were full, or the log was congested.
 
@@ -262,6 +288,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqstreamdamaged
           summary: "{{ $labels.instance }} cannot repair {{ $value }} files of streams"
           description: Its log names the files. raftmq ctl doctor shows whether it is still fetching them.
 
@@ -272,6 +299,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqconnectorfails
           summary: "The connector {{ $labels.connector }} has failed for 5 minutes"
           description: Its messages wait. raftmq ctl connector show names the error.
 
@@ -282,6 +310,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqconnectorbehind
           summary: "Messages have waited for the connector {{ $labels.connector }} for more than 5 minutes"
           description: Its target is down or too slow. raftmq ctl connector list shows whether the lag falls.
 
@@ -291,6 +320,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqconnectornearlyfull
           summary: "The connector {{ $labels.connector }} is about to block publishers, or to lose messages"
           description: Unsent messages fill its stream. Let it send, or raise the limit with raftmq ctl connector set.
 
@@ -300,6 +330,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqconnectordeadletters
           summary: "The connector {{ $labels.connector }} has {{ $value }} dead letters"
           description: raftmq ctl connector dead-letters shows the reasons. Resend or discard them.
 
@@ -309,6 +340,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqconnectormisses
           summary: "Messages were dropped before the connector {{ $labels.connector }} had sent them"
           description: Its stream drops the oldest messages at its limit. Raise the limit, or let it refuse publishers.
 
@@ -317,6 +349,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqconnectordrops
           summary: "The stream of the connector {{ $labels.connector }} has left out QoS 0 messages or wills"
           description: The stream or the disks were full, or the log was congested.
 
@@ -325,6 +358,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqconnectortargetforgets
           summary: "The target of the connector {{ $labels.connector }} has lost messages that it had confirmed"
           description: The database was restored, or has failed over. The connector sends them again, if its stream has them.
 
@@ -334,6 +368,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqdisknearlyfull
           summary: "The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left"
           description: A node whose disk is full ends its service.
 
@@ -343,6 +378,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqconsumerstalled
           summary: "Messages wait for the {{ $labels.kind }} {{ $labels.name }}"
           description: It has not advanced, or has been falling behind, for {{ $value | humanizeDuration }}. raftmq ctl doctor names the oldest message and the cause.
 
@@ -352,6 +388,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqclockwrong
           summary: "The clock of {{ $labels.instance }} is wrong by {{ $value | humanizeDuration }}"
           description: The node uses the cluster's time, but checks certificates and tokens by its own clock.
 
@@ -360,6 +397,7 @@ groups:
         labels:
           severity: ticket
         annotations:
+          runbook: docs/troubleshooting.md#raftmqclockjumped
           summary: "The clock of {{ $labels.instance }} has jumped"
           description: Nothing expires for that. raftmq ctl doctor tells whether the times of streams need a repair.
 
@@ -369,6 +407,7 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqconnectionsnearlimit
           summary: "{{ $labels.instance }} has {{ $value }} open sockets, near its limit"
           description: The limit is mqtt.max_connections or the limit of open files, whichever is lower.
 
@@ -378,5 +417,6 @@ groups:
         labels:
           severity: page
         annotations:
+          runbook: docs/troubleshooting.md#raftmqrestarts
           summary: "{{ $labels.instance }} starts again and again"
           description: The last lines of its log say why it ended.

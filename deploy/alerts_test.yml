@@ -27,6 +27,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: raftmq, instance: "m2:6060" }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqnodedown
               summary: m2:6060 does not answer
               description: The others serve on. With a majority of the nodes down nobody does.
 
@@ -44,6 +45,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqaccessmistake
               summary: Logins, access rules or tokens have a hole, or differ between the nodes
               description: raftmq ctl doctor names the mistake and its remedy.
 
@@ -64,6 +66,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: "m1:6060", file: soon.pem }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqcertificateexpires
               summary: soon.pem on m1:6060 expires within 21 days, or has expired
               description: Write the renewed certificate over it. The node uses that within seconds.
       - alertname: RaftmqCertificateNotReloaded
@@ -71,6 +74,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: "m1:6060", owner: listener tls }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqcertificatenotreloaded
               summary: On m1:6060, listener tls cannot use its changed certificate files
               description: The old certificates and revocation lists stay in force. raftmq ctl doctor says why.
 
@@ -90,6 +94,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqnoleader
               summary: The cluster has no leader
               description: No CONNECT and no SUBSCRIBE is answered. Are a majority of the nodes up, and do they reach each other on port 5363?
 
@@ -149,6 +154,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, instance: "m1:6060" }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqnotready
               summary: m1:6060 takes no clients
               description: Its /ready says why.
 
@@ -185,10 +191,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: "m1:6060", reason: queue_full }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqmessagesdropped
               summary: "m1:6060 has dropped messages: queue_full"
               description: raftmq ctl doctor and the log name the client, the cause and the remedy.
           - exp_labels: { severity: ticket, instance: "m2:6060", reason: session_expired }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqmessagesdropped
               summary: "m2:6060 has dropped messages: session_expired"
               description: raftmq ctl doctor and the log name the client, the cause and the remedy.
       - alertname: RaftmqMessagesDropped
@@ -206,6 +214,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: "m1:6060", reason: no_room }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqmessagesdropped
               summary: "m1:6060 has dropped messages: no_room"
               description: raftmq ctl doctor and the log name the client, the cause and the remedy.
       - alertname: RaftmqMessagesDropped
@@ -228,6 +237,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: "m1:6060", reason: queue_full }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqmessagesdropped
               summary: "m1:6060 has dropped messages: queue_full"
               description: raftmq ctl doctor and the log name the client, the cause and the remedy.
       - alertname: RaftmqMessagesDropped
@@ -276,6 +286,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqsessionqueuenearlyfull
               summary: "The queue of a session is 80% full"
               description: At mqtt.max_queued_messages it drops messages. raftmq ctl doctor names the client.
       - alertname: RaftmqOldMessages
@@ -286,6 +297,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqoldmessages
               summary: "A message has been queued for 1h 1m 0s"
               description: A subscriber is offline, or does not acknowledge. raftmq ctl clients --sort queue shows the longest queues.
       - alertname: RaftmqSessionExpiresWithMessages
@@ -296,6 +308,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqsessionexpireswithmessages
               summary: "500 messages wait for sessions that will expire soon"
               description: They are lost unless their clients connect. raftmq ctl doctor names the next client.
 
@@ -332,6 +345,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqqueuesnearlyfull
               summary: The queues of persistent sessions use 100% of their memory
               description: Near mqtt.max_queued_bytes, the largest queues drop messages or their publishers are refused. raftmq ctl clients --sort queue shows the longest queues.
       - alertname: RaftmqMemoryNearlyFull
@@ -342,10 +356,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, part: table }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqmemorynearlyfull
               summary: "The part table of the memory budget is 90% full"
               description: At its limit, clients are refused, slowed or disconnected. raftmq ctl doctor has advice; see docs/memory.md.
           - exp_labels: { severity: page, part: sessions, instance: "m2:6060" }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqmemorynearlyfull
               summary: "The part sessions of the memory budget is 80% full"
               description: At its limit, clients are refused, slowed or disconnected. raftmq ctl doctor has advice; see docs/memory.md.
 
@@ -386,6 +402,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: "m1:6060" }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqqueuegrows
               summary: m1:6060 queues 1 more messages each second
               description: Clients read more slowly than is published for them; beyond mqtt.max_queued_messages for each session messages are dropped.
 
@@ -409,6 +426,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqqueuesnearlyfull
               summary: The queues of persistent sessions use 90% of their memory
               description: Near mqtt.max_queued_bytes, the largest queues drop messages or their publishers are refused. raftmq ctl clients --sort queue shows the longest queues.
 
@@ -426,6 +444,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqqueueslackdisk
               summary: The queues of persistent sessions lack disk space
               description: QoS 1 and 2 messages with a persistent subscriber are refused. Each disk needs room for a snapshot of all queues.
 
@@ -449,6 +468,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, instance: "m1:6060" }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqqueuesbehind
               summary: m1:6060 is behind with the queues
               description: It refuses persistent sessions. Its disk, its processor or the network is too slow.
 
@@ -469,6 +489,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, instance: "m1:6060", peer: "2" }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqlinknearlyfull
               summary: The link from m1:6060 to node 2 is nearly full
               description: From then on QoS 0 to that node is dropped, and publishers of QoS 1 and 2 wait.
 
@@ -492,6 +513,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, instance: "m1:6060" }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqdisknearlyfull
               summary: The disk of m1:6060 has 1MiB left
               description: A node whose disk is full ends its service.
 
@@ -512,6 +534,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, instance: "m1:6060" }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqconnectionsnearlimit
               summary: m1:6060 has 950 open sockets, near its limit
               description: The limit is mqtt.max_connections or the limit of open files, whichever is lower.
 
@@ -538,6 +561,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, bridge: bad, entry: b }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqbridgedown
               summary: "The bridge bad is not connected"
               description: raftmq ctl doctor says why. Messages wait until the bridge's queue or stream is full.
       - alertname: RaftmqBridgeStalled
@@ -545,6 +569,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, bridge: bad, entry: b }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqbridgestalled
               summary: "The bridge bad has messages and makes no progress"
               description: raftmq ctl doctor names the oldest message and the last error.
       - alertname: RaftmqBridgeBacklog
@@ -552,6 +577,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, bridge: bad, entry: b }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqbridgebacklog
               summary: "60000 messages wait for the bridge bad"
               description: Beyond message_channel_capacity they are dropped. The other broker or the link is too slow.
       - alertname: RaftmqBridgeDrops
@@ -559,6 +585,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, bridge: bad, reason: refused }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqbridgedrops
               summary: "The bridge bad has dropped messages: refused"
               description: The log and last_dropped in the plugin's attributes name the topic.
 
@@ -587,6 +614,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, bridge: cut, entry: "$bridge:stream:cut:up" }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqbridgestreamfills
               summary: The stream of the bridge cut is full within six hours
               description: It then drops unsent messages, or refuses publishers. Mend the line, or raise the limits of the stream.
       - alertname: RaftmqBridgeLate
@@ -594,6 +622,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, bridge: cut, entry: "$bridge:stream:cut:up" }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqbridgelate
               summary: The bridge cut is over an hour behind its stream
               description: raftmq ctl doctor says why, and when the stream is full.
 
@@ -616,6 +645,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, instance: "m1:6060" }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqrestarts
               summary: m1:6060 starts again and again
               description: The last lines of its log say why it ended.
       - alertname: RaftmqRestarts
@@ -644,6 +674,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, stream: slow }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqstreamreaderatrisk
               summary: "A reader of the stream slow is about to lose messages, or to block publishers"
               description: raftmq ctl stream readers names it. Start it, remove it, or raise the limits of the stream.
       - alertname: RaftmqStreamLosesUnread
@@ -654,6 +685,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, stream: slow }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqstreamlosesunread
               summary: "The stream slow has dropped messages that a reader had not read"
               description: raftmq ctl stream readers shows how many each reader has missed.
 
@@ -678,6 +710,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, stream: slow }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqstreamrefuses
               summary: "The stream slow refuses publishers"
               description: The stream or the disks are full. raftmq ctl doctor says which.
       - alertname: RaftmqStreamDrops
@@ -685,6 +718,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, stream: slow }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqstreamdrops
               summary: "The stream slow has left out QoS 0 messages or wills"
               description: The stream or the disks were full, or the log was congested.
       - alertname: RaftmqStreamDamaged
@@ -692,6 +726,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, instance: "m1:6060" }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqstreamdamaged
               summary: "m1:6060 cannot repair 2 files of streams"
               description: Its log names the files. raftmq ctl doctor shows whether it is still fetching them.
 
@@ -739,6 +774,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, connector: down }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqconnectorfails
               summary: "The connector down has failed for 5 minutes"
               description: Its messages wait. raftmq ctl connector show names the error.
       - alertname: RaftmqConnectorBehind
@@ -746,6 +782,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, connector: down }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqconnectorbehind
               summary: "Messages have waited for the connector down for more than 5 minutes"
               description: Its target is down or too slow. raftmq ctl connector list shows whether the lag falls.
       - alertname: RaftmqConnectorNearlyFull
@@ -753,6 +790,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, connector: down }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqconnectornearlyfull
               summary: "The connector down is about to block publishers, or to lose messages"
               description: Unsent messages fill its stream. Let it send, or raise the limit with raftmq ctl connector set.
       - alertname: RaftmqConnectorDeadLetters
@@ -760,6 +798,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, connector: down }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqconnectordeadletters
               summary: "The connector down has 3 dead letters"
               description: raftmq ctl connector dead-letters shows the reasons. Resend or discard them.
       - alertname: RaftmqConnectorMisses
@@ -767,6 +806,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, connector: down }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqconnectormisses
               summary: "Messages were dropped before the connector down had sent them"
               description: Its stream drops the oldest messages at its limit. Raise the limit, or let it refuse publishers.
       - alertname: RaftmqConnectorDrops
@@ -774,6 +814,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, connector: down }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqconnectordrops
               summary: "The stream of the connector down has left out QoS 0 messages or wills"
               description: The stream or the disks were full, or the log was congested.
       - alertname: RaftmqConnectorTargetForgets
@@ -781,6 +822,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, connector: down }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqconnectortargetforgets
               summary: "The target of the connector down has lost messages that it had confirmed"
               description: The database was restored, or has failed over. The connector sends them again, if its stream has them.
 
@@ -801,6 +843,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: two }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqclockwrong
               summary: "The clock of two is wrong by 2m 0s"
               description: The node uses the cluster's time, but checks certificates and tokens by its own clock.
       - alertname: RaftmqClockJumped
@@ -808,6 +851,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: two }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqclockjumped
               summary: "The clock of two has jumped"
               description: Nothing expires for that. raftmq ctl doctor tells whether the times of streams need a repair.
 
@@ -824,6 +868,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, kind: stream_group, name: billing, source: telemetry }
             exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqconsumerstalled
               summary: "Messages wait for the stream_group billing"
               description: It has not advanced, or has been falling behind, for 3m 0s. raftmq ctl doctor names the oldest message and the cause.
       - alertname: RaftmqConsumerStalled

@@ -34,6 +34,12 @@ fn each_alert_has_a_section_in_the_troubleshooting_page() {
     let unpaired = alerts.symmetric_difference(&sections);
     let faults: Vec<_> = unpaired.map(|name| (*name).to_owned()).collect();
     report("an alert without a section, or the reverse", &faults);
+
+    for rule in rules.split("- alert: ").skip(1) {
+        let name = rule.lines().next().unwrap_or_default();
+        let link = format!("runbook: docs/troubleshooting.md#{}\n", name.to_lowercase());
+        assert!(rule.contains(&link), "{name} lacks {link}");
+    }
 }
 
 #[test]
