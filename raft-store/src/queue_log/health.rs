@@ -188,9 +188,11 @@ impl Health {
 
     /// This node's memory for the table and the queues.
     pub(crate) fn shares(&self) -> MemoryShares {
+        let table_bytes = self.budget.unlent_bytes(Part::Table);
         MemoryShares {
-            table_bytes: self.budget.unlent_bytes(Part::Table),
+            table_bytes,
             queues_bytes: self.budget.unlent_bytes(Part::Queues),
+            is_lending: table_bytes < self.budget.of(Part::Table).share_bytes(),
         }
     }
 
@@ -263,8 +265,18 @@ impl Health {
             if is_early && in_force > 0 {
                 return in_force;
             }
-            let shares = reports.shares.values().map(|(_, shares)| share(shares));
-            memory_limit::choose(shares.collect(), voters, used_bytes, in_force)
+            let members = reports.shares.values().map(|(_, shares)| shares);
+            let chosen = memory_limit::choose(
+                members.clone().map(share).collect(),
+                voters,
+                used_bytes,
+                in_force,
+            );
+            // A member lends only room that was free, and cannot take it back when the data grows.
+            members
+                .filter(|shares| shares.is_lending)
+                .map(share)
+                .fold(chosen, u64::min)
         };
         let table_bytes = self.budget.of(Part::Table).used_bytes();
         MemoryShares {
@@ -272,6 +284,7 @@ impl Health {
             queues_bytes: limit(Part::Queues, self.replica.bytes(), |shares| {
                 shares.queues_bytes
             }),
+            is_lending: false,
         }
     }
 

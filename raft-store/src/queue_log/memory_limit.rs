@@ -10,7 +10,6 @@ pub(super) fn choose(mut shares: Vec<u64>, voters: usize, used_bytes: u64, in_fo
     shares.sort_unstable();
     // A missing report is no evidence of a small node.
     shares.truncate(voters / 2 + 1);
-    // A node lends memory to its connections only within the same percentage, so that always counts.
     let counts = |share: &&u64| {
         (1..=**share).contains(&in_force) || used_bytes <= **share / 100 * LENDER_FILL_PERCENT
     };
