@@ -226,25 +226,24 @@ async fn differing_files_settle_and_a_removed_entry_still_sends_its_backlog() {
     // One node changes the second entry, and loses the first.
     let changed = bridge(&kafka.server(), &[&entry("b", "b2")]);
     nodes.reload(1, EGRESS, &changed).await;
-    connector_when(&nodes.cluster, 1, &b, "changed", |row| {
-        row["definition"]["settings"]["topic"] == "b2"
-    })
-    .await;
     nodes.doctor_says("differs from this node's file").await;
     nodes.doctor_says("this node's file lacks it").await;
     // Longer than the time after which an unwanted connector retires.
     tokio::time::sleep(std::time::Duration::from_secs(7)).await;
-    // The change, the question, and an objection of each other node.
-    assert!(nodes.logged("connector changed") <= 4);
+    assert_eq!(nodes.logged("connector changed"), 0);
     for topic in ["a/1", "b/1"] {
         assert_eq!(meter.publish(topic, 1, "first").await, Ok(0));
     }
     kafka.distinct("a", 1).await;
-    kafka.distinct("b2", 1).await;
+    kafka.distinct("b", 1).await;
 
     kafka.freeze();
     assert_eq!(meter.publish("a/1", 1, "backlog").await, Ok(0));
     nodes.reload(2, EGRESS, &changed).await;
+    connector_when(&nodes.cluster, 1, &b, "changed", |row| {
+        row["definition"]["settings"]["topic"] == "b2"
+    })
+    .await;
     nodes.command(3, EGRESS, "unload").await;
     connector_when(&nodes.cluster, 1, &a, "retired", |row| {
         row["definition"]["topics"] != json!(["a/#"])

@@ -32,6 +32,21 @@ async fn a_connector_leaves_a_node_whose_disk_has_no_space_for_its_stream() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_segment_that_no_node_has_holds_the_connector_until_the_named_command_is_given() {
+    restart_with(Damage::MissingFile).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bad_bit_on_the_only_node_costs_the_connector_one_message() {
+    restart_with(Damage::BadBit).await;
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Damage {
+    MissingFile,
+    BadBit,
+}
+
+async fn restart_with(damage: Damage) {
     let folder = tempfile::tempdir().expect("a folder");
     // So small a disk takes snapshots early, and the restart then finds the messages only in their file.
     let Some(disk) = SmallDisk::mount(&folder.path().join("1"), 100 << 20) else {
@@ -65,9 +80,18 @@ async fn a_segment_that_no_node_has_holds_the_connector_until_the_named_command_
     let segment = files("streams").pop().expect("a segment");
     let mut bytes = std::fs::read(&segment).expect("a file");
     bytes[20] ^= 1;
-    std::fs::write(segment, bytes).expect("a file");
+    match damage {
+        Damage::MissingFile => std::fs::remove_file(segment).expect("a file"),
+        Damage::BadBit => std::fs::write(segment, bytes).expect("a file"),
+    }
     server.answer(200);
     cluster.node_mut(1).start();
+
+    if damage == Damage::BadBit {
+        let row = shows(&cluster, "sent", json!(9)).await;
+        assert_eq!(row["missed"], 1, "{row}");
+        return;
+    }
 
     let command = "raftmq ctl connector rewind out --to 11";
     let row = shows(&cluster, "state", json!("held")).await;
