@@ -14,8 +14,8 @@ use crate::endpoints::Endpoints;
 use crate::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::node::{RebalanceOrder, Selection};
-use crate::openapi::{Operation, query};
-use crate::reply;
+use crate::openapi::{Header, Operation, query};
+use crate::reply::{self, Qualifiers};
 
 const PATH: &str = "/cluster/rebalance";
 /// Twice the time in which slow load balancers notice a change: 5 checks, 30 s apart.
@@ -29,7 +29,8 @@ const STEER: &str = "For a load balancer that does not prefer the node with the 
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let showing =
-        Operation::json::<Balance>("get_rebalance", "Return how even the clients are spread");
+        Operation::json::<Balance>("get_rebalance", "Return how even the clients are spread")
+            .header(Header::UnreachableNodes);
     let starting =
         Operation::json::<Balance>("start_rebalance", "Even out the clients of the nodes")
             .detail(DETAIL)
@@ -43,10 +44,12 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                 query::number("steer_seconds", STEER_SECONDS_MAX.into(), STEER).default(0),
                 query::boolean("dry_run", "Report the effect and change nothing.").default(false),
             ])
+            .header(Header::UnreachableNodes)
             .destructive()
             .asks_a_node();
-    let stopping =
-        Operation::json::<Balance>("stop_rebalance", "Stop a running rebalance").asks_a_node();
+    let stopping = Operation::json::<Balance>("stop_rebalance", "Stop a running rebalance")
+        .header(Header::UnreachableNodes)
+        .asks_a_node();
     endpoints
         .get(PATH, show, showing)
         .put(PATH, start, starting)
@@ -68,12 +71,16 @@ fn set_targets(nodes: &mut [NodeBalance]) {
     nodes.sort_by_key(|node| node.node_id);
 }
 
-async fn survey(api: &Api, pace: u32) -> Balance {
+async fn survey(api: &Api, pace: u32) -> (Balance, Qualifiers) {
+    let mut qualifiers = Qualifiers::default();
     let mut balance = Balance::default();
     for (member, answer) in api
         .ask_all(|node| Box::pin(async move { node.drain().await }))
         .await
     {
+        if answer.is_err() {
+            qualifiers.unreachable.push(member.id);
+        }
         let state = answer.ok().and_then(|load| load.rebalance);
         let Some(state) = state.filter(|state| state.takes_clients) else {
             balance.left_out.push(member.id);
@@ -92,7 +99,7 @@ async fn survey(api: &Api, pace: u32) -> Balance {
     }
     balance.surplus = balance.nodes.iter().map(surplus).sum();
     balance.seconds = seconds(balance.surplus, pace);
-    balance
+    (balance, qualifiers)
 }
 
 /// Gives each node its order, also if another node fails.
@@ -119,7 +126,8 @@ async fn send(
 }
 
 async fn show(State(api): State<Api>) -> Response {
-    reply::json(&survey(&api, CLIENTS_PER_SECOND).await)
+    let (balance, qualifiers) = survey(&api, CLIENTS_PER_SECOND).await;
+    qualifiers.attach(reply::json(&balance))
 }
 
 async fn start(State(api): State<Api>, parameters: Parameters) -> Result<Response, ApiError> {
@@ -129,12 +137,12 @@ async fn start(State(api): State<Api>, parameters: Parameters) -> Result<Respons
         let message = format!("steer_seconds is at most {STEER_SECONDS_MAX}.");
         return Err(ApiError::new(Code::InvalidParameter, message));
     }
-    let mut balance = survey(&api, pace).await;
+    let (mut balance, qualifiers) = survey(&api, pace).await;
     if balance.surplus > 0 {
         balance.seconds += 2 * u64::from(steer_seconds);
     }
     if parameters.boolean("dry_run")?.unwrap_or(false) {
-        return Ok(reply::json(&balance));
+        return Ok(qualifiers.attach(reply::json(&balance)));
     }
     let takers: Vec<_> = balance
         .nodes
@@ -157,11 +165,11 @@ async fn start(State(api): State<Api>, parameters: Parameters) -> Result<Respons
     send(&api, &balance, order_of).await?;
     balance.running = balance.surplus > 0;
     balance.pending = balance.surplus;
-    Ok(reply::json(&balance))
+    Ok(qualifiers.attach(reply::json(&balance)))
 }
 
 async fn stop(State(api): State<Api>) -> Result<Response, ApiError> {
-    let balance = survey(&api, CLIENTS_PER_SECOND).await;
+    let (balance, _) = survey(&api, CLIENTS_PER_SECOND).await;
     send(&api, &balance, |_| RebalanceOrder::default()).await?;
     Ok(show(State(api)).await)
 }
