@@ -167,7 +167,9 @@ fn requests(document: &Value) -> Vec<Request> {
             if parameter["in"] == "path" && name != "node" {
                 url = url.replace(&format!("{{{name}}}"), value);
             } else if parameter["in"] == "query"
-                && (parameter["required"] == true || name == "clientid" && path.ends_with("/trace"))
+                && (parameter["required"] == true
+                    || name == "clientid" && path.ends_with("/trace")
+                    || name == "group" && path.ends_with("/dead-letters"))
             {
                 url += &format!("{name}={value}&");
             }
