@@ -197,7 +197,7 @@ pub struct ConnectorHistory {
     pub rows: Vec<Row>,
     /// The sequence numbers of the messages that the target has refused for their content.
     pub refused: BTreeSet<u64>,
-    /// Those that may arrive late, because they have failed alone.
+    /// The sequence numbers of the messages that have failed alone, and so may arrive late.
     pub retried: BTreeSet<u64>,
     pub letters: Vec<Letter>,
     pub progress: Progress,

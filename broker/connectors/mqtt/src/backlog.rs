@@ -45,7 +45,7 @@ fn ended<T>(task: &mut Task<T>, context: &mut Context<'_>) -> Option<T> {
 #[derive(Default)]
 struct Letters {
     messages: Vec<Message>,
-    /// Those that have expired, or are not for the target any more.
+    /// The numbers of the letters that have expired, or are no longer for the target.
     obsolete: Vec<u64>,
     /// Those for which there was no room.
     unread: Vec<u64>,

@@ -47,7 +47,7 @@ pub struct Server {
     pub rows: Vec<Row>,
     /// The sequence numbers of the messages that it has refused for their content.
     pub refused: BTreeSet<u64>,
-    /// Those that have come alone and got no confirmation, for any reason, with the number of such attempts.
+    /// By sequence number: how often the runner has sent a message alone and got no confirmation.
     pub unconfirmed: BTreeMap<u64, u32>,
     /// It takes the bad messages from this sequence number on.
     pub mended_from: u64,

@@ -39,7 +39,8 @@ impl Letters {
         stream: StreamId,
         start: Position,
     ) -> Result<(), Setback> {
-        let (log, resent) = (run.engine.store.queues(), start.next_dead_letter..u64::MAX);
+        let log = run.engine.store.queues();
+        let resent = start.next_dead_letter..u64::MAX;
         if self.read_upto == 0 || start.next < self.from_message || resent.start < self.resent.start
         {
             *self = Letters::default();
