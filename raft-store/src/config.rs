@@ -52,6 +52,8 @@ pub struct StoreConfig {
     pub peers: Vec<Peer>,
     /// If set, the node never forms a cluster and waits to be admitted to one. No effect on a member.
     pub joins: bool,
+    /// The fingerprints of the plugin files at the start. A new node reports them together with its first life.
+    pub fingerprints: Vec<raftmq_proto::v1::Fingerprint>,
     /// Makes the channels to the other nodes.
     pub dialer: Dialer,
     /// Intervals and timeouts. The defaults suit machines in one datacentre.
@@ -316,6 +318,7 @@ mod tests {
                 })
                 .collect(),
             joins: false,
+            fingerprints: Vec::new(),
             dialer: Dialer::default(),
             timing: Timing::default(),
             limits: Limits::default(),

@@ -8,6 +8,17 @@ use raftmq_plugin_api::{Agreement, Extensions, FileReport, Fingerprint};
 use raftmq_proto::{v1, versions::WITH_FINGERPRINTS};
 use raftmq_store::table::{NodeId, Table};
 
+/// The fingerprints of this node's files, in the form of the table.
+pub(crate) fn fingerprints(extensions: &Extensions) -> Vec<v1::Fingerprint> {
+    let parts = extensions.fingerprints.iter();
+    parts
+        .map(|(part, hash)| v1::Fingerprint {
+            part: part.clone(),
+            hash: hash.0,
+        })
+        .collect()
+}
+
 impl Engine {
     /// See [`Host::agreement`](raftmq_plugin_api::Host::agreement). Locks the table.
     pub fn agreement(&self, part: &str, own: Option<Fingerprint>) -> Agreement {
@@ -61,21 +72,15 @@ impl Engine {
             .iter()
             .map(|(part, hash)| (part, hash.0));
         let is_current = match table.fingerprints_of(NodeId(self.node_id)) {
-            Some(all) => own
-                .clone()
-                .eq(all.iter().map(|known| (&known.part, known.hash))),
+            Some(all) => own.eq(all.iter().map(|known| (&known.part, known.hash))),
             None => extensions.fingerprints.is_empty() && !table.has_fingerprints(),
         };
         if is_current || table.protocol_in_use() < WITH_FINGERPRINTS {
             return None;
         }
-        let all = own.map(|(part, hash)| v1::Fingerprint {
-            part: part.clone(),
-            hash,
-        });
         let report = v1::Fingerprints {
             node_id: self.node_id,
-            all: all.collect(),
+            all: fingerprints(extensions),
         };
         Some(v1::Op {
             kind: Some(v1::op::Kind::Fingerprints(report)),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use raftmq_platform::clock::steady_ms;
 use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1::{self as proto, Op, op::Kind};
-use raftmq_proto::versions::WITH_PUBLISHER_EPOCHS;
+use raftmq_proto::versions::{WITH_FINGERPRINTS, WITH_PUBLISHER_EPOCHS};
 
 use crate::commands::batcher::ProposalQueue;
 use crate::node::live_nodes::{Life, LivesView};
@@ -21,6 +21,7 @@ pub(crate) struct LifeCycle {
     pub(crate) lives: LivesView,
     pub(crate) queue: ProposalQueue,
     pub(crate) failure: Failure,
+    pub(crate) fingerprints: Vec<proto::Fingerprint>,
 }
 
 impl LifeCycle {
@@ -79,6 +80,9 @@ impl LifeCycle {
         self.local.announces();
         let mut ops = vec![self.announcement()];
         ops.extend(self.first_protocol(founding_version));
+        if known.is_none() {
+            ops.extend(self.first_fingerprints(founding_version));
+        }
         let announced = self.queue.propose_all(ops, self.local.incarnation());
         let _ = tokio::time::timeout(RETRY, announced.outcomes()).await;
         Ok(())
@@ -91,6 +95,18 @@ impl LifeCycle {
             version >= WITH_PUBLISHER_EPOCHS && !self.local.peer_versions.is_in_use(version);
         is_due.then_some(Op {
             kind: Some(Kind::UseProtocol(proto::UseProtocol { version })),
+        })
+    }
+
+    /// A node that is up without a report would keep equal access rules from having a majority.
+    fn first_fingerprints(&self, founding_version: u32) -> Option<Op> {
+        let is_understood = founding_version >= WITH_FINGERPRINTS
+            || self.local.peer_versions.is_in_use(WITH_FINGERPRINTS);
+        (is_understood && !self.fingerprints.is_empty()).then(|| Op {
+            kind: Some(Kind::Fingerprints(proto::Fingerprints {
+                node_id: self.local.node_id,
+                all: self.fingerprints.clone(),
+            })),
         })
     }
 
@@ -139,6 +155,7 @@ mod tests {
             lives: lives.clone(),
             queue: queue.clone(),
             failure: Failure::new(),
+            fingerprints: Vec::new(),
         };
         let mut task = Box::pin(cycle.run(std::future::ready(0), || std::future::ready(true)));
         let mut poll_task = || assert!(task.as_mut().now_or_never().is_none());

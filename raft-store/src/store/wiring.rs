@@ -313,6 +313,7 @@ impl Parts {
         mut formed: watch::Receiver<Formation>,
     ) -> [JoinHandle<()>; 3] {
         let life = LifeCycle {
+            fingerprints: self.config.fingerprints.clone(),
             local: Arc::clone(&self.local),
             lives: self.followers.lives.clone(),
             queue: queue.clone(),

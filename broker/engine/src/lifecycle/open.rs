@@ -74,13 +74,14 @@ impl Lifecycle {
     /// [`OpenError`]; nothing is left running then.
     pub async fn open(config: &Config, parts: Parts) -> Result<Lifecycle, OpenError> {
         let Parts {
-            store,
+            mut store,
             cluster_port,
             listeners,
             extensions,
             password_checker,
             shards,
         } = parts;
+        store.fingerprints = crate::agreement::fingerprints(&extensions.current());
         let (stopping, stopping_seen) = watch::channel(false);
         let (ended, ended_seen) = watch::channel(false);
         let budget = store.limits.budget.clone();
