@@ -34,6 +34,37 @@ groups:
           summary: "{{ $labels.instance }} takes no clients"
           description: Its /ready says why.
 
+      - alert: RaftmqNodeSlow
+        # The other nodes report it, because a slow node may miss its scrapes. Nobody waits for a drained node.
+        expr: max by (job, peer) (raftmq_peer_slow) == 1 unless on (job, peer) label_replace(raftmq_draining == 1, "peer", "$1", "node", "(.+)")
+        for: 2m
+        labels:
+          severity: ticket
+        annotations:
+          runbook: docs/troubleshooting.md#raftmqnodeslow
+          summary: "Node {{ $labels.peer }} keeps the other nodes waiting"
+          description: CONNECT and SUBSCRIBE are slow on all nodes. Check its disk, its CPU and its network.
+
+      - alert: RaftmqNodeAutoDrained
+        expr: raftmq_auto_drained == 1
+        labels:
+          severity: ticket
+        annotations:
+          runbook: docs/troubleshooting.md#raftmqnodeautodrained
+          summary: "{{ $labels.instance }} was slow, so the cluster has drained it"
+          description: It returns when it is well. Check its disk, its CPU and its network.
+
+      - alert: RaftmqDrainedNodeBehind
+        # A node that keeps falling behind is current for moments in between.
+        expr: avg_over_time(raftmq_drained_behind[5m]) > 0.5
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          runbook: docs/troubleshooting.md#raftmqdrainednodebehind
+          summary: "{{ $labels.instance }} is drained, and does not keep up"
+          description: The failure of another node would stall the cluster until this one has caught up.
+
       - alert: RaftmqAccessMistake
         # Copying a changed password file to all nodes takes a moment.
         expr: max(raftmq_doctor_access_findings) > 0

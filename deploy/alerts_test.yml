@@ -31,6 +31,54 @@ tests:
               summary: m2:6060 does not answer
               description: The others serve on. With a majority of the nodes down nobody does.
 
+  - name: a slow node that is drained, and then falls behind
+    interval: 1m
+    input_series:
+      - series: raftmq_peer_slow{instance="m1:6060", node="1", peer="3"}
+        values: 1x25
+      - series: raftmq_peer_slow{instance="m1:6060", node="1", peer="2"}
+        values: 0x25
+      - series: raftmq_draining{instance="m3:6060", node="3"}
+        values: 0x4 1x20
+      - series: raftmq_auto_drained{instance="m3:6060"}
+        values: 0x4 1x20
+      - series: raftmq_drained_behind{instance="m3:6060"}
+        values: 0x9 1x15
+    alert_rule_test:
+      - alertname: RaftmqNodeSlow
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: ticket, peer: "3" }
+            exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqnodeslow
+              summary: Node 3 keeps the other nodes waiting
+              description: CONNECT and SUBSCRIBE are slow on all nodes. Check its disk, its CPU and its network.
+      - alertname: RaftmqNodeSlow
+        eval_time: 6m
+        exp_alerts: []
+      - alertname: RaftmqNodeAutoDrained
+        eval_time: 3m
+        exp_alerts: []
+      - alertname: RaftmqNodeAutoDrained
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: "m3:6060" }
+            exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqnodeautodrained
+              summary: m3:6060 was slow, so the cluster has drained it
+              description: It returns when it is well. Check its disk, its CPU and its network.
+      - alertname: RaftmqDrainedNodeBehind
+        eval_time: 12m
+        exp_alerts: []
+      - alertname: RaftmqDrainedNodeBehind
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: "m3:6060" }
+            exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqdrainednodebehind
+              summary: m3:6060 is drained, and does not keep up
+              description: The failure of another node would stall the cluster until this one has caught up.
+
   - name: a short difference between password files, and a lasting one
     interval: 1m
     input_series:

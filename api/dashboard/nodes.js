@@ -24,6 +24,8 @@ export function stateOf(node, live) {
   if (node.error?.includes(NOT_JOINED)) return { kind: "bad", id: "down", word: "Not joined" };
   if (node.error) return { kind: "bad", id: "down", word: "Down" };
   if (!node.member) return { kind: "idle", id: "unknown", word: "Unknown" };
+  if (node.member.drain?.automatic) return { kind: "warn", id: "slow", word: "Slow, drained" };
+  if (node.machine?.slow && !node.member.drain) return { kind: "warn", id: "slow", word: "Slow" };
   // A draining node is not ready either, but on purpose.
   if (node.member.drain) return { kind: "warn", id: "draining", word: "Draining" };
   return node.member.ready ? { kind: "ok", id: "ready", word: "Ready" } : { kind: "warn", id: "not-ready", word: "Not ready" };

@@ -28,6 +28,11 @@ export function alarm(live) {
     const title = `${capital(nodeNames(silent))} ${silent.length === 1 ? "does" : "do"} not answer.${hasSpare(live) ? "" : " The next failure stops the service."}`;
     return { kind: "warn", title, advice: [start, toDoctor()] };
   }
+  const slow = nodes.find((node) => stateOf(node, live).id === "slow");
+  if (slow) {
+    const title = slow.member.drain ? `Node ${slow.id} was slow, and takes no clients until it is well.` : `Node ${slow.id} is slow, and keeps the other nodes waiting.`;
+    return { kind: "warn", title, advice: [toDoctor()] };
+  }
   const unready = nodes.filter((node) => stateOf(node, live).id === "not-ready");
   if (!unready.length) return hasSpare(live) ? stalled(live) : { kind: "warn", title: "The next failure stops the service. Add a node.", advice: [toDoctor()] };
   const reasons = [...new Set(unready.map((node) => node.member.reason))].filter(Boolean).join("; ");

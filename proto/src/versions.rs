@@ -162,6 +162,8 @@ pub const WITH_CALENDAR: u32 = 15;
 pub const WITH_SINGLE_LETTERS: u32 = 15;
 /// The version from which the ids of messages have a salt, and a bridge with a stream has dead letters.
 pub const WITH_SALTS: u32 = 16;
+/// The version from which the nodes ping each other, and do not wait for a drained node.
+pub const WITH_STANDBY: u32 = 16;
 /// The version from which the cluster has connectors.
 pub const WITH_CONNECTORS: u32 = 11;
 /// The version from which the cluster has streams.
@@ -211,6 +213,7 @@ pub fn needed_for(op: &v1::Op) -> u32 {
         Some(v1::op::Kind::Restore(_)) => FIRST_WITH_RESTORE,
         Some(v1::op::Kind::DeleteDelayed(_)) => WITH_BUDGETS,
         Some(v1::op::Kind::Fingerprints(_)) => WITH_FINGERPRINTS,
+        Some(v1::op::Kind::EnterStandby(_) | v1::op::Kind::SetAutomaticDrain(_)) => WITH_STANDBY,
         Some(v1::op::Kind::Suspend(_)) => WITH_SUSPENSION,
         Some(v1::op::Kind::NoteLogin(_)) => WITH_LOGIN_NOTES,
         Some(v1::op::Kind::DropWill(_)) => WITH_USER_GUARDS,

@@ -52,6 +52,8 @@ pub struct StoreConfig {
     pub peers: Vec<Peer>,
     /// If set, the node never forms a cluster and waits to be admitted to one. No effect on a member.
     pub joins: bool,
+    /// Whether this node, as the leader, takes limping nodes out of service.
+    pub auto_drain: bool,
     /// The fingerprints of the plugin files at the start. A new node reports them together with its first life.
     pub fingerprints: Vec<raftmq_proto::v1::Fingerprint>,
     /// Makes the channels to the other nodes.
@@ -318,6 +320,7 @@ mod tests {
                 })
                 .collect(),
             joins: false,
+            auto_drain: true,
             fingerprints: Vec::new(),
             dialer: Dialer::default(),
             timing: Timing::default(),

@@ -46,6 +46,7 @@ pub(crate) fn config(dir: &Path) -> StoreConfig {
         data_dir: dir.join("node"),
         peers: Vec::new(),
         joins: false,
+        auto_drain: true,
         fingerprints: Vec::new(),
         dialer: Dialer::default(),
         timing: Timing::default(),

@@ -274,6 +274,19 @@ impl Api {
         &self.inner.followers
     }
 
+    /// Gives a node on standby every change that has returned, as the lease does for other nodes (G7, G10).
+    pub(crate) async fn catch_up_on_standby(&self) -> Result<(), ApiError> {
+        let view = self.replicated();
+        if !view.may_be_standby() || !view.has_lease() {
+            return Ok(());
+        }
+        match self.freshen(Consistency::Leader).await {
+            Err(error) if view.has_lease() => Err(error),
+            // Without a lease, the node answers as any other that is cut off.
+            _ => Ok(()),
+        }
+    }
+
     /// Waits until this node's state is as fresh as asked for.
     ///
     /// Fails on a node that has not joined a cluster: its empty table says nothing about the cluster.

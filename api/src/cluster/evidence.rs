@@ -8,7 +8,7 @@ use raftmq_api_types::{NOT_ASKED, NOT_JOINED};
 use raftmq_proto::versions::REMEDY;
 
 use crate::api::{Api, Member};
-use crate::node::{InspectReply, MemberState, Node, NodeError};
+use crate::node::{InspectReply, MemberState, Node, NodeDelay, NodeError};
 
 /// Timeout for resolving a host name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
@@ -165,6 +165,15 @@ async fn read_clock(node: &dyn Node) -> Option<ClockReading> {
     let answered_ms = node.broker().await.ok()?.now_ms;
     let round_trip_ms = u64::try_from(began.elapsed().as_millis()).ok()?;
     Some(ClockReading::new(asked_at_ms, round_trip_ms, answered_ms))
+}
+
+/// A node's delay in the reports of several nodes. The highest counts, because a node without recent pings reports none.
+pub(crate) fn delay_of<'a>(id: u64, reports: impl IntoIterator<Item = &'a NodeDelay>) -> NodeDelay {
+    let of_node = reports.into_iter().filter(|delay| delay.node_id == id);
+    of_node
+        .max_by_key(|delay| (delay.is_slow, delay.delay_us))
+        .copied()
+        .unwrap_or_default()
 }
 
 /// The nodes that answered.

@@ -30,6 +30,9 @@ pub(crate) async fn check(State(api): State<Api>, request: Request, next: Next) 
         return next.run(request).await;
     }
     let from = ClientAddress::of(&request, &api);
+    if let Err(error) = api.catch_up_on_standby().await {
+        return error.into_response();
+    }
     if let Some(credentials) = login::offered(&request) {
         return login::serve(api, credentials, from, request, next).await;
     }
@@ -53,19 +56,35 @@ pub(crate) async fn check(State(api): State<Api>, request: Request, next: Next) 
         return error.into_response();
     }
     let response = access::serve(caller.clone(), request, next).await;
+    let kind = response.headers().get(header::CONTENT_TYPE);
+    let content = match kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream")) {
+        true => Content::Events,
+        false => Content::Stored,
+    };
     response.map(|body| match body.size_hint().exact() {
         Some(_) => body,
-        None => while_admitted(body, caller, api),
+        None => while_admitted(body, content, caller, api),
     })
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Content {
+    /// Its parts can be newer than a revocation of the token.
+    Events,
+    Stored,
+}
+
 /// Aborts a streamed answer as soon as its request would be refused.
-fn while_admitted(body: Body, caller: Caller, api: Api) -> Body {
+fn while_admitted(body: Body, content: Content, caller: Caller, api: Api) -> Body {
     let state = (body.into_data_stream(), caller, api);
-    let parts = stream::try_unfold(state, |(mut parts, caller, api)| async move {
+    let parts = stream::try_unfold(state, move |(mut parts, caller, api)| async move {
         loop {
             let part = tokio::time::timeout(CONFIRM_INTERVAL, parts.next()).await;
-            if let Err(error) = caller.confirm(&api) {
+            let caught_up = match content {
+                Content::Events => api.catch_up_on_standby().await,
+                Content::Stored => Ok(()),
+            };
+            if let Err(error) = caught_up.and_then(|()| caller.confirm(&api)) {
                 return Err(axum::Error::new(io::Error::other(error.message)));
             }
             match part {

@@ -33,7 +33,7 @@ pub use raftmq_proto::v1::{
     CertificateRole, ClaimConnector, ConnectorRun, ConnectorTestReply, TlsCertificate, TlsUsage,
     UncheckedClient, UncheckedReply,
 };
-pub use raftmq_proto::v1::{MessagesReply, WatchedMessage};
+pub use raftmq_proto::v1::{MessagesReply, NodeDelay, WatchedMessage};
 pub use raftmq_proto::v1::{RebalanceOrder, RebalanceState, disconnect_request::Selection};
 use raftmq_proto::versions::{Speaker, Spoken};
 use raftmq_store::Dialer;

@@ -23,6 +23,8 @@ use raftmq_telemetry::event::EventFilter;
 /// The largest message accepted from a peer. It fits one row with the largest possible Will (65,535 bytes of topic,
 /// payload up to the maximum packet size).
 pub(super) const MESSAGE_BYTES_MAX: usize = 288 * 1024 * 1024;
+/// The details of a status that stands for [`NodeError::TableFull`].
+pub(super) const TABLE_FULL: &[u8] = b"table_full";
 
 /// The least time for a probe, which decides whether a peer runs at all. A busy node answers well within it.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -146,6 +148,7 @@ impl PeerNode {
             Code::ResourceExhausted => NodeError::NotServing(message),
             Code::InvalidArgument => NodeError::Refused(message),
             Code::OutOfRange => NodeError::TooLarge(message),
+            Code::Aborted if status.details() == TABLE_FULL => NodeError::TableFull(message),
             Code::Aborted => NodeError::NotKept(message),
             Code::Internal => NodeError::Failed(message),
             code => NodeError::Unreachable(format!(

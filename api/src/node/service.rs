@@ -12,7 +12,7 @@ use raftmq_proto::versions::Speaker;
 use tokio::runtime::Handle;
 use tonic::{Request, Response, Status};
 
-use super::peer::MESSAGE_BYTES_MAX;
+use super::peer::{MESSAGE_BYTES_MAX, TABLE_FULL};
 use super::{
     ClientOrder, ClientPage, ClientPlace, ClientQuery, ClientRow, ExplainQuestion, HistoryQuery,
     Identity, Node, NodeError, PluginCommand, feed, history,
@@ -93,7 +93,10 @@ fn status(error: NodeError) -> Status {
         NodeError::ClientOffline => Status::failed_precondition(message),
         NodeError::Refused(_) => Status::invalid_argument(message),
         NodeError::TooLarge(_) => Status::out_of_range(message),
-        NodeError::NotKept(_) | NodeError::TableFull(_) => Status::aborted(message),
+        NodeError::NotKept(_) => Status::aborted(message),
+        NodeError::TableFull(_) => {
+            Status::with_details(tonic::Code::Aborted, message, TABLE_FULL.into())
+        }
         NodeError::Failed(_) => Status::internal(message),
     }
 }

@@ -192,6 +192,10 @@ pub trait ReplicatedView: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<ImportReport, ImportError>>;
     /// Whether this node holds its lease, which shows that a quorum works and that its table is current.
     fn has_lease(&self) -> bool;
+    /// Whether changes return without waiting for this node, so that even with a lease its table may be behind.
+    fn may_be_standby(&self) -> bool {
+        false
+    }
     /// Whether this node may serve, else why not.
     fn readiness(&self) -> Result<(), String>;
     /// Whether a rebalance wants load balancers to avoid this node, although it accepts clients.

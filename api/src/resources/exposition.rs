@@ -40,6 +40,11 @@ impl Exposition {
         self.add(name, help, Kind::Counter, labels, value as f64);
     }
 
+    /// A counter of time, which has fractions.
+    pub(super) fn seconds(&mut self, name: &str, help: &str, labels: Labels, value: f64) {
+        self.add(name, help, Kind::Counter, labels, value);
+    }
+
     fn add(&mut self, name: &str, help: &str, kind: Kind, labels: Labels, value: f64) {
         let family = || Family {
             help: help.trim().to_owned(),

@@ -34,6 +34,7 @@ mod metrics;
 mod mqtt;
 mod nodes;
 mod offlines;
+mod peer_series;
 mod plugins;
 mod prometheus;
 mod publication;

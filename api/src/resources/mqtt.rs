@@ -92,8 +92,29 @@ async fn publish(
     JsonBody(body): JsonBody<PublishBody>,
 ) -> Result<Response, ApiError> {
     let publication = body.check()?;
-    api.local().publish(publication).await?;
+    match deputy(&api) {
+        None => api.local().publish(publication).await?,
+        Some(member) => {
+            api.ask(&member, |node| {
+                Box::pin(async move { node.publish(publication).await })
+            })
+            .await?;
+        }
+    }
     Ok(reply::text("ok"))
+}
+
+/// The node that publishes for one on standby. A new subscriber would not wait for a retained message of the latter.
+fn deputy(api: &Api) -> Option<Member> {
+    let view = api.replicated();
+    if !view.may_be_standby() || !view.has_lease() {
+        return None;
+    }
+    let serving = view
+        .nodes()
+        .into_iter()
+        .find(|node| node.is_up && node.drain.is_none())?;
+    api.known_member(serving.id).ok()
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]

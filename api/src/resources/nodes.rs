@@ -9,10 +9,11 @@ use raftmq_api_types::{NodeStatus, Row, SilentNode};
 use super::RUNNING;
 use super::row_of;
 use crate::api::{Api, Asked, Member};
+use crate::cluster::evidence::delay_of;
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
 use crate::http::segment::NodeSegment;
-use crate::node::{Node, NodeReply, VitalsReply};
+use crate::node::{Node, NodeDelay, NodeReply, VitalsReply};
 use crate::openapi::Operation;
 use crate::replicated::KnownNode;
 use crate::reply;
@@ -43,8 +44,10 @@ fn node_status(
     member: &Member,
     (reply, vitals): (NodeReply, VitalsReply),
     known: &[KnownNode],
+    delays: &[NodeDelay],
 ) -> NodeStatus<'static> {
     let drains = |node: &KnownNode| node.id == member.id && node.drain.is_some();
+    let delay = delay_of(member.id, delays);
     let machine = reply.machine.unwrap_or_default();
     let used = machine
         .memory_total_bytes
@@ -53,6 +56,7 @@ fn node_status(
         boottime: time::local(machine.boot_time_ms),
         boottime_ms: machine.boot_time_ms,
         connections: reply.connections,
+        delay_ms: delay.delay_us / 1_000,
         disk_free: machine.disk_free_bytes,
         disk_total: machine.disk_total_bytes,
         draining: known.iter().any(drains),
@@ -71,6 +75,7 @@ fn node_status(
         reason: Some(vitals.not_ready).filter(|reason| !reason.is_empty()),
         running: true,
         rustc_version: reply.rustc_version,
+        slow: delay.is_slow,
         uptime: time::uptime(reply.uptime_seconds),
         version: reply.version,
     }
@@ -79,7 +84,11 @@ fn node_status(
 async fn list(State(api): State<Api>) -> Response {
     let answers = api.ask_all(question).await;
     let known = api.replicated().nodes();
-    let row = |member: &Member, answer| node_status(member, answer, &known);
+    let answered = answers
+        .iter()
+        .filter_map(|(_, answer)| answer.as_ref().ok());
+    let delays = Vec::from_iter(answered.flat_map(|(_, vitals)| vitals.delays.clone()));
+    let row = |member: &Member, answer| node_status(member, answer, &known, &delays);
     let rows: Vec<_> = answers
         .into_iter()
         .map(|answer| row_of(answer, row))
@@ -91,5 +100,7 @@ async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Res
     let member = api.known_member(id)?;
     let answer = api.ask(&member, question).await?;
     let known = api.replicated().nodes();
-    Ok(reply::json(&node_status(&member, answer, &known)))
+    let own = api.local().vitals().await?;
+    let delays = [own.delays, answer.1.delays.clone()].concat();
+    Ok(reply::json(&node_status(&member, answer, &known, &delays)))
 }

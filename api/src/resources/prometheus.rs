@@ -23,6 +23,7 @@ use super::connectors::tell_connectors;
 use super::doctor_series::tell_findings;
 use super::exposition::{Exposition, Labels};
 use super::memory_series::{tell_backlog, tell_memory};
+use super::peer_series::{tell_delays, tell_links};
 use super::rmqtt_series::{self, Series};
 use super::stall_series::tell_stalls;
 use super::streams::tell_streams;
@@ -226,7 +227,8 @@ fn up(exposition: &mut Exposition, member: &Member, answer: &Result<Told, NodeEr
 
 fn tell(exposition: &mut Exposition, id: u64, told: &Told) {
     tell_vitals(exposition, id, &told.vitals);
-    tell_links(exposition, id, &told.vitals);
+    tell_links(exposition, &of_node(id), &told.vitals);
+    tell_delays(exposition, &of_node(id), &told.vitals);
     if let Some(queues) = &told.vitals.queues {
         tell_queues(exposition, id, queues);
     }
@@ -263,8 +265,18 @@ fn tell_vitals(exposition: &mut Exposition, id: u64, vitals: &VitalsReply) {
         ),
         (
             "raftmq_draining",
-            "Whether the node takes no clients because an operator wants it so (1) or not (0).",
+            "Whether the node takes no clients because it is drained or stops (1) or not (0).",
             u64::from(vitals.draining),
+        ),
+        (
+            "raftmq_auto_drained",
+            "Whether the cluster has drained the node because it is slow (1) or not (0).",
+            u64::from(vitals.is_drained_automatically),
+        ),
+        (
+            "raftmq_drained_behind",
+            "Whether the node is drained and its copy of the data is not current (1) or not (0).",
+            u64::from(vitals.is_drained_and_behind),
         ),
         (
             "raftmq_has_leader",
@@ -359,27 +371,6 @@ fn tell_queues(exposition: &mut Exposition, id: u64, queues: &QueuesState) {
         ),
     ] {
         exposition.gauge(name, help, of_node(id), value as f64);
-    }
-}
-
-fn tell_links(exposition: &mut Exposition, id: u64, vitals: &VitalsReply) {
-    for link in &vitals.links {
-        for (name, help, bytes) in [
-            (
-                "raftmq_link_queue_bytes",
-                "Bytes on their way to another node, not yet acknowledged.",
-                link.held_bytes,
-            ),
-            (
-                "raftmq_link_window_bytes",
-                "Bytes from which on QoS 0 to that node is dropped and QoS 1 and 2 wait.",
-                link.window_bytes,
-            ),
-        ] {
-            let mut labels = of_node(id);
-            labels.push(("peer", link.peer_id.to_string()));
-            exposition.gauge(name, help, labels, bytes as f64);
-        }
     }
 }
 

@@ -115,6 +115,7 @@ async fn the_progress_comes_from_the_draining_node() {
         reason: "no other node takes clients".into(),
         clients: 250,
         sent_away: 7,
+        ..Default::default()
     };
     let mut node = loaded();
     node.drain.progress = Some(progress.clone());

@@ -23,6 +23,7 @@ fn node(id: u64) -> Arc<TestNode> {
         memory: Some(crate::queues::memory()),
         backlog: Some(Default::default()),
         clock: Some(Default::default()),
+        delays: vec![Default::default()],
         stalls: Some(raftmq_proto::v1::Stalls {
             count: 1,
             worst: vec![Default::default()],

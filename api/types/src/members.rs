@@ -92,6 +92,10 @@ pub struct DrainRow<'a> {
     pub sent_away: u64,
     pub clients_per_second: u32,
     pub since: String,
+    /// Whether the cluster has drained the node because it is slow. It then returns by itself.
+    pub automatic: bool,
+    /// Whether the other nodes have stopped waiting for it.
+    pub standby: bool,
 }
 
 /// Offline sessions whose clients last connected to the node. All nodes have their messages.

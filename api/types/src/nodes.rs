@@ -70,9 +70,11 @@ pub struct NodeStatus<'a> {
     /// Unix milliseconds.
     pub boottime_ms: u64,
     pub connections: u64,
+    /// How long the node typically keeps the others waiting, beyond its distance, in milliseconds.
+    pub delay_ms: u64,
     pub disk_free: u64,
     pub disk_total: u64,
-    /// Whether an operator has its clients sent to the other nodes.
+    /// Whether its clients are sent to the other nodes: by an operator, or because it is slow.
     pub draining: bool,
     pub load1: f64,
     pub load15: f64,
@@ -96,6 +98,8 @@ pub struct NodeStatus<'a> {
     pub running: bool,
     /// Version of the compiler that built the node; empty when the node does not say it.
     pub rustc_version: String,
+    /// Whether `delay_ms` is at least 10, and much higher than that of the majority.
+    pub slow: bool,
     pub uptime: String,
     pub version: String,
 }

@@ -310,6 +310,9 @@ settings! {
         /// Whether the members follow the list of peers without a command: the cluster admits listed nodes with an empty
         /// data directory, and drains and removes unlisted ones. Needs TLS between nodes.
         manage_members: bool = false;
+        /// Whether the cluster takes a limping node out of service, and brings it back when it is well. Otherwise it
+        /// only names the node.
+        auto_drain: bool = true;
         /// Whether this node joins an existing cluster instead of forming a new one. It waits until an operator
         /// admits it with `raftmq ctl join`. `peers` must then name this node and at least one member, and can have
         /// any length. Once the node is a member, the membership stored in the cluster counts, whatever `peers` says.

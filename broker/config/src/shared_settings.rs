@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::settings::{Config, Setting};
 
 /// Excludes secrets and machine-specific settings (addresses, directories, buffer sizes).
-const KEYS: [&str; 45] = [
+const KEYS: [&str; 46] = [
     "node.compatibility",
     "mqtt.max_packet_size",
     "mqtt.max_payload_size",
@@ -45,6 +45,7 @@ const KEYS: [&str; 45] = [
     "mqtt.revocation_grace",
     "http.max_row_limit",
     "cluster.manage_members",
+    "cluster.auto_drain",
     "cluster.heartbeat",
     "cluster.election_min",
     "cluster.election_max",

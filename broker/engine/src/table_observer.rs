@@ -128,6 +128,9 @@ impl Observer for TableObserver {
         tracing::debug!("the replicated table was read anew");
         self.accounts_changed(&Concerned::Everybody, Phase::CatchingUp);
         self.queue_duties.examine_all();
+        for link in self.links.list().iter() {
+            link.set_standby(false);
+        }
         self.lost_life();
     }
 
@@ -243,6 +246,11 @@ impl TableObserver {
             TableEvent::WillDue(will) => self.deliver_will(will, index),
             TableEvent::DelayedDue => self.observed.delayed_due.notify_one(),
             TableEvent::NodeDown { node, .. } => self.node_down((*node).into(), index),
+            TableEvent::Standby { node, is_standby } => {
+                if let Some(link) = self.links.find(node.0) {
+                    link.set_standby(*is_standby);
+                }
+            }
             TableEvent::Counted { by, what } if u64::from(*by) == self.node_id => {
                 self.count(what, lost);
             }

@@ -7,7 +7,10 @@ use raftmq_api::{
 };
 use raftmq_engine::{DrainLoad, DrainStep, Engine};
 use raftmq_proto::v1;
-use raftmq_store::table::{Outcome, Refusal};
+use raftmq_store::{
+    Readiness,
+    table::{Outcome, Refusal},
+};
 use raftmq_telemetry::clock::wall_clock_ms;
 
 /// This node's clients and sessions, and the progress of its drain.
@@ -47,7 +50,7 @@ pub(super) async fn clients(engine: &Engine) -> u64 {
 
 /// The progress of the drain, or `None` if the node is not draining.
 pub(super) fn progress(engine: &Engine, clients: u64) -> Option<DrainProgress> {
-    engine.draining.order()?;
+    let order = engine.draining.order()?;
     let step = engine.draining.step();
     let reason = match step {
         DrainStep::Waiting(why) => why.to_owned(),
@@ -58,6 +61,12 @@ pub(super) fn progress(engine: &Engine, clients: u64) -> Option<DrainProgress> {
         reason,
         clients,
         sent_away: engine.draining.disconnected(),
+        is_automatic: order.is_automatic,
+        is_standby: order.is_standby,
+        behind: match engine.store.readiness() {
+            Readiness::Ready => String::new(),
+            Readiness::NotReady(reason) => reason,
+        },
     })
 }
 

@@ -57,6 +57,15 @@ pub(super) struct LocalNode {
 }
 
 impl LocalNode {
+    /// Another node may ask about a change that has not waited for this one.
+    async fn catch_up_on_standby(&self) -> Result<(), NodeError> {
+        if !self.engine.draining.may_be_standby() || !self.engine.lease.is_held() {
+            return Ok(());
+        }
+        let caught_up = self.engine.store.read_barrier().await;
+        caught_up.map_err(|error| NodeError::NotServing(error.to_string()))
+    }
+
     pub fn new(
         engine: Arc<Engine>,
         plugins: Arc<PluginRegistry>,
@@ -177,11 +186,17 @@ impl Node for LocalNode {
     }
 
     fn clients(&self, query: ClientQuery) -> Answer<'_, ClientPage> {
-        Box::pin(async { Ok(self.page(query).await) })
+        Box::pin(async {
+            self.catch_up_on_standby().await?;
+            Ok(self.page(query).await)
+        })
     }
 
     fn client(&self, client_id: String) -> Answer<'_, Option<ClientRow>> {
-        Box::pin(async move { Ok(self.one(&client_id).await) })
+        Box::pin(async move {
+            self.catch_up_on_standby().await?;
+            Ok(self.one(&client_id).await)
+        })
     }
 
     fn publish(&self, publication: AdminPublication) -> Answer<'_, ()> {
@@ -191,6 +206,7 @@ impl Node for LocalNode {
                     "this node has no contact with the cluster".to_owned(),
                 ));
             }
+            self.catch_up_on_standby().await?;
             let published = admin::publish(&self.engine, publication).await;
             published.map_err(|error| match error {
                 admin::PublishError::Refused(why) => NodeError::Refused(why),

@@ -151,6 +151,8 @@ impl LocalNode {
             stalls: Some(self.progress.stalls()),
             denials: mostly_denied(engine).await,
             questionable_retained: Some(self.progress.questionable_retained()),
+            delays: engine.store.delays(),
+            name_troubles: Vec::new(),
             is_closed: engine.settings.is_closed,
             delayed_messages: delayed_messages(engine),
             delayed_messages_max: engine.settings.delayed_messages_max,

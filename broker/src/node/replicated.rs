@@ -400,6 +400,10 @@ impl ReplicatedView for TableView {
         Box::pin(queue_view::unimported_sessions(&self.engine, node_id))
     }
 
+    fn may_be_standby(&self) -> bool {
+        self.engine.draining.may_be_standby()
+    }
+
     fn has_lease(&self) -> bool {
         self.engine.lease.is_held()
     }

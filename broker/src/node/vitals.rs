@@ -14,6 +14,7 @@ use std::time::Duration;
 
 /// The reason that a draining node gives for not being ready.
 const DRAINING: &str = "draining: an operator wants this node's clients on other nodes";
+const LIMPING: &str = "draining: this node keeps the others waiting, so it takes no clients until it is well (cluster.auto_drain)";
 
 /// This node's readiness and the main figures that operators monitor.
 pub(super) fn vitals(
@@ -49,12 +50,24 @@ pub(super) fn vitals(
         backlog: Some(sampler.backlog()),
         arrivals: Some(sampler.arrivals()),
         draining: phase == Phase::Draining || engine.draining.order().is_some(),
+        delays: engine.store.delays(),
+        is_drained_automatically: is_drained_automatically(engine),
+        is_drained_and_behind: engine.draining.order().is_some()
+            && engine.store.readiness() != Readiness::Ready,
     }
+}
+
+fn is_drained_automatically(engine: &Engine) -> bool {
+    engine
+        .draining
+        .order()
+        .is_some_and(|drain| drain.is_automatic)
 }
 
 /// Checks that the replicated state allows this node to serve. The error is the reason.
 pub(super) fn readiness(engine: &Engine) -> Result<(), String> {
     match engine.store.readiness() {
+        Readiness::Ready if is_drained_automatically(engine) => Err(LIMPING.to_owned()),
         Readiness::Ready if engine.draining.order().is_some() => Err(DRAINING.to_owned()),
         Readiness::Ready => Ok(()),
         Readiness::NotReady(reason) => Err(reason),

@@ -159,6 +159,12 @@ impl Followers {
         let drain = own.and_then(|node| node.drain);
         self.own_drain
             .send_if_modified(|known| std::mem::replace(known, drain) != drain);
+        let routing: BTreeSet<u64> = nodes
+            .iter()
+            .filter(|node| node.is_up && !node.drain.is_some_and(|drain| drain.is_standby))
+            .map(|node| node.node_id)
+            .filter(|id| *id != self.local.node_id)
+            .collect();
         let lives: Lives = nodes
             .into_iter()
             .map(|node| {
@@ -173,20 +179,10 @@ impl Followers {
             .collect();
         let own = lives.get(&self.local.node_id).copied();
         let own = own.filter(|_| !lives_elsewhere && self.local.has_announced());
-        let up: BTreeSet<u64> = lives
-            .iter()
-            .filter(|(_, life)| life.is_up)
-            .map(|(id, _)| *id)
-            .collect();
-        if !self.lives.set(lives) {
-            return;
+        if self.lives.set(lives) {
+            self.follow_own_life(own);
         }
-        self.follow_own_life(own);
-        self.fence.set_up(
-            up.into_iter()
-                .filter(|id| *id != self.local.node_id)
-                .collect(),
-        );
+        self.fence.set_routing(routing);
     }
 
     fn follow_own_life(&self, own: Option<Life>) {
@@ -279,9 +275,19 @@ impl Replicated for Followers {
 
 /// `LastPart` counts because it can complete any command.
 fn changes_nodes(op: &Op) -> bool {
-    use Kind::{LastPart, NodeDown, NodeUp, SetDrain, UseProtocol};
+    use Kind::{
+        EnterStandby, LastPart, NodeDown, NodeUp, SetAutomaticDrain, SetDrain, UseProtocol,
+    };
     matches!(
         op.kind,
-        Some(NodeUp(_) | NodeDown(_) | SetDrain(_) | LastPart(_) | UseProtocol(_))
+        Some(
+            NodeUp(_)
+                | NodeDown(_)
+                | SetDrain(_)
+                | SetAutomaticDrain(_)
+                | EnterStandby(_)
+                | LastPart(_)
+                | UseProtocol(_)
+        )
     )
 }

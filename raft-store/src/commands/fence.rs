@@ -1,13 +1,16 @@
-//! The fence: a proposal is answered only when every node that is up has applied it.
+//! The fence: a proposal is answered only when every node that is up has applied it, except for nodes on standby.
 //!
 //! A node counts as up if the local table says so after applying the proposal's entry. A node that starts later serves
 //! only after applying its own `NodeUp`, which comes later in the log. A node that cannot apply entries loses its lease
 //! before the leader declares it down. So every node that serves when the answer arrives has applied the entry: an
 //! acknowledged subscription is in effect everywhere.
+//!
+//! A node on standby has no clients and routes nothing. It accepts clients only after applying the end of its drain,
+//! which also comes later in the log.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
@@ -24,10 +27,29 @@ pub(crate) struct Fence {
 
 #[derive(Default)]
 struct Waiting {
-    /// The other nodes that the table shows as up.
-    up: BTreeSet<u64>,
+    /// The other nodes that the table shows as up, and not on standby.
+    routing: BTreeSet<u64>,
+    /// For each node, the total time in which it has held up the oldest answer.
+    waited: BTreeMap<u64, Duration>,
+    /// The nodes that do so now, and when that was last counted.
+    late: Vec<u64>,
+    counted_at: Option<Instant>,
     /// In the order of their log indexes.
     answers: VecDeque<(u64, Answer, Vec<Outcome>)>,
+}
+
+impl Waiting {
+    /// Call it after the answers or the progress have changed.
+    fn count_wait(&mut self, progress: &Progress, now: Instant) {
+        let passed = now.saturating_duration_since(self.counted_at.replace(now).unwrap_or(now));
+        for node in self.late.drain(..) {
+            *self.waited.entry(node).or_default() += passed;
+        }
+        if let Some((index, ..)) = self.answers.front() {
+            let is_late = |node: &&u64| progress.of(**node, false) < *index;
+            self.late.extend(self.routing.iter().filter(is_late));
+        }
+    }
 }
 
 impl Fence {
@@ -45,13 +67,27 @@ impl Fence {
         self.waiting.lock().answers.extend(answers);
     }
 
-    /// Replaces the set of other nodes that are up.
-    pub(crate) fn set_up(&self, up: BTreeSet<u64>) {
-        self.waiting.lock().up = up;
+    /// The other nodes for which answers wait.
+    pub(crate) fn routing(&self) -> BTreeSet<u64> {
+        self.waiting.lock().routing.clone()
+    }
+
+    /// The total time for which a node has held up answers.
+    pub(crate) fn waited_for(&self, node_id: u64) -> Duration {
+        self.waiting
+            .lock()
+            .waited
+            .get(&node_id)
+            .copied()
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn set_routing(&self, routing: BTreeSet<u64>) {
+        self.waiting.lock().routing = routing;
         self.advance();
     }
 
-    /// Sends the answers whose entry every node that is up has applied.
+    /// Sends the answers whose entry every routing node has applied.
     pub(crate) fn advance(&self) {
         let mut passed = Vec::new();
         {
@@ -59,7 +95,7 @@ impl Fence {
             if waiting.answers.is_empty() {
                 return;
             }
-            let floor = self.progress.floor(&waiting.up);
+            let floor = self.progress.floor(&waiting.routing);
             while waiting
                 .answers
                 .front()
@@ -67,6 +103,7 @@ impl Fence {
             {
                 passed.extend(waiting.answers.pop_front());
             }
+            waiting.count_wait(&self.progress, Instant::now());
         }
         for (_, answer, outcomes) in passed {
             answer.give(Ok(outcomes));
@@ -82,6 +119,7 @@ impl Fence {
                 .drain(..)
                 .partition(|(_, answer, _)| answer.deadline() <= now);
             waiting.answers = rest;
+            waiting.count_wait(&self.progress, now);
             late
         };
         for (_, answer, _) in late {

@@ -15,6 +15,7 @@ use crate::commands::fence::Fence;
 use crate::commands::progress::Progress;
 use crate::config::Timing;
 use crate::liveness::lease::grantor::Grantor;
+use crate::liveness::limping::pings::Pings;
 use crate::network::process_exits::ProcessExits;
 use crate::node::live_nodes::{LifeId, LivesView};
 use crate::node::local::LocalNode;
@@ -29,6 +30,8 @@ use crate::time::Timekeeper;
 const LOOK: Duration = Duration::from_millis(50);
 /// The interval while `Tick`s work off a backlog. It is a few times as long as a slice, so messages get most of the time.
 const LOOK_IN_BACKLOG: Duration = Duration::from_millis(10);
+/// A leader that fails to give way spares a silent node for this multiple of [`Timing::patience`]. All clients wait meanwhile.
+const SPARED_FACTOR: u32 = 5;
 
 /// The latest `Tick` that this node has proposed.
 pub(crate) struct LastTick {
@@ -57,6 +60,11 @@ pub(crate) struct LeaderDuties {
     pub(crate) is_restart: bool,
     pub(crate) grantor: Mutex<Option<Grantor>>,
     pub(crate) last_tick: Mutex<Option<LastTick>>,
+    pub(crate) pings: Arc<Pings>,
+    /// The limping nodes that get no lease, because they are too slow to drain themselves.
+    pub(crate) evicted: Mutex<Vec<u64>>,
+    /// Notified when this leader should give way instead of declaring a node down.
+    pub(crate) is_to_blame: tokio::sync::Notify,
 }
 
 impl LeaderDuties {
@@ -70,6 +78,9 @@ impl LeaderDuties {
         let members = self.leader.membership();
         if !members.nodes().any(|(_, member)| member.node_id == life.0) {
             return Err("the node is not a member".into());
+        }
+        if self.evicted.lock().contains(&life.0) {
+            return Err("the node limps, and has not finished its drain".into());
         }
         if !self.time.is_trusted() {
             return Err("no majority has confirmed the leader's time yet".into());
@@ -212,7 +223,11 @@ impl LeaderDuties {
             let has_ended = |(node_id, _): LifeId| self.process_exits.has_ended(node_id);
             let up = self.lives.up();
             grantor.forget_all_but(&up);
-            let judged = up.into_iter().filter(|_| has_time);
+            let mut judged = up;
+            judged.retain(|life| {
+                has_time
+                    && (has_ended(*life) || !self.spares(life.0, grantor.silence_of(*life, now)))
+            });
             grantor.give_up_silent(judged, has_ended, now, &self.timing)
         };
         for life in silence.over {
@@ -226,6 +241,20 @@ impl LeaderDuties {
         }
         let next_slice = (has_time && self.propose_tick()).then(|| now + LOOK_IN_BACKLOG);
         silence.next.into_iter().chain(next_slice).min()
+    }
+
+    /// Whether a node must not be declared down, because its silence is this leader's fault (G14).
+    fn spares(&self, node_id: u64, silence: Duration) -> bool {
+        let patience = self.timing.patience();
+        if silence < self.timing.lease * 2 / 3 || silence > patience * SPARED_FACTOR {
+            return false;
+        }
+        self.pings.hurry();
+        let is_to_blame = self.pings.is_to_blame_for(node_id);
+        if is_to_blame && silence >= patience {
+            self.is_to_blame.notify_waiters();
+        }
+        is_to_blame
     }
 
     /// One `Tick` is under way at a time, and shares its entry with other commands. On a slow disk, more would come
@@ -256,7 +285,7 @@ impl LeaderDuties {
 
     /// Proposes a command as the leader of `term`. It takes effect in that term or not at all. If it is lost, a later
     /// check decides again.
-    fn command(&self, op: Op, term: u64) {
+    pub(super) fn command(&self, op: Op, term: u64) {
         drop(
             self.queue
                 .propose_in_term(op, self.local.incarnation(), term),

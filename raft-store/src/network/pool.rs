@@ -26,6 +26,8 @@ pub(crate) enum Purpose {
     Snapshot,
     /// Batches and calls of the queues.
     Queues,
+    /// Pings, which must not measure the wait behind large requests.
+    Ping,
 }
 
 /// All connections of this node, by address and purpose.

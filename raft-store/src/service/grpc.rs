@@ -96,6 +96,20 @@ impl RaftRpc for RaftService {
         }))))
     }
 
+    type PingStream = Pin<Box<dyn Stream<Item = Result<proto::PingReply, Status>> + Send>>;
+
+    async fn ping(
+        &self,
+        requests: Request<Streaming<proto::PingRequest>>,
+    ) -> Result<Response<Self::PingStream>, Status> {
+        let parts = Arc::clone(&self.parts);
+        let replies = requests.into_inner().map(move |request| {
+            parts.admission.member(request?.header)?;
+            Ok(parts.leases.pings.reply())
+        });
+        Ok(Response::new(Box::pin(replies)))
+    }
+
     async fn lease(
         &self,
         request: Request<proto::LeaseRequest>,

@@ -80,6 +80,11 @@ impl Store {
         }
     }
 
+    /// How long each member keeps the others waiting.
+    pub fn delays(&self) -> Vec<raftmq_proto::v1::NodeDelay> {
+        self.inner.service.leases.pings.delays()
+    }
+
     /// Latency of log writes.
     pub fn flush_times(&self) -> FlushTimes {
         self.inner.log.flush_times()

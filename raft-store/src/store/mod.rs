@@ -103,7 +103,7 @@ impl Store {
     }
 
     /// Proposes a command. Never blocks and may be called on any thread. The future resolves when the command has taken
-    /// effect on every node that is up. Each error documents whether the command may still have taken effect.
+    /// effect on every node that serves. Each error documents whether the command may still have taken effect.
     pub fn propose(&self, op: Op) -> Proposal {
         let inner = &self.inner;
         if inner.failure.reason().is_some() {
@@ -208,8 +208,12 @@ impl Store {
                 .progress
                 .of(node, node == self.inner.local.node_id)
         };
-        let up = followers.lives.up().into_iter();
-        let up: Vec<_> = up.map(|(node, _)| (node, applied(node))).collect();
+        let up = followers
+            .fence
+            .routing()
+            .into_iter()
+            .chain([self.inner.local.node_id]);
+        let up: Vec<_> = up.map(|node| (node, applied(node))).collect();
         let deadline = tokio::time::Instant::now() + SETTLE_MAX;
         let _ = tokio::time::timeout_at(deadline, followers.settled.reached(&up)).await;
         // Read before catching up, so that the table gets every large message that is missing in this list.

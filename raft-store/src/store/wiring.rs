@@ -23,6 +23,7 @@ use crate::liveness::catch_up::CatchUp;
 use crate::liveness::incarnation::LifeCycle;
 use crate::liveness::leader_duties::LeaderDuties;
 use crate::liveness::lease::renewal::Renewal;
+use crate::liveness::limping::{pings::Pings, relief::Relief};
 use crate::membership::formation::{Formation, Forming};
 use crate::membership::recall::Recall;
 use crate::membership::{Members, removal_watch};
@@ -127,7 +128,14 @@ impl Parts {
             served: service.served.clone(),
             queue_health: Arc::clone(&self.queues.health) as _,
         };
+        let relief = Relief {
+            duties: Arc::clone(&leases),
+            transfer: Arc::clone(&hand_over),
+            auto_drain: self.config.auto_drain,
+        };
         let mut tasks = vec![
+            tokio::spawn(relief.run()),
+            tokio::spawn(Arc::clone(&leases.pings).run()),
             tokio::spawn(Arc::clone(&leases).run()),
             tokio::spawn(abdication.run()),
             tokio::spawn(Arc::clone(&members).run()),
@@ -205,6 +213,13 @@ impl Parts {
             is_restart: !self.table.log.is_pristine(),
             grantor: Mutex::new(None),
             last_tick: Mutex::new(None),
+            pings: Pings::new(
+                self.table.clone(),
+                Arc::clone(&self.followers),
+                self.config.timing.clone(),
+            ),
+            evicted: Mutex::default(),
+            is_to_blame: tokio::sync::Notify::new(),
         })
     }
 

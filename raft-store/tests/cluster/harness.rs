@@ -290,6 +290,7 @@ impl Cluster {
                 })
                 .collect(),
             joins: id > self.founders,
+            auto_drain: true,
             fingerprints: Vec::new(),
             dialer: self.dialer.clone(),
             timing: self.timing.clone(),

@@ -28,8 +28,10 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     };
     let links = answered(&evidence.nodes)
         .flat_map(|(node, answer)| answer.links.iter().map(move |link| (node.id, link)));
-    // Skip links to unreachable nodes: another rule reports those nodes.
-    let links = links.filter(|(_, link)| answers(link.peer));
+    // Skip the links of unreachable and slow nodes: other rules report those nodes.
+    let is_slow = |id| super::slow_nodes::is_slow(evidence, id);
+    let links =
+        links.filter(|(node, link)| answers(link.peer) && !is_slow(*node) && !is_slow(link.peer));
     links
         .filter_map(|(node, link)| finding(node, link))
         .collect()

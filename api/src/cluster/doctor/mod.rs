@@ -34,6 +34,7 @@ mod queues;
 mod quorum;
 mod settings;
 mod share_groups;
+mod slow_nodes;
 mod stalls;
 mod storms;
 mod streams;
@@ -84,9 +85,10 @@ const PASSING_MS: u64 = 2_000;
 type Rule = fn(&Evidence) -> Vec<Finding>;
 
 /// Rules about the members and their shared state. The finding that explains the most comes first.
-const OF_MEMBERS: [Rule; 14] = [
+const OF_MEMBERS: [Rule; 15] = [
     quorum::findings,
     nodes::findings,
+    slow_nodes::findings,
     peers::findings,
     lag::findings,
     table_hashes::findings,

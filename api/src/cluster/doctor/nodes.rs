@@ -131,12 +131,15 @@ fn answering(
     service: &Service,
 ) -> Option<Finding> {
     if let Some(progress) = &answer.drain {
-        return Some(draining(node, progress));
+        // `slow_nodes` reports an automatic drain.
+        return (!progress.is_automatic).then(|| draining(node, progress, service));
     }
     let (what, remedy) = parts(&answer.not_ready);
     // In an outage no node serves, so report a node only if it has a cause of its own.
     let has_own_cause = remedy.is_some_and(|remedy| remedy.contains(JOIN));
-    if what.is_empty() || (!service.available && !has_own_cause) {
+    // A slow leader makes healthy nodes unready for moments.
+    let is_victim = answer.leader != node.id && super::slow_nodes::is_slow(evidence, answer.leader);
+    if what.is_empty() || ((!service.available || is_victim) && !has_own_cause) {
         return None;
     }
     let margin = Margin::new(evidence, node, service);
@@ -150,8 +153,20 @@ fn answering(
     Some(finding.fixed_by(format!("{remedy}.")))
 }
 
-fn draining(node: &NodeEvidence, progress: &DrainProgress) -> Finding {
+fn draining(node: &NodeEvidence, progress: &DrainProgress, service: &Service) -> Finding {
     let id = node.id;
+    let (behind, remedy) = parts(&progress.behind);
+    if !behind.is_empty() && service.available {
+        let message =
+            format!("Node {id} is drained, and its copy of the data is not current: {behind}.");
+        return Finding::new(Severity::Warning, "drained_node_behind", message)
+            .at(id)
+            .shown_by("reason", behind)
+            .fixed_by(format!(
+                "{}. Stop no other node meanwhile.",
+                remedy.unwrap_or(NOT_READY_FIX)
+            ));
+    }
     let message = format!("Node {id} is draining: it takes no clients.");
     Finding::new(Severity::Notice, "node_draining", message)
         .at(id)
@@ -272,6 +287,20 @@ mod tests {
             found.fix.ends_with("raftmq ctl join 3 new:7000."),
             "{}",
             found.fix
+        );
+    }
+
+    #[test]
+    fn a_drained_node_that_is_behind_is_a_warning() {
+        let found = with_third(node(3, |node| {
+            node.drain = Some(DrainProgress {
+                behind: "it catches up".into(),
+                ..Default::default()
+            });
+        }));
+        assert_eq!(
+            (found.code, found.severity),
+            ("drained_node_behind", Severity::Warning)
         );
     }
 

@@ -75,10 +75,23 @@ fn quorum_without(drained: u64, nodes: &[NodeEvidence]) -> Quorum {
     }
 }
 
+/// Nobody waits for a drained node, so it can be up without a current copy.
+fn is_behind(id: u64, nodes: &[NodeEvidence]) -> bool {
+    evidence::answered(nodes).any(|(node, answer)| {
+        node.id == id
+            && answer
+                .drain
+                .as_ref()
+                .is_some_and(|drain| !drain.behind.is_empty())
+    })
+}
+
 fn queues_keep_majority(drained: u64, nodes: &[NodeEvidence]) -> bool {
     queues_group(nodes).is_none_or(|group| {
         let members = evidence::members(nodes).iter();
-        let left = members.filter(|member| member.is_up && member.node_id != drained);
+        let left = members.filter(|member| {
+            member.is_up && member.node_id != drained && !is_behind(member.node_id, nodes)
+        });
         left.filter(|member| group.voters.contains(&member.node_id))
             .count()
             > group.voters.len() / 2

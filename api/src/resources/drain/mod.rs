@@ -89,6 +89,8 @@ pub(super) fn drain_row<'a>(order: KnownDrain, progress: &'a DrainProgress) -> D
         sent_away: progress.sent_away,
         clients_per_second: order.clients_per_second,
         since: time::local(order.since_ms),
+        automatic: progress.is_automatic,
+        standby: progress.is_standby,
     }
 }
 

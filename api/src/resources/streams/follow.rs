@@ -195,6 +195,7 @@ impl Listener {
             self.connection.room_for_events().await;
             return Ok(());
         }
+        self.cursor.api.catch_up_on_standby().await?;
         let rights = self.cursor.selection.rights()?;
         if batch.gap > 0 {
             let _ = writeln!(text, "id: {}", self.cursor.next + batch.gap - 1);

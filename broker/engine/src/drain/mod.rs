@@ -1,4 +1,4 @@
-//! Draining: moves a node's clients to other nodes at an operator's request.
+//! Draining: moves a node's clients to other nodes at the request of an operator, or of the leader if the node limps.
 //!
 //! The drain order is stored in the replicated table, so every node knows it and it survives a restart. While it is
 //! active, the node accepts no new clients, transfers leadership if it can, and disconnects its clients at the ordered
@@ -7,10 +7,12 @@
 //!
 //! - This file: the order, its progress, and the nodes to which clients are redirected.
 //! - [`run`]: the task that executes the order.
+//! - [`standby`]: its last step, after which the other nodes do not wait for this one.
 //! - [`rebalance`]: a drain of only some clients.
 
 mod rebalance;
 mod run;
+mod standby;
 
 pub use run::run;
 
@@ -45,6 +47,8 @@ pub struct Draining {
     order: watch::Receiver<Option<Drain>>,
     step: Mutex<Step>,
     disconnected: AtomicU64,
+    /// The index of the last drain for which this node has asked for standby.
+    finished: Mutex<Option<u64>>,
     /// Round-robin counter for the Server Reference.
     turn: AtomicUsize,
     /// This node's part of a rebalance.
@@ -57,6 +61,7 @@ impl Draining {
         Draining {
             order: store.own_drain(),
             step: Mutex::default(),
+            finished: Mutex::default(),
             disconnected: AtomicU64::new(0),
             turn: AtomicUsize::new(0),
             rebalance: rebalance::Rebalance::default(),
@@ -66,6 +71,13 @@ impl Draining {
     /// The active drain order, or `None` if the node accepts clients.
     pub fn order(&self) -> Option<Drain> {
         *self.order.borrow()
+    }
+
+    /// Whether the other nodes may have stopped waiting for this one. Its table can then lack changes that have returned,
+    /// even while it holds its lease.
+    pub fn may_be_standby(&self) -> bool {
+        self.order()
+            .is_some_and(|drain| drain.is_standby || *self.finished.lock() == Some(drain.index))
     }
 
     /// The current phase.

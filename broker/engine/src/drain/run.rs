@@ -19,7 +19,16 @@ pub async fn run(engine: Arc<Engine>) {
     let mut order = engine.store.own_drain();
     let forever = async {
         while order.wait_for(Option::is_some).await.is_ok() {
-            tracing::info!("draining: new clients are sent to other nodes");
+            match engine
+                .draining
+                .order()
+                .is_some_and(|drain| drain.is_automatic)
+            {
+                true => tracing::warn!(
+                    "draining: this node keeps the others waiting, so it takes no clients until it is well (cluster.auto_drain); check its disk, CPU and network"
+                ),
+                false => tracing::info!("draining: new clients are sent to other nodes"),
+            }
             DisconnectRate::new().run(&engine).await;
             engine.draining.set_step(Step::Serving);
             engine.draining.disconnected.store(0, Relaxed);
@@ -75,13 +84,14 @@ impl DisconnectRate {
         }
         if drain.clients_per_second == 0 {
             engine.draining.set_step(Step::Holding);
+            super::standby::enter(engine, drain).await;
             return self.pause();
         }
         let count = self.due(drain.clients_per_second);
         let left = disconnect_for_drain(engine, count).await;
         engine.draining.set_step(match left {
             0 if engine.store.leads() => Step::HandingOver,
-            0 => Step::Drained,
+            0 if super::standby::enter(engine, drain).await => Step::Drained,
             _ => Step::Disconnecting,
         });
     }

@@ -35,6 +35,7 @@ pub fn store_config(config: &Config, rpc_address: SocketAddr, dialer: Dialer) ->
             })
             .collect(),
         joins: cluster.join,
+        auto_drain: cluster.auto_drain,
         fingerprints: Vec::new(),
         dialer,
         timing: Timing {

@@ -78,6 +78,7 @@ pub struct Link {
     way: Mutex<Option<(String, PeerChannel)>>,
     /// The peer is not a member (any more).
     rests: AtomicBool,
+    is_standby: AtomicBool,
     /// Names this process's sequence numbers, which continue through all its lives. An incarnation would not do: a new
     /// data directory repeats those of the old one, and the peer would drop its batches as duplicates.
     pub(super) numbering: u64,
@@ -108,6 +109,7 @@ impl Link {
             peer,
             way: Mutex::default(),
             rests: AtomicBool::new(false),
+            is_standby: AtomicBool::new(false),
             numbering: rand::random(),
             window_bytes,
             queues: Mutex::default(),
@@ -193,6 +195,22 @@ impl Link {
     /// The size above which the link is full.
     pub fn window_bytes(&self) -> usize {
         self.window_bytes
+    }
+
+    /// Whether the peer is on standby. No publisher waits for it then: its subscribers are offline, and get only QoS 0 this way.
+    #[inline]
+    pub(crate) fn is_standby(&self) -> bool {
+        self.is_standby.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_standby(&self, is_standby: bool) {
+        self.is_standby.store(is_standby, Ordering::Release);
+    }
+
+    /// Whether publishers of QoS 1 and 2 must wait for room.
+    #[inline]
+    pub(crate) fn pushes_back(&self) -> bool {
+        self.is_full() && !self.is_standby()
     }
 
     /// The number of the shard's last publication that the peer has acknowledged.

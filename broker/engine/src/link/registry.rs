@@ -185,6 +185,12 @@ fn look_at_nodes(host: &Host) {
     let own_is_up = table.is_node_up(host.node_id.into());
     for link in host.links.at_work() {
         link.nodes_seen(own_is_up && table.is_node_up(link.peer().into()));
+        // A start and a snapshot bring no events for the observer.
+        link.set_standby(
+            table
+                .nodes()
+                .any(|(id, node)| id.0 == link.peer() && node.is_standby()),
+        );
     }
 }
 

@@ -255,7 +255,9 @@ impl Output {
         publication: &Publication<'_>,
         routed_at: u64,
     ) -> Result<u64, Full> {
-        if publication.qos == QoS::AtMostOnce && self.peers[link].is_full() {
+        if self.peers[link].is_full()
+            && (publication.qos == QoS::AtMostOnce || self.peers[link].is_standby())
+        {
             self.peers[link].count_dropped();
             return Err(Full(LossReason::LinkFull));
         }
@@ -306,6 +308,7 @@ impl Output {
         let all = self.peers.iter().zip(&self.links);
         all.filter(|(link, staged)| {
             link.acknowledged(self.id).load(Ordering::Acquire) < staged.position
+                && !link.is_standby()
         })
         .map(|(link, staged)| (link.clone(), staged.position))
         .collect()

@@ -51,6 +51,8 @@ fn table(rows: &[Row<NodeStatus<'_>, SilentNode>]) -> String {
                     "Draining"
                 } else if it.reason.is_some() {
                     "Not ready"
+                } else if it.slow {
+                    "Slow"
                 } else {
                     it.node_status
                 },
@@ -66,6 +68,12 @@ fn table(rows: &[Row<NodeStatus<'_>, SilentNode>]) -> String {
     }
     let mut text = table.render();
     for node in rows.iter().filter_map(Row::answer) {
+        if node.slow {
+            text += &format!(
+                "Node {} answers the others about {} ms late.\n",
+                node.node_id, node.delay_ms
+            );
+        }
         if let Some(reason) = node.reason.as_ref().filter(|_| !node.draining) {
             text += &format!("Node {} is not ready: {reason}\n", node.node_id);
         }

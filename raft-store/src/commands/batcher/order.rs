@@ -22,6 +22,8 @@ pub fn client_of(op: &Op) -> Option<&str> {
         | Kind::Tick(_)
         | Kind::Checkpoint(_)
         | Kind::SetDrain(_)
+        | Kind::SetAutomaticDrain(_)
+        | Kind::EnterStandby(_)
         | Kind::Fingerprints(_)
         | Kind::ForgetNode(_)
         | Kind::SetBan(_)

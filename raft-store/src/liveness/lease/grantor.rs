@@ -145,6 +145,12 @@ impl Grantor {
         self.condemned.retain(|life, _| up.contains(life));
     }
 
+    /// The time for which a life could have renewed its lease, but has not.
+    pub(crate) fn silence_of(&self, life: LifeId, now: Moment) -> Duration {
+        let contact = self.lent.get(&life).copied().unwrap_or(now);
+        now.since(contact.max(self.earlier))
+    }
+
     fn lags(&self, applied: u64, now: Moment, timing: &Timing) -> bool {
         let then = self
             .applied

@@ -63,7 +63,7 @@ impl Renewal {
                 Ok(()) = lives.changed(), if !serves => continue,
             };
             let pause = match has_lease {
-                true => until_tick(self.timing.lease_renewal),
+                true => until_tick(self.timing.lease_renewal).min(self.latest_renewal()),
                 false => retry.min(self.timing.lease_renewal),
             };
             retry = if has_lease { RETRY } else { pause * 2 };
@@ -78,6 +78,15 @@ impl Renewal {
                 _ = self.failure.failed() => {}
             }
         }
+    }
+
+    /// The longest pause that the present lease allows. A leader with other settings can grant a shorter one than this
+    /// node expects.
+    fn latest_renewal(&self) -> Duration {
+        let left = self.lease.end().map(|end| end.since(Moment::now()));
+        left.map_or(Duration::MAX, |left| {
+            (left / 4).max(Timing::default().lease_renewal)
+        })
     }
 
     /// Returns whether the lease was extended.

@@ -51,6 +51,14 @@ impl FlushTimes {
             .unwrap_or_default()
     }
 
+    /// The time of the latest write. Zero if there was none within `recent`.
+    pub(crate) fn last(&self, recent: Duration) -> Duration {
+        match self.latest_at.elapsed() < recent {
+            true => self.latest[(self.count as usize + ROW - 1) % ROW],
+            false => Duration::ZERO,
+        }
+    }
+
     pub(super) fn add(&mut self, now: Instant, took: Duration) {
         self.turn(now);
         self.average = match self.count {

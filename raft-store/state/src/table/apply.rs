@@ -4,6 +4,7 @@ mod accounts;
 mod bans;
 mod connectors;
 mod delayed;
+mod drains;
 mod expiry;
 mod nodes;
 mod parts;
@@ -140,6 +141,8 @@ impl Run<'_> {
                 self.table.set_fingerprints(op.clone())
             }
             Some(Kind::SetDrain(op)) => self.set_drain(op),
+            Some(Kind::SetAutomaticDrain(op)) => self.set_automatic_drain(op),
+            Some(Kind::EnterStandby(op)) => self.enter_standby(proposer, op),
             Some(Kind::ForgetNode(op)) => self.forget_node(op),
             Some(Kind::SetBan(op)) => self.set_ban(op),
             Some(Kind::LiftBan(op)) => self.lift_ban(op),

@@ -131,19 +131,30 @@ pub struct NodeEntry {
     pub raft_id: u64,
 }
 
-/// An operator's order to move clients off a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// An order to move clients off a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Drain {
     /// The highest rate of disconnects. With 0, connected clients stay and only new clients are redirected.
     pub clients_per_second: u32,
     /// When it was ordered, Unix milliseconds.
     pub since_ms: u64,
+    /// The log index at which it began, which tells it from the node's earlier drains. 0: an older version began it.
+    pub index: u64,
+    /// Whether the leader has ordered it for a limping node.
+    pub is_automatic: bool,
+    /// Whether the node has stopped routing, so that the others need not wait for it.
+    pub is_standby: bool,
 }
 
 impl NodeEntry {
     /// Whether the node accepts clients.
     pub fn takes_clients(&self) -> bool {
         self.is_up && self.drain.is_none()
+    }
+
+    /// Whether the node only votes and stores.
+    pub fn is_standby(&self) -> bool {
+        self.drain.is_some_and(|drain| drain.is_standby)
     }
 }
 

@@ -290,6 +290,13 @@ pub enum TableEvent {
         /// The node.
         node: NodeId,
     },
+    /// A drained node entered or left standby.
+    Standby {
+        /// The node.
+        node: NodeId,
+        /// Whether it is on standby now.
+        is_standby: bool,
+    },
     /// A node's life ended.
     NodeDown {
         /// The node.

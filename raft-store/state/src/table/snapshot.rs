@@ -258,6 +258,9 @@ impl Table {
             drain: node.drain.map(|drain| Drain {
                 clients_per_second: drain.clients_per_second,
                 since_ms: drain.since_ms,
+                index: node.drain_state.map_or(0, |state| state.index),
+                is_automatic: node.drain_state.is_some_and(|state| state.is_automatic),
+                is_standby: node.drain_state.is_some_and(|state| state.is_standby),
             }),
             server_reference: node.server_reference.into(),
             raft_id: node.raft_id,
@@ -368,6 +371,13 @@ impl Frozen {
     pub fn write_to(&self, out: &mut impl Write) -> io::Result<()> {
         let format = match self.protocol_in_use >= WITH_ACCOUNTS || self.accounts.version() != 0 {
             _ if !self.fingerprints.is_empty() || !self.suspensions.is_empty() => FORMAT_VERSION,
+            _ if self
+                .nodes
+                .iter()
+                .any(|(_, node)| super::snapshot_rows::drain_state(node).is_some()) =>
+            {
+                FORMAT_VERSION
+            }
             _ if self.connectors.version != 0 => WITHOUT_FINGERPRINTS,
             _ if self.streams.version != 0 => WITHOUT_CONNECTORS,
             true => WITHOUT_STREAMS,

@@ -9,6 +9,16 @@ use super::{Epoch, NodeEntry, NodeId, Session, SessionId, Subscription};
 /// Subscriptions in one record.
 const SUBSCRIPTIONS_PER_RECORD: usize = 256;
 
+/// `None` if an older format can hold the node's drain.
+pub(super) fn drain_state(entry: &NodeEntry) -> Option<v1::DrainState> {
+    let state = entry.drain.map(|drain| v1::DrainState {
+        index: drain.index,
+        is_automatic: drain.is_automatic,
+        is_standby: drain.is_standby,
+    });
+    state.filter(|state| *state != v1::DrainState::default())
+}
+
 pub(super) fn stored_node((id, entry): &(NodeId, NodeEntry)) -> TableNode {
     TableNode {
         node_id: id.0,
@@ -19,6 +29,7 @@ pub(super) fn stored_node((id, entry): &(NodeId, NodeEntry)) -> TableNode {
         version: entry.version.to_string(),
         since_ms: entry.since_ms,
         last_seq: entry.last_seq,
+        drain_state: drain_state(entry),
         drain: entry.drain.map(|drain| v1::Drain {
             clients_per_second: drain.clients_per_second,
             since_ms: drain.since_ms,

@@ -150,6 +150,15 @@ impl Inspector<'_> {
         self.sessions.connected()
     }
 
+    /// Whether a client is connected, or between its claim and its CONNACK.
+    pub(crate) fn has_clients(&self) -> bool {
+        self.connections() > 0
+            || self
+                .sessions
+                .iter()
+                .any(|(_, entry)| entry.ownership.is_claiming())
+    }
+
     /// The live state of these sessions. Skips clients that are not connected here.
     pub fn live_sessions(&self, client_ids: &[Arc<str>]) -> Vec<LiveSession> {
         let live = client_ids.iter().filter_map(|id| self.live_session(id));

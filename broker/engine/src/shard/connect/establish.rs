@@ -254,6 +254,10 @@ async fn win_session(
     if old_connection::is_superseded(&engine, &request.client_id, accepted_at_ms, (stream, rest)) {
         return Err(Refusal::hung_up());
     }
+    // No await may lie between this check and the claim: a drained node without claims goes on standby.
+    if engine.draining.order().is_some() {
+        return Err(Refusal::try_again("this node is draining"));
+    }
     let mut op = claim::claim_op(request, listener, engine.node_id, stream, peer);
     claim::set_rights(
         &engine,

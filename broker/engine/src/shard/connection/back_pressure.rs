@@ -62,7 +62,7 @@ impl PausedConnections {
             };
             let waits_for_link = paused
                 .link
-                .is_some_and(|link| output.links()[link].is_full());
+                .is_some_and(|link| output.links()[link].pushes_back());
             match waits_for_link || connection.is_throttled(now) {
                 true => self.push(paused),
                 false => connection.unpause(),
@@ -91,7 +91,7 @@ impl PacketHandler<'_> {
                 .output
                 .links()
                 .iter()
-                .any(|link| link.is_full())
+                .any(|link| link.pushes_back())
         {
             return None;
         }
@@ -130,7 +130,8 @@ impl PacketHandler<'_> {
         let nodes: Vec<u64> = members.map(|member| member.node.into()).collect();
         let mut links = self.publishing.deliverer.output.links().iter().enumerate();
         let full = links.find(|(place, link)| {
-            link.is_full() && (route.lanes.links.contains(place) || nodes.contains(&link.peer()))
+            link.pushes_back()
+                && (route.lanes.links.contains(place) || nodes.contains(&link.peer()))
         });
         full.map(|(place, _)| Next::PauseFor(place))
     }

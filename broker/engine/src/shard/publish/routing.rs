@@ -253,11 +253,11 @@ impl Publishing<'_> {
                 .stage_for_link(link, publication, routed_at),
             ack,
         ) {
-            (Ok(position), Some(ack)) => {
+            (Ok(position), Some(ack)) if !self.deliverer.output.links()[link].is_standby() => {
                 self.deliverer.output.await_link(link);
                 self.pending_acks.add_link(ack, link, position);
             }
-            (Ok(_), None) => {}
+            (Ok(_), _) => {}
             (Err(Full(reason)), _) => self.deliverer.drop_unaddressed(publication, reason),
         }
     }

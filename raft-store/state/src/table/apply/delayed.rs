@@ -102,7 +102,11 @@ impl Run<'_> {
         if ids.is_empty() {
             return;
         }
-        let up = self.table.nodes.iter().filter(|(_, entry)| entry.is_up);
+        let up = self
+            .table
+            .nodes
+            .iter()
+            .filter(|(_, entry)| entry.is_up && !entry.is_standby());
         let up: Vec<NodeId> = up.map(|(id, _)| *id).collect();
         for id in ids {
             self.table.delayed.set_due(*id, &up);

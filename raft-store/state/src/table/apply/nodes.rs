@@ -1,4 +1,4 @@
-//! Commands for nodes: `NodeUp`, `NodeDown`, `SetDrain` and `ForgetNode`.
+//! Commands for nodes: `NodeUp`, `NodeDown` and `ForgetNode`.
 //!
 //! `NodeDown` ends one slice of the node's connections, and each `Tick` another. Until its turn, a session is as it was
 //! between the failure of its node and `NodeDown`. So no command needs a rule for that time.
@@ -6,7 +6,7 @@
 use raftmq_proto::v1;
 
 use super::super::{
-    Drain, EndReason, LostClient, NodeEntry, NodeId, Outcome, Refusal, Session, Table, TableEvent,
+    EndReason, LostClient, NodeEntry, NodeId, Outcome, Refusal, Session, Table, TableEvent,
 };
 use super::{Run, expiry::steps_to_end};
 use crate::Slice;
@@ -86,6 +86,8 @@ impl Run<'_> {
             last_seq: 0,
         };
         self.table.nodes.insert(node, entry);
+        // A new life has no clients, so a drained node need not be waited for at all.
+        self.try_standby(node);
         self.reassign_delayed();
         self.applied.changed.everything = true;
         self.applied.events.push(TableEvent::NodeUp { node });
@@ -119,6 +121,7 @@ impl Run<'_> {
         // Without a node that is up, no `Tick` follows, and no client waits.
         let mut slice = (self.lowest_up()).map_or_else(Slice::unlimited, |_| self.slice());
         self.end_connections(&end, &mut slice);
+        self.recall_needed_nodes();
         self.reassign_delayed();
         self.applied.changed.everything = true;
         self.applied.events.push(TableEvent::NodeDown { node });
@@ -210,24 +213,5 @@ impl Run<'_> {
         self.table.nodes.remove(&node);
         self.applied.changed.everything = true;
         Outcome::NodeForgotten
-    }
-
-    /// Updating a running drain changes its rate but keeps its start time.
-    pub(super) fn set_drain(&mut self, op: &v1::SetDrain) -> Outcome {
-        let node = NodeId(op.node_id);
-        let mut others = self.table.nodes.iter().filter(|(id, _)| **id != node);
-        let somebody_is_left = others.any(|(_, other)| other.takes_clients());
-        let Some(known) = self.table.nodes.get_mut(&node) else {
-            return Outcome::Refused(Refusal::UnknownNode);
-        };
-        if op.drain.is_some() && known.drain.is_none() && !somebody_is_left {
-            return Outcome::Refused(Refusal::NoOtherNode);
-        }
-        let begun_ms = known.drain.map(|drain| drain.since_ms);
-        known.drain = op.drain.map(|drain| Drain {
-            clients_per_second: drain.clients_per_second,
-            since_ms: begun_ms.unwrap_or(drain.since_ms),
-        });
-        Outcome::DrainSet
     }
 }

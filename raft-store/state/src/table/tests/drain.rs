@@ -13,6 +13,21 @@ impl World {
         self.run(by, Kind::SetDrain(set)).0
     }
 
+    fn with_standby() -> World {
+        let mut world = World::with_nodes(&[1, 2, 3]);
+        let version = raftmq_proto::versions::WITH_STANDBY;
+        world.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
+        world
+    }
+
+    fn drain_automatically(&mut self, node_id: u64, drain: Option<v1::Drain>) {
+        self.run(1, Kind::SetAutomaticDrain(v1::SetDrain { node_id, drain }));
+    }
+
+    fn is_standby(&self, node: u64) -> bool {
+        self.table.nodes[&NodeId(node)].is_standby()
+    }
+
     fn drain_of(&self, node: u64) -> Option<Drain> {
         self.table.nodes[&NodeId(node)].drain
     }
@@ -25,6 +40,7 @@ fn any_node_can_start_and_cancel_the_drain_of_any_node() {
     let order = Drain {
         clients_per_second: 10,
         since_ms: 5,
+        ..Drain::default()
     };
     assert_eq!(world.drain_of(3), Some(order));
     assert_eq!(world.drain(3, 3, None), Outcome::DrainSet);
@@ -44,6 +60,7 @@ fn a_second_order_changes_the_rate_but_not_the_start_time() {
     let order = Drain {
         clients_per_second: 99,
         since_ms: 5,
+        ..Drain::default()
     };
     assert_eq!(world.drain_of(2), Some(order));
 }
@@ -85,4 +102,52 @@ fn a_drain_order_survives_a_restart_and_a_snapshot() {
     assert_eq!(read.nodes[&NodeId(2)], world.table.nodes[&NodeId(2)]);
     world.drain(1, 2, None);
     assert_ne!(world.table.hash(), before, "it shows in the hash");
+}
+
+#[test]
+fn only_the_end_of_the_present_drain_leads_to_standby() {
+    let mut world = World::with_standby();
+    let indexes = [(); 2].map(|()| {
+        world.drain(1, 3, None);
+        world.drain(1, 3, Some(ORDER));
+        world.drain_of(3).expect("a drain").index
+    });
+    let results = indexes.map(|drain_index| {
+        world.run(3, Kind::EnterStandby(v1::EnterStandby { drain_index }));
+        world.restored().is_standby(3)
+    });
+    assert_eq!(results, [false, true]);
+}
+
+#[test]
+fn a_drained_node_starts_on_standby_and_leaves_it_when_no_node_takes_clients() {
+    let mut world = World::with_standby();
+    world.drain(1, 2, Some(ORDER));
+    world.drain(1, 3, Some(ORDER));
+    world.up(3, 2);
+    assert!(world.is_standby(3));
+    world.down(2, 1);
+    assert!(!world.is_standby(3) && world.drain_of(3).is_some());
+}
+
+#[test]
+fn an_automatic_drain_leaves_a_majority_serving_and_yields_to_the_operator() {
+    let mut world = World::with_standby();
+    world.drain_automatically(3, Some(ORDER));
+    world.drain_automatically(2, Some(ORDER));
+    assert!(
+        world
+            .restored()
+            .drain_of(3)
+            .is_some_and(|drain| drain.is_automatic)
+    );
+    assert_eq!(world.drain_of(2), None);
+    world.down(1, 2);
+    assert_eq!(world.drain_of(3), None);
+
+    world.up(2, 2);
+    world.drain_automatically(3, Some(ORDER));
+    world.drain(1, 3, Some(ORDER));
+    world.drain_automatically(3, None);
+    assert!(world.drain_of(3).is_some_and(|drain| !drain.is_automatic));
 }
