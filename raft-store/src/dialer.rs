@@ -19,7 +19,7 @@ impl Dialer {
         }
     }
 
-    /// A channel that connects on first use, and resolves the name for each attempt.
+    /// A channel that connects on first use.
     pub fn channel(&self, endpoint: Endpoint) -> Channel {
         (self.channel)(endpoint)
     }

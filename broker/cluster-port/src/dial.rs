@@ -1,7 +1,8 @@
-//! Opens TLS connections for gRPC, and the connections of links.
+//! Opens the connections for gRPC and for links.
 
 use super::{
     HANDSHAKE_TIMEOUT, NODE_NAME,
+    address_book::AddressBook,
     connection::Connection,
     credentials::{Credentials, tls_error},
     link_stream::LinkStream,
@@ -19,8 +20,11 @@ use tokio::{io::AsyncBufReadExt, net::TcpStream, time::timeout};
 /// Time limit for the TCP handshake of a link.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) fn dialer(tls: Arc<Credentials>) -> Dialer {
-    layered_dialer(move |target| dial(target, tls.clone()))
+pub(super) fn dialer(book: AddressBook, tls: Option<Arc<Credentials>>) -> Dialer {
+    match tls {
+        Some(tls) => layered_dialer(book, move |target| dial(target, tls.clone())),
+        None => layered_dialer(book, |target| async move { target.connect().await }),
+    }
 }
 
 async fn dial(target: TcpTarget, tls: Arc<Credentials>) -> Result<Connection, DialError> {
@@ -32,10 +36,11 @@ async fn dial(target: TcpTarget, tls: Arc<Credentials>) -> Result<Connection, Di
 }
 
 pub(super) async fn link(
+    book: &AddressBook,
     address: &str,
     tls: Option<&Credentials>,
 ) -> Result<LinkStream, DialError> {
-    let target = TcpTarget::new(address, CONNECT_TIMEOUT)?;
+    let target = TcpTarget::new(book, address, CONNECT_TIMEOUT)?;
     if let Some(tls) = tls {
         let name = ServerName::try_from(NODE_NAME)?;
         // The server's verdict on our certificate arrives in place of its first reply.

@@ -1,8 +1,9 @@
-//! Channels to other nodes with a layer, such as TLS, between TCP and HTTP/2.
+//! Channels to other nodes, with an optional layer, such as TLS, between TCP and HTTP/2.
 
 use std::error::Error;
 use std::time::Duration;
 
+use crate::address_book::AddressBook;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use raftmq_store::Dialer;
@@ -20,7 +21,7 @@ pub type DialError = Box<dyn Error + Send + Sync>;
 /// The address of another node.
 #[derive(Debug)]
 pub struct TcpTarget {
-    connector: HttpConnector,
+    connector: HttpConnector<AddressBook>,
     uri: Uri,
 }
 
@@ -29,9 +30,13 @@ impl TcpTarget {
     ///
     /// # Errors
     /// The address is invalid.
-    pub fn new(address: &str, connect_timeout: Duration) -> Result<TcpTarget, DialError> {
+    pub fn new(
+        book: &AddressBook,
+        address: &str,
+        connect_timeout: Duration,
+    ) -> Result<TcpTarget, DialError> {
         Ok(TcpTarget {
-            connector: connector(Some(connect_timeout)),
+            connector: connector(book, Some(connect_timeout)),
             uri: format!("http://{address}").parse()?,
         })
     }
@@ -46,22 +51,22 @@ impl TcpTarget {
     }
 }
 
-fn connector(connect_timeout: Option<Duration>) -> HttpConnector {
-    let mut connector = HttpConnector::new();
+fn connector(book: &AddressBook, connect_timeout: Option<Duration>) -> HttpConnector<AddressBook> {
+    let mut connector = HttpConnector::new_with_resolver(book.clone());
     connector.set_nodelay(true);
     connector.set_connect_timeout(connect_timeout);
     connector
 }
 
 /// A dialer whose channels get each of their connections from `open`.
-pub fn layered_dialer<F, O, S>(open: F) -> Dialer
+pub fn layered_dialer<F, O, S>(book: AddressBook, open: F) -> Dialer
 where
     F: Fn(TcpTarget) -> O + Clone + Send + Sync + 'static,
     O: Future<Output = Result<S, DialError>> + Send + 'static,
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     Dialer::new(move |endpoint| {
-        let connector = connector(endpoint.get_connect_timeout());
+        let connector = connector(&book, endpoint.get_connect_timeout());
         let open = open.clone();
         let service = service_fn(move |uri: Uri| {
             let connector = connector.clone();

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `verifier` | decides whether a certificate is that of a node |
 //! | `credentials` | this node's files, and their reload |
+//! | `address_book` | the last good addresses of the peers' names |
 //! | `accept`, `dial` | the two ends of the handshake |
 //! | `connection`, `link_stream` | the stream that results, for gRPC or for a link |
 //! | `http2` | its windows and pings |
@@ -16,6 +17,7 @@
 )]
 
 mod accept;
+mod address_book;
 mod connection;
 mod credentials;
 mod dial;
@@ -30,6 +32,7 @@ mod verifier;
 mod tests;
 
 use crate::layered_dialer::DialError;
+use address_book::AddressBook;
 use credentials::Credentials;
 use raftmq_config::{Config, Peer};
 use raftmq_platform::net::Network;
@@ -58,6 +61,8 @@ pub struct ClusterPort {
     pub tls: Option<Arc<Credentials>>,
     /// The members on other machines. Stays empty with TLS.
     pub remote_peers: RemotePeers,
+    /// Resolves the peers' names.
+    pub address_book: AddressBook,
     /// Replaces TCP in a simulation.
     network: Option<Arc<dyn Network>>,
     node_id: u64,
@@ -70,6 +75,7 @@ impl ClusterPort {
         Ok(ClusterPort {
             tls: Credentials::open(config)?.map(Arc::new),
             remote_peers: RemotePeers::default(),
+            address_book: AddressBook::default(),
             network: None,
             node_id: config.node.id,
             configured: config.cluster.peers.clone(),
@@ -95,7 +101,7 @@ impl ClusterPort {
     pub fn dialer(&self) -> Dialer {
         match &self.network {
             Some(network) => memory::dialer(network.clone()),
-            None => self.tls.clone().map_or_else(Dialer::default, dial::dialer),
+            None => dial::dialer(self.address_book.clone(), self.tls.clone()),
         }
     }
 
@@ -106,7 +112,7 @@ impl ClusterPort {
     pub async fn dial_link(&self, address: &str) -> Result<LinkStream, DialError> {
         match &self.network {
             Some(network) => memory::link(&**network, address).await,
-            None => dial::link(address, self.tls.as_deref()).await,
+            None => dial::link(&self.address_book, address, self.tls.as_deref()).await,
         }
     }
 
@@ -153,6 +159,9 @@ impl ClusterPort {
             );
         }
         loop {
+            if self.network.is_none() {
+                self.address_book.follow(self.others(members()).values());
+            }
             if self.tls.is_none() && self.network.is_none() {
                 self.remote_peers.update(self.others(members())).await;
             }

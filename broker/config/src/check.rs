@@ -1,6 +1,6 @@
 //! Rules that span several settings: derived values and contradictions.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::load::Layers;
 use super::types::{ByteCount, Compatibility, Peer, QueueDrop};
@@ -27,7 +27,10 @@ fn own_rpc_port(layers: &mut Layers) {
     }
     if let Some((host, port)) = own_entry(layers).and_then(Peer::host_and_port) {
         // The RPC port may have no authentication, so it binds to loopback unless other machines have to reach it.
-        let ip = loopback_ip(host).unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+        let ip = loopback_ip(host).unwrap_or(match host.parse::<Ipv6Addr>() {
+            Ok(_) => Ipv6Addr::UNSPECIFIED.into(),
+            Err(_) => Ipv4Addr::UNSPECIFIED.into(),
+        });
         layers.config.rpc.addr = SocketAddr::new(ip, port);
     }
 }

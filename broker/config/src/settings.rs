@@ -281,7 +281,8 @@ settings! {
     rpc: RpcConfig {
         /// Address and port for the other nodes. If the setting is not given and `cluster.peers` names more than one
         /// node, the node uses the port of its own entry in `cluster.peers`. It listens on all IPv4 addresses of the
-        /// machine, or only on the loopback address if its own entry is one.
+        /// machine, or only on the loopback address if its own entry is one. If that entry has only IPv6 addresses, the
+        /// node listens on IPv6, too.
         addr: SocketAddr = loopback(5363);
         /// PEM file with this node's certificate, followed by its intermediate certificates. With `tls_key` and `tls_ca`
         /// it turns on mutual TLS. `raftmq cluster-ca` makes all three. Changed files are loaded within seconds.

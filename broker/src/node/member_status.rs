@@ -152,7 +152,7 @@ impl LocalNode {
             denials: mostly_denied(engine).await,
             questionable_retained: Some(self.progress.questionable_retained()),
             delays: engine.store.delays(),
-            name_troubles: Vec::new(),
+            name_troubles: name_troubles(engine),
             is_closed: engine.settings.is_closed,
             delayed_messages: delayed_messages(engine),
             delayed_messages_max: engine.settings.delayed_messages_max,
@@ -189,6 +189,13 @@ fn hash(text: &str) -> u64 {
 fn delayed_messages(engine: &Engine) -> u64 {
     let table = engine.store.table().read();
     table.counts(engine.node_id.into()).delayed as u64
+}
+
+fn name_troubles(engine: &Engine) -> Vec<raftmq_proto::v1::NameTrouble> {
+    let troubles = engine.cluster_port.address_book.troubles().into_iter();
+    troubles
+        .map(|(host, reason)| raftmq_proto::v1::NameTrouble { host, reason })
+        .collect()
 }
 
 fn peers_outside(engine: &Engine) -> Vec<String> {

@@ -179,7 +179,7 @@ impl Ports {
         // specific one.
         let http = open::listen_alone(http).and_then(TcpListener::from_std);
         let http = http.map_err(no_port("the HTTP API", "http.addr", http_address))?;
-        let rpc = config.rpc_listen_addr();
+        let rpc = reachable_rpc_addr(config).await;
         let rpc_error = no_port("the other nodes", "rpc.addr", rpc);
         let rpc = TcpListener::bind(rpc).await.map_err(rpc_error)?;
         let addresses = Addresses {
@@ -195,6 +195,21 @@ impl Ports {
             addresses,
         })
     }
+}
+
+/// The IPv4 wildcard is of no use if the node's own name has only IPv6 addresses. A slow name server does not hold up the start.
+async fn reachable_rpc_addr(config: &Config) -> SocketAddr {
+    const LOOKUP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+    let mut addr = config.rpc_listen_addr();
+    if addr.ip() == std::net::Ipv4Addr::UNSPECIFIED && config.cluster.peers.len() > 1 {
+        let lookup = tokio::net::lookup_host(config.own_address());
+        if let Ok(Ok(mut found)) = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await
+            && found.all(|own| own.is_ipv6())
+        {
+            addr.set_ip(std::net::Ipv6Addr::UNSPECIFIED.into());
+        }
+    }
+    addr
 }
 
 fn no_port(

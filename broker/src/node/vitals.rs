@@ -70,7 +70,14 @@ pub(super) fn readiness(engine: &Engine) -> Result<(), String> {
         Readiness::Ready if is_drained_automatically(engine) => Err(LIMPING.to_owned()),
         Readiness::Ready if engine.draining.order().is_some() => Err(DRAINING.to_owned()),
         Readiness::Ready => Ok(()),
-        Readiness::NotReady(reason) => Err(reason),
+        Readiness::NotReady(reason) => {
+            Err(match engine.cluster_port.address_book.troubles().first() {
+                Some((host, trouble)) if !reason.contains(raftmq_store::NAME_UNRESOLVED) => {
+                    format!("{reason}. Also check DNS for {host}: {trouble}")
+                }
+                _ => reason,
+            })
+        }
     }
 }
 

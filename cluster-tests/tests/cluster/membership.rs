@@ -1,5 +1,6 @@
 //! Nodes start, stop, drain, join and leave.
 
+mod addresses;
 pub(crate) mod changes;
 mod drain;
 mod graceful_stop;

@@ -16,6 +16,8 @@ use crate::types::{Member, Raft};
 
 /// Pause before a broken stream is opened again.
 const RETRY: Duration = Duration::from_millis(50);
+/// The time for a member's answer at its other address.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct ProgressLinks {
     pub(crate) local: Arc<LocalNode>,
@@ -76,6 +78,38 @@ impl ProgressLinks {
         }
     }
 
+    /// A cluster that has moved as a whole has no leader that could record the new addresses. So the list of peers
+    /// overrules an address from `ctl join` once the same data directory answers there instead.
+    async fn search(&self, id: u64, member: &Member) {
+        let Some(address) = self.pool.other_address_of(member) else {
+            return;
+        };
+        if self.answers_at(&address, id, member).await
+            && !self
+                .answers_at(&self.pool.address_of(member), id, member)
+                .await
+        {
+            tracing::info!(
+                node = member.node_id,
+                address,
+                "a member answers at another address, which is used from now on"
+            );
+            self.pool.switch_address(member);
+        }
+    }
+
+    async fn answers_at(&self, address: &str, id: u64, member: &Member) -> bool {
+        let Ok(mut client) = self.pool.client(address, Purpose::Raft) else {
+            return false;
+        };
+        let asked = client.hello(proto::HelloRequest {
+            header: Some(self.local.header(id, &member.disk_id)),
+            peers_hash: self.local.peers_hash,
+        });
+        let reply = tokio::time::timeout(SEARCH_TIMEOUT, asked).await;
+        matches!(reply, Ok(Ok(reply)) if reply.get_ref().disk_id == member.disk_id)
+    }
+
     async fn read(&self, id: u64, member: &Member) -> Result<(), tonic::Status> {
         let mut client = self.pool.client_of(member, Purpose::Raft)?;
         let header = Some(self.local.header(id, &member.disk_id));
@@ -84,6 +118,7 @@ impl ProgressLinks {
         if let Err(status) = &opened {
             self.pool.note_failure(member, Purpose::Raft, status);
             self.pool.note_failure(member, Purpose::Queues, status);
+            self.search(id, member).await;
         }
         let mut reports = opened?.into_inner();
         let _reporting = Reporting(&self.settled, member.node_id);

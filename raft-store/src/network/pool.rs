@@ -35,6 +35,8 @@ pub(crate) enum Purpose {
 pub(crate) struct PeerPool {
     /// The configured address of each node.
     configured: BTreeMap<u64, String>,
+    /// By node id: an address from run time that the node has left for its configured one.
+    abandoned: Mutex<BTreeMap<u64, String>>,
     channels: Mutex<HashMap<(String, Purpose), PeerChannel>>,
     dialer: Dialer,
     connect_timeout: Duration,
@@ -45,6 +47,7 @@ impl PeerPool {
         let configured = peers.iter().map(|peer| (peer.id, peer.address.clone()));
         Self {
             configured: configured.collect(),
+            abandoned: Mutex::default(),
             channels: Mutex::default(),
             dialer: Dialer::default(),
             connect_timeout: Timing::default().connect(),
@@ -63,8 +66,33 @@ impl PeerPool {
     /// node's list of peers, and the address recorded when the cluster was formed.
     pub(crate) fn address_of(&self, member: &Member) -> String {
         match self.configured.get(&member.node_id) {
-            Some(configured) if !member.address_is_fixed => configured.clone(),
+            Some(configured) if !member.address_is_fixed || self.has_abandoned(member) => {
+                configured.clone()
+            }
             _ => member.address.clone(),
+        }
+    }
+
+    fn has_abandoned(&self, member: &Member) -> bool {
+        self.abandoned.lock().get(&member.node_id) == Some(&member.address)
+    }
+
+    /// The address that is not in use, if the one from run time differs from the configured one.
+    pub(crate) fn other_address_of(&self, member: &Member) -> Option<String> {
+        let configured = self.configured.get(&member.node_id)?;
+        let other = if self.has_abandoned(member) {
+            &member.address
+        } else {
+            configured
+        };
+        (member.address_is_fixed && *configured != member.address).then(|| other.clone())
+    }
+
+    /// Uses the other address from now on, because the member has answered there.
+    pub(crate) fn switch_address(&self, member: &Member) {
+        let mut abandoned = self.abandoned.lock();
+        if abandoned.remove(&member.node_id).as_ref() != Some(&member.address) {
+            abandoned.insert(member.node_id, member.address.clone());
         }
     }
 
@@ -77,8 +105,7 @@ impl PeerPool {
         self.client(&self.address_of(member), purpose)
     }
 
-    /// A client for "host:port". It connects with the first request, and resolves the name for each attempt. Fails only
-    /// for a malformed address.
+    /// A client for "host:port". It connects with the first request. Fails only for a malformed address.
     pub(crate) fn client(
         &self,
         address: &str,

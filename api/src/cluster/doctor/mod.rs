@@ -22,6 +22,7 @@ mod logins;
 mod losses;
 mod managed;
 mod memory;
+mod name_server;
 mod naming;
 mod nodes;
 mod non_member;
@@ -85,10 +86,11 @@ const PASSING_MS: u64 = 2_000;
 type Rule = fn(&Evidence) -> Vec<Finding>;
 
 /// Rules about the members and their shared state. The finding that explains the most comes first.
-const OF_MEMBERS: [Rule; 15] = [
+const OF_MEMBERS: [Rule; 16] = [
     quorum::findings,
     nodes::findings,
     slow_nodes::findings,
+    name_server::findings,
     peers::findings,
     lag::findings,
     table_hashes::findings,
