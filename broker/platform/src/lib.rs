@@ -67,6 +67,13 @@ pub fn is_simulated() -> bool {
     SIMULATION.get().is_some()
 }
 
+/// The time of the work on the disk that began at this instant. A simulation spends that time before the work.
+pub fn disk_time_since(begun: std::time::Instant) -> Duration {
+    SIMULATION
+        .get()
+        .map_or_else(|| begun.elapsed(), |simulation| simulation.disk_time())
+}
+
 /// Runs `work`, which may block, on a thread of tokio's pool.
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,

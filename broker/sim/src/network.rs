@@ -34,6 +34,8 @@ pub enum Obstacle {
     Mtu(usize, usize),
     /// Packets from the first to the second take this many milliseconds longer.
     Delay(usize, usize, u64),
+    /// This percentage of the packets between this node and the others is lost.
+    Loss(usize, u32),
 }
 
 enum Segment {
@@ -281,6 +283,12 @@ impl State {
             Obstacle::Firewall(from, to) => (from, to) == opened,
             Obstacle::Mtu(from, to) => (from, to) == route && is_large,
             Obstacle::Delay(..) => false,
+            Obstacle::Loss(node, percent) => {
+                let hosts = [route.0, route.1];
+                hosts.contains(&node)
+                    && !hosts.contains(&CLIENTS)
+                    && self.dice.random_ratio(percent, 100)
+            }
         });
         if is_stopped || self.hosts[end.host].is_off {
             // The time until TCP sends the segment again.

@@ -39,7 +39,7 @@ pub struct Setup {
     queues_qos_0: bool,
     shards: usize,
     pub snapshot_log_bytes: u64,
-    log_keep_bytes: u64,
+    pub log_keep_bytes: u64,
     segment_bytes: u64,
     batch_bytes: usize,
     packet_ids: IdSpace,

@@ -1,5 +1,6 @@
 //! One run: the cluster forms, suffers faults, recovers, survives an outage, recovers, and is checked.
 
+mod limping;
 mod mistakes;
 
 use crate::{
@@ -68,11 +69,17 @@ impl fmt::Display for Report {
 
 /// The seeds from this one on play [`mistakes`] instead of faults. The odd ones have a single node.
 const FIRST_SEED_OF_MISTAKES: u64 = 1_000_000_000;
+/// The seeds from this one on have [`limping`] nodes.
+const FIRST_SEED_OF_LIMPING: u64 = 2_000_000_000;
 
 pub fn run(seed: u64) -> Report {
     let mut dice = StdRng::seed_from_u64(!seed);
     let mut setup = Setup::new(&mut dice);
-    let has_mistakes = seed >= FIRST_SEED_OF_MISTAKES;
+    let has_mistakes = (FIRST_SEED_OF_MISTAKES..FIRST_SEED_OF_LIMPING).contains(&seed);
+    let has_limping = seed >= FIRST_SEED_OF_LIMPING;
+    if has_limping {
+        limping::adjust(&mut setup);
+    }
     if has_mistakes {
         setup.nodes = if seed % 2 == 1 { 1 } else { 3 };
         setup.has_little_room = false;
@@ -80,7 +87,7 @@ pub fn run(seed: u64) -> Report {
     let mut cluster = Cluster::new(setup, dice);
     cluster.network.set_distance(Distance::of(seed));
     // Each slice of a broadcast waits for a commit. If commits are slow, the clients' repeats and wills pile up.
-    if outages::has_slow_commits(seed) || cluster.network.is_slow() {
+    if has_limping || outages::has_slow_commits(seed) || cluster.network.is_slow() {
         cluster.setup.broadcasts = Default::default();
     }
     tracing::info!("{:?}, {:?}", cluster.setup, cluster.network.distance());
@@ -102,6 +109,7 @@ pub fn run(seed: u64) -> Report {
     };
     let ended = match has_mistakes {
         true => run.phases_with_mistakes(),
+        false if has_limping => run.phases_with_limping(),
         false => run.phases(),
     };
     if ended.is_ok() {

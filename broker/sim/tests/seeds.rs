@@ -34,6 +34,11 @@ fn a_corrected_mistake_costs_no_message() {
     simulated(&["1000000000..1000000006"]);
 }
 
+#[test]
+fn the_guarantees_hold_beside_a_limping_node() {
+    simulated(&["2000000000..2000000012"]);
+}
+
 /// `scripts/test --quick` leaves this test out.
 #[test]
 fn the_guarantees_hold_in_two_more_rounds_of_the_outages() {
@@ -46,5 +51,6 @@ mod long {
     fn the_guarantees_hold_in_a_thousand_seeds() {
         super::simulated(&["60..1000"]);
         super::simulated(&["1000000006..1000000100"]);
+        super::simulated(&["2000000012..2000000200"]);
     }
 }

@@ -6,5 +6,6 @@ mod drain;
 mod graceful_stop;
 mod managed;
 mod replacement_log;
+mod standby;
 mod start_order;
 mod stop_wait;

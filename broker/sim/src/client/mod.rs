@@ -1,8 +1,11 @@
 //! An MQTT 5 client that keeps to the standard, moves between the nodes, and records what it sees.
 
 mod packets;
+mod probe;
 mod streams;
 mod wire;
+
+pub use probe::Probe;
 
 use crate::{
     accounts::{Login, USERS},

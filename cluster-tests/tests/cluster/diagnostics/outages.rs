@@ -9,7 +9,13 @@ use serde_json::{Value, json};
 /// Distinct from the nodes' ports, below the ephemeral ports.
 const OTHER_RPC_PORT: u16 = 25_364;
 /// Findings about the machine that runs the tests, and not about the cluster.
-const OF_THE_MACHINE: [&str; 4] = ["slow_flush", "flush_stalled", "node_lags", "low_disk"];
+const OF_THE_MACHINE: [&str; 5] = [
+    "slow_flush",
+    "flush_stalled",
+    "node_lags",
+    "node_slow",
+    "low_disk",
+];
 
 /// The findings of a node's doctor.
 async fn findings(cluster: &Cluster, asked: u64) -> Result<Vec<Value>, String> {

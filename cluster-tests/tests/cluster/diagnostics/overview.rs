@@ -42,7 +42,13 @@ async fn findings(cluster: &Cluster, asked: u64) -> Result<Vec<(String, Option<u
 
 /// Waits until the doctor on node `asked` has exactly these findings, ignoring findings about the test machine.
 async fn doctor_finds(cluster: &Cluster, asked: u64, expected: &[(&str, Option<u64>)]) {
-    let of_the_machine = ["slow_flush", "flush_stalled", "node_lags", "low_disk"];
+    let of_the_machine = [
+        "slow_flush",
+        "flush_stalled",
+        "node_lags",
+        "node_slow",
+        "low_disk",
+    ];
     eventually("these findings", START, async || {
         let mut found = findings(cluster, asked).await?;
         found.retain(|(code, _)| !of_the_machine.contains(&code.as_str()));

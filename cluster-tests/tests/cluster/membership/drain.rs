@@ -20,20 +20,20 @@ fn path(node: u64) -> String {
 }
 
 /// Requests a drain with these parameters through node `asked`.
-async fn drain(cluster: &Cluster, asked: u64, node: u64, parameters: &str) -> Value {
+pub(super) async fn drain(cluster: &Cluster, asked: u64, node: u64, parameters: &str) -> Value {
     let path = format!("{}?{parameters}", path(node));
     let answer = cluster.node(asked).http().put(&path).await;
     assert_eq!(answer.status, 200, "{}", answer.body);
     answer.try_json().expect("JSON")
 }
 
-async fn undrain(cluster: &Cluster, asked: u64, node: u64) -> Value {
+pub(super) async fn undrain(cluster: &Cluster, asked: u64, node: u64) -> Value {
     let answer = cluster.node(asked).http().delete(&path(node)).await;
     assert_eq!(answer.status, 200, "{}", answer.body);
     answer.try_json().expect("JSON")
 }
 
-async fn becomes(cluster: &Cluster, asked: u64, node: u64, step: &str) -> Value {
+pub(super) async fn becomes(cluster: &Cluster, asked: u64, node: u64, step: &str) -> Value {
     eventually(&format!("node {node} {step}"), START, async || {
         let status = cluster.node(asked).http().try_json(&path(node)).await?;
         if status["step"] == step {

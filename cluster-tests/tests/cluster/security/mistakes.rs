@@ -148,8 +148,14 @@ async fn found(http: &Http, severity: &str) -> String {
     let doctor = http.json("/api/v1/cluster/doctor").await;
     let findings = doctor["findings"].as_array().expect("a list").iter();
     let of_the_machine = |finding: &&Value| {
-        ["slow_flush", "flush_stalled", "node_lags", "low_disk"]
-            .contains(&finding["code"].as_str().unwrap_or_default())
+        [
+            "slow_flush",
+            "flush_stalled",
+            "node_lags",
+            "node_slow",
+            "low_disk",
+        ]
+        .contains(&finding["code"].as_str().unwrap_or_default())
     };
     let findings =
         findings.filter(|finding| finding["severity"] == severity && !of_the_machine(finding));

@@ -225,8 +225,8 @@ impl Writer {
             space.map_err(io::Error::other)?;
             let begun = Instant::now();
             writer.commit()?;
-            let now = Instant::now();
-            writer.flush_times.lock().add(now, now - begun);
+            let took = raftmq_platform::disk_time_since(begun);
+            writer.flush_times.lock().add(Instant::now(), took);
             Ok(())
         });
         for waiting in self.waiting.drain(..) {

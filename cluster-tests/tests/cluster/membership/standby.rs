@@ -1,0 +1,185 @@
+//! Nobody waits for a drained node, and a limping node is drained by itself.
+
+use std::time::Duration;
+
+use raftmq_cluster_tests::{Cluster, LinkState, SOON, START, Setup, eventually};
+use serde_json::json;
+
+use super::drain::{becomes, drain, undrain};
+
+async fn put_on_standby(cluster: &Cluster, node: u64) {
+    drain(cluster, 1, node, "clients_per_second=100").await;
+    becomes(cluster, 1, node, "drained").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_frozen_drained_node_holds_up_no_answer_until_its_drain_ends() {
+    // The frozen node stays up, so an answer that waited for it would not come.
+    let cluster = Setup::nodes(3)
+        .set("RAFTMQ_CLUSTER_DOWN_AFTER", "1m")
+        .start()
+        .await;
+    let sleeper = cluster.connect(3, "sleeper").persistent().open().await;
+    sleeper.subscribed("a", 0).await;
+    put_on_standby(&cluster, 3).await;
+    cluster.node(3).sigstop().await;
+
+    let mut reader = cluster.connect(1, "reader").persistent().open().await;
+    reader.subscribed("a", 1).await;
+    let writer = cluster.connect(2, "writer").open().await;
+    writer.publish_retained("a", 1, "m").await.expect("PUBACK");
+    reader.next_message(SOON).await;
+
+    cluster.node(3).sigcont();
+    undrain(&cluster, 1, 3).await;
+    cluster.all_ready().await;
+    cluster.node(3).sigstop().await;
+    let waiting = async {
+        eventually("node 1 counts its wait for node 3", SOON, async || {
+            let text = cluster.node(1).http().try_get("/metrics").await?.body;
+            let series = r#"raftmq_peer_wait_seconds_total{node="1",peer="3"} "#;
+            let seconds = text
+                .lines()
+                .find_map(|line| line.strip_prefix(series)?.parse::<f64>().ok());
+            (seconds > Some(1.0))
+                .then_some(())
+                .ok_or(format!("{seconds:?}"))
+        })
+        .await;
+        cluster.node(3).sigcont();
+    };
+    tokio::join!(reader.subscribed("b", 1), waiting);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_far_node_on_standby_lists_and_reaches_each_new_subscriber() {
+    let cluster = Setup::nodes(3)
+        .linked()
+        .set("RAFTMQ_CLUSTER_LEASE", "5s")
+        .start()
+        .await;
+    put_on_standby(&cluster, 3).await;
+    cluster.set_links_of(3, LinkState::Delayed(Duration::from_millis(80)));
+    let mut reader = cluster.connect(1, "reader").open().await;
+    for round in 0..3 {
+        let listed = format!("listed/{round}");
+        reader.subscribed(&listed, 1).await;
+        assert!(
+            cluster
+                .routes(3)
+                .await
+                .expect("routes")
+                .contains(&(listed, 1))
+        );
+
+        let topic = format!("published/{round}");
+        reader.subscribed(&topic, 1).await;
+        let body = json!({"topic": topic, "payload": "m", "qos": 1});
+        let answer = cluster
+            .node(3)
+            .http()
+            .post("/api/v1/mqtt/publish", &body)
+            .await;
+        assert_eq!(answer.status, 200, "{}", answer.body);
+        assert_eq!(reader.next_message(SOON).await.topic, topic);
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: scripts/test --long runs it"]
+    async fn a_pausing_leader_is_named_drained_and_taken_back() {
+        let cluster = Cluster::start(3).await;
+        let roles = cluster.roles().await;
+        let sick = cluster.node(roles.leader);
+        let healthy = cluster.node(roles.followers[0]).http();
+        let client = cluster.connect(roles.followers[1], "steady").open().await;
+        let limping = async {
+            loop {
+                sick.sigstop().await;
+                tokio::time::sleep(Duration::from_millis(300)).await;
+                sick.sigcont();
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        let relieved = async {
+            for code in ["node_slow", "node_auto_drained"] {
+                eventually(code, START * 2, async || {
+                    let report = healthy.try_json("/api/v1/cluster/doctor").await?;
+                    let mut findings = report["findings"].as_array().into_iter().flatten();
+                    let is_named = findings.any(|finding| {
+                        finding["code"] == code && finding["node_id"] == roles.leader
+                    });
+                    is_named.then_some(()).ok_or(report.to_string())
+                })
+                .await;
+            }
+            for node in healthy
+                .json("/api/v1/nodes")
+                .await
+                .as_array()
+                .expect("nodes")
+            {
+                assert_eq!(node["slow"], node["node_id"] == roles.leader, "{node}");
+            }
+            assert!(
+                cluster
+                    .not_ready(roles.leader, SOON)
+                    .await
+                    .contains("draining")
+            );
+        };
+        tokio::select! {
+            () = limping => {}
+            () = relieved => sick.sigcont(),
+        }
+        eventually("the node returns", Duration::from_secs(90), async || {
+            let answer = sick.http().try_get("/ready").await?;
+            (answer.status == 200).then_some(()).ok_or(answer.body)
+        })
+        .await;
+        assert!(client.closed().is_none());
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: scripts/test --long runs it"]
+    async fn a_rolling_change_of_the_timing_disconnects_nobody_on_the_other_nodes() {
+        let mut cluster = Cluster::start(3).await;
+        let slow = ["2s", "6s", "12s", "16s"];
+        let usual = ["100ms", "300ms", "600ms", "800ms"];
+        // The leader's place in the order of the restarts.
+        for (values, place) in [(slow, 2), (usual, 2), (slow, 0), (usual, 0)] {
+            let roles = cluster.roles().await;
+            let mut order = roles.followers;
+            order.insert(place, roles.leader);
+            for id in order {
+                let mut clients = Vec::new();
+                for other in cluster.others(id) {
+                    clients.push(cluster.connect(other, &format!("on-{other}")).open().await);
+                }
+                let node = cluster.node_mut(id);
+                node.sigterm_and_wait(START).await;
+                for (name, value) in ["HEARTBEAT", "ELECTION_MIN", "ELECTION_MAX", "LEASE"]
+                    .into_iter()
+                    .zip(values)
+                {
+                    node.set(&format!("RAFTMQ_CLUSTER_{name}"), value);
+                }
+                node.start();
+                cluster.all_ready().await;
+                // An idle cluster renews its leases only by its timers.
+                tokio::time::sleep(Duration::from_secs(5)).await;
+                for client in clients {
+                    assert!(
+                        client.closed().is_none(),
+                        "{} after node {id} got {values:?}",
+                        client.id()
+                    );
+                    client.subscribed("a", 1).await;
+                }
+            }
+        }
+    }
+}
