@@ -4,7 +4,9 @@ use crate::{
     fields::{Fields, Page},
     kafka, nats,
 };
-use raftmq_connector_api::{Definition, Direction, Secret, SecretSource, Target, WhenFull};
+use raftmq_connector_api::{
+    Definition, Direction, RETRY_SETTING, Secret, SecretSource, Target, WhenFull,
+};
 use raftmq_connector_runner::checked;
 use raftmq_plugin_api::{IgnoredSettings, file};
 use sha2::{Digest, Sha256};
@@ -198,7 +200,8 @@ pub(crate) fn move_topic(
     set(definition, to, topic.map(|topic| translate(&topic)));
 }
 
-/// `max_bytes` and `when_full` are not RMQTT's. No command can set them, because the file defines the connector.
+/// `max_bytes`, `when_full` and `retry_dead_letters` are not RMQTT's. No command can set them, because the file defines
+/// the connector.
 fn limits(bridge: &mut Fields<'_>, definition: &mut Definition) -> Result<(), String> {
     if definition.direction == Direction::In {
         let seconds = bridge.seconds("expiry_interval")?.unwrap_or(EXPIRY_SECONDS);
@@ -209,6 +212,11 @@ fn limits(bridge: &mut Fields<'_>, definition: &mut Definition) -> Result<(), St
         );
         return Ok(());
     }
+    set(
+        definition,
+        RETRY_SETTING.name,
+        bridge.flag(RETRY_SETTING.name)?,
+    );
     definition.max_bytes = bridge.parsed("max_bytes", file::bytes)?;
     let when_full = bridge.parsed("when_full", |word| match word {
         "refuse" => Ok(WhenFull::Refuse),

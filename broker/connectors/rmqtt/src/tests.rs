@@ -44,6 +44,15 @@ fn a_name_follows_its_entry_and_not_its_place() {
 }
 
 #[test]
+fn a_bridge_can_turn_the_retries_of_dead_letters_off() {
+    let text = format!(
+        "[[bridges]]\nenable = true\nservers = 'one'\nretry_dead_letters = false\nentries = [{OUT}]"
+    );
+    let read = translate(EGRESS, &text, &[Arc::new(Kafka) as Arc<dyn Target>]).unwrap();
+    assert_eq!(read.connectors[0].settings["retry_dead_letters"], "false");
+}
+
+#[test]
 fn properties_of_librdkafka_become_settings_or_remarks() {
     let properties = "'linger.ms' = 5\n'security.protocol' = 'SASL_SSL'\n'sasl.mechanisms' = 'SCRAM-SHA-512'\n\
         sasl.username = 'Ann'\n'sasl.password' = 'S3cret'\n'ssl.ca.location' = '/CA.pem'\n'#ssl.x' = ''\n\
