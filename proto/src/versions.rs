@@ -164,6 +164,10 @@ pub const WITH_SINGLE_LETTERS: u32 = 15;
 pub const WITH_SALTS: u32 = 16;
 /// The version from which the nodes ping each other, and do not wait for a drained node.
 pub const WITH_STANDBY: u32 = 16;
+/// The version from which one command has more than [`EARLIER_CHANGES_MAX`] changes of accounts.
+pub const WITH_LARGE_CHANGES: u32 = 16;
+/// The most changes of accounts that an older node applies in one command.
+pub const EARLIER_CHANGES_MAX: usize = 20_000;
 /// The version from which the cluster has connectors.
 pub const WITH_CONNECTORS: u32 = 11;
 /// The version from which the cluster has streams.
@@ -235,19 +239,23 @@ pub fn needed_for_accounts<'a>(changes: impl IntoIterator<Item = &'a v1::Account
         ];
         it.adds_no_groups || counts != [0; 4]
     };
-    let needed = changes.into_iter().map(|change| match &change.kind {
-        Some(Kind::PutRole(role)) if role.limits.as_ref().is_some_and(has_tenant_limits) => {
-            WITH_TENANT_LIMITS
-        }
-        Some(Kind::PutUser(v1::User {
-            old_password: Some(old),
-            ..
-        })) => match old.last_login_ms == 0 && old.clients.is_empty() {
-            true => WITH_OLD_PASSWORDS,
-            false => WITH_LOGIN_NOTES,
-        },
-        _ => 0,
-    });
+    let needed = changes
+        .into_iter()
+        .enumerate()
+        .map(|(place, change)| match &change.kind {
+            _ if place >= EARLIER_CHANGES_MAX => WITH_LARGE_CHANGES,
+            Some(Kind::PutRole(role)) if role.limits.as_ref().is_some_and(has_tenant_limits) => {
+                WITH_TENANT_LIMITS
+            }
+            Some(Kind::PutUser(v1::User {
+                old_password: Some(old),
+                ..
+            })) => match old.last_login_ms == 0 && old.clients.is_empty() {
+                true => WITH_OLD_PASSWORDS,
+                false => WITH_LOGIN_NOTES,
+            },
+            _ => 0,
+        });
     needed.fold(WITH_ACCOUNTS, u32::max)
 }
 

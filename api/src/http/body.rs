@@ -61,7 +61,7 @@ impl<T: DeserializeOwned> FromRequest<Api> for JsonTree<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
-        let (body, text) = Arriving::whole(request, api).await?;
+        let (body, text) = Arriving::whole(request, api.config().max_body_bytes, api).await?;
         let bytes = COPIES * check_tree(&text, api)?;
         body.parse_with(&text, bytes).await.map(JsonTree)
     }
@@ -75,8 +75,21 @@ impl<T: DeserializeOwned> FromRequest<Api> for JsonBody<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
-        let (body, text) = Arriving::whole(request, api).await?;
+        let (body, text) = Arriving::whole(request, api.config().max_body_bytes, api).await?;
         body.parse(&text).await.map(JsonBody)
+    }
+}
+
+/// Like [`JsonBody`], with four times the usual limit.
+#[derive(Debug)]
+pub(crate) struct LargeJsonBody<T>(pub(crate) T);
+
+impl<T: DeserializeOwned> FromRequest<Api> for LargeJsonBody<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
+        let (body, text) = Arriving::whole(request, 4 * api.config().max_body_bytes, api).await?;
+        body.parse(&text).await.map(LargeJsonBody)
     }
 }
 
@@ -115,8 +128,12 @@ impl Arriving {
         }
     }
 
-    async fn whole(request: Request, api: &Api) -> Result<(Arriving, Vec<u8>), ApiError> {
-        let mut body = Arriving::open(request, api.config().max_body_bytes as u64, api)?;
+    async fn whole(
+        request: Request,
+        limit: usize,
+        api: &Api,
+    ) -> Result<(Arriving, Vec<u8>), ApiError> {
+        let mut body = Arriving::open(request, limit as u64, api)?;
         let mut text = Vec::new();
         while let Some(part) = body.next_part(text.capacity()).await? {
             text.extend_from_slice(&part);

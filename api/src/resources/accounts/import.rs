@@ -10,7 +10,7 @@ use raftmq_mqtt::text::{Keep, shortened};
 use raftmq_proto::v1::{
     AccountChange, AccountLink, ChangeAccounts, Group, Role, User, account_change::Kind,
 };
-use raftmq_store::table::accounts::shadowed_denials;
+use raftmq_store::table::accounts::{CHANGES_MAX, shadowed_denials};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,7 @@ use crate::api::Api;
 use crate::endpoints::Endpoints;
 use crate::openapi::Operation;
 use crate::resources::accounts::difference::account_difference;
-use crate::{error::ApiError, http::body::JsonBody, reply};
+use crate::{error::ApiError, http::body::LargeJsonBody, reply};
 
 /// Each node applies a request in one step, during which it reads no routes.
 const OBJECTS_MAX: usize = 5_000;
@@ -38,7 +38,7 @@ const NAME_BYTES_MAX: usize = 100;
 const EXISTS: &str = "it exists already";
 
 const DETAIL: &str = "Changes everything or nothing. Links may name roles and groups of the cluster or of the same \
-    request. A request has at most 5,000 objects, and 100 chosen passwords. A dry run lists every refused object; a \
+    request. A request has at most 5,000 objects (see `large`), and 100 chosen passwords. A dry run lists every refused object; a \
     real run with one fails.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
@@ -76,6 +76,9 @@ struct Body {
     /// With `dry_run`: counts the subscriptions that the change would suspend. That reads all sessions.
     #[serde(default)]
     count_suspensions: bool,
+    /// Allows 50,000 objects, for changes that must take effect together. All nodes pause while they apply them.
+    #[serde(default)]
+    large: bool,
 }
 
 /// The names of objects to remove in the same step. Names that do not exist are ignored.
@@ -400,7 +403,10 @@ fn failure(refused: &[RefusedAccount]) -> ApiError {
     )
 }
 
-async fn import(manager: Manager, JsonBody(body): JsonBody<Body>) -> Result<Response, ApiError> {
+async fn import(
+    manager: Manager,
+    LargeJsonBody(body): LargeJsonBody<Body>,
+) -> Result<Response, ApiError> {
     let mut import = Import {
         roles: body.roles.into_iter().map(Into::into).collect(),
         groups: body.groups.into_iter().map(Into::into).collect(),
@@ -416,11 +422,12 @@ async fn import(manager: Manager, JsonBody(body): JsonBody<Body>) -> Result<Resp
         .count();
     let removed =
         import.remove.roles.len() + import.remove.groups.len() + import.remove.users.len();
-    if import.roles.len() + import.groups.len() + import.users.len() + removed > OBJECTS_MAX
+    let objects_max = if body.large { CHANGES_MAX } else { OBJECTS_MAX };
+    if import.roles.len() + import.groups.len() + import.users.len() + removed > objects_max
         || chosen > CHOSEN_PASSWORDS_MAX
     {
         let message = format!(
-            "An import has at most {OBJECTS_MAX} objects, and {CHOSEN_PASSWORDS_MAX} users with a chosen password. \
+            "An import has at most {objects_max} objects, and {CHOSEN_PASSWORDS_MAX} users with a chosen password. \
              Send several requests, as raftmq ctl accounts import does."
         );
         return Err(ApiError::new(Code::BodyTooLarge, message));

@@ -479,3 +479,34 @@ mod long {
         assert!(site.ok("accounts status").await.contains(" 100010\n"));
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_moves_in_one_step_for_more_users_than_an_ordinary_request_holds() {
+    let cluster = Cluster::start(1).await;
+    let site = Site::of(&cluster);
+    let count = if is_long() { 49_000 } else { 5_100 };
+    for [with, without] in [["old", "new"], ["new", "old"]] {
+        let user = |number| {
+            (
+                format!("u{number}"),
+                json!({"by_certificate": true, "roles": [with]}),
+            )
+        };
+        let file = json!({
+            "roles": {with: {"rules": [{"action": "subscribe", "topic": "a"}]}, without: {}},
+            "users": serde_json::Map::from_iter((0..count).map(user)),
+        });
+        let file = site.write("plant.json", &file.to_string());
+        site.ok(&format!("apply {file}")).await;
+    }
+    let audit = cluster
+        .node(1)
+        .http()
+        .get("/api/v1/accounts/audit")
+        .await
+        .body;
+    assert!(
+        audit.contains(&format!("replaced: users {count}, groups 0, roles 2")),
+        "{audit}"
+    );
+}

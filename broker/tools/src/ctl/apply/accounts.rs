@@ -119,7 +119,7 @@ fn step_of(difference: AccountDifference<'_>) -> Step {
     }
 }
 
-/// Whether the import can remove and count. That of version 0.3.0 cannot.
+/// Whether the import can remove, count and take large steps. That of version 0.3.0 cannot.
 async fn has_full_import(server: &Server) -> Result<bool, Setback> {
     let answer = call(server, "POST", IMPORT, Some(&json!({"dry_run": true}))).await?;
     Ok(typed::<AccountImportReport<'_>>(&answer)?.removed.is_some())
@@ -141,7 +141,10 @@ pub async fn forecast(server: &Server, wanted: &Wanted, steps: &[Step]) -> Resul
             ));
         }
     }
-    if imports::plan(wanted, steps, Limits::OF_API).mixes_rights {
+    let mixes_rights = |large| imports::plan(wanted, steps, Limits::OF_API, large).mixes_rights;
+    if mixes_rights(Limits::OF_API)
+        && (mixes_rights(Limits::LARGE) || !has_full_import(server).await?)
+    {
         warn(
             "the changes of accounts exceed one step, so some users have a mix of old and new rights during the run",
         );
@@ -169,7 +172,12 @@ pub async fn change(
     report: &mut Report,
 ) -> Result<(), Setback> {
     let can_remove = has_full_import(server).await?;
-    for import in imports::plan(wanted, steps, Limits::OF_API).all {
+    let large = if can_remove {
+        Limits::LARGE
+    } else {
+        Limits::OF_API
+    };
+    for import in imports::plan(wanted, steps, Limits::OF_API, large).all {
         let mut body = import.body();
         if !can_remove && let Some(fields) = body.as_object_mut() {
             fields.remove("remove");

@@ -21,11 +21,18 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// The API takes 5,000 objects, 2 MiB and 100 chosen passwords. It may have to hash each of those three times.
+    /// The API of every version takes 5,000 objects, 2 MiB and 100 chosen passwords. It may have to hash each of those three times.
     pub const OF_API: Limits = Limits {
         objects: 5_000,
         bytes: 2_000_000,
         passwords: 50,
+    };
+
+    /// The limits of a request with `large`. The nodes pause while they apply it, so it is only for related changes.
+    pub const LARGE: Limits = Limits {
+        objects: 50_000,
+        bytes: 8_000_000,
+        ..Limits::OF_API
     };
 
     /// Splits the items into parts that fit.
@@ -100,6 +107,9 @@ pub struct Import<'s>(Vec<Item<'s>>);
 impl<'s> Import<'s> {
     pub fn body(&self) -> Value {
         let mut body = json!({"existing": "update"});
+        if self.0.len() > Limits::OF_API.objects {
+            body["large"] = true.into();
+        }
         for Item { step, fields } in &self.0 {
             let place = match step.action {
                 Action::Remove => &mut body["remove"][step.kind.section()],
@@ -129,8 +139,9 @@ pub struct Imports<'s> {
 
 /// `steps` are those for accounts, in the order of the plan.
 ///
-/// If they exceed one request, the steps on which no other user's rights depend get requests of their own.
-pub fn plan<'s>(wanted: &Wanted, steps: &'s [Step], limits: Limits) -> Imports<'s> {
+/// If they exceed one request, the steps on which no other user's rights depend get requests of their own. The others
+/// may then fill a request up to `large`.
+pub fn plan<'s>(wanted: &Wanted, steps: &'s [Step], limits: Limits, large: Limits) -> Imports<'s> {
     let items = Vec::from_iter(steps.iter().map(|step| Item::of(wanted, step)));
     let all = limits.pack(items.clone());
     if all.len() <= 1 {
@@ -164,7 +175,12 @@ pub fn plan<'s>(wanted: &Wanted, steps: &'s [Step], limits: Limits) -> Imports<'
             }
         }
     }
-    let phases = [before, together, after].map(|items| limits.pack(items));
+    let related = if changes_shared { large } else { limits };
+    let phases = [
+        limits.pack(before),
+        related.pack(together),
+        limits.pack(after),
+    ];
     Imports {
         mixes_rights: changes_shared && phases[1].len() > 1,
         all: phases.into_iter().flatten().collect(),
@@ -177,7 +193,7 @@ pub fn forecast<'s>(wanted: &Wanted, steps: &'s [Step]) -> Option<Import<'s>> {
     let steps = steps
         .iter()
         .filter(|step| (step.kind, step.action) != (Kind::User, Action::Add));
-    let mut imports = Limits::OF_API.pack(
+    let mut imports = Limits::LARGE.pack(
         steps
             .map(|step| Item::of(wanted, step).without_password())
             .collect(),

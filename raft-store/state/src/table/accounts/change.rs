@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raftmq_proto::v1::{self, account_change::Kind};
-use raftmq_proto::versions::WITH_LOGIN_NOTES;
+use raftmq_proto::versions::{EARLIER_CHANGES_MAX, WITH_LARGE_CHANGES, WITH_LOGIN_NOTES};
 
 use super::bytes::of_change;
 use super::user::{Profile, User};
 use super::{Accounts, Group, Lost, State, check, rotation};
 
 /// The most changes in one command, which holds the table's lock for all of them.
-pub const CHANGES_MAX: usize = 20_000;
+pub const CHANGES_MAX: usize = 50_000;
 /// The most roles. A converted ACL file can have one for each user.
 pub const ROLES_MAX: usize = 1_000_000;
 /// The most groups.
@@ -115,8 +115,13 @@ impl Accounts {
         position: u64,
         protocol: u32,
     ) -> Result<Effects, (usize, AccountRefusal)> {
-        if op.changes.len() > CHANGES_MAX {
-            return Err((CHANGES_MAX, AccountRefusal::TooMany));
+        let changes_max = if protocol >= WITH_LARGE_CHANGES {
+            CHANGES_MAX
+        } else {
+            EARLIER_CHANGES_MAX
+        };
+        if op.changes.len() > changes_max {
+            return Err((changes_max, AccountRefusal::TooMany));
         }
         let (mut state, mut effects) = (State::clone(&self.0), Effects::default());
         effects.rolled_back = (protocol >= WITH_LOGIN_NOTES).then(Vec::new);

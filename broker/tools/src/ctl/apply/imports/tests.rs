@@ -185,17 +185,13 @@ fn no_state_of_a_run_lacks_a_lasting_right_or_has_one_of_neither_file() {
         };
         let steps = steps_between(&old, &new);
         let limits = Limits {
-            objects: dice.random_range(4..14),
+            objects: dice.random_range(1..14),
             passwords: 1,
             ..Limits::OF_API
         };
-        let imports = plan(&wanted, &steps, limits);
-        let is_related = |step: &&Step| step.action != Action::Add;
-        assert!(
-            !imports.mixes_rights || steps.iter().filter(is_related).count() > limits.objects,
-            "seed {seed}"
-        );
-        split_runs += usize::from(imports.all.len() > 1 && !imports.mixes_rights);
+        let imports = plan(&wanted, &steps, limits, Limits::LARGE);
+        assert!(!imports.mixes_rights, "seed {seed}");
+        split_runs += usize::from(imports.all.len() > 1);
         let [before, after] = [&old, &new].map(rights);
         let mut state = old;
         for import in &imports.all {
@@ -203,7 +199,7 @@ fn no_state_of_a_run_lacks_a_lasting_right_or_has_one_of_neither_file() {
             let now = rights(&state);
             let is_between =
                 now.is_superset(&(&before & &after)) && now.is_subset(&(&before | &after));
-            assert!(is_between || imports.mixes_rights, "seed {seed}");
+            assert!(is_between, "seed {seed}");
         }
         assert_eq!(state, new, "seed {seed}");
     }
