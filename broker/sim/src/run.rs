@@ -190,6 +190,9 @@ impl Run {
             self.try_stream_files()?;
         }
         self.come_to_rest()?;
+        if let Some(operator) = &self.stream_operator {
+            operator.letters.check(&mut self.cluster);
+        }
         inspection::compare_nodes(self)
     }
 

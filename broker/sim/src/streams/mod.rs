@@ -3,6 +3,7 @@
 //! [`NAME`] keeps its definition, so that the checker knows which messages it must have. [`SCRATCH`] is added, changed,
 //! emptied and deleted at any moment. Its files only have to be equal on all nodes.
 
+mod bridge_letters;
 mod copies;
 mod watch;
 
@@ -45,6 +46,7 @@ fn definition(name: &str, dice: &mut StdRng) -> v1::Stream {
 }
 
 pub struct StreamOperator {
+    pub letters: bridge_letters::BridgeLetters,
     has_scratch: bool,
     /// The result of the latest attempt to create [`NAME`].
     answer: Arc<OnceLock<Option<StreamId>>>,
@@ -66,6 +68,7 @@ impl StreamOperator {
             ..StreamHistory::default()
         });
         StreamOperator {
+            letters: Default::default(),
             has_scratch: cluster.dice.random(),
             answer: Arc::default(),
             act_at_ms: 0,
@@ -75,6 +78,16 @@ impl StreamOperator {
 
     /// Returns `true` once, when the command that creates [`NAME`] has returned.
     pub fn step(&mut self, cluster: &mut Cluster, is_calm: bool) -> bool {
+        // In a stream that refuses, the letters would keep all later messages out.
+        if !is_calm
+            && cluster
+                .history
+                .stream
+                .as_ref()
+                .is_some_and(|stream| !stream.definition.refuses)
+        {
+            self.letters.step(cluster);
+        }
         if self.limit_at_ms.is_some_and(|at_ms| now_ms() >= at_ms) {
             self.limit_workers(cluster, is_calm);
         }
