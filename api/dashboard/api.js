@@ -25,6 +25,7 @@ export class ApiError extends Error {
 /**
  * @typedef {object} Answer
  * @property {any} body JSON or text.
+ * @property {string} text The body as it came, in which no number is rounded.
  * @property {number[]} unreachable Nodes that are missing in the answer.
  * @property {string | null} next The cursor of the next page.
  * @property {number | null} total Rows on all pages.
@@ -160,12 +161,13 @@ function octets(text) {
  * @returns {Promise<Answer>}
  */
 async function read(response) {
-  const body = await parse(response);
+  const { body, text } = await parse(response);
   if (!response.ok) throw new ApiError(response.status, body?.code ?? "", body?.message ?? `The node answered with status ${response.status}.`);
   const { headers } = response;
   const total = headers.get("x-total-count");
   return {
     body,
+    text,
     unreachable: (headers.get("x-unreachable-nodes") ?? "").split(",").filter(Boolean).map(Number),
     next: headers.get("x-next-cursor"),
     total: total === null ? null : Number(total),
@@ -180,9 +182,9 @@ async function parse(response) {
   } catch {
     throw new ApiError(0, "no_answer", `The connection to ${location.host} ended during the answer.`);
   }
-  if (!response.headers.get("content-type")?.startsWith("application/json")) return text;
+  if (!response.headers.get("content-type")?.startsWith("application/json")) return { body: text, text };
   try {
-    return JSON.parse(text);
+    return { body: JSON.parse(text), text };
   } catch {
     throw new ApiError(response.status, "no_json", "The answer is not valid JSON.");
   }

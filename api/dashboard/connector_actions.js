@@ -33,6 +33,18 @@ const PAGE_ROWS = 50;
 /** @param {string} name */
 export const pathOf = (name) => `/connectors/${segment(name)}`;
 
+/**
+ * Parses JSON so that `JSON.stringify` writes each number as it came. A browser without `JSON.rawJSON` rounds them.
+ * @param {string} json
+ * @returns {Outcome}
+ */
+function withAllDigits(json) {
+  const { parse, rawJSON } = /** @type {any} */ (JSON);
+  /** @type {(key: string, value: unknown, context: { source: string }) => unknown} */
+  const keep = (_key, value, context) => (typeof value === "number" && rawJSON ? rawJSON(context.source) : value);
+  return parse(json, keep);
+}
+
 /** @param {Outcome} outcome */
 function drawOutcome({ connected, remarks, output, dead_letter: reason }) {
   return [
@@ -55,7 +67,7 @@ export function trial(request) {
   const run = async (/** @type {object} */ more) => {
     const turn = ++turns;
     show(result, notice("idle", "Testing…"));
-    const asking = async () => drawOutcome((await ask("/connector-test", { method: "POST", body: { ...request(), ...more } })).body);
+    const asking = async () => drawOutcome(withAllDigits((await ask("/connector-test", { method: "POST", body: { ...request(), ...more } })).text));
     const content = await asking().catch(failure);
     if (turn !== turns) return;
     show(result, content);

@@ -42,6 +42,14 @@ async fn a_connector_is_tested_added_watched_changed_and_removed() {
     page.click("[data-action=dry-run]", SOON).await;
     page.wait_for_text("dialog .result", "\"payload\": \"21.5\"", SOON)
         .await;
+    page.fill("dialog [name=setting_payload]", "json", SOON)
+        .await;
+    page.fill("dialog [name=sample_payload]", "9007199254740993", SOON)
+        .await;
+    page.click("[data-action=dry-run]", SOON).await;
+    page.wait_for_text("dialog .result", ": 9007199254740993", SOON)
+        .await;
+    page.fill("dialog [name=setting_payload]", "", SOON).await;
     fits_phone_and_desktop(&page, "connector-form").await;
     server.answer(200);
     page.click(CONFIRM, SOON).await;
