@@ -103,7 +103,7 @@ impl LeaderDuties {
             self.progress.own(),
             quorum,
             now,
-            &self.timing,
+            &self.local.peer_timings.shortest(&self.timing),
         )?;
         Ok(span)
     }

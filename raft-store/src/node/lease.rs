@@ -45,6 +45,11 @@ impl Lease {
         self.end.store(0, Ordering::Release);
     }
 
+    /// Ends the lease by this time at the latest.
+    pub(crate) fn cut(&self, end: Moment) {
+        self.end.fetch_min(end.as_nanos(), Ordering::AcqRel);
+    }
+
     /// Extends the lease, unless the life `incarnation` has ended.
     pub(crate) fn extend(&self, incarnation: u64, end: Moment) {
         let open_for = self.open_for.lock();

@@ -12,6 +12,7 @@ use crate::clock::Moment;
 use crate::config::WantedMembers;
 use crate::network::peer_versions::PeerVersions;
 use crate::node::doubt::{Doubt, unreachable_floor};
+use crate::node::peer_timings::PeerTimings;
 use crate::storage::identity::{DataDir, Identity, is_of_node};
 use crate::types::{LogId, Member, TABLE_GROUP};
 
@@ -32,6 +33,7 @@ pub(crate) struct LocalNode {
     pub(crate) peers_hash: u64,
     pub(crate) peer_versions: Arc<PeerVersions>,
     pub(crate) doubt: Doubt,
+    pub(crate) peer_timings: PeerTimings,
     /// `None`: the operator changes the members.
     pub(crate) wanted: tokio::sync::watch::Sender<Option<WantedMembers>>,
     cluster_id: OnceLock<String>,
@@ -77,6 +79,7 @@ impl LocalNode {
             incarnation: AtomicU64::new(identity.incarnation),
             announced: AtomicU64::new(0),
             doubt: Doubt::default(),
+            peer_timings: PeerTimings::default(),
             wanted: tokio::sync::watch::Sender::new(None),
             exclusion: OnceLock::new(),
             up: AtomicBool::new(false),

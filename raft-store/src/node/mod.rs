@@ -6,8 +6,10 @@
 //! | `lease` | whether the node may serve |
 //! | `doubt` | whether its log may lack entries that it has confirmed |
 //! | `live_nodes` | the nodes that the local table shows as up |
+//! | `peer_timings` | the heartbeats and leases that the other nodes expect |
 
 pub(crate) mod doubt;
 pub(crate) mod lease;
 pub(crate) mod live_nodes;
 pub(crate) mod local;
+pub(crate) mod peer_timings;

@@ -264,10 +264,11 @@ impl ServiceParts {
         })
     }
 
-    fn lease(&self, request: proto::LeaseRequest) -> Result<proto::LeaseReply, Status> {
+    fn lease(&self, mut request: proto::LeaseRequest) -> Result<proto::LeaseReply, Status> {
         use proto::lease_reply::Result as Reply;
         self.working()?;
-        let header = self.admission.member(request.header)?;
+        let header = self.admission.member(request.header.take())?;
+        self.local.peer_timings.note(&request, &self.leases.timing);
         if !request.is_stalled {
             self.served
                 .note(header.from, request.flush_us.map(Duration::from_micros));
@@ -303,6 +304,7 @@ impl ServiceParts {
             queues,
             copies: self.stream_copy.all_progress(),
             time: Some(time),
+            lease_ms: millis(self.local.peer_timings.shortest(&self.leases.timing).lease),
         })
     }
 

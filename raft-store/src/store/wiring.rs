@@ -144,7 +144,7 @@ impl Parts {
             tokio::spawn(self.election(&leases, &search).run()),
             tokio::spawn(heartbeats::run(
                 self.table.leader.clone(),
-                self.config.timing.heartbeat,
+                self.config.timing.clone(),
             )),
             tokio::spawn(self.renewal(leases).run()),
             tokio::spawn(self.forming(formation).run()),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1 as proto;
 
-use crate::clock::Moment;
+use crate::clock::{Moment, millis};
 use crate::commands::fence::Fence;
 use crate::commands::progress::Progress;
 use crate::config::Timing;
@@ -97,6 +97,8 @@ impl Renewal {
         let granted = match self.leader.current() {
             None => return false,
             Some(Leader::ThisNode) => {
+                self.lease
+                    .cut(sent + self.local.peer_timings.shortest(&self.timing).lease);
                 let (node_id, health) = (self.local.node_id, &self.queue_health);
                 let granted = self.leases.grant((node_id, incarnation), applied);
                 granted.inspect(|_| {
@@ -162,6 +164,8 @@ impl Renewal {
             is_stalled: self.queue_health.is_stalled(),
             flush_us: u64::try_from(self.queue_health.flush_times().average.as_micros()).ok(),
             clock: Some(self.leases.time.report()),
+            heartbeat_ms: millis(self.timing.heartbeat),
+            lease_ms: millis(self.timing.lease),
         };
         let asked_at = Moment::now();
         let reply = client
@@ -169,6 +173,10 @@ impl Renewal {
             .await
             .map_err(|status| status.message().to_owned())?
             .into_inner();
+        if reply.lease_ms > 0 {
+            self.lease
+                .cut(asked_at + Duration::from_millis(reply.lease_ms));
+        }
         self.leases.time.follow(reply.time, asked_at);
         if let Some(report) = reply.queues {
             self.queue_health.heard(report, asked_at);
