@@ -26,6 +26,7 @@ mosquitto_sub  apt     mosquitto-clients
 nats-server    apt     nats-server
 nginx          apt     nginx
 openssl        apt     openssl
+paho_c_sub     apt     paho.mqtt.c-examples
 pgbouncer      apt     pgbouncer
 postgres       apt     postgresql
 promtool       apt     prometheus

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs real clients against three real nodes: paho-mqtt, aiomqtt, gmqtt and mosquitto's, over TCP, TLS with and without
+# Runs real clients against three real nodes: paho-mqtt, Paho C, aiomqtt, gmqtt and mosquitto's, over TCP, TLS with and without
 # client certificates, WebSocket, secure WebSocket and Unix sockets. (The Rust tests cover QUIC, rumqttc and malformed
 # packets.)
 #
@@ -26,7 +26,7 @@ by_client() {
 
 main() {
     local environment binary status=0 log
-    need mosquitto_sub python3-venv
+    need mosquitto_sub paho_c_sub python3-venv
     environment=$(python_environment "$here")
     binary=$(program)
     log=$(mktemp)

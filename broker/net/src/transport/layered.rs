@@ -16,6 +16,7 @@ use super::{
     },
 };
 use parking_lot::Mutex;
+use raftmq_mqtt::codec;
 use std::{
     io::{self, ErrorKind},
     task::{Context, Poll},
@@ -41,6 +42,8 @@ pub struct Layers {
     tls: Option<Box<Records>>,
     voucher: Option<Voucher>,
     websocket: Option<Decoder>,
+    /// The bytes that the last outgoing frame still lacks. No control frame may be sent before them.
+    frame_bytes_left: usize,
     /// The payload of the latest ping that arrived while output was pending.
     ping: Option<Box<[u8]>>,
     /// Records or frames not yet written to the socket.
@@ -57,6 +60,7 @@ impl Layers {
             tls: None,
             voucher: None,
             websocket: None,
+            frame_bytes_left: 0,
             ping: None,
             out: Vec::new(),
             is_over: false,
@@ -109,7 +113,9 @@ impl Layers {
         match control {
             // Keep only the latest ping while output is pending (RFC 6455 §5.5.3), so that a client that does not read
             // cannot pile up pongs.
-            Control::Ping(payload) if !self.is_flushed() => self.ping = Some(payload.into()),
+            Control::Ping(payload) if !self.is_flushed() || self.frame_bytes_left > 0 => {
+                self.ping = Some(payload.into())
+            }
             Control::Ping(payload) => self.push(&frame::pong(&payload)),
             // The caller first answers the packets before this frame, and then closes.
             Control::Close => self.is_over = true,
@@ -123,7 +129,7 @@ impl Layers {
             return;
         }
         self.answer_ping();
-        if self.websocket.is_some() {
+        if self.websocket.is_some() && self.frame_bytes_left == 0 {
             self.push(&frame::close(status));
         }
         if let Some(tls) = &mut self.tls {
@@ -132,7 +138,7 @@ impl Layers {
     }
 
     fn answer_ping(&mut self) {
-        if let Some(payload) = self.ping.take() {
+        if let Some(payload) = self.ping.take_if(|_| self.frame_bytes_left == 0) {
             self.push(&frame::pong(&payload));
         }
     }
@@ -145,24 +151,24 @@ impl Layers {
         }
     }
 
-    fn push_mqtt(&mut self, bytes: &[u8]) {
+    /// Queues the start of `bytes`, and returns its length.
+    fn push_mqtt(&mut self, bytes: &[u8]) -> usize {
         if self.has_said_closed {
-            return;
+            return bytes.len();
         }
         if self.websocket.is_none() {
-            return self.push(bytes);
+            let taken = bytes.len().min(WRITE_BYTES_MAX);
+            self.push(&bytes[..taken]);
+            return taken;
         }
-        let header = frame::binary_header(bytes.len());
-        match &mut self.tls {
-            // Write header and payload together, so that they share a TLS record.
-            Some(tls) => tls.encrypt(&[header.as_slice(), bytes].concat(), &mut self.out),
-            None => {
-                self.out
-                    .reserve_exact(header.as_slice().len() + bytes.len());
-                self.out.extend_from_slice(header.as_slice());
-                self.out.extend_from_slice(bytes);
-            }
-        }
+        let Some(tls) = &mut self.tls else {
+            return append_frames(bytes, &mut self.frame_bytes_left, &mut self.out);
+        };
+        // The frames share their TLS records.
+        let mut frames = Vec::new();
+        let taken = append_frames(bytes, &mut self.frame_bytes_left, &mut frames);
+        tls.encrypt(&frames, &mut self.out);
+        taken
     }
 
     fn is_flushed(&self) -> bool {
@@ -196,6 +202,36 @@ impl Layers {
         }
         result
     }
+}
+
+/// Appends one frame for each packet, up to [`WRITE_BYTES_MAX`], and returns the number of bytes taken. The frame of a
+/// larger packet spans several calls, and `bytes_left` has its rest.
+///
+/// MQTT allows several packets in a frame. But Paho C then takes one, and waits for new bytes on its socket.
+fn append_frames(packets: &[u8], bytes_left: &mut usize, out: &mut Vec<u8>) -> usize {
+    // A header is never longer than its packet.
+    out.reserve_exact((2 * packets.len()).min(WRITE_BYTES_MAX));
+    let end = out.len() + WRITE_BYTES_MAX;
+    let mut rest = packets;
+    while !rest.is_empty() && out.len() < end {
+        if *bytes_left == 0 {
+            let length = codec::packet_len(rest, u32::MAX).ok().flatten();
+            debug_assert!(length.is_some(), "callers write whole packets");
+            let length = length.unwrap_or(rest.len());
+            let header = frame::binary_header(length);
+            // A write ends between two frames if it can, so that a pong finds a place.
+            if rest.len() < packets.len() && out.len() + header.as_slice().len() + length > end {
+                break;
+            }
+            out.extend_from_slice(header.as_slice());
+            *bytes_left = length;
+        }
+        let (piece, later) = rest.split_at(rest.len().min(*bytes_left).min(end - out.len()));
+        out.extend_from_slice(piece);
+        *bytes_left -= piece.len();
+        rest = later;
+    }
+    packets.len() - rest.len()
 }
 
 impl Layered {
@@ -262,11 +298,10 @@ impl Layered {
     pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         let mut layers = self.layers.lock();
         layers.flush(&self.socket)?;
-        let n = bytes.len().min(WRITE_BYTES_MAX);
-        if n == 0 {
+        if bytes.is_empty() {
             return Ok(0);
         }
-        layers.push_mqtt(&bytes[..n]);
+        let n = layers.push_mqtt(bytes);
         match layers.flush(&self.socket) {
             Err(error) if error.kind() != ErrorKind::WouldBlock => Err(error),
             _ => Ok(n),
@@ -295,5 +330,50 @@ impl Layered {
             in_force.renew(voucher, tls.state().peer_certificates().unwrap_or_default());
         *time_left = time_left.saturating_sub(began.elapsed());
         !is_admitted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PINGRESP: [u8; 2] = [0xD0, 0];
+
+    fn websocket() -> Layers {
+        Layers {
+            websocket: Some(Decoder::new()),
+            ..Layers::plain()
+        }
+    }
+
+    fn framed(packet: &[u8]) -> Vec<u8> {
+        [frame::binary_header(packet.len()).as_slice(), packet].concat()
+    }
+
+    #[test]
+    fn each_packet_has_a_frame_and_the_frames_share_a_write() {
+        let mut layers = websocket();
+        assert_eq!(layers.push_mqtt(&PINGRESP.repeat(100)), 200);
+        assert_eq!(layers.out, framed(&PINGRESP).repeat(100));
+    }
+
+    #[test]
+    fn a_large_packet_has_one_frame_which_no_pong_interrupts() {
+        let large = [&[0x30, 0x80, 0x80, 0x05][..], &vec![7; 5 << 14]].concat();
+        let mut layers = websocket();
+        let mut rest = &large[..];
+        let mut written = Vec::new();
+        while !rest.is_empty() {
+            rest = &rest[layers.push_mqtt(rest)..];
+            assert!(layers.out.len() <= WRITE_BYTES_MAX);
+            let is_first = written.is_empty();
+            written.append(&mut layers.out);
+            if is_first {
+                layers.obey(Control::Ping(b"p".to_vec()));
+            }
+            layers.answer_ping();
+        }
+        written.append(&mut layers.out);
+        assert!(written == [framed(&large), frame::pong(b"p")].concat());
     }
 }
