@@ -3,43 +3,18 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use axum::http::{HeaderMap, HeaderName};
+use axum::http::HeaderMap;
 use ipnet::IpNet;
+use raftmq_net::client_address::{FORWARDED_FOR, behind_proxies};
 
-const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-
-/// Each proxy appends the address of its own client, so the list is read backwards up to the first untrusted address.
-/// Entries that the client supplied come before that address and are ignored.
 pub(crate) fn client_address(socket: IpAddr, headers: &HeaderMap, trusted: &[IpNet]) -> IpAddr {
-    let is_believed = |address: IpAddr| {
-        let address = address.to_canonical();
-        trusted.iter().any(|network| network.contains(&address))
-    };
-    let mut client = socket;
-    let values = headers.get_all(X_FORWARDED_FOR);
-    let values: Vec<&str> = values
-        .iter()
-        .map(|value| value.to_str().unwrap_or_default())
-        .collect();
-    let mut named = values
-        .iter()
-        .flat_map(|value| value.split(','))
-        .rev()
-        .map(address);
-    while is_believed(client) {
-        match named.next() {
-            Some(Some(address)) => client = address,
-            _ => break,
-        }
-    }
-    client
-}
-
-/// An address, which some proxies write with a port.
-fn address(text: &str) -> Option<IpAddr> {
-    let text = text.trim();
-    let with_port = || Some(text.parse::<SocketAddr>().ok()?.ip());
-    text.parse().ok().or_else(with_port)
+    let values = headers.get_all(FORWARDED_FOR).into_iter();
+    behind_proxies(
+        SocketAddr::new(socket, 0),
+        values.map(|value| value.as_bytes()),
+        trusted,
+    )
+    .ip()
 }
 
 #[cfg(test)]
@@ -51,7 +26,7 @@ mod tests {
         let trusted = ["10.0.0.0/8", "::1/128"].map(|network| network.parse().unwrap());
         let mut headers = HeaderMap::new();
         for value in forwarded {
-            headers.append(X_FORWARDED_FOR, HeaderValue::from_static(value));
+            headers.append(FORWARDED_FOR, HeaderValue::from_static(value));
         }
         client_address(socket.parse().unwrap(), &headers, &trusted).to_string()
     }

@@ -127,7 +127,15 @@ pub(crate) fn shown_username(username: &str) -> &str {
     }
 }
 
+/// An IPv4 address without the prefix that maps it into IPv6. Sessions of earlier versions can have that form.
+fn unmapped(ip: &str) -> &str {
+    ip.strip_prefix("::ffff:")
+        .filter(|rest| rest.contains('.'))
+        .unwrap_or(ip)
+}
+
 fn has_ip(address: PeerAddress<'_>, wanted: &str) -> bool {
+    let wanted = unmapped(wanted);
     match address {
         PeerAddress::V4(ip) => wanted.parse() == Ok(ip),
         PeerAddress::Text(text) => split_address(text).0 == wanted,
@@ -140,7 +148,7 @@ pub(crate) fn split_address(address: &str) -> (&str, u16) {
         return (address, 0);
     };
     (
-        ip.trim_start_matches('[').trim_end_matches(']'),
+        unmapped(ip.trim_start_matches('[').trim_end_matches(']')),
         port.parse().unwrap_or(0),
     )
 }

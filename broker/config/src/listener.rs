@@ -88,6 +88,9 @@ listener_settings! {
     /// Origins of the web pages that may connect to a `ws` or `wss` listener, such as `https://app.example.org`. Other
     /// pages get 403 (Forbidden). Clients that send no `Origin` are accepted. An empty list accepts every page.
     allowed_origins: WebOrigins = WebOrigins::default();
+    /// Networks of the HTTP proxies in front of a `ws` or `wss` listener that are trusted to name the client's address in
+    /// `X-Forwarded-For`. Name only proxies that set this header or append to it.
+    http_proxy_trusted: Vec<ipnet::IpNet> = Vec::new();
     /// PEM file with the certificate, followed by its intermediate certificates, for `tls`, `wss` and `quic`. New
     /// connections use a changed file within seconds.
     tls_certificate: Option<PathBuf> = None;

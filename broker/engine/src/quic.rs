@@ -212,7 +212,7 @@ async fn converse(
     incoming: Incoming,
     tickets: Tickets,
 ) {
-    let peer = incoming.remote_address();
+    let peer = raftmq_net::client_address::canonical(incoming.remote_address());
     let deadline = engine.settings.connect_timeout;
     // QUIC does not show before the handshake that a client has gone. One that is still there repeats its first packet,
     // and so joins the queue again.

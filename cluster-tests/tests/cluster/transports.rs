@@ -1,5 +1,6 @@
 //! MQTT over TLS, WebSocket, Unix sockets and QUIC. Clients exchange messages across transports.
 
+mod addresses;
 mod certificates;
 pub(crate) mod haproxy;
 mod haproxy_failover;

@@ -60,6 +60,8 @@ pub struct Listener {
     pub http_paths: Vec<String>,
     /// The origins of the web pages that may connect; empty: all.
     pub allowed_origins: Vec<String>,
+    /// The proxies whose `X-Forwarded-For` names the client of a WebSocket.
+    pub http_proxy_trusted: Vec<ipnet::IpNet>,
     /// The certificate field that identifies a client.
     pub certificate_name: CertificateName,
     /// The CONNECT field that the name from the certificate supplies.
@@ -120,6 +122,7 @@ impl Listener {
             tls: TlsSource::open(name, own, alpn)?.map(Arc::new),
             http_paths: own.http_path.0.clone(),
             allowed_origins: own.allowed_origins.0.clone(),
+            http_proxy_trusted: own.http_proxy_trusted.clone(),
             certificate_name: own.certificate_name,
             certificate_use: own.certificate_use,
             client_ids: ClientIdRules::new(own),
@@ -144,6 +147,7 @@ impl Listener {
             tls: None,
             http_paths: Vec::new(),
             allowed_origins: Vec::new(),
+            http_proxy_trusted: Vec::new(),
             certificate_name: CertificateName::Off,
             certificate_use: CertificateUse::UserName,
             client_ids: ClientIdRules::default(),

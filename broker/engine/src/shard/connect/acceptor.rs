@@ -6,7 +6,7 @@
 
 use crate::{metrics::gauges::Gauges, scheduler};
 use futures::FutureExt;
-use raftmq_net::{listener::open::ListenSocket, transport::Transport};
+use raftmq_net::{client_address::canonical, listener::open::ListenSocket, transport::Transport};
 use raftmq_telemetry::counters::Stat;
 use std::{io, net::SocketAddr, os::fd::AsFd, time::Duration};
 use tokio::{
@@ -69,7 +69,7 @@ impl Acceptor {
             match self {
                 Acceptor::Tcp(listener) => {
                     let (socket, peer) = listener.accept().await?;
-                    return Ok((Transport::Tcp(socket), peer));
+                    return Ok((Transport::Tcp(socket), canonical(peer)));
                 }
                 // A failed registration closes its handle, so it gets a copy.
                 Acceptor::RestingTcp(listener) => {

@@ -212,6 +212,7 @@ impl Ingress<'_> {
             peer,
             named: by_tls,
         } = opened;
+        *known = peer;
         let named = match by_tls {
             Named::Nobody => named,
             by_tls => by_tls,

@@ -4,6 +4,7 @@
 use super::handshake::receive;
 use raftmq_config::{ProxyProtocol, SocketKind, TransportKind};
 use raftmq_net::{
+    client_address::{behind_proxies, canonical},
     listener::Listener,
     proxy_protocol,
     transport::{
@@ -23,7 +24,7 @@ pub(in crate::shard) struct Opened {
     pub transport: Transport,
     /// MQTT bytes that were already read.
     pub bytes: Vec<u8>,
-    /// The client's address, from the socket or from a trusted PROXY header.
+    /// The client's address, from the socket or from a trusted proxy.
     pub peer: SocketAddr,
     /// The name from the client's certificate.
     pub named: Named,
@@ -116,7 +117,7 @@ async fn receive_proxy_header(
         match proxy_protocol::parse(bytes) {
             Ok(Some(header)) => {
                 bytes.drain(..header.len);
-                opened.peer = header.source.unwrap_or(opened.peer);
+                opened.peer = header.source.map_or(opened.peer, canonical);
                 return Ok(());
             }
             Ok(None) => receive(transport, bytes).await.ok_or(Closed::Gone)?,
@@ -180,6 +181,7 @@ async fn over_websocket(mut opened: Opened, listener: &Listener) -> Result<Opene
             Answer::Incomplete => receive(&transport, &mut bytes).await.ok_or(Closed::Gone)?,
             Answer::Accepted {
                 request_bytes,
+                forwarded_for,
                 response,
             } => {
                 transport.write_all(response.as_bytes()).await?;
@@ -187,7 +189,9 @@ async fn over_websocket(mut opened: Opened, listener: &Listener) -> Result<Opene
                 let stream = transport.into_websocket(rest);
                 let broken = |error| Closed::Refused(format!("WebSocket: {error}"));
                 let (transport, bytes) = stream.map_err(broken)?;
+                let values = forwarded_for.iter().map(Vec::as_slice);
                 return Ok(Opened {
+                    peer: behind_proxies(opened.peer, values, &listener.http_proxy_trusted),
                     transport,
                     bytes,
                     ..opened

@@ -1,5 +1,6 @@
 //! The opening handshake of WebSocket (RFC 6455 §4.2), as a function of the request's bytes.
 
+use crate::client_address::FORWARDED_FOR;
 use aws_lc_rs::digest;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
@@ -21,6 +22,8 @@ pub enum Answer {
     Accepted {
         /// The length of the request.
         request_bytes: usize,
+        /// The values of `X-Forwarded-For`, in their order.
+        forwarded_for: Vec<Vec<u8>>,
         /// The HTTP response.
         response: String,
     },
@@ -44,6 +47,7 @@ pub fn answer(bytes: &[u8], paths: &[String], origins: &[String]) -> Answer {
             match check_origin(&request, origins).and_then(|()| accept(&request, paths)) {
                 Ok((key, subprotocol)) => Answer::Accepted {
                     request_bytes: len,
+                    forwarded_for: forwarded_for(&request),
                     response: switching(&key, subprotocol),
                 },
                 Err(refusal) => refusal.into(),
@@ -56,6 +60,13 @@ pub fn answer(bytes: &[u8], paths: &[String], origins: &[String]) -> Answer {
         .into(),
         Err(_) => Refusal("400 Bad Request", "no HTTP request").into(),
     }
+}
+
+/// Keeps values that are not UTF-8. Otherwise a client could hide the entry of its proxy behind such a byte.
+fn forwarded_for(request: &httparse::Request<'_, '_>) -> Vec<Vec<u8>> {
+    let fields = request.headers.iter();
+    let named = fields.filter(|field| field.name.eq_ignore_ascii_case(FORWARDED_FOR));
+    named.map(|field| field.value.to_vec()).collect()
 }
 
 /// Status line and reason.
@@ -195,6 +206,7 @@ mod tests {
         let Answer::Accepted {
             request_bytes,
             response,
+            ..
         } = at_mqtt(&[GOOD.as_bytes(), b"rest"].concat())
         else {
             panic!("not accepted");
