@@ -111,7 +111,8 @@ settings! {
         max_bytes_per_second: ByteCount = ByteCount(0), 0 => GIB;
         /// Unacknowledged QoS 1 and 2 messages per client, in each direction. The node announces this number to
         /// clients (Receive Maximum). It sends a persistent session at most 16,384 messages ahead of their
-        /// acknowledgement, even if this setting is larger.
+        /// acknowledgement, even if this setting is larger. A client without a Receive Maximum is first sent 20 messages
+        /// ahead, and more as fast as it acknowledges them.
         max_inflight: u16 = 1_000, 1 => 65_535;
         /// Messages that can wait for one session, in addition to those in flight. With `auto`, a queue grows while all
         /// queues together have room, and the HTTP API shows a limit of 1,000. A full queue drops and counts messages:

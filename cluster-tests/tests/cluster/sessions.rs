@@ -7,3 +7,4 @@ mod set_aside;
 mod slow_clients;
 mod successors;
 mod takeover;
+mod window;

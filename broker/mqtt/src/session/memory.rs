@@ -1,7 +1,7 @@
 //! The memory that a session holds. A [`StoredMeter`](crate::publication::StoredMeter) counts the frames of its
 //! messages, because sessions share them.
 
-use super::{Outbound, Session, Waiting, inflight::Inflight};
+use super::{Outbound, Session, Waiting, Window, inflight::Inflight};
 
 impl Session {
     /// The heap memory without the frames. It assumes that each delivery in flight keeps its message.
@@ -31,6 +31,11 @@ impl Outbound {
     /// Limits the bytes of the queue; 0: no limit. Messages that are already queued stay.
     pub fn limit_queued_bytes(&mut self, bytes_max: u32) {
         self.queue.bytes_max = bytes_max;
+    }
+
+    /// Gives the queue the places that the window does not use, so that a small window drops no message of a burst.
+    pub fn follow_window(&mut self, window: &Window) {
+        self.queue.window_places = window.max() - window.size();
     }
 
     /// The length of the frames that deliveries in flight keep. Takes time in proportion to the window.

@@ -15,6 +15,7 @@ mod outbound;
 mod pending_delivery;
 mod queue;
 mod replicated;
+mod window;
 mod wire;
 
 #[cfg(test)]
@@ -24,6 +25,7 @@ pub use inbound::{Acceptance, AckTicket, Inbound};
 pub use outbound::{Delivery, DropReason, Offer, Outbound, Pumped};
 pub use pending_delivery::{Acknowledged, InflightState, Waiting};
 pub use queue::{OutboundLimits, QueueDrop, QueuedQos0};
+pub use window::{Progress, Window};
 pub use wire::Wire;
 
 /// Both halves of a session.

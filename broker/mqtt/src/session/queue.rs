@@ -47,6 +47,8 @@ pub struct OutboundLimits {
 
 /// The bytes that a message counts against a limit in bytes, besides its frame. The replicated queues count the same.
 const MESSAGE_BYTES: usize = 96;
+/// The most bytes in the places of the window. The default out-buffer would not let more be in flight.
+const WINDOW_BYTES_MAX: usize = 1 << 20;
 
 /// Queued messages, oldest first. Holds no heap memory while empty.
 #[derive(Debug)]
@@ -54,6 +56,8 @@ pub(super) struct Queue {
     limits: OutboundLimits,
     /// The limit in bytes; 0: none.
     pub bytes_max: u32,
+    /// The places by which the window is below its maximum. As many messages wait here without counting as queued.
+    pub window_places: u16,
     /// `None` while the queue is empty, as it is in most sessions.
     content: Option<Box<Content>>,
 }
@@ -74,6 +78,7 @@ impl Queue {
         Queue {
             limits,
             bytes_max: 0,
+            window_places: 0,
             content: None,
         }
     }
@@ -157,9 +162,20 @@ impl Queue {
         const LARGE_BYTES: usize = 1 << 20;
         let is_scarce = |last: &Waiting| !last.message.has_plenty_of_room();
         let last = self.content().messages.back();
-        self.len() >= self.limits.queue_messages_max as usize
+        self.len() >= self.messages_max(QoS::AtLeastOnce)
             || last.is_some_and(|last| self.exceeds_bytes(last, 1))
             || (self.frame_bytes() >= LARGE_BYTES && last.is_some_and(is_scarce))
+    }
+
+    fn messages_max(&self, qos: QoS) -> usize {
+        self.limits.queue_messages_max as usize + self.window_places_for(qos)
+    }
+
+    fn window_places_for(&self, qos: QoS) -> usize {
+        match qos {
+            QoS::AtMostOnce => 0,
+            _ => self.window_places.into(),
+        }
     }
 
     pub fn has_qos_0(&self) -> bool {
@@ -211,7 +227,7 @@ impl Queue {
 
     /// Queues a message. A full queue drops either this message or another one.
     pub fn push(&mut self, message: Waiting) -> Offer {
-        let has_place = self.len() < self.limits.queue_messages_max as usize
+        let has_place = self.len() < self.messages_max(message.qos)
             || (self.limits.grows && message.message.has_plenty_of_room());
         if has_place && !self.exceeds_bytes(&message, 1) {
             self.append(message);
@@ -237,7 +253,11 @@ impl Queue {
             return false;
         }
         let frame_bytes = self.content().frame_bytes + message.message.frame().len();
-        (frame_bytes + (self.len() + 1) * MESSAGE_BYTES) as u64 > u64::from(self.bytes_max) * factor
+        let count = self.len() + 1;
+        let bytes = frame_bytes + count * MESSAGE_BYTES;
+        let of_window =
+            (bytes.div_ceil(count) * self.window_places_for(message.qos)).min(WINDOW_BYTES_MAX);
+        bytes.saturating_sub(of_window) as u64 > u64::from(self.bytes_max) * factor
     }
 
     fn make_room_for(&mut self, qos: QoS) -> Option<Waiting> {

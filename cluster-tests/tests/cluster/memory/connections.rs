@@ -95,7 +95,14 @@ async fn a_member_of_a_share_group_that_never_acknowledges_is_disconnected() {
     let Some(mut cluster) = node().await else {
         return;
     };
-    let mut member = subscriber(&cluster, "careless", "$share/g/t", 1).await;
+    // Only with a Receive Maximum, here 1,024, does a silent client get enough messages to fill the memory.
+    let flags = vec![5, 2, 0, 0, 3, 0x21, 4, 0];
+    let connect = [packet::string("MQTT"), flags, packet::string("careless")].concat();
+    let mut member = RawClient::open(cluster.node(1).mqtt()).await;
+    member.send(&packet::framed(0x10, &connect)).await;
+    next(&mut member, 0x20).await;
+    member.send(&packet::subscribe(5, 1, "$share/g/t", 1)).await;
+    next(&mut member, SUBACK).await;
     let reading = tokio::spawn(async move {
         loop {
             let frame = member.next_frame(START).await.expect("a DISCONNECT");

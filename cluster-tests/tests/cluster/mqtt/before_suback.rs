@@ -23,11 +23,20 @@ async fn frames_until(client: &mut RawClient, kind: u8) -> Vec<Frame> {
     let mut frames = Vec::new();
     loop {
         let frame = client.next_frame(SOON).await.expect("an open connection");
+        acknowledge(client, &frame).await;
         let is_last = frame.kind() == kind;
         frames.push(frame);
         if is_last {
             return frames;
         }
+    }
+}
+
+/// Answers a PUBLISH with QoS 1, which keeps the window open.
+async fn acknowledge(client: &mut RawClient, frame: &Frame) {
+    if frame.kind() == PUBLISH && frame.first & 0b110 == 0b010 {
+        let id = &frame.body[2 + frame.topic().len()..][..2];
+        client.send(&packet::framed(0x40, id)).await;
     }
 }
 
@@ -38,6 +47,7 @@ fn count(frames: &[Frame], kind: u8) -> usize {
 async fn all_frames(client: &mut RawClient) -> Vec<Frame> {
     let mut frames = Vec::new();
     while let Some(frame) = client.frame_within(MOMENT).await {
+        acknowledge(client, &frame).await;
         frames.push(frame);
     }
     frames

@@ -109,7 +109,7 @@ impl Inspector<'_> {
         let (inflight, queue) = (entry.session.outbound.inflight_len(), entry.queue_len());
         let withheld = is_withheld_by_roles || !entry.may_read(topic);
         let connection = entry.connection.as_deref();
-        let window = connection.map(|connection| connection.window);
+        let window = connection.map(|connection| connection.window.max());
         ReceiverState {
             client_id,
             connected: connection.is_some(),

@@ -136,7 +136,7 @@ impl Inspector<'_> {
     /// The live state of a session, if its client is connected here.
     pub fn live_session(&self, client_id: &str) -> Option<LiveSession> {
         let entry = self.sessions.get(self.sessions.find(client_id)?)?;
-        let window = entry.connection.as_ref()?.window;
+        let window = entry.connection.as_ref()?.window.max();
         Some(LiveSession {
             client_id: entry.client_id.clone(),
             inflight: entry.session.outbound.inflight_len(),

@@ -22,6 +22,7 @@ use crate::{
 };
 use raftmq_mqtt::{
     codec::{PACKET_SIZE_MAX, ReasonCode, Version},
+    session::Window,
     topic_alias::OutboundAliases,
 };
 use raftmq_net::{
@@ -121,6 +122,7 @@ impl Installer<'_> {
         sessions.connect(key, connection);
         if let Some(entry) = sessions.get_mut(key) {
             entry.last_login = Some(login);
+            entry.update_window(|_, _| true);
             role_limits::apply(entry, self.engine, self.clock.now);
             // The caller suspends the denied parts, after CONNACK.
             entry.begin_review(
@@ -180,7 +182,11 @@ impl Installer<'_> {
             version: request.version,
             is_plain_bridge: request.is_bridge && request.version != Version::V5,
             identity: Box::new(identity),
-            window: request.receive_maximum.min(settings.max_inflight),
+            window: Window::new(
+                request.receive_maximum,
+                settings.max_inflight,
+                request.keep_alive_seconds,
+            ),
             max_packet_size: request.maximum_packet_size.min(PACKET_SIZE_MAX),
             mount_bytes: u16::try_from(mount_bytes).unwrap_or(u16::MAX),
             congested_bytes: settings.out_buffer_bytes as u32,

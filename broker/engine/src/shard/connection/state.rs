@@ -10,7 +10,7 @@ use crate::{
 };
 use raftmq_mqtt::{
     codec::{SubscriptionOptions, Version},
-    session::Wire,
+    session::{Window, Wire},
     topic::SharedFilter,
     topic_alias::{InboundAliases, OutboundAliases},
 };
@@ -44,7 +44,7 @@ pub(crate) struct Connection {
     /// The identity that access rules apply to.
     pub identity: Box<ClientIdentity>,
     /// The most QoS 1 and 2 deliveries that may be in flight.
-    pub window: u16,
+    pub window: Window,
     /// The length of the listener's mount point and the role's topic prefix.
     pub mount_bytes: u16,
     pub max_packet_size: u32,
@@ -139,7 +139,7 @@ impl Connection {
     pub fn wire(&mut self) -> Wire<'_> {
         Wire {
             version: self.version,
-            window: self.window,
+            window: self.window.size(),
             mount_bytes: self.mount_bytes,
             max_packet_size: self.max_packet_size,
             congested_bytes: self.congested_bytes as usize,

@@ -38,6 +38,10 @@ impl Writer<'_> {
             return;
         };
         connection.dirty = false;
+        let in_flight = entry.session.outbound.inflight_len();
+        connection
+            .window
+            .sent(in_flight, self.deliverer.clock.wrapping_ms());
         if connection.blocked {
             return;
         }

@@ -4,7 +4,7 @@ use super::Deliverer;
 use crate::{metrics::counters, shard::sessions::SessionKey};
 use raftmq_mqtt::{
     codec::{AckType, ReasonCode},
-    session::Acknowledged,
+    session::{Acknowledged, Progress},
 };
 
 impl Deliverer<'_> {
@@ -24,6 +24,11 @@ impl Deliverer<'_> {
             return;
         };
         let acked = entry.puback(packet_id, self.records);
+        if acked.is_some() {
+            entry.update_window(|window, _| {
+                window.acknowledged(Progress::Completed, self.clock.wrapping_ms())
+            });
+        }
         self.acked(key, packet_id, acked);
         self.window_opened(key);
     }
@@ -33,6 +38,14 @@ impl Deliverer<'_> {
             return;
         };
         let acked = entry.pubrec(key, packet_id, reason, self.records);
+        if acked.is_some() {
+            let progress = match reason.is_failure() {
+                true => Progress::Completed,
+                false => Progress::Received,
+            };
+            entry
+                .update_window(|window, _| window.acknowledged(progress, self.clock.wrapping_ms()));
+        }
         self.acked(key, packet_id, acked);
         self.mark_dirty(key);
         self.window_opened(key);
@@ -40,7 +53,12 @@ impl Deliverer<'_> {
 
     pub(in crate::shard) fn pubcomp(&mut self, key: SessionKey, packet_id: u16) {
         if let Some(entry) = self.sessions.get_mut(key) {
+            let before = entry.session.outbound.inflight_len();
             entry.pubcomp(packet_id, self.records);
+            entry.update_window(|window, in_flight| {
+                in_flight < before
+                    && window.acknowledged(Progress::Completed, self.clock.wrapping_ms())
+            });
         }
         self.window_opened(key);
     }

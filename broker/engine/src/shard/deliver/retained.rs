@@ -300,7 +300,7 @@ impl Deliverer<'_> {
             };
             let is_busy = entry.session.outbound.has_waiting() || connection.wire().is_congested();
             let has_unread = entry.cursor.as_ref().is_some_and(|cursor| cursor.has_more);
-            let room = usize::from(connection.window)
+            let room = usize::from(connection.window.size())
                 .saturating_sub(entry.session.outbound.inflight_len());
             if is_busy
                 || has_unread

@@ -183,8 +183,8 @@ impl Deliverer<'_> {
             has_unread || entry.session.outbound.has_waiting() || entry.replay.is_some();
         let is_busy = has_earlier || self.engine.has_account_news(self.id);
         let connection = entry.connection.as_deref_mut()?;
-        let room =
-            usize::from(connection.window).saturating_sub(entry.session.outbound.inflight_len());
+        let room = usize::from(connection.window.size())
+            .saturating_sub(entry.session.outbound.inflight_len());
         let must_wait =
             is_busy || !has_memory || connection.requests > 0 || connection.wire().is_congested();
         Some(if must_wait {

@@ -5,7 +5,7 @@ use crate::shard::{
     connection::{back_pressure::is_any_mailbox_full, reauthenticate::Authentication, role_limits},
     sessions::SessionKey,
 };
-use raftmq_mqtt::codec::ReasonCode;
+use raftmq_mqtt::{codec::ReasonCode, session::Window};
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -173,6 +173,11 @@ impl Shard {
             };
             entry.session.free_idle_memory();
             role_limits::apply(entry, &self.engine, self.clock.now);
+            // The silence of a client means nothing while the node does not read from it or write to it.
+            let is_served = entry.connection.as_ref().is_some_and(|connection| {
+                !connection.paused && !connection.blocked && !connection.is_withheld()
+            });
+            let has_new_window = is_served && entry.update_window(Window::tick);
             let is_under_review = entry.reviewed_rights().is_some();
             let Some(connection) = entry.connection.as_deref_mut() else {
                 continue;
@@ -201,6 +206,9 @@ impl Shard {
                 .has_timed_out(key, connection.keep_alive_ms_left(now_ms))
             {
                 self.close_for_keep_alive(key);
+            }
+            if has_new_window {
+                self.deliverer().send_pending(key);
             }
             if is_under_review {
                 self.subscriptions().review(key);

@@ -105,7 +105,7 @@ impl Task {
             let room = self.turn(|feeder| {
                 let jobs = feeder.reader_of(self)?.jobs.len();
                 let entry = feeder.deliverer.sessions.get(self.client.key)?;
-                let window = usize::from(entry.connection.as_ref()?.window);
+                let window = usize::from(entry.connection.as_ref()?.window.size());
                 Some(window.min(JOBS_MAX).saturating_sub(jobs))
             })?;
             if room > 0 {

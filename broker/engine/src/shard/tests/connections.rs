@@ -100,7 +100,7 @@ fn a_socket_with_nothing_under_way_is_closed_without_waiting_for_its_client() {
 #[test]
 fn an_idle_connection_has_only_its_small_structures() {
     assert!(size_of::<crate::shard::sessions::SessionEntry>() <= 224);
-    assert!(size_of::<crate::shard::connection::state::Connection>() <= 192);
+    assert!(size_of::<crate::shard::connection::state::Connection>() <= 224);
     let rig = Rig::start();
     let client = rig.persistent_client("a");
     client.begin_qos_2();
