@@ -10,6 +10,7 @@ mod protocol_rules;
 mod publish;
 mod publisher_properties;
 mod retained;
+mod retained_searches;
 mod share_groups;
 mod shared_cluster;
 mod subscriptions;

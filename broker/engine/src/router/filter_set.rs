@@ -33,6 +33,11 @@ impl FilterSet {
         (ordinary, shared)
     }
 
+    /// The number of matching filters.
+    pub fn count(&self) -> usize {
+        self.ids.len()
+    }
+
     /// Whether no filter matches.
     pub fn is_empty(&self) -> bool {
         self.ids.is_empty()

@@ -31,7 +31,7 @@
 //! | [`deliver`] | into the sessions of this shard: send, queue, replicated queues, retained messages |
 //! | [`policy`] | access rules, topic rewriting, full disk |
 //! | [`report`] | events for `/tail`, plugins and metrics |
-//! | [`output`] | buffers that are written once per turn |
+//! | [`output`] | buffers that are written once per turn, and the budget of a turn |
 //! | [`records`] | the records of a turn for the replicated queues |
 //! | [`sessions`] | the sessions by client identifier, their ownership and their memory |
 //! | [`handle`] | the way back into the shard for tasks |

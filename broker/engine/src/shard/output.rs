@@ -2,6 +2,7 @@
 //! once.
 
 mod answers;
+pub(super) mod turn_budget;
 
 use super::{
     connection::state::Connection,
@@ -21,6 +22,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
     task::Waker,
 };
+use turn_budget::TurnBudget;
 
 /// The most that a buffer of publications reserves in advance.
 const RESERVED_BYTES_MAX: usize = 1 << 20;
@@ -40,6 +42,7 @@ pub(super) struct Output {
     /// Connections with bytes to be written.
     dirty: Vec<SessionKey>,
     pub answers: Answers,
+    pub turn: TurnBudget,
     /// The connections that may keep a large out-buffer, the oldest first.
     large_buffers: VecDeque<SessionKey>,
     /// Publications for the other shards, by shard.
@@ -87,11 +90,13 @@ struct Frames {
 
 impl Frames {
     #[inline]
-    fn append(&mut self, publication: &Publication<'_>) {
+    fn append(&mut self, publication: &Publication<'_>, turn: &mut TurnBudget) {
         if self.bytes.is_empty() {
             self.bytes.reserve(self.last_len);
         }
+        let before = self.bytes.len();
         publication.append_to(&mut self.bytes);
+        turn.charge_staged(self.bytes.len() - before);
     }
 
     /// The buffer for the caller to empty, unless it is empty.
@@ -109,6 +114,7 @@ impl Output {
         Output {
             dirty: Vec::new(),
             answers: Answers::default(),
+            turn: TurnBudget::default(),
             large_buffers: VecDeque::new(),
             shards: vec![ForShard::default(); mailboxes.len()],
             id,
@@ -242,7 +248,7 @@ impl Output {
             );
         match is_delivered {
             true => staged.has_delivered = true,
-            false => staged.frames.append(publication),
+            false => staged.frames.append(publication, &mut self.turn),
         }
         Ok(())
     }
@@ -263,7 +269,7 @@ impl Output {
         }
         self.begin_staging(routed_at);
         let staged = &mut self.links[link];
-        staged.frames.append(publication);
+        staged.frames.append(publication, &mut self.turn);
         staged.position += 1;
         Ok(staged.position)
     }

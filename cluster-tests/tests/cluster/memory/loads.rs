@@ -38,10 +38,12 @@ pub(super) enum Load {
     ManyFilters,
     /// The queues of offline sessions are full.
     OfflineQueues,
+    /// Tiny packets stand for a long client identifier, user name or aliased topic.
+    LongNames,
 }
 
 impl Load {
-    pub const ALL: [Load; 10] = [
+    pub const ALL: [Load; 11] = [
         Load::Streams,
         Load::Leavers,
         Load::Waiting,
@@ -52,6 +54,7 @@ impl Load {
         Load::LongFilters,
         Load::ManyFilters,
         Load::OfflineQueues,
+        Load::LongNames,
     ];
 }
 
@@ -99,6 +102,52 @@ async fn publish(cluster: &Cluster, topic: &str, payloads: impl Iterator<Item = 
     for payload in payloads {
         let code = within(topic, 2 * START, publisher.publish(topic, 1, payload)).await;
         assert_eq!(code, Ok(0), "{topic}");
+    }
+}
+
+/// Each burst has 30 kB, and stands for 180 MB for each shard, link or log.
+async fn long_names(cluster: &Cluster) {
+    let long = "n".repeat(60_000);
+    let _direct = subscribers(
+        cluster,
+        4,
+        "ordinary-names",
+        &packet::subscribe(4, 1, "names/#", 0),
+    )
+    .await;
+    subscribers(cluster, 1, "names", &to_filter("names/#")).await;
+    for [id, user, level] in [
+        [long.as_str(), "u", "t"],
+        ["user", &long, "t"],
+        ["alias", "u", &long],
+    ] {
+        let mut client = RawClient::open(cluster.node(1).mqtt()).await;
+        let connect = [
+            packet::string("MQTT"),
+            vec![5, 0x82, 0, 0, 0],
+            packet::string(id),
+            packet::string(user),
+        ];
+        client.send(&packet::framed(0x10, &connect.concat())).await;
+        let connack = client.next_frame(START).await.expect("CONNACK");
+        if connack.connack_code() != 0 {
+            println!("an earlier load has left no room for a long name");
+            continue;
+        }
+        let aliased = |first: u8, topic: &str, packet_id: &[u8]| {
+            packet::framed(
+                first,
+                &[&packet::string(topic), packet_id, &[3, 0x23, 0, 1], b"x"].concat(),
+            )
+        };
+        let mut burst = aliased(0x30, &format!("names/{level}"), &[]);
+        burst.extend(aliased(0x30, "", &[]).repeat(3_000));
+        burst.extend((1..=300_u16).flat_map(|id| aliased(0x32, "", &id.to_be_bytes())));
+        client.send(&burst).await;
+        for _ in 0..300 {
+            let answer = client.next_frame(2 * START).await;
+            assert_eq!(answer.map(|frame| frame.kind()), Some(kind::PUBACK));
+        }
     }
 }
 
@@ -207,6 +256,7 @@ impl Stage {
                 self.kept.push(Box::new(readers));
                 self.bursts.push(("many/7", vec![b'x'; 100_000].into(), 3));
             }
+            Load::LongNames => long_names(cluster).await,
             Load::OfflineQueues => {
                 subscribers(cluster, 20, "offline", &to_filter("queued")).await;
                 let payload = self.payload();

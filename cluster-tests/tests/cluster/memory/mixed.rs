@@ -35,7 +35,10 @@ async fn follow_accounts(nodes: &[Node], highest: &mut [u64]) {
 
 async fn play(nodes: u64, loads: &[Load], seed: Seed) {
     println!("{loads:?} on {nodes} nodes");
-    let Some(mut cluster) = capped(Setup::nodes(nodes)).await else {
+    // The setting puts the user name into each message.
+    let names_publishers = loads.contains(&Load::LongNames).to_string();
+    let setup = Setup::nodes(nodes).set("RAFTMQ_MQTT_ADD_PUBLISHER_PROPERTIES", &names_publishers);
+    let Some(mut cluster) = capped(setup).await else {
         return;
     };
     let idle = Vec::from_iter(cluster.nodes().iter().map(Node::resident_bytes));
@@ -72,6 +75,11 @@ async fn half_of_the_loads_stay_within_the_accounts() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_other_half_stays_within_the_accounts() {
     play_half(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn long_names_stay_within_the_accounts() {
+    play(1, &[Load::LongNames], Seed::numbered(1)).await;
 }
 
 mod long {

@@ -215,6 +215,7 @@ impl Installer<'_> {
             stalled_ticks: 0,
             awaits_room: false,
             has_yielded: false,
+            is_deferred: false,
             paused: false,
             is_at_read_barrier: false,
             has_passed_read_barrier: false,

@@ -1,7 +1,12 @@
 //! Decodes the packets of an established connection, and dispatches them by type.
 
 use super::{PacketHandler, back_pressure::is_any_mailbox_full, state::ConnectionId};
-use crate::shard::{publish::packet::NotPublished, report::reasons, sessions::SessionKey};
+use crate::shard::{
+    output::turn_budget::{LOOKUP_COST, PACKET_COST},
+    publish::packet::NotPublished,
+    report::reasons,
+    sessions::SessionKey,
+};
 use raftmq_mqtt::codec::{
     self, Ack, AckType, DecodeError, Disconnect, Packet, PacketType, ReasonCode,
 };
@@ -20,6 +25,8 @@ pub(in crate::shard) enum Next {
     PauseFor(usize),
     /// Retry this packet when the client's rate limit allows it.
     Throttle,
+    /// Retry this packet in a later turn, because this one has overdrawn its budget.
+    Defer,
     /// Close the connection with this reason.
     Close(ReasonCode, String),
     /// The client sent DISCONNECT.
@@ -63,7 +70,11 @@ impl PacketHandler<'_> {
             return (0, Next::Pause);
         }
         let (mut used, mut client_id) = (0, None);
+        let mut recorded_bytes = self.deliverer().records.staged_bytes();
         loop {
+            if self.deliverer().output.turn.is_overdrawn() && must_defer(bytes, used) {
+                return (used, Next::Defer);
+            }
             if let Some((packet_id, length)) = Ack::read_plain_puback(&bytes[used..]) {
                 used += length;
                 match self.puback(key, packet_id.get()) {
@@ -92,6 +103,10 @@ impl PacketHandler<'_> {
                     close(error)
                 }
             };
+            let deliverer = self.deliverer();
+            let before = std::mem::replace(&mut recorded_bytes, deliverer.records.staged_bytes());
+            deliverer.output.turn.charge(PACKET_COST);
+            deliverer.output.turn.charge_staged(recorded_bytes - before);
             match next {
                 Next::More => used += frame.total_len,
                 later @ (Next::Pause | Next::ReadBarrier | Next::PauseFor(_) | Next::Throttle) => {
@@ -157,8 +172,12 @@ impl PacketHandler<'_> {
             Packet::Unsubscribe(it) if self.request_lacks_memory(key, it.filters.iter()) => {
                 Next::Pause
             }
-            Packet::Subscribe(subscribe) => self.subscriptions().subscribe_packet(key, subscribe),
+            Packet::Subscribe(subscribe) => {
+                self.charge_filters(key, subscribe.filters.iter().count());
+                self.subscriptions().subscribe_packet(key, subscribe)
+            }
             Packet::Unsubscribe(unsubscribe) => {
+                self.charge_filters(key, unsubscribe.filters.iter().count());
                 self.subscriptions().unsubscribe_packet(key, unsubscribe)
             }
             Packet::PingReq => self.pingreq(key),
@@ -169,6 +188,14 @@ impl PacketHandler<'_> {
                 broken("a packet that only servers send")
             }
         }
+    }
+
+    /// Charges the checks of a request's filters, and the client identifier in its command.
+    fn charge_filters(&mut self, key: SessionKey, count: usize) {
+        let id_bytes = self.entry(key).map_or(0, |entry| entry.client_id.len());
+        let turn = &mut self.deliverer().output.turn;
+        turn.charge(count * LOOKUP_COST);
+        turn.charge_staged(id_bytes);
     }
 
     /// Counts a malformed or oversized packet, if it is a PUBLISH.
@@ -317,6 +344,15 @@ const REQUESTS_OF_BUSY_SHARD: usize = 1024;
 const REQUESTS_PER_CLIENT_WHEN_BUSY: u16 = 10;
 /// A publisher with this many pending acknowledgements is paused.
 const PENDING_ACKS_PER_CLIENT_MAX: usize = 4096;
+
+/// Whether the packet at offset `used` waits in an overdrawn turn. A single PINGREQ or acknowledgement does not, and
+/// neither does a SUBSCRIBE, which a later PUBLISH must not overtake.
+#[cold]
+fn must_defer(bytes: &[u8], used: usize) -> bool {
+    bytes
+        .get(used)
+        .is_some_and(|first| used > 0 || PacketType::of(*first) == Some(PacketType::Publish))
+}
 
 fn close(error: DecodeError) -> Next {
     Next::Close(error.reason_code(), reasons::of_packet(&error))

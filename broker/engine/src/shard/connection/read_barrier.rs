@@ -63,7 +63,9 @@ impl ReadBarrier {
 pub(in crate::shard) fn holds(sessions: &Sessions, client_id: &str) -> bool {
     let entry = sessions.of_client(client_id);
     let connection = entry.and_then(|entry| entry.connection.as_deref());
-    connection.is_some_and(|connection| connection.is_at_read_barrier || connection.has_yielded)
+    connection.is_some_and(|connection| {
+        connection.is_at_read_barrier || connection.has_yielded || connection.is_deferred
+    })
 }
 
 impl PacketHandler<'_> {

@@ -4,10 +4,18 @@
 //! buffer. After a short read the readiness is cleared explicitly, which saves a system call that would only return
 //! `WouldBlock`.
 
-use super::{PacketHandler, back_pressure::Paused, packets::Next, partial, state::ConnectionId};
+use super::{
+    PacketHandler,
+    back_pressure::Paused,
+    packets::Next,
+    partial,
+    state::{Connection, ConnectionId},
+};
 use crate::{
     scheduler,
-    shard::{READ_BUFFER_BYTES, Shard, ShardRef, sessions::SessionKey},
+    shard::{
+        READ_BUFFER_BYTES, Shard, ShardRef, output::turn_budget::Deferred, sessions::SessionKey,
+    },
 };
 use raftmq_net::{listener::Tickets, transport::Transport};
 use raftmq_telemetry::counters::Metric;
@@ -41,6 +49,18 @@ pub(in crate::shard) fn drive(
     })
 }
 
+/// A rate-limited client is read in small pieces, so that it cannot far exceed its limit.
+fn read_bytes_max(connection: &Connection) -> usize {
+    match connection.rate {
+        Some(_) => LIMITED_READ_BYTES,
+        None => READ_BUFFER_BYTES,
+    }
+}
+
+fn is_stopped(connection: &Connection) -> bool {
+    connection.paused || connection.is_deferred
+}
+
 /// The result of one read.
 enum Read {
     /// The available bytes, if any, were handled.
@@ -62,11 +82,7 @@ impl PacketHandler<'_> {
             return Poll::Ready(());
         };
         connection.has_yielded = false;
-        // A rate-limited client is read in small pieces, so that it cannot far exceed its limit.
-        let bytes_max = match connection.rate {
-            Some(_) => LIMITED_READ_BYTES,
-            None => READ_BUFFER_BYTES,
-        };
+        let bytes_max = read_bytes_max(connection);
         if connection
             .waker
             .as_ref()
@@ -87,7 +103,7 @@ impl PacketHandler<'_> {
         if self.handle_buffered_packets(key, id).is_break() {
             return self.pending_or_gone(key, id);
         }
-        for _ in 0..READS_PER_TURN_MAX {
+        for reads in 0..READS_PER_TURN_MAX {
             match stream.poll_read_ready(cx) {
                 Poll::Pending => return self.pending_or_gone(key, id),
                 Poll::Ready(Err(error)) => {
@@ -98,6 +114,15 @@ impl PacketHandler<'_> {
                 }
                 Poll::Ready(Ok(())) => {}
             }
+            // A client with little input need not wait behind those that have spent the budget.
+            let bytes_max = match (self.deliverer().output.turn.is_spent(), reads) {
+                (false, _) => bytes_max,
+                (true, 0) => stream.read_room(),
+                (true, _) => {
+                    self.defer(key, id);
+                    return Poll::Pending;
+                }
+            };
             match self.read(key, id, stream, bytes_max) {
                 Read::Closed => return Poll::Ready(()),
                 Read::Done => {}
@@ -105,11 +130,43 @@ impl PacketHandler<'_> {
             }
             match self.connection_of(key, id) {
                 None => return Poll::Ready(()),
-                Some(connection) if connection.paused => return Poll::Pending,
+                Some(connection) if is_stopped(connection) => return Poll::Pending,
                 Some(_) => {}
             }
         }
         self.yield_to_sockets(key, id, cx)
+    }
+
+    /// Stops reading from the connection until [`PacketHandler::continue_input`].
+    #[cold]
+    fn defer(&mut self, key: SessionKey, id: ConnectionId) {
+        if let Some(connection) = self.connection_of(key, id) {
+            connection.is_deferred = true;
+            self.deliverer().output.turn.defer(Deferred::Input(key, id));
+        }
+    }
+
+    /// Handles the buffered packets of a deferred connection, and one read. Its own task then takes over again.
+    pub(in crate::shard) fn continue_input(&mut self, key: SessionKey, id: ConnectionId) {
+        let Some(connection) = self.connection_of(key, id) else {
+            return;
+        };
+        connection.is_deferred = false;
+        let stream = connection.stream.clone();
+        let bytes_max = read_bytes_max(connection);
+        if !connection.has_too_many_answers()
+            && self.handle_buffered_packets(key, id).is_continue()
+            && !self.deliverer().output.turn.is_spent()
+        {
+            self.read(key, id, &stream, bytes_max);
+        }
+        if let Some(connection) = self
+            .connection_of(key, id)
+            .filter(|connection| !is_stopped(connection))
+        {
+            connection.has_yielded = true;
+            connection.wake();
+        }
     }
 
     /// Continues after the runtime has polled the other sockets, and their tasks have run.
@@ -159,13 +216,13 @@ impl PacketHandler<'_> {
         use std::ops::ControlFlow::{Break, Continue};
         match self.connection_of(key, id) {
             None => return Break(()),
-            Some(connection) if connection.paused => return Break(()),
+            Some(connection) if is_stopped(connection) => return Break(()),
             Some(connection) if connection.partial.is_empty() => return Continue(()),
             Some(_) => {}
         }
         self.feed(key, id, &[]);
         match self.connection_of(key, id) {
-            Some(connection) if !connection.paused => Continue(()),
+            Some(connection) if !is_stopped(connection) => Continue(()),
             _ => Break(()),
         }
     }
@@ -249,6 +306,7 @@ impl PacketHandler<'_> {
             Next::More if connection.is_throttled(now) => self.throttle(key, id),
             Next::More => {}
             Next::Throttle => self.throttle(key, id),
+            Next::Defer => self.defer(key, id),
             Next::Pause => self.pause(key, id, None),
             Next::ReadBarrier => self.start_read_barrier(key, id),
             Next::PauseFor(link) => self.pause(key, id, Some(link)),

@@ -91,6 +91,8 @@ pub(crate) struct Connection {
     pub awaits_room: bool,
     /// The connection has stopped reading for one turn, and may have more bytes.
     pub has_yielded: bool,
+    /// The input waits in the line of deferred work.
+    pub is_deferred: bool,
     /// Reading is paused.
     pub paused: bool,
     /// The connection stays paused until the read barrier completes, even if other causes of a pause end.

@@ -1,7 +1,10 @@
 //! A subscriber's acknowledgements, which end deliveries and open the window.
 
 use super::Deliverer;
-use crate::{metrics::counters, shard::sessions::SessionKey};
+use crate::{
+    metrics::counters,
+    shard::{output::turn_budget::PACKET_COST, sessions::SessionKey},
+};
 use raftmq_mqtt::{
     codec::{AckType, ReasonCode},
     session::{Acknowledged, Progress},
@@ -10,13 +13,21 @@ use raftmq_mqtt::{
 impl Deliverer<'_> {
     /// Whether the delivery with this packet identifier awaits another kind of acknowledgement.
     pub(in crate::shard) fn is_out_of_order(
-        &self,
+        &mut self,
         key: SessionKey,
         answer: AckType,
         packet_id: u16,
     ) -> bool {
         let outbound = self.sessions.get(key).map(|entry| &entry.session.outbound);
-        outbound.is_some_and(|outbound| outbound.is_out_of_order(answer, packet_id))
+        outbound.is_some_and(|outbound| {
+            // Any identifier but the oldest may need a search of the window.
+            if outbound.packet_ids_in_flight().next() != Some(packet_id) {
+                self.output
+                    .turn
+                    .charge(PACKET_COST + outbound.inflight_len());
+            }
+            outbound.is_out_of_order(answer, packet_id)
+        })
     }
 
     pub(in crate::shard) fn puback(&mut self, key: SessionKey, packet_id: u16) {

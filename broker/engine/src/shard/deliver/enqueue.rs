@@ -212,7 +212,7 @@ fn propose_raised(
 /// Proposes a message that only the session's own shard can decide on: a retained message for a new subscription, or a
 /// QoS 0 message for a client that is offline or has just left. The publisher's shard proposes all others.
 #[cold]
-fn propose(
+pub(super) fn propose(
     session: SessionId,
     source: Source,
     stored: &Stored,

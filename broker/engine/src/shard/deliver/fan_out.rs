@@ -114,7 +114,9 @@ impl Deliverer<'_> {
         }
         let variable = publication.payload.len() + publication.topic.len();
         let copy_bytes = variable + publication.properties.len() + DELIVERY_BYTES;
-        let bytes = copy_bytes * own.len();
+        // Queues share one copy, which has the publisher's identifier, too.
+        let bytes = copy_bytes * own.len() + publication.publisher.len();
+        self.output.turn.charge_delivered(bytes);
         match self.memory.spend(bytes) {
             true => self.deliver_each::<true>(publication, own, from, epoch_max),
             false => self.deliver_weighed(publication, own, from, epoch_max, bytes),
@@ -222,7 +224,8 @@ impl Deliverer<'_> {
             }
             match offered {
                 Enqueued::Dirty => self.output.add(key),
-                Enqueued::Taken | Enqueued::Proposed => {}
+                Enqueued::Taken => {}
+                Enqueued::Proposed => self.output.turn.charge_staged(publication.frame_len()),
                 Enqueued::Displaced(waiting) => counts.details().displaced.push((key, waiting)),
                 Enqueued::Dropped(reason) => {
                     self.reports.count_lost(&entry.client_id, reason, 1);

@@ -14,6 +14,7 @@
 //! | `paced` | messages of streams, while the client takes them |
 //! | `passed` | messages that came through the queues' log for sessions without a queue |
 //! | `retained` | retained messages for new subscriptions |
+//! | `moved_replay` | their rest, for a persistent session that has left this node |
 //! | `replay_order` | the subscriptions that wait for their retained messages |
 //! | `stored` | the messages of `rmqtt-message-storage` for new subscriptions |
 //! | `scarce` | holds messages back and shrinks queues when memory is scarce |
@@ -28,6 +29,7 @@ pub(super) mod cursor;
 mod enqueue;
 pub(super) mod fan_out;
 mod from_queue;
+pub(super) mod moved_replay;
 mod output_hold;
 mod paced;
 mod passed;

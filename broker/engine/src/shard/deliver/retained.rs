@@ -11,8 +11,8 @@ use super::{
     replay_order::{ActiveRequest, ReplayOrder},
 };
 use crate::{
-    scheduler,
     shard::{
+        output::turn_budget::{Deferred, LOOKUP_COST, PACKET_COST, TurnBudget},
         records::{RecordBuffer, Wait},
         sessions::{SessionEntry, SessionKey},
     },
@@ -29,11 +29,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use std::{collections::VecDeque, sync::Arc};
 
 /// The most retained messages that one search step scans in the table.
-const STEP_MESSAGES: usize = 256;
-/// The most search steps without a match before the replay yields.
-const STEPS_MAX: usize = 32;
-/// The most messages replayed to one session in one turn.
-const TURN_MESSAGES: usize = 1_024;
+const STEP_MESSAGES: usize = 32;
 /// A piece ends when the shard has staged this many bytes.
 const PIECE_BYTES: usize = 256 * 1024;
 
@@ -84,8 +80,8 @@ pub(crate) struct Replay {
     /// The latest live message with RETAIN for each topic. It may be newer than the table's.
     newer: FxHashMap<Box<str>, LiveMessage>,
     noted: u64,
-    /// A task is scheduled to continue the replay in a later turn.
-    is_scheduled: bool,
+    /// The replay waits in the line of deferred work.
+    is_deferred: bool,
     /// Filters that were unsubscribed. An earlier SUBSCRIBE may still request a replay for them.
     ended: FxHashSet<String>,
     /// The memory of the entries of `newer` and `ended`.
@@ -104,20 +100,26 @@ struct Piece {
 }
 
 /// The result of a search for the next message.
-enum Next {
+pub(super) enum Next {
     Message(Arc<v1::Message>),
-    /// The search reached its step limit and must be continued.
+    /// The budget of the turn is spent.
     Later,
     Nothing,
 }
 
 impl Replay {
-    fn next(&mut self, table: &Table) -> Next {
-        for _ in 0..STEPS_MAX {
+    pub(super) fn next(&mut self, table: &Table, turn: &mut TurnBudget) -> Next {
+        while !turn.is_spent() || self.first().is_none() {
             while let Some(read) = self.read.pop_front() {
                 // The message may have been replaced or deleted since it was read.
                 let retained = table.retained(&read.topic);
                 if let Some(message) = retained.filter(|_| !self.was_delivered_live(&read.topic)) {
+                    turn.charge(
+                        PACKET_COST
+                            + message.topic.len()
+                            + message.properties.len()
+                            + message.payload.len(),
+                    );
                     return Next::Message(message.clone());
                 }
             }
@@ -130,6 +132,13 @@ impl Replay {
             let after = self.after.as_deref();
             let filter = &first.subscription.filter;
             let (found, next) = table.retained_found(filter, after, STEP_MESSAGES);
+            // A step compares and copies names. The last topic stands for the others.
+            let name_bytes = filter.len() + next.map_or(0, |topic| topic.len());
+            let steps = match filter.contains(['+', '#']) {
+                true => STEP_MESSAGES,
+                false => 1,
+            };
+            turn.charge(steps * (LOOKUP_COST + name_bytes));
             self.read.extend(found.into_iter().cloned());
             self.has_read_all = next.is_none();
             self.after = next.cloned();
@@ -161,7 +170,7 @@ impl Replay {
         })
     }
 
-    fn first(&self) -> Option<&RetainedRequest> {
+    pub(super) fn first(&self) -> Option<&RetainedRequest> {
         self.subscriptions.first().map(|first| &first.subscription)
     }
 
@@ -198,7 +207,7 @@ impl Replay {
     }
 
     /// The latest live message on the topic, if it is recent.
-    fn newer(&self, topic: &str, now_ms: u64) -> Option<Stored> {
+    pub(super) fn newer(&self, topic: &str, now_ms: u64) -> Option<Stored> {
         let newer = self.live(topic).map(|newer| &newer.message);
         newer.filter(|newer| is_recent(newer, now_ms)).cloned()
     }
@@ -233,6 +242,23 @@ impl Replay {
             );
         }
     }
+}
+
+/// The newer live message if there is one, and otherwise the table's message.
+pub(super) fn replayed<'m>(
+    message: &'m v1::Message,
+    newer: Option<&'m Stored>,
+) -> Option<Publication<'m>> {
+    let publication = match newer {
+        Some(newer) => Some(Publication {
+            origin: Origin::Retained,
+            target: None,
+            ..newer.publication()
+        }),
+        None => publication_of(message, Origin::Retained),
+    };
+    // An empty payload has deleted the retained message [MQTT-3.3.1-6].
+    publication.filter(|message| !message.payload.is_empty())
 }
 
 fn is_recent(newer: &Stored, now_ms: u64) -> bool {
@@ -290,7 +316,7 @@ impl Deliverer<'_> {
 
     /// Sends retained messages while the session's queue is empty and its out-buffer has space.
     pub(super) fn continue_replay(&mut self, key: SessionKey) {
-        for _ in 0..TURN_MESSAGES {
+        loop {
             let Some(entry) = self.sessions.get_mut(key) else {
                 return;
             };
@@ -304,7 +330,7 @@ impl Deliverer<'_> {
                 .saturating_sub(entry.session.outbound.inflight_len());
             if is_busy
                 || has_unread
-                || replay.is_scheduled
+                || replay.is_deferred
                 || replay.awaits_piece(room, self.records)
             {
                 return;
@@ -313,12 +339,15 @@ impl Deliverer<'_> {
             // The table may have messages that are newer than a change which the session's filter lacks.
             let next = match self.engine.has_account_news(self.id) {
                 true => Next::Later,
-                false => replay.next(&table),
+                false => replay.next(&table, &mut self.output.turn),
             };
             drop(table);
             let message = match next {
                 Next::Message(message) => message,
-                Next::Later => return self.replay_later(key),
+                Next::Later => {
+                    replay.is_deferred = true;
+                    return self.output.turn.defer(Deferred::Replay(key));
+                }
                 Next::Nothing => {
                     // Keep the remembered live messages while a SUBSCRIBE in flight may need them.
                     if connection.requests == 0 && replay.piece.is_none() {
@@ -332,78 +361,19 @@ impl Deliverer<'_> {
             };
             let (qos, ids) = (first.qos, first.ids.clone());
             let newer = replay.newer(&message.topic, self.clock.steady_ms());
-            self.deliver_replayed(key, &message, newer.as_ref(), qos, &ids);
-        }
-        self.replay_later(key);
-    }
-
-    /// Delivers the newer live message if there is one, and otherwise the table's message.
-    fn deliver_replayed(
-        &mut self,
-        key: SessionKey,
-        message: &v1::Message,
-        newer: Option<&Stored>,
-        qos: QoS,
-        ids: &[SubscriptionIdentifier],
-    ) {
-        let publication = match newer {
-            Some(newer) => Some(Publication {
-                origin: Origin::Retained,
-                target: None,
-                ..newer.publication()
-            }),
-            None => publication_of(message, Origin::Retained),
-        };
-        // An empty payload has deleted the retained message [MQTT-3.3.1-6].
-        if let Some(publication) = publication.filter(|message| !message.payload.is_empty()) {
-            self.deliver_retained(key, &publication, qos, ids);
-        }
-    }
-
-    /// Continues the replay after other tasks have run.
-    fn replay_later(&mut self, key: SessionKey) {
-        let entry = self.sessions.get_mut(key);
-        let Some(replay) = entry.and_then(|entry| entry.replay.as_mut()) else {
-            return;
-        };
-        replay.is_scheduled = true;
-        let me = self.me.clone();
-        scheduler::spawn(async move {
-            scheduler::yield_now().await;
-            me.enter(|shard| {
-                let entry = shard.sessions.get_mut(key);
-                if let Some(replay) = entry.and_then(|entry| entry.replay.as_mut()) {
-                    replay.is_scheduled = false;
-                }
-                shard.deliverer().send_pending(key);
-            });
-        });
-    }
-
-    /// Moves the unsent retained messages into the queue of a session that leaves this node, up to the queue's limit.
-    pub(in crate::shard) fn enqueue_unsent_retained(&mut self, key: SessionKey) {
-        let Some(entry) = self.sessions.get_mut(key) else {
-            return;
-        };
-        let Some(mut replay) = entry.replay.take() else {
-            return;
-        };
-        let limits = self.engine.settings.outbound_limits_of(&entry.client_id);
-        let queued = entry.session.outbound.queue_len();
-        let mut room = (limits.queue_messages_max as usize).saturating_sub(queued);
-        while room > 0 {
-            let next = replay.next(&self.engine.store.table().read());
-            let message = match next {
-                Next::Message(message) => message,
-                Next::Later => continue,
-                Next::Nothing => return,
-            };
-            let newer = replay.newer(&message.topic, self.clock.steady_ms());
-            if let Some(first) = replay.first() {
-                self.deliver_replayed(key, &message, newer.as_ref(), first.qos, &first.ids);
+            if let Some(publication) = replayed(&message, newer.as_ref()) {
+                self.deliver_retained(key, &publication, qos, &ids);
             }
-            room -= 1;
         }
+    }
+
+    /// Continues a deferred replay.
+    pub(in crate::shard) fn resume_replay(&mut self, key: SessionKey) {
+        let entry = self.sessions.get_mut(key);
+        if let Some(replay) = entry.and_then(|entry| entry.replay.as_mut()) {
+            replay.is_deferred = false;
+        }
+        self.send_pending(key);
     }
 
     /// Cancels the replay for unsubscribed filters.

@@ -8,7 +8,8 @@ use crate::{
     engine::Engine,
     scheduler,
     shard::{
-        Shard, ShardRef, connection::state::ConnectionId, records::Wait, sessions::SessionKey,
+        Shard, ShardRef, connection::state::ConnectionId, output::turn_budget::SHARE_COST,
+        records::Wait, sessions::SessionKey,
     },
     streams::storage::{Had, Mark, expires_ms, message_of},
 };
@@ -343,7 +344,11 @@ impl Task {
                 self.send_piece(wanted, &mut lacking).await?;
             }
             numbers.start = next;
-            scheduler::yield_now().await;
+            self.serving(wanted, |deliverer| {
+                deliverer.output.turn.charge(SHARE_COST);
+                Some(deliverer.output.turn.next_turn())
+            })?
+            .await;
         }
         Ok(())
     }

@@ -44,6 +44,7 @@ impl Shard {
             self.disconnector().keep_within_budget();
         }
         self.reporter().hand_over_notices();
+        self.output.turn.reset(0);
         // A fully written out-buffer is refilled from its session's queue. The next turn writes those bytes.
         match self.has_output() {
             true => {

@@ -174,14 +174,16 @@ pub(in crate::shard) async fn receive_mail(shard: ShardRef, mailbox: Arc<Mailbox
             }
         })
         .await;
-        // The whole batch shares one turn.
+        // The batch shares one turn, as far as the budget allows.
         drop(Shard::enter(&shard));
         let count = batch.len();
         for mail in batch.drain(..) {
-            mailbox
-                .waiting_bytes
-                .fetch_sub(mail.message_bytes(), Ordering::Relaxed);
-            open(&shard, mail);
+            let bytes = mail.message_bytes();
+            if bytes > 0 {
+                await_budget(&shard).await;
+            }
+            mailbox.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
+            open(&shard, mail).await;
         }
         mailbox.unopened.fetch_sub(count, Ordering::Relaxed);
         // Let the connections of this shard run between two batches. Yielding costs a system call.
@@ -191,17 +193,36 @@ pub(in crate::shard) async fn receive_mail(shard: ShardRef, mailbox: Arc<Mailbox
     }
 }
 
-fn open(shard: &ShardRef, mail: Mail) {
+/// Lets the connections run if the turn is overdrawn. Mail does not wait in line, because CONNECT and all events of
+/// the table would wait behind it.
+async fn await_budget(shard: &ShardRef) {
+    let is_overdrawn = shard.lock().output.turn.is_overdrawn();
+    if is_overdrawn {
+        scheduler::yield_now().await;
+        Shard::enter(shard).output.turn.reset(0);
+    }
+}
+
+async fn open(shard: &ShardRef, mail: Mail) {
     match mail {
         Mail::Publications {
             frames,
             routed_at,
             gate,
         } => {
-            shard
-                .lock()
-                .forwarded()
-                .deliver_frames(&frames, routed_at, &mut Budget::unlimited());
+            let mut rest = &frames[..];
+            loop {
+                let used = shard.lock().forwarded().deliver_frames(
+                    rest,
+                    routed_at,
+                    &mut Budget::unlimited(),
+                );
+                rest = &rest[used..];
+                if rest.is_empty() {
+                    break;
+                }
+                await_budget(shard).await;
+            }
             if let Some(gate) = gate {
                 gate.taken();
             }

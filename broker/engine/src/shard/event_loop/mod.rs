@@ -13,9 +13,11 @@
 //! | `queue_events` | records of the replicated queues were applied or lost |
 //! | `shutdown` | the node stops, or was declared down |
 //! | `flusher` | ends each turn |
+//! | `deferred` | continues the work that exceeded the budget of its turn |
 //! | `decisions` | the table has decided on the shard's own commands |
 
 pub(super) mod decisions;
+mod deferred;
 mod files;
 mod flusher;
 mod inbox;

@@ -1,6 +1,6 @@
 //! The threads of the shards.
 
-use super::{flusher, mailbox, queue_events, timers};
+use super::{deferred, flusher, mailbox, queue_events, timers};
 use crate::{
     engine::Engine,
     fatal::{self, permanent},
@@ -87,6 +87,11 @@ async fn begin(id: ShardId, engine: Arc<Engine>, tasks: Tasks, listen_sockets: L
         "a shard's output",
         &stopping,
         flusher::flusher(shard.clone()),
+    ));
+    scheduler::spawn_bounded(permanent(
+        "a shard's deferred work",
+        &stopping,
+        deferred::serve(shard.clone()),
     ));
     scheduler::spawn(permanent(
         "a shard's records",

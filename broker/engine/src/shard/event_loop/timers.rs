@@ -182,7 +182,7 @@ impl Shard {
             let Some(connection) = entry.connection.as_deref_mut() else {
                 continue;
             };
-            if connection.paused {
+            if connection.paused || connection.is_deferred {
                 connection.received_at_ms = now_ms;
             }
             connection.free_idle_memory();
@@ -256,7 +256,8 @@ impl Shard {
             let entry = self.sessions.get(key);
             let connection = entry.and_then(|entry| entry.connection.as_deref());
             // Paused connections cannot time out.
-            let heard = connection.filter(|connection| !connection.paused);
+            let heard =
+                connection.filter(|connection| !connection.paused && !connection.is_deferred);
             match heard.and_then(|connection| connection.keep_alive_ms_left(now_ms)) {
                 Some(0) => self.close_for_keep_alive(key),
                 Some(_) => self.timers.near_timeout.push(key),

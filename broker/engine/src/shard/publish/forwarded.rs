@@ -6,6 +6,7 @@ use crate::{
     shard::{
         Shard,
         deliver::{Deliverer, borrow_deliverer},
+        output::turn_budget::PACKET_COST,
     },
     stored::publication_of,
     visit_budget::Budget,
@@ -24,8 +25,8 @@ pub(crate) struct Forwarded<'s> {
 }
 
 impl Forwarded<'_> {
-    /// Delivers a batch of frames from another shard or node, as far as `budget` allows, and returns the number of bytes
-    /// consumed. The sender routed the frames with its table at log index `routed_at`.
+    /// Delivers a batch of frames from another shard or node, as far as `budget` and the turn allow, and returns the
+    /// number of bytes consumed. The sender routed the frames with its table at log index `routed_at`.
     pub(in crate::shard) fn deliver_frames(
         &mut self,
         frames: &[u8],
@@ -45,7 +46,12 @@ impl Forwarded<'_> {
             if !self.deliver_within_budget(&publication, routed_at, budget) {
                 break;
             }
+            let turn = &mut self.deliverer.output.turn;
+            turn.charge(PACKET_COST + publication.topic.len());
             left = rest;
+            if turn.is_overdrawn() {
+                break;
+            }
         }
         frames.len() - left.len()
     }
@@ -58,7 +64,8 @@ impl Forwarded<'_> {
         routed_at: u64,
         budget: &mut Budget,
     ) -> bool {
-        let bytes = publication.payload.len() + publication.properties.len();
+        let bytes =
+            publication.payload.len() + publication.properties.len() + publication.topic.len();
         let dirty = self.deliverer.output.dirty_count();
         if publication.target.is_some() {
             if !budget.try_charge(1, bytes, dirty) {

@@ -93,6 +93,8 @@ impl Publishing<'_> {
                 return Ok(());
             }
         };
+        // The table and the plugins get copies of the identifier, which the packet does not contain.
+        self.deliverer.output.turn.charge_staged(client_id.len());
         let collected;
         let publication = Publication {
             topic: publish.topic,
@@ -101,6 +103,7 @@ impl Publishing<'_> {
                 Some(bytes) if !self.engine.settings.adds_publisher_properties => bytes,
                 _ => {
                     collected = self.properties_of(key, publish);
+                    self.deliverer.output.turn.charge_staged(collected.len());
                     &collected
                 }
             },
@@ -138,7 +141,9 @@ impl Publishing<'_> {
             return Ok(None);
         };
         let aliases = connection.inbound_aliases.get_or_insert_default();
-        aliases.resolve(alias, publish.topic, maximum).map(Some)
+        let name = aliases.resolve(alias, publish.topic, maximum)?;
+        self.deliverer.output.turn.charge_staged(name.len());
+        Ok(Some(name))
     }
 
     pub(super) fn expiry(&self, seconds: Option<u32>) -> Option<Expiry> {

@@ -10,6 +10,7 @@ use crate::{
     router::{CacheOwner, Chooser, FilterSet, GroupMember, Reach, ShareGroup, Size, TopicCache},
     shard::{
         deliver::{Deliverer, absent::lists_for, subscriber::OwnSubscriber},
+        output::turn_budget::{LOOKUP_COST, PACKET_COST, TurnBudget},
         sessions::{SessionKey, Sessions},
     },
 };
@@ -253,7 +254,13 @@ impl Routes {
         lists: Selection,
         deliverer: &mut Deliverer<'_>,
     ) -> Arc<Route> {
-        let route = self.resolve(topic, lists, deliverer.engine, deliverer.sessions);
+        let route = self.resolve(
+            topic,
+            lists,
+            deliverer.engine,
+            deliverer.sessions,
+            &mut deliverer.output.turn,
+        );
         match (route.reach, &route.absent) {
             (Reach::All, _) => deliverer.finish_sweeps(topic, Selection::All),
             (Reach::Crowd(lists), None) => deliverer.finish_sweeps(topic, lists),
@@ -314,6 +321,7 @@ impl Routes {
         of_crowd: Selection,
         engine: &Engine,
         sessions: &mut Sessions,
+        turn: &mut TurnBudget,
     ) -> Arc<Route> {
         let route = self.cache.resolve(topic, |table, topic, lists| {
             let pending = &engine.pending.matching(topic)[..];
@@ -325,6 +333,9 @@ impl Routes {
                 size: Size::of(table, topic),
             };
             let (ordinary, shared) = FilterSet::of(table, topic);
+            turn.charge(
+                LOOKUP_COST + PACKET_COST * (ordinary.count() + shared.count() + pending.len()),
+            );
             // The filters of the table say nothing about pending subscriptions.
             let [ordinary_key, shared_key] =
                 [&ordinary, &shared].map(|set| set.key().filter(|_| pending.is_empty()));

@@ -5,7 +5,7 @@ use super::{
     select::Position,
     task::{Stop, Task},
 };
-use crate::{scheduler, shard::deliver::set_aside::Screened, streams::interests::Interest};
+use crate::{shard::deliver::set_aside::Screened, streams::interests::Interest};
 use raftmq_store::{Batch, ReadLimits, streams::StreamId};
 use std::{convert::Infallible, time::Duration};
 use tokio::time::Instant;
@@ -119,7 +119,7 @@ impl Task {
         if !has_sent_all {
             room.await;
         }
-        scheduler::yield_now().await;
+        self.next_turn().await;
         Ok(())
     }
 }

@@ -8,7 +8,6 @@ use super::{
     select::Position,
     task::{POLL, Stop, Task},
 };
-use crate::scheduler;
 use raftmq_mqtt::budget::Part;
 use raftmq_net::connect_request::STREAM_BRIDGE_PREFIX;
 use raftmq_store::{
@@ -141,7 +140,7 @@ impl Task {
         drop(batch);
         feed.room = room.filter(|_| !feed.sequences.is_empty());
         match is_whole || at.next > from {
-            true => scheduler::yield_now().await,
+            true => self.next_turn().await,
             // The access rules deny the stream.
             false => tokio::time::sleep(POLL).await,
         }

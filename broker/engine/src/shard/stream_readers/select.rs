@@ -4,6 +4,7 @@ use super::{Feeder, state::Skipping, task::Task};
 use crate::{
     shard::{
         deliver::{Deliverer, set_aside::Screened},
+        output::turn_budget::PACKET_COST,
         report::denials::Denied,
     },
     stored::log_damaged,
@@ -119,6 +120,10 @@ impl Feeder<'_> {
         });
         for stored in batch.entries.iter().take_while(|it| it.sequence < end) {
             at.next = stored.sequence + 1;
+            deliverer
+                .output
+                .turn
+                .charge(PACKET_COST + stored.frame.len());
             let Ok((message, _)) = frames.parse(&stored.frame).inspect_err(log_damaged) else {
                 continue;
             };

@@ -205,6 +205,11 @@ impl Task {
         connection.ok_or(Stop::Gone)?;
         work(&mut shard.feeder()).ok_or(Stop::Gone)
     }
+
+    /// Lets the other tasks run. Readers share the budget of a turn, however many they are.
+    pub fn next_turn(&self) -> impl Future<Output = ()> + use<> {
+        self.shard.lock().output.turn.next_turn()
+    }
 }
 
 impl Feeder<'_> {

@@ -19,4 +19,5 @@ mod streams;
 mod subscriptions;
 mod three_shards;
 mod time;
+mod turn_budget;
 mod visits;
