@@ -12,6 +12,7 @@ use crate::{
     publication::{Publication, Stored, StoredMeter},
     session::{Delivery, Wire},
     topic_alias::{ALIAS_BYTES_MAX, OutboundAliases},
+    user_properties::with_fewer_additions,
 };
 use std::sync::Arc;
 
@@ -119,6 +120,23 @@ impl<'p, 's> Fanout<'p, 's> {
     pub fn fits(&self, wire: &Wire<'_>, delivery: Delivery<'_>) -> bool {
         wire.max_packet_size >= crate::codec::PACKET_SIZE_MAX
             || self.packet(delivery).encoded_len(wire.version) <= wire.max_packet_size as usize
+    }
+
+    /// For a message that does not [fit](Fanout::fits): calls `retry` with a copy that has fewer of the properties that
+    /// the broker has added. `None`: it has none.
+    #[cold]
+    #[inline(never)]
+    pub(crate) fn trimmed<T>(&mut self, retry: impl FnOnce(&mut Fanout<'_, '_>) -> T) -> Option<T> {
+        let properties = with_fewer_additions(self.publication.properties)?;
+        let publication = Publication {
+            properties: &properties,
+            ..self.publication
+        };
+        // The copy may overwrite the templates.
+        self.encoded = 0;
+        let mut trimmed = Fanout::new(publication, self.now_ms, self.scratch);
+        trimmed.keeps_sent_copies = self.keeps_sent_copies;
+        Some(retry(&mut trimmed))
     }
 
     /// Appends the PUBLISH, which [`Fanout::fits`], and returns where it begins. `packet_id` is 0

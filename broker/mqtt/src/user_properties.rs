@@ -1,6 +1,9 @@
 //! Adds and removes the user properties that the broker vouches for, in the encoded properties of a message.
 
-use crate::stream_filter::write_rfc3339;
+use crate::{
+    questionable::is_questionable,
+    stream_filter::{GAP_PROPERTY, SEQUENCE_PROPERTY, TIME_PROPERTY, write_rfc3339},
+};
 
 const PAYLOAD_FORMAT: u8 = 0x01;
 const USER_PROPERTY: u8 = 0x26;
@@ -25,7 +28,7 @@ pub struct Provenance<'a> {
 
 impl Provenance<'_> {
     /// The encoded `properties`, followed by these facts. All three names are removed first, also the name of an
-    /// unknown fact, so that no publisher can forge one.
+    /// unknown fact, so that no publisher can forge one. A fact on which a subscriber may close its connection is left out.
     pub fn added_to(self, properties: &[u8]) -> Vec<u8> {
         let names = [CLIENT_ID_PROPERTY, USER_NAME_PROPERTY, ARRIVAL_PROPERTY];
         // The usual identifiers need no second allocation.
@@ -38,12 +41,27 @@ impl Provenance<'_> {
         });
         let values = [self.client_id, self.user_name, time.as_deref()];
         for (name, value) in names.into_iter().zip(values) {
-            if let Some(value) = value {
+            if let Some(value) = value.filter(|value| !is_questionable(value)) {
                 append_pair(&mut out, name, value.as_bytes());
             }
         }
         out
     }
+}
+
+/// The encoded `properties` without those of [`Provenance`]. If there are none, without those of a stream, which a
+/// reader needs more. `None`: the broker has added nothing.
+pub fn with_fewer_additions(properties: &[u8]) -> Option<Vec<u8>> {
+    let mut fewer = Provenance::default().added_to(properties);
+    if fewer.len() == properties.len() {
+        fewer.clear();
+        append_without(
+            &mut fewer,
+            properties,
+            [SEQUENCE_PROPERTY, TIME_PROPERTY, GAP_PROPERTY],
+        );
+    }
+    (fewer.len() < properties.len()).then_some(fewer)
 }
 
 /// Appends the encoded `properties` of a message, except the user properties with these names.

@@ -4,6 +4,7 @@ use super::{
     Wire,
     outbound::{Delivery, DropReason, Pumped},
     pending_delivery::{InflightState, Waiting},
+    trimmed::append_trimmed,
 };
 use crate::{
     codec::{QoS, ReasonCode},
@@ -110,10 +111,12 @@ pub(super) fn write_borrowed(
         return Err(DropReason::Expired);
     }
     let mut message = Fanout::new(publication, now_ms, scratch);
-    if !message.fits(wire, delivery) {
-        return Err(DropReason::TooLarge);
-    }
-    let at = message.append_to(wire, delivery, packet_id);
+    let at = match message.fits(wire, delivery) {
+        true => message.append_to(wire, delivery, packet_id),
+        false => {
+            append_trimmed(&mut message, wire, delivery, packet_id).ok_or(DropReason::TooLarge)?
+        }
+    };
     if repeat == Repeat::Again {
         wire.out[at] |= DUP;
     }

@@ -15,6 +15,7 @@ mod outbound;
 mod pending_delivery;
 mod queue;
 mod replicated;
+mod trimmed;
 mod window;
 mod wire;
 

@@ -130,7 +130,7 @@ impl Outbound {
             };
         };
         if !message.fits(wire, delivery) {
-            return Offer::Dropped(DropReason::TooLarge);
+            return self.offer_trimmed(wire, message, delivery);
         }
         if delivery.qos == QoS::AtMostOnce {
             if wire.is_congested() {

@@ -1,6 +1,6 @@
 //! `mqtt.add_publisher_properties`: subscribers learn who has published a message, and when.
 
-use raftmq_cluster_tests::{Client, Cluster, RawClient, SOON, Setup, Will, packet};
+use raftmq_cluster_tests::{Client, Cluster, RawClient, SOON, Setup, Will, kind, packet};
 use serde_json::json;
 
 const FORGED: [(&str, &str); 4] = [
@@ -74,6 +74,80 @@ async fn every_way_into_the_broker_names_its_publisher_and_removes_forged_names(
         .await;
     assert_eq!(answer.status, 200, "{answer:?}");
     assert_eq!(properties(&mut reader).await, ["raftmq-arrival=TIME"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_additions_make_no_message_undeliverable() {
+    let cluster = Setup::nodes(1)
+        .set("RAFTMQ_MQTT_ADD_PUBLISHER_PROPERTIES", "true")
+        .start()
+        .await;
+    crate::streams::add_stream(&cluster, "commands", "cmd/valve").await;
+    let publisher = cluster.connect(1, &"p".repeat(23)).open().await;
+    let command = [b'c'; 100];
+    assert!(
+        publisher
+            .publish_retained("cmd/valve", 1, command.to_vec())
+            .await
+            .is_ok()
+    );
+    let mut devices = Vec::new();
+    for (id, expiry_seconds, filter) in [
+        ("ordinary", 0, "cmd/valve"),
+        ("persistent", 60, "cmd/valve"),
+        ("reader", 0, "$stream/commands@1"),
+    ] {
+        // A Maximum Packet Size of 128.
+        let header = vec![
+            5,
+            2,
+            0,
+            0,
+            10,
+            0x27,
+            0,
+            0,
+            0,
+            128,
+            0x11,
+            0,
+            0,
+            0,
+            expiry_seconds,
+        ];
+        let connect = [packet::string("MQTT"), header, packet::string(id)].concat();
+        let mut device = RawClient::open(cluster.node(1).mqtt()).await;
+        device
+            .send(
+                &[
+                    packet::framed(0x10, &connect),
+                    packet::subscribe(5, 1, filter, 1),
+                ]
+                .concat(),
+            )
+            .await;
+        for expected in [kind::CONNACK, kind::SUBACK, kind::PUBLISH] {
+            assert_eq!(device.next_frame(SOON).await.expect(id).kind(), expected);
+        }
+        devices.push(device);
+    }
+    let mut roomy = cluster.connect(1, "roomy").open().await;
+    roomy.subscribed("cmd/#", 1).await;
+    assert_eq!(properties(&mut roomy).await.len(), 2);
+    assert_eq!(
+        publisher.publish("cmd/valve", 1, command.to_vec()).await,
+        Ok(0)
+    );
+    for device in &mut devices {
+        let message = device.next_frame(SOON).await.expect("the live message");
+        assert!(message.body.ends_with(&command) && message.body.len() <= 126);
+    }
+    assert_eq!(properties(&mut roomy).await.len(), 2);
+
+    // libmosquitto closes its connection on a control character.
+    let odd = cluster.connect(1, "a\tb").open().await;
+    assert_eq!(odd.publish("cmd/lamp", 1, "on").await, Ok(0));
+    assert_eq!(properties(&mut roomy).await, ["raftmq-arrival=TIME"]);
 }
 
 /// [MQTT-3.3.2-17]

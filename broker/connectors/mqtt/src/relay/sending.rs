@@ -322,10 +322,18 @@ impl Relay {
         packet.message_expiry_interval = expiry_seconds;
         let mut encoded =
             packet.encode(target.version, target.packet_bytes_max, &mut self.to_target);
+        // The properties that name the publisher give way before the id, which stays at the end.
+        let trimmed = encoded.is_err().then(|| {
+            raftmq_mqtt::user_properties::Provenance::default().added_to(&message.properties)
+        });
+        if let Some(trimmed) = &trimmed {
+            packet.forwardable = trimmed;
+            encoded = packet.encode(target.version, target.packet_bytes_max, &mut self.to_target);
+        }
         // A message without its id is better than none.
         if encoded.is_err() && message.identity_bytes > 0 {
             packet.forwardable =
-                &message.properties[..message.properties.len() - message.identity_bytes];
+                &packet.forwardable[..packet.forwardable.len() - message.identity_bytes];
             encoded = packet.encode(target.version, target.packet_bytes_max, &mut self.to_target);
         }
         encoded?;

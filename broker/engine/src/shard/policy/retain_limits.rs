@@ -68,7 +68,7 @@ fn table_bytes(publication: &Publication<'_>) -> usize {
 }
 
 /// The table's limit for the total size of a message's topic, payload, properties and publisher.
-fn table_bytes_max(engine: &Engine) -> usize {
+pub(in crate::shard) fn table_bytes_max(engine: &Engine) -> usize {
     engine.store.op_bytes_max().saturating_sub(COMMAND_BYTES)
 }
 

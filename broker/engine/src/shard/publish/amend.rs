@@ -2,11 +2,11 @@
 
 use super::{Publishing, pending_acks::ReplyTo};
 use crate::shard::{
-    policy::retain_limits::{Candidate, may_retain},
+    policy::retain_limits::{Candidate, may_retain, table_bytes_max},
     sessions::SessionKey,
 };
 use raftmq_mqtt::{
-    codec::{Publish, QoS},
+    codec::{PACKET_SIZE_MAX, Publish, QoS},
     publication::{Origin, Publication},
     topic::{self, sparkplug},
     user_properties::Provenance,
@@ -14,19 +14,25 @@ use raftmq_mqtt::{
 use raftmq_telemetry::counters::LossReason;
 use tokio::sync::oneshot;
 
+/// The bytes of a PUBLISH besides its topic, payload and forwarded properties, with a few subscription identifiers.
+const HEADER_BYTES_MAX: usize = 64;
+
 impl Publishing<'_> {
     /// The encoded properties that travel with a client's message.
     #[inline(never)]
     pub(super) fn properties_of(&self, key: SessionKey, publish: &Publish<'_>) -> Vec<u8> {
         let mut own = Vec::new();
         publish.properties.append_forwardable(&mut own);
-        self.with_provenance(&own, Some(key)).unwrap_or(own)
+        self.with_provenance(&own, publish.topic.len() + publish.payload.len(), Some(key))
+            .unwrap_or(own)
     }
 
-    /// The properties of a message with those of `mqtt.add_publisher_properties`, if that is on.
+    /// The properties of a message with those of `mqtt.add_publisher_properties`, if that is on. `other_bytes` is the
+    /// size of its topic and payload.
     pub(super) fn with_provenance(
         &self,
         properties: &[u8],
+        other_bytes: usize,
         client: Option<SessionKey>,
     ) -> Option<Vec<u8>> {
         if !self.engine.settings.adds_publisher_properties {
@@ -39,7 +45,16 @@ impl Publishing<'_> {
             user_name: connection.and_then(|it| it.identity.user_name.as_deref()),
             arrived_at_ms: Some(self.clock.calendar_ms()),
         };
-        Some(provenance.added_to(properties))
+        let added = provenance.added_to(properties);
+        // The additions must not take a message beyond the largest retained message, or the largest packet.
+        let other_bytes = other_bytes + provenance.client_id.map_or(0, str::len);
+        let growth = other_bytes + properties.len()..other_bytes + added.len();
+        let is_too_large = growth.contains(&table_bytes_max(self.engine))
+            || growth.end + HEADER_BYTES_MAX > PACKET_SIZE_MAX as usize;
+        Some(match is_too_large {
+            true => Provenance::default().added_to(properties),
+            false => added,
+        })
     }
 
     /// Whether the PUBLISH gets a certificate, which needs a command for the table.

@@ -192,7 +192,11 @@ impl Publishing<'_> {
         let Ok((mut publication, _)) = Publication::parse(frame) else {
             return;
         };
-        let properties = self.with_provenance(publication.properties, None);
+        let properties = self.with_provenance(
+            publication.properties,
+            publication.topic.len() + publication.payload.len(),
+            None,
+        );
         publication.properties = properties.as_deref().unwrap_or(publication.properties);
         // The guard of `raftmq-sparkplug` sees only clients. An operator may delete a certificate.
         if self.extensions.keeps_births
