@@ -185,6 +185,7 @@ mod rewrite;
 mod rmqtt_reasons;
 pub mod secret;
 mod test_host;
+pub mod token_name;
 mod topic_guard;
 
 pub use access::{

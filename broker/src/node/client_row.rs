@@ -8,7 +8,7 @@
 
 use raftmq_api::node::{ClientRow, WillRow};
 use raftmq_engine::{Engine, LiveSession};
-use raftmq_plugin_api::worded;
+use raftmq_plugin_api::{token_name, worded};
 use raftmq_proto::v1;
 use raftmq_store::table::Session;
 use raftmq_telemetry::clock::on_calendar;
@@ -20,7 +20,8 @@ pub(super) fn from_table(session: &Session, engine: &Engine, now_ms: u64) -> Cli
     ClientRow {
         node_id: session.node.into(),
         client_id: session.client_id.to_string(),
-        username: attributes.username,
+        // A session of an earlier version can have a token as its user name.
+        username: token_name::stand_in(&attributes.username).unwrap_or(attributes.username),
         superuser: attributes.superuser,
         protocol_version: attributes.protocol_version,
         peer_address: attributes.peer_address,

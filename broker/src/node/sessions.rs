@@ -61,7 +61,11 @@ impl Sessions for TableSessions {
                 row
             };
             let queue = needs_queues.then(queue).flatten();
-            visitor(&mut facts(session, queue, offset_ms), &row);
+            // A search for parts of a name would reveal the token in a session of an earlier version.
+            let stand_in = raftmq_plugin_api::token_name::stand_in(session.user_name());
+            let mut facts = facts(session, queue, offset_ms);
+            facts.username = stand_in.as_deref().unwrap_or(facts.username);
+            visitor(&mut facts, &row);
         }
         next
     }

@@ -231,7 +231,10 @@ impl Ingress<'_> {
         let of_properties = self
             .reserve(decoded_bytes, &transport, &bytes, peer)
             .await?;
-        let request = certified(ConnectRequest::new(&connect), &named, self.listener);
+        let mut request = certified(ConnectRequest::new(&connect), &named, self.listener);
+        if let Ok(request) = &mut request {
+            request.hide_token(|name| self.engine.extensions.current().stand_in(name));
+        }
         match request.and_then(|request| identified(request, self.listener)) {
             Ok(request) => {
                 let rest = bytes[frame.total_len..].to_vec();
