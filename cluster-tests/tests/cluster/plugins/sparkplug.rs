@@ -152,3 +152,31 @@ async fn a_birth_that_cannot_be_retained_removes_the_outdated_certificate() {
     assert!(edge.publish(DEVICE_BIRTH, 1, "new").await.is_ok());
     gets(&mut late, DEVICE_BIRTH, "new").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stored_certificates_need_the_rights_to_their_births_also_without_the_plugin() {
+    let plugged = Plugged::start(1, STARTUPS, &[]).await;
+    let cluster = &plugged.cluster;
+    crate::streams::add_stream(cluster, "births", "$sparkplug/#").await;
+    let mut rules = allowing("spBv1.0/%u/#");
+    let reading = ["$sparkplug/#", "$stream/births/#"]
+        .map(|topic| json!({"action": "subscribe", "topic": topic}));
+    rules.as_array_mut().expect("a list").extend(reading);
+    create(cluster, "roles", json!({"name": "edge", "rules": rules})).await;
+    let edge = cluster.connect(1, "edge").open().await;
+    let own = "spBv1.0/west/NBIRTH/n";
+    for birth in ["spBv1.0/east/NBIRTH/n", own] {
+        assert!(edge.publish(birth, 1, "birth").await.is_ok());
+    }
+    crate::streams::wait_for_last(cluster, 1, "births", 2).await;
+    assert_eq!(
+        plugged.command(1, 1, "raftmq-sparkplug", "unload").await.0,
+        200
+    );
+    let west = add_user(cluster, "west", &["edge"]).await;
+    for filter in ["$sparkplug/#", "$stream/births@1/$sparkplug/#"] {
+        let mut reader = west.connect(cluster, 1, "west").open().await;
+        reader.subscribed(filter, 1).await;
+        gets(&mut reader, own, "birth").await;
+    }
+}

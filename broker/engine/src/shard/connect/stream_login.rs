@@ -159,12 +159,7 @@ impl StreamRights {
     /// The topic without the user's mount point; `None` if the user may not get its messages.
     pub fn visible<'t>(&self, topic: &'t str) -> Option<&'t str> {
         let shown = topic.strip_prefix(&self.mount_point)?;
-        let birth = self
-            .extensions
-            .keeps_births
-            .then(|| sparkplug::birth_of(topic));
-        if birth
-            .flatten()
+        if sparkplug::birth_of(topic)
             .is_some_and(|birth| !self.allows(&birth, TopicCheck::SubscribingAndReceiving))
         {
             return None;

@@ -174,7 +174,10 @@ impl Deliverer<'_> {
             else {
                 continue;
             };
-            if !entry.may_read(publication.topic) {
+            if !entry.may_read(publication.topic)
+                || (publication.origin == Origin::System
+                    && entry.is_denied_birth(self.engine, publication.topic))
+            {
                 let denied = Denied::of_subscriber(publication);
                 self.reports
                     .count_denied(entry, denied, self.counters, self.clock);
@@ -320,7 +323,9 @@ impl Deliverer<'_> {
         let Some(entry) = self.sessions.get(key) else {
             return;
         };
-        if !entry.may_read(publication.topic) {
+        if !entry.may_read(publication.topic)
+            || entry.is_denied_birth(self.engine, publication.topic)
+        {
             let denied = Denied::of_subscriber(publication);
             return self
                 .reports

@@ -20,16 +20,18 @@ use crate::strikes::{Strikes, Subscriber};
 use raftmq_mqtt::{
     codec::QoS,
     fanout::Scratch,
-    publication::{Publication, Stored},
+    publication::{Origin, Publication, Stored},
     session::{Delivery, DropReason, InflightState, Pumped, Session, Waiting},
 };
 use raftmq_plugin_api::{Extensions, NoticeKind};
 use raftmq_store::Urgency;
 use raftmq_store::queues::{self, Queue, Queues, Record, Stage, Withheld};
+use std::sync::Arc;
 
 /// The parts of the shard that one connection needs while it reads its queue.
 struct Reading<'s> {
     key: SessionKey,
+    client_id: &'s Arc<str>,
     cursor: &'s mut Cursor,
     session: &'s mut Session,
     connection: &'s mut Connection,
@@ -113,6 +115,7 @@ impl Deliverer<'_> {
         OutputHold::around(connection, self.records, |connection, records, hold| {
             read(&mut Reading {
                 key,
+                client_id: &entry.client_id,
                 cursor,
                 session: &mut entry.session,
                 connection,
@@ -322,7 +325,7 @@ impl Reading<'_> {
             retain: options.retain,
             subscription_ids: &unpacked(options.packed_ids),
         };
-        let is_sent = self.allows(|| publication)
+        let is_sent = self.allows(publication.origin, || publication)
             && !self.is_set_aside(|| publication)
             && (self.session.outbound)
                 .send_borrowed(
@@ -359,7 +362,9 @@ impl Reading<'_> {
 
     /// Counts a message that the client may not read.
     fn may_read(&mut self, waiting: &Waiting) -> bool {
-        let is_allowed = self.allows(|| waiting.message().publication());
+        let is_allowed = self.allows(waiting.message().origin(), || {
+            waiting.message().publication()
+        });
         if !is_allowed {
             self.dequeued.withhold(waiting.message());
         }
@@ -376,11 +381,18 @@ impl Reading<'_> {
 
     /// Parses the message only if a rule needs it.
     #[inline(always)]
-    fn allows<'p>(&self, publication: impl Fn() -> Publication<'p>) -> bool {
+    fn allows<'p>(&self, origin: Origin, publication: impl Fn() -> Publication<'p>) -> bool {
         let (identity, extensions) = (&self.connection.identity, self.extensions);
         self.read_filter
             .is_none_or(|filter| filter.allows(publication().topic))
             && !(extensions.p2p.is_some() && identity.is_denied_p2p(extensions, &publication()))
+            && (origin == Origin::Client
+                || !identity.is_denied_birth(
+                    self.client_id,
+                    self.read_filter,
+                    self.engine,
+                    publication().topic,
+                ))
     }
 
     /// A copy of the message that the session can keep. Skips a damaged one.

@@ -3,6 +3,7 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `access` | access rules and topic rewriting of the plugins |
+//! | `births` | stored certificates of Sparkplug, which outlive their plugin |
 //! | `disk_full` | refusals while the disk is nearly full |
 //! | `login` | the client's login and roles from the table's accounts |
 //! | `p2p` | the messages that address one client |
@@ -12,6 +13,7 @@
 //! | `streams` | the rules for reading a stream |
 
 pub(super) mod access;
+mod births;
 pub(super) mod disk_full;
 pub(super) mod login;
 mod p2p;

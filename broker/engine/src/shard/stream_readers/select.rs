@@ -133,7 +133,9 @@ impl Feeder<'_> {
                     source.topics.is_empty() || topic::matches(&source.topics, message.topic);
                 let kind = match is_wanted {
                     false => Topic::Other,
-                    true if access.allows(check, entry, deliverer.extensions, message.topic) => {
+                    true if access.allows(check, entry, deliverer.extensions, message.topic)
+                        && !entry.is_denied_birth(deliverer.engine, message.topic) =>
+                    {
                         Topic::Allowed
                     }
                     true => Topic::Denied,
