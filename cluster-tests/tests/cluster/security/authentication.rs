@@ -322,3 +322,34 @@ async fn an_http_server_authenticates_and_authorizes_a_client() {
     assert_eq!(troubles().await, Vec::<Value>::new());
     server.abort();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_log_names_an_ignored_is_superuser() {
+    let server = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = server.local_addr().expect("an address");
+    let folder = plugins_folder(HTTP, &format!("http_auth_req.url = 'http://{address}/'"));
+    let cluster = setup(1, folder.path(), &startups(HTTP)).start().await;
+    let answer = async {
+        let (mut stream, _) = server.accept().await.expect("a connection");
+        stream.read_u8().await.expect("a request");
+        let body = r#"{"result":"allow","is_superuser":true}"#;
+        let answer = format!(
+            "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        stream.write_all(answer.as_bytes()).await.expect("sent");
+        stream
+    };
+    let _open = tokio::join!(answer, with_password(&cluster, 1, "c", "x").open());
+    assert_eq!(
+        cluster.node(1).http().json("/api/v1/clients/c").await["superuser"],
+        false
+    );
+    eventually("the warning", SOON, async || {
+        let log = cluster.node(1).log_text();
+        log.contains("is_superuser is ignored")
+            .then_some(())
+            .ok_or(log)
+    })
+    .await;
+}

@@ -14,16 +14,20 @@
 //!
 //! After an error, `deny_if_error` decides whether the client is refused.
 
+use super::{Dialect, emqx};
 use crate::authentication::granted_rules;
 use raftmq_config::Compatibility;
 use raftmq_plugin_api::{Denial, Rule};
+use raftmq_telemetry::log_limit::LogLimit;
 use reqwest::{
     StatusCode,
     header::{HeaderMap, HeaderValue},
 };
 use serde::Deserialize;
 use serde_json::Value;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
+
+static IGNORED_SUPERUSERS: LogLimit = LogLimit::new(1);
 
 /// The server's decision on a client.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,21 +48,25 @@ pub(super) struct Allowed {
 }
 
 #[derive(Deserialize)]
-struct ParsedAnswer {
-    result: String,
+pub(super) struct ParsedAnswer {
+    pub result: String,
     /// `None`: the `X-Superuser` header decides.
     #[serde(default)]
-    superuser: Option<bool>,
+    pub superuser: Option<bool>,
+    /// EMQX's field, which is read only to name it in the log.
+    #[serde(default)]
+    pub is_superuser: Value,
     /// Seconds since 1970.
     #[serde(default)]
-    expire_at: Option<f64>,
+    pub expire_at: Option<f64>,
     #[serde(default)]
-    acl: Option<Value>,
+    pub acl: Option<Value>,
 }
 
 /// Parses responses.
 pub(super) struct AnswerParser {
     pub compatibility: Compatibility,
+    pub dialect: Dialect,
 }
 
 impl AnswerParser {
@@ -73,6 +81,9 @@ impl AnswerParser {
         body: &[u8],
         client_id: &str,
     ) -> Result<Answer, String> {
+        if self.dialect == Dialect::Emqx5 {
+            return self.meant(emqx::translated(status, body)?, client_id);
+        }
         let as_in_rmqtt = self.compatibility == Compatibility::Rmqtt;
         match status {
             _ if status.is_success() => self.meant(spoken(headers, body)?, client_id),
@@ -106,6 +117,15 @@ impl AnswerParser {
             }
             _ => return Err("it says neither allow nor deny nor ignore".into()),
         }
+        if emqx::is_true(&spoken.is_superuser)
+            && spoken.superuser != Some(true)
+            && IGNORED_SUPERUSERS.admit(Instant::now()).is_some()
+        {
+            tracing::warn!(
+                client_id,
+                "the login server's is_superuser is ignored. If the server was written for EMQX 5, set dialect = 'emqx5' in rmqtt-auth-http.toml"
+            );
+        }
         let acl = spoken.acl.filter(|acl| !acl.is_null());
         let rules = acl.map(|acl| granted_rules::read(&acl, self.compatibility, client_id));
         Ok(Answer::Allow(Allowed {
@@ -133,6 +153,7 @@ fn spoken(headers: &HeaderMap, body: &[u8]) -> Result<ParsedAnswer, String> {
                 _ => String::from_utf8_lossy(body).into_owned(),
             },
             superuser: None,
+            is_superuser: Value::Null,
             expire_at: None,
             acl: None,
         },
@@ -155,9 +176,11 @@ mod tests {
 
     const OWN: AnswerParser = AnswerParser {
         compatibility: Compatibility::Off,
+        dialect: Dialect::Rmqtt,
     };
     const RMQTT: AnswerParser = AnswerParser {
         compatibility: Compatibility::Rmqtt,
+        dialect: Dialect::Rmqtt,
     };
 
     fn read(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Result<Answer, String> {

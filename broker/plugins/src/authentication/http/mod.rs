@@ -10,6 +10,7 @@
 //! describes the responses.
 
 mod answer;
+mod emqx;
 mod health;
 mod request;
 #[cfg(test)]
@@ -25,7 +26,7 @@ use raftmq_plugin_api::{
     Denial, Extensions, Grant, IgnoredSettings, Mistake, Plugin, Prepared, file,
 };
 use request::{Asker, RequestSettings};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
@@ -60,13 +61,22 @@ const IGNORED: [IgnoredSettings; 3] = [
     },
 ];
 
+/// The broker for which the server was written.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Dialect {
+    Rmqtt,
+    Emqx5,
+}
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct File {
+    dialect: Dialect,
     http_timeout: String,
     http_headers: BTreeMap<String, String>,
     disconnect_if_pub_rejected: bool,
-    disconnect_if_expiry: bool,
+    disconnect_if_expiry: Option<bool>,
     deny_if_error: bool,
     tls_ca: Option<PathBuf>,
     http_auth_req: Option<RequestSettings>,
@@ -76,10 +86,11 @@ struct File {
 impl Default for File {
     fn default() -> Self {
         Self {
+            dialect: Dialect::Rmqtt,
             http_timeout: "5s".into(),
             http_headers: BTreeMap::new(),
             disconnect_if_pub_rejected: true,
-            disconnect_if_expiry: false,
+            disconnect_if_expiry: None,
             deny_if_error: true,
             tls_ca: None,
             http_auth_req: None,
@@ -100,6 +111,12 @@ impl File {
         Ok(())
     }
 
+    /// A server for EMQX relies on its `expire_at`.
+    fn disconnects_expired(&self) -> bool {
+        self.disconnect_if_expiry
+            .unwrap_or(self.dialect == Dialect::Emqx5)
+    }
+
     fn timeout(&self) -> Result<Duration, Mistake> {
         let wrong = |problem: String| Mistake::new("http_timeout", problem);
         let timeout = file::duration(&self.http_timeout).map_err(wrong)?;
@@ -116,7 +133,13 @@ impl File {
         let missing = || Mistake::new("url", "it is missing").within("http_auth_req");
         let request = request.ok_or_else(missing)?;
         Ok(Inquiry {
-            asker: Asker::new(request, &self.http_headers, self.tls_ca.as_deref(), timeout)?,
+            asker: Asker::new(
+                request,
+                &self.http_headers,
+                self.tls_ca.as_deref(),
+                timeout,
+                self.dialect,
+            )?,
             turns: Semaphore::new(REQUESTS_MAX),
             timeout,
             without_answer: if self.deny_if_error {
@@ -124,19 +147,23 @@ impl File {
             } else {
                 WithoutAnswer::Pass
             },
-            disconnects_expired: self.disconnect_if_expiry,
+            disconnects_expired: self.disconnects_expired(),
             disconnects_publishers: self.disconnect_if_pub_rejected,
-            reader: AnswerParser { compatibility },
+            reader: AnswerParser {
+                compatibility,
+                dialect: self.dialect,
+            },
             health: Health::new(request.server_name()),
         })
     }
 
     fn shown(&self) -> Value {
         json!({
+            "dialect": self.dialect,
             "http_timeout": self.http_timeout,
             "http_headers": without_values(&self.http_headers),
             "disconnect_if_pub_rejected": self.disconnect_if_pub_rejected,
-            "disconnect_if_expiry": self.disconnect_if_expiry,
+            "disconnect_if_expiry": self.disconnects_expired(),
             "deny_if_error": self.deny_if_error,
             "tls_ca": self.tls_ca,
             "http_auth_req": self.http_auth_req.as_ref().map(RequestSettings::shown),
@@ -152,8 +179,8 @@ struct PreparedHttp {
 
 impl AuthHttp {
     /// Lists the ways in which RMQTT treats the configured server differently.
-    fn differences(&self, text: &str) -> Vec<String> {
-        if self.compatibility == Compatibility::Rmqtt {
+    fn differences(&self, text: &str, dialect: Dialect) -> Vec<String> {
+        if self.compatibility == Compatibility::Rmqtt || dialect == Dialect::Emqx5 {
             return Vec::new();
         }
         let render = |what: &str| Mistake::new("http_auth_req", what).render(text);
@@ -197,7 +224,7 @@ impl Plugin for AuthHttp {
         Ok(Box::new(PreparedHttp {
             verifier: Arc::new(verifier),
             config: settings.shown(),
-            differences: self.differences(text),
+            differences: self.differences(text, settings.dialect),
         }))
     }
 }

@@ -1,5 +1,6 @@
 //! Builds the HTTP request that authenticates a client.
 
+use super::Dialect;
 use crate::loader::http_client::{
     self, Connections, Trust, read_headers, shown_url, without_values,
 };
@@ -12,6 +13,14 @@ use std::{collections::BTreeMap, path::Path, time::Duration};
 const IDLE_CONNECTIONS_MAX: usize = 16;
 /// How long an idle connection stays open.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
+
+const EMQX_PLACEHOLDERS: [(&str, Option<&str>); 5] = [
+    ("${clientid}", Some("%c")),
+    ("${username}", Some("%u")),
+    ("${password}", Some("%P")),
+    ("${peerhost}", Some("%a")),
+    ("${peerport}", Some("%p")),
+];
 
 /// `http_auth_req`.
 #[derive(Deserialize)]
@@ -68,13 +77,38 @@ impl RequestSettings {
         })
     }
 
-    fn parameters(&self) -> Result<Parameters, Mistake> {
+    /// The parameters with the plugin's own placeholders.
+    fn values(&self, dialect: Dialect) -> Result<BTreeMap<String, String>, Mistake> {
+        let mut values = self.params.clone();
+        if dialect == Dialect::Rmqtt {
+            return Ok(values);
+        }
+        for value in values.values_mut() {
+            *value = placeholder::filled(value, &EMQX_PLACEHOLDERS).unwrap_or_default();
+        }
+        if values
+            .values()
+            .chain(self.headers.values())
+            .chain([&self.url])
+            .any(|text| text.contains("${"))
+        {
+            let known = EMQX_PLACEHOLDERS.map(|(name, _)| name).join(", ");
+            return Err(Mistake::new(
+                "params",
+                format!("only params can have placeholders, and only {known}"),
+            ));
+        }
+        Ok(values)
+    }
+
+    fn parameters(&self, dialect: Dialect) -> Result<Parameters, Mistake> {
         let is_content_type =
             |(name, _): &(&String, &String)| name.eq_ignore_ascii_case("content-type");
         let content_type = self.headers.iter().find(is_content_type);
         let essence = content_type.and_then(|(_, value)| value.split(';').next());
         match (self.method, essence.map(str::trim)) {
             (Method::Get, _) => Ok(Parameters::Query),
+            (_, None) if dialect == Dialect::Emqx5 => Ok(Parameters::Json),
             (_, None | Some("application/x-www-form-urlencoded")) => Ok(Parameters::Form),
             (_, Some("application/json")) => Ok(Parameters::Json),
             _ => Err(Mistake::new(
@@ -95,6 +129,7 @@ impl Asker {
         more: &BTreeMap<String, String>,
         authorities: Option<&Path>,
         timeout: Duration,
+        dialect: Dialect,
     ) -> Result<Asker, Mistake> {
         let within_request = |mistake: Mistake| mistake.within("http_auth_req");
         let mut headers = read_headers(more).map_err(|m| m.within("http_headers"))?;
@@ -120,8 +155,8 @@ impl Asker {
                 Method::Put => reqwest::Method::PUT,
             },
             url,
-            parameters: settings.parameters().map_err(within_request)?,
-            values: settings.params.clone(),
+            parameters: settings.parameters(dialect).map_err(within_request)?,
+            values: settings.values(dialect).map_err(within_request)?,
         })
     }
 

@@ -338,3 +338,62 @@ async fn no_secret_is_shown() {
     );
     assert!(shown.contains("http://127.0.0.1/auth"), "{shown}");
 }
+
+#[tokio::test]
+async fn a_server_for_emqx_5_works_only_by_the_setting() {
+    const EMQX: &str = "dialect = 'emqx5'\nhttp_auth_req.params = { username = '${username}' }";
+    let outcome = |decision| match decision {
+        Decision::Admit(grant) if grant.superuser => "superuser",
+        Decision::Admit(_) => "user",
+        Decision::Pass | Decision::Unanswered => "pass",
+        Decision::Deny(_) => "refused",
+    };
+    for (status, body, expected) in [
+        (
+            200,
+            r#"{"result":"allow","is_superuser":true}"#,
+            ["superuser", "user"],
+        ),
+        (
+            200,
+            r#"{"result":"allow","is_superuser":"false"}"#,
+            ["user", "user"],
+        ),
+        (
+            200,
+            r#"{"result":"allow","superuser":true}"#,
+            ["user", "superuser"],
+        ),
+        (
+            200,
+            r#"{"result":"allow","expire_at":5}"#,
+            ["refused", "user"],
+        ),
+        (
+            200,
+            r#"{"result":"allow","acl":{"pub":["a"]}}"#,
+            ["user", "refused"],
+        ),
+        (
+            200,
+            r#"{"result":"deny","is_superuser":true}"#,
+            ["refused", "refused"],
+        ),
+        (
+            200,
+            "result=allow&is_superuser=true",
+            ["superuser", "refused"],
+        ),
+        (200, "", ["refused", "refused"]),
+        (204, "", ["user", "refused"]),
+        (404, r#"{"result":"allow"}"#, ["pass", "refused"]),
+        (500, r#"{"result":"allow"}"#, ["refused", "refused"]),
+    ] {
+        let answer = format!("{status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        let mut server = Server::start(Some(&answer)).await;
+        let decisions = [server.decide(EMQX).await, server.decide("").await];
+        assert_eq!(decisions.map(outcome), expected, "{status} {body}");
+        let request = server.requests.recv().await.expect("a request");
+        assert!(request.ends_with(r#"{"username":"a user"}"#), "{request}");
+    }
+}
