@@ -128,6 +128,8 @@ pub fn refusal(error: &str) -> String {
 /// Returns the commands, and the room that their responses leave for data. So a command never runs without room for
 /// its response.
 fn parse(request: &[u8], answer_bytes_max: usize) -> Result<(Vec<Box<RawValue>>, Room), Failure> {
+    // Programs in C often send the end of their string along, and mosquitto reads only up to it.
+    let request = request.split(|byte| *byte == 0).next().unwrap_or(request);
     let request: &RawValue =
         serde_json::from_slice(request).map_err(|_| "Payload not valid JSON")?;
     let commands: Vec<Box<RawValue>> = Fields::of(request)

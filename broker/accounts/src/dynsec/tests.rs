@@ -294,3 +294,18 @@ async fn the_additions_of_newer_versions_work() {
     let details = json!({"clientCount": 1, "groupCount": 1, "roleCount": 2, "changeIndex": 5});
     assert_eq!(responses[7]["data"], details);
 }
+
+#[tokio::test]
+async fn a_request_may_end_with_a_zero_byte() {
+    let local = Local::new();
+    let request = format!("{}\0", json!({"commands": [{"command": "listClients"}]}));
+    let answer = run(
+        &local,
+        &local.sender("admin"),
+        request.as_bytes(),
+        ANSWER_BYTES,
+    )
+    .await;
+    let answer: Value = serde_json::from_str(&answer.unwrap()).unwrap();
+    assert_eq!(errors(&answer["responses"]), [""]);
+}
