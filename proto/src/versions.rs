@@ -132,6 +132,7 @@ pub const VERSIONS: [Version; 16] = [
                   a withdrawn right suspends subscriptions and wills, and the queues withhold its messages; \
                   nodes report their share of memory, and how far the clocks were set back; \
                   the table notes each login with an old password, and a rotation can be rolled back; \
+                  the names of removed users can be forgotten; \
                   a node disconnects clients on request, and reports lost protections; \
                   streams have salts for the ids of their messages, and bridges have dead letters",
     },
@@ -143,6 +144,8 @@ pub const WITH_FINGERPRINTS: u32 = 16;
 pub const WITH_SUSPENSION: u32 = 16;
 /// The version from which the table notes each login during a rotation, and keeps the connections at its rollback.
 pub const WITH_LOGIN_NOTES: u32 = 16;
+/// The version from which an operator can free the names of removed users.
+pub const WITH_FORGETTING: u32 = 16;
 /// The version from which the table and the queues do large work in slices.
 pub const WITH_SLICES: u32 = 12;
 /// The version from which a worker reports the jobs that the stream has dropped before it could read them.
@@ -247,6 +250,7 @@ pub fn needed_for_accounts<'a>(changes: impl IntoIterator<Item = &'a v1::Account
             Some(Kind::PutRole(role)) if role.limits.as_ref().is_some_and(has_tenant_limits) => {
                 WITH_TENANT_LIMITS
             }
+            Some(Kind::ForgetRemoved(_)) => WITH_FORGETTING,
             Some(Kind::PutUser(v1::User {
                 old_password: Some(old),
                 ..

@@ -125,6 +125,18 @@ pub struct AccountCounts {
     pub groups: u64,
     pub roles: u64,
     pub tokens: u64,
+    /// Removed users whose names are kept, so that no client logs in with them unchecked.
+    #[serde(default)]
+    pub removed_names: u64,
+}
+
+/// The names of removed users that were forgotten, or would be in a dry run.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct ForgottenNames {
+    pub forgotten: u64,
+    /// Names that stay, because a certificate admitted their users.
+    pub kept: u64,
+    pub dry_run: bool,
 }
 
 /// The result if no rule of a role matches. With allow, the rules of rmqtt-acl still apply.

@@ -49,7 +49,7 @@ impl TableDirectory {
         if let Err(obstacle) = self.0.store.use_protocol(needed).await {
             self.serves()?;
             return Err(ChangeError::OlderMembers(format!(
-                "these limits, old passwords or so many changes need every node up and upgraded, but {obstacle}"
+                "these changes need every node up and upgraded, but {obstacle}"
             )));
         }
         let audit = change.audit.clone().unwrap_or_default();

@@ -13,6 +13,7 @@ mod import;
 mod object;
 mod old_password;
 mod policy;
+mod removed;
 mod roles;
 mod tokens;
 mod users;
@@ -52,7 +53,7 @@ pub fn check_account(kind: &str, body: &Value) -> Result<(), String> {
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let endpoints = audit::endpoints(forecast::endpoints(policy::endpoints(endpoints)));
     let endpoints = roles::endpoints(groups::endpoints(users::endpoints(endpoints)));
-    tokens::endpoints(import::endpoints(endpoints))
+    removed::endpoints(tokens::endpoints(import::endpoints(endpoints)))
 }
 
 /// The parts that the descriptions of these endpoints share.

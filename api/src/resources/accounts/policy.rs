@@ -122,6 +122,7 @@ pub(super) fn shown(accounts: &Accounts, api: &Api) -> Policy {
             groups: accounts.group_count() as u64,
             roles: accounts.role_count() as u64,
             tokens: accounts.tokens().count() as u64,
+            removed_names: accounts.removed_count() as u64,
         },
     }
 }

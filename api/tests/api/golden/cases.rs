@@ -279,6 +279,11 @@ pub const CASES: &[Case] = &[
         "PATCH /api/v1/accounts",
         r#"{"require_login": true, "defaults": {"receive": "deny"}}"#,
     ),
+    send(
+        "forget_removed_users",
+        "POST /api/v1/accounts/forget_removed",
+        r#"{"dry_run": true}"#,
+    ),
     ask("get_login_forecast", "GET /api/v1/accounts/forecast"),
     ask(
         "get_login_forecast.silent_node",

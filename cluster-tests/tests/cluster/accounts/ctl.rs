@@ -228,3 +228,33 @@ async fn users_groups_roles_and_tokens_are_changed_and_shown() {
     ctl.token = viewer;
     ctl.refusal("user list").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_names_of_removed_users_are_counted_and_can_be_freed() {
+    let cluster = Cluster::start(1).await;
+    let ctl = Ctl::of(&cluster).await;
+    for (name, by_certificate) in [("plain", false), ("certified", true)] {
+        super::create(
+            &cluster,
+            "users",
+            serde_json::json!({"name": name, "by_certificate": by_certificate}),
+        )
+        .await;
+        ctl.ok(&format!("user remove {name}")).await;
+    }
+    for (options, left) in [("--dry-run", 2), ("--yes", 1), ("--with-certificates", 0)] {
+        assert_eq!(
+            ctl.json(&format!("accounts forget-removed {options}"))
+                .await["forgotten"],
+            1
+        );
+        assert_eq!(
+            ctl.json("accounts status").await["counts"]["removed_names"],
+            left
+        );
+        assert_eq!(
+            is_admitted(login(&cluster, "certified", "x")).await,
+            left == 0
+        );
+    }
+}

@@ -7,11 +7,12 @@ use crate::ctl::{
     request::{Server, json, typed},
 };
 use clap::{Args, Subcommand};
-use raftmq_api_types::{AuditRow, Defaults, LoginForecast, Policy, Word};
+use raftmq_api_types::{AuditRow, Defaults, ForgottenNames, LoginForecast, Policy, Word};
 use serde_json::json as object;
 
 pub const POLICY: &str = "/accounts";
 const FORECAST: &str = "/accounts/forecast";
+const FORGET_REMOVED: &str = "/accounts/forget_removed";
 const PERMISSIONS: [&str; 2] = ["allow", "deny"];
 
 /// The commands for all accounts.
@@ -30,6 +31,8 @@ pub enum AccountsCommand {
     Unrequire,
     /// Change the defaults for requests that no rule matches, or the anonymous group
     Set(Set),
+    /// Free the names of removed users, which the cluster keeps to refuse them
+    ForgetRemoved(Forget),
     /// List who changed accounts and tokens, and when
     Audit(Listing),
     /// Import the users and rules of mosquitto or EMQX, or a CSV file of names
@@ -42,6 +45,19 @@ pub enum AccountsCommand {
         raftmq ctl accounts import emqx-users.csv --algorithm sha256 --salt-position suffix --role device"
     )]
     Import(import::Import),
+}
+
+/// The names to free.
+#[derive(Debug, PartialEq, Args)]
+pub struct Forget {
+    /// Also those of users with a certificate. A certificate that is still valid then logs in again
+    #[arg(long)]
+    with_certificates: bool,
+    /// Only count the names
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    consent: Yes,
 }
 
 /// Changes of the policy.
@@ -86,12 +102,35 @@ pub async fn perform(server: &Server, command: AccountsCommand) -> Result<(), Fa
             }))?;
             server.show_as(&json(&server.patch(POLICY, &body).await?)?, status)
         }
+        AccountsCommand::ForgetRemoved(forget) => forget_removed(server, &forget).await,
         AccountsCommand::Audit(listing) => server.show_rows(
             &listing.rows(server, "/accounts/audit", Vec::new()).await?,
             audit,
         ),
         AccountsCommand::Import(import) => import::run(server, &import).await,
     }
+}
+
+async fn forget_removed(server: &Server, forget: &Forget) -> Result<(), Failure> {
+    if !forget.dry_run && forget.consent.asks() {
+        terminal::confirm(
+            "Forget the names of removed users, and no longer refuse clients for them?",
+        )?;
+    }
+    let body = object!({"with_certificates": forget.with_certificates, "dry_run": forget.dry_run});
+    let answer = json(&server.post(FORGET_REMOVED, &body).await?)?;
+    server.show_as(&answer, |names: &ForgottenNames| {
+        let verb = if names.dry_run {
+            "Would forget"
+        } else {
+            "Forgot"
+        };
+        let text = format!("{verb} {}.\n", count(names.forgotten, "name", "names"));
+        match names.kept {
+            0 => text,
+            kept => format!("{text}--with-certificates frees {kept} more.\n"),
+        }
+    })
 }
 
 async fn require(server: &Server, consent: &Yes) -> Result<(), Failure> {
@@ -181,6 +220,7 @@ fn status(policy: &Policy) -> String {
         ("Groups", policy.counts.groups.to_string()),
         ("Roles", policy.counts.roles.to_string()),
         ("Tokens", policy.counts.tokens.to_string()),
+        ("Removed names", policy.counts.removed_names.to_string()),
         ("Defaults", defaults(&policy.defaults)),
         ("Anonymous group", or_empty(policy.anonymous_group.as_ref())),
     ]);

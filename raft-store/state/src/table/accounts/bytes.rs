@@ -91,7 +91,7 @@ impl State {
             Kind::PutToken(v1::ApiToken { name, .. }) | Kind::RemoveToken(name) => {
                 self.tokens.get(name).map(of_token)
             }
-            Kind::PutPolicy(_) => None,
+            Kind::PutPolicy(_) | Kind::ForgetRemoved(_) => None,
         };
         bytes.unwrap_or(0)
     }

@@ -179,6 +179,10 @@ impl State {
                 self.roles.remove(name);
                 effects.concerned = Concerned::Everybody;
             }
+            Kind::ForgetRemoved(forget) if forget.with_certificates => {
+                self.removed = Default::default()
+            }
+            Kind::ForgetRemoved(_) => self.removed.keep_only_certified(),
             Kind::RemoveToken(name) => {
                 Arc::make_mut(&mut self.tokens).remove(name);
             }
@@ -203,6 +207,7 @@ impl State {
                 self.tokens.get(name).map(|token| token.version)
             }
             Kind::PutPolicy(_) => Some(self.policy.version),
+            Kind::ForgetRemoved(_) => None,
         }
     }
 

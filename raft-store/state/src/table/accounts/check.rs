@@ -43,6 +43,7 @@ pub fn check(change: &v1::AccountChange) -> Checked {
         Some(Kind::RemoveGroup(name)) => check_name("the group name", name),
         Some(Kind::RemoveRole(name)) => check_name("the role name", name),
         Some(Kind::RemoveToken(name)) => check_name("the token name", name),
+        Some(Kind::ForgetRemoved(_)) => Ok(()),
         None => Err("the change is empty".to_owned()),
     }
 }

@@ -31,6 +31,18 @@ impl Names {
     }
 }
 
+impl super::Accounts {
+    /// The number of removed users whose names are kept.
+    pub fn removed_count(&self) -> usize {
+        self.0.removed.plain.tree.len() + self.removed_certified_count()
+    }
+
+    /// The number of those that a certificate admitted.
+    pub fn removed_certified_count(&self) -> usize {
+        self.0.removed.certified.tree.len()
+    }
+}
+
 impl Removed {
     pub fn contains(&self, name: &str) -> bool {
         let has = |names: &Names| names.tree.get(name.as_bytes()).is_some();

@@ -23,9 +23,11 @@ fn version_in(change: &v1::AccountChange) -> Option<u64> {
         Kind::PutRole(role) => Some(role.version),
         Kind::PutToken(token) => Some(token.version),
         Kind::PutPolicy(policy) => Some(policy.version),
-        Kind::RemoveUser(_) | Kind::RemoveGroup(_) | Kind::RemoveRole(_) | Kind::RemoveToken(_) => {
-            None
-        }
+        Kind::RemoveUser(_)
+        | Kind::RemoveGroup(_)
+        | Kind::RemoveRole(_)
+        | Kind::RemoveToken(_)
+        | Kind::ForgetRemoved(_) => None,
     }
 }
 

@@ -63,7 +63,9 @@ impl Model {
                     links.retain(|link| link.name != name);
                 }
             }
-            Change::PutToken(_) | Change::RemoveToken(_) => unreachable!(),
+            Change::PutToken(_) | Change::RemoveToken(_) | Change::ForgetRemoved(_) => {
+                unreachable!()
+            }
         }
         if self.requires_login {
             self.removed.clear();
