@@ -73,6 +73,14 @@ impl<'t> Place<'t> {
 /// Reports TOML syntax errors and still reads the rest, so that one mistyped quote does not hide other mistakes. Only
 /// the broken lines are skipped.
 fn read_text(place: &Place<'_>, layers: &mut Layers) {
+    if let Err(deep) = crate::check_nesting(place.text) {
+        let origin = Origin::File {
+            path: place.path.clone(),
+            line: deep.line,
+            column: 1,
+        };
+        return layers.problems.push(Problem::new(origin, deep.to_string()));
+    }
     let (document, errors) = DeTable::parse_recoverable(place.text);
     if let Some(message) = habits::foreign_file(place.text).filter(|_| !errors.is_empty()) {
         let problem = Problem::new(Origin::WholeFile(place.path.clone()), message.to_owned());

@@ -53,6 +53,7 @@ pub fn parse_without<T: DeserializeOwned>(
         let hint = hint_about(&message, ignored);
         format!("line {}: {message}{hint}", line_of(text, at))
     };
+    raftmq_config::check_nesting(text).map_err(|deep| format!("line {}: {deep}", deep.line))?;
     let mut root = DeTable::parse(text).map_err(|error| {
         let line = line_of(text, error.span().map_or(0, |span| span.start));
         let cause = text.lines().nth(line - 1).and_then(pasting_mistake);

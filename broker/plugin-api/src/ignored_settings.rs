@@ -14,7 +14,7 @@ pub struct IgnoredSettings {
 
 /// Lists the ignored settings of a file with their lines, in file order.
 pub fn remarks(text: &str, ignored: &[IgnoredSettings]) -> Vec<String> {
-    let Ok(root) = DeTable::parse(text) else {
+    let Ok(Ok(root)) = raftmq_config::check_nesting(text).map(|()| DeTable::parse(text)) else {
         return Vec::new();
     };
     let mut found = Vec::new();

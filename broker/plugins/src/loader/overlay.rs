@@ -170,7 +170,9 @@ fn written(text: &str, overrides: &[Override], tried: &[usize]) -> Result<(Strin
     let mut text = text.to_owned();
     for (index, own) in overrides.iter().enumerate() {
         // The plugin itself reports invalid TOML, with its line.
-        let Ok(mut document) = text.parse::<DocumentMut>() else {
+        let Ok(Ok(mut document)) =
+            raftmq_config::check_nesting(&text).map(|()| text.parse::<DocumentMut>())
+        else {
             break;
         };
         let value = own.readings[tried[index]].clone();

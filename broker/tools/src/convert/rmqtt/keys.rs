@@ -24,6 +24,11 @@ impl<'r> Keys<'r> {
             lines: BTreeMap::new(),
             report,
         };
+        if let Err(deep) = raftmq_config::check_nesting(text) {
+            keys.report
+                .stop(&Place::line(file, deep.line), deep.to_string());
+            return keys;
+        }
         match Document::parse(text) {
             Ok(document) => keys.add("", document.as_table(), text),
             Err(error) => {

@@ -161,7 +161,9 @@ fn copy(name: &str, file: &Path, plan: &mut Plan, report: &mut Report) {
     };
     let mut keys = Keys::read(file, &text, report);
     let target = format!("plugins/{name}.toml");
-    let Ok(mut document) = text.parse::<DocumentMut>() else {
+    let Ok(Ok(mut document)) =
+        raftmq_config::check_nesting(&text).map(|()| text.parse::<DocumentMut>())
+    else {
         // The node refuses to start with this file. Without it, the plugin would have its defaults.
         plan.file(target, text.into_bytes());
         return;

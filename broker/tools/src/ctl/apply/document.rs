@@ -27,6 +27,7 @@ impl Document {
         let whole = match first.is_some_and(|line| line.starts_with('{')) {
             true => document.of_json(json_text::parse(text)?, text, &[])?,
             false => {
+                raftmq_config::check_nesting(text).map_err(|deep| (deep.line, deep.to_string()))?;
                 let parsed = toml_edit::Document::parse(text).map_err(|error| {
                     let at = error.span().map_or(0, |span| span.start);
                     let why = raftmq_config::explain_syntax(text, at, error.message());

@@ -99,6 +99,11 @@ fn each_mistake_has_its_line_and_its_cause_and_no_password() {
         ),
         ("[policy]\nrequire_login = 'yes'", 2, "boolean"),
         ("[owns]\nusers = ['a*b']", 2, "one *"),
+        (
+            &(format!("{}a = {{", "a.".repeat(70)).repeat(70) + &"}".repeat(70)),
+            1,
+            "nested more than",
+        ),
     ] {
         let mistakes = read(&[("a.toml", text.as_bytes())])
             .err()
