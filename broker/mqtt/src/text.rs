@@ -1,4 +1,5 @@
-//! Shortens the texts of clients and servers for messages. A cut without a mark is `str::floor_char_boundary`.
+//! Shortens the texts of clients and servers for messages, and quotes them for commands.
+//! A cut without a mark is `str::floor_char_boundary`.
 
 /// The most that stays of a text.
 #[derive(Clone, Copy)]
@@ -17,6 +18,17 @@ pub fn shortened(text: &str, keep: Keep, mark: &str) -> String {
         Keep::Chars(chars) => text.chars().take(chars).map(char::len_utf8).sum(),
     };
     [&text[..end], if end < text.len() { mark } else { "" }].concat()
+}
+
+/// An argument of a suggested command, quoted if a shell would not take it as one literal word.
+#[must_use]
+pub fn shell_word(argument: &(impl std::fmt::Display + ?Sized)) -> String {
+    let text = argument.to_string();
+    let is_plain = |character: char| character.is_alphanumeric() || "/._-:@+,".contains(character);
+    match !text.is_empty() && text.chars().all(is_plain) {
+        true => text,
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! another process uses the directory.
 
 use raftmq_engine::upgrade;
+use raftmq_mqtt::text::shell_word;
 use raftmq_plugins::COMMANDS_FILE;
 use raftmq_telemetry::platform::Platform;
 use rustix::fs::{Access, access};
@@ -72,8 +73,16 @@ impl Unusable {
             io::ErrorKind::PermissionDenied => {
                 let user = this_user();
                 let remedy = match is_missing {
-                    true => format!("install -d -o {user} -m 700 {data_dir}"),
-                    false => format!("chown -R {user} {data_dir}"),
+                    true => format!(
+                        "install -d -o {user} -m 700 {data_dir}",
+                        user = shell_word(&user),
+                        data_dir = shell_word(&data_dir)
+                    ),
+                    false => format!(
+                        "chown -R {user} {data_dir}",
+                        user = shell_word(&user),
+                        data_dir = shell_word(&data_dir)
+                    ),
                 };
                 format!(
                     "the user {user} has no permission for {path}. As root: {remedy}. Or choose another directory"

@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::Node;
 use raftmq_config::{ProxyProtocol, TransportKind};
+use raftmq_mqtt::text::shell_word;
 use raftmq_plugin_api::Extensions;
 
 /// A user name for nodes that require one but do not check it.
@@ -24,7 +25,10 @@ impl Node {
         if !http.needs_token {
             // A certificate is seldom valid for the address of the loopback interface.
             let trust = if http.encrypted { "-k " } else { "" };
-            commands.push(format!("curl {trust}{}/api/v1/routes", http.url()));
+            commands.push(format!(
+                "curl {trust}{}",
+                shell_word(&format!("{}/api/v1/routes", http.url()))
+            ));
         }
         commands
     }

@@ -1,6 +1,7 @@
 //! Identifies a file that is not the expected certificate, key or revocation list, and suggests a command that converts
 //! it. Users get such files from OpenSSL and from their CAs. No message quotes the content.
 
+use raftmq_mqtt::text::shell_word;
 use std::path::Path;
 
 use rustls::pki_types::PrivateKeyDer;
@@ -42,7 +43,8 @@ const VERSION_3: [u8; 3] = [2, 1, 3];
 
 /// Explains why a file lacks the expected content.
 pub(super) fn instead(file: &Path, bytes: &[u8], wanted: Wanted) -> String {
-    let (name, file) = (wanted.name(), file.display());
+    let name = wanted.name();
+    let file = shell_word(&file.display());
     let (program, target) = wanted.command();
     if bytes.trim_ascii().is_empty() {
         return "is empty".to_owned();

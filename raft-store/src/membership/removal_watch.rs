@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use raftmq_mqtt::text::shell_word;
 use raftmq_proto::v1 as proto;
 
 use crate::network::pool::Purpose;
@@ -34,7 +35,7 @@ pub(crate) async fn run(link: LeaderLink, lives: LivesView) {
                 reply.node_id,
                 reply.cluster_id,
                 link.local.node_id,
-                link.local.address,
+                shell_word(&link.local.address),
             );
             return link.local.set_removed();
         }

@@ -3,6 +3,7 @@
 //! Raft rules that out, so the leader was elected with a log that had gone back in time. openraft assumes that committed
 //! entries match: it would mix both histories, or panic. The node refuses the leader instead, and keeps its data.
 
+use raftmq_mqtt::text::shell_word;
 use tonic::Status;
 
 use crate::raft::groups::Group;
@@ -26,7 +27,8 @@ pub(crate) fn check(
         "the other nodes have lost acknowledged data that this node still has, because a data directory went back in time. \
          Stop this node. To save its data: raftmq export --data-dir DIR FILE. To make it the cluster's data: raftmq recover \
          --data-dir DIR. To give it up, start this node with an empty data directory, then: raftmq ctl join {} {}",
-        local.node_id, local.address
+        local.node_id,
+        shell_word(&local.address)
     );
     local.exclude(&reason);
     Err(Status::failed_precondition(reason))

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use raftmq_mqtt::text::shell_word;
 use raftmq_proto::v1::RaftHeader;
 use raftmq_telemetry::log_limit::LogLimits;
 use tonic::Status;
@@ -106,7 +107,7 @@ impl Admission {
                  raftmq ctl join {id} {address}. To keep this one, stop the other cluster and restart this node",
                 caller(header),
                 id = local.node_id,
-                address = local.address,
+                address = shell_word(&local.address),
             ));
         }
     }

@@ -5,6 +5,7 @@
 //! same node id but a new disk id. The other nodes know the old disk id from the membership and refuse the node,
 //! because an empty log that votes in place of a full one would break Raft's safety (§5.4).
 
+use raftmq_mqtt::text::shell_word;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -89,7 +90,7 @@ pub enum IdentityError {
     )]
     Foreign(PathBuf),
     /// A crash has left the directory between two clusters.
-    #[error("the recovery of {0} was interrupted. To complete it: raftmq recover --data-dir {0}")]
+    #[error("the recovery of {0} was interrupted. To complete it: raftmq recover --data-dir {dir}", dir = shell_word(&.0.display()))]
     RecoveryInterrupted(PathBuf),
     /// Reading or writing failed.
     #[error("{path}: {source}")]

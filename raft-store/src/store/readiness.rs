@@ -1,5 +1,6 @@
 //! Whether this node may serve. If not, the reason names the problem and the operator's remedy.
 
+use raftmq_mqtt::text::shell_word;
 use std::time::Duration;
 
 use super::Store;
@@ -52,7 +53,8 @@ impl Store {
             return format!(
                 "removed: this node is not part of the cluster any more. Stop it; to use it again, start it with an \
                  empty data directory, then: raftmq ctl join {} {}",
-                local.node_id, local.address
+                local.node_id,
+                shell_word(&local.address)
             );
         }
         if local.is_dismissed() {
@@ -77,7 +79,7 @@ impl Store {
                  address, wait for DNS. If the others know another address of this node: raftmq ctl join {id} \
                  {address}. If not, they cannot connect to {address}: see rpc.addr of this node, and the network",
                 id = local.node_id,
-                address = local.address,
+                address = shell_word(&local.address),
             );
         }
         let voters = self.voters();

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use raftmq_api_types::Severity;
+use raftmq_mqtt::text::shell_word;
 
 use super::Evidence;
 use super::Finding;
@@ -78,7 +79,8 @@ pub(super) fn of_plugin(evidence: &Evidence, plugin: &str) -> Option<Finding> {
     let groups = Groups::differing(evidence, plugin)?;
     let fix = format!(
         "Give all nodes the same {what} and the same settings in {plugin}.toml. Then run \
-         raftmq ctl plugin reload {plugin}."
+         raftmq ctl plugin reload {plugin}.",
+        plugin = shell_word(&plugin)
     );
     let finding = groups.finding("plugin_settings_differ", &format!("The {what} of {plugin}"));
     Some(finding.shown_by("plugin", plugin).fixed_by(fix))

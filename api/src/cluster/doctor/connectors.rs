@@ -2,6 +2,7 @@
 
 use raftmq_api_types::{ConnectorState, Severity};
 use raftmq_connector_api::Direction;
+use raftmq_mqtt::text::shell_word;
 
 use super::Evidence;
 use super::Finding;
@@ -58,7 +59,8 @@ fn of_state(report: &Report) -> Option<Finding> {
         Direction::Out if lag > 0 => format!(
             " Its position holds until the target accepts a new message. To skip the next one: raftmq ctl connector \
              rewind {name} --to {}",
-            report.known.next + 1
+            report.known.next + 1,
+            name = shell_word(&name)
         ),
         _ => String::new(),
     };
@@ -67,7 +69,10 @@ fn of_state(report: &Report) -> Option<Finding> {
             Severity::Critical,
             "connector_misconfigured",
             format!("The connector {name} cannot use its target: {error}. {waiting}"),
-            format!("Correct the target, or the connector with 'raftmq ctl connector set {name}'. It then goes on.{skipping}"),
+            format!(
+                "Correct the target, or the connector with 'raftmq ctl connector set {name}'. It then goes on.{skipping}",
+                name = shell_word(&name)
+            ),
         ),
         ConnectorState::Held => (
             // No other message waits behind a refused one that is the latest.
@@ -78,7 +83,10 @@ fn of_state(report: &Report) -> Option<Finding> {
                 Some((_, remedy)) => format!("The messages cannot be recovered. So, {remedy}"),
                 None if whole.contains("has taken no other yet") => format!("Correct the target or the mapping. If the message \
                     is at fault, it becomes a dead letter when the target has taken a later one.{skipping}"),
-                None => format!("'raftmq ctl connector dead-letters {name}' shows the reasons. Correct them, then use 'resend'."),
+                None => format!(
+                    "'raftmq ctl connector dead-letters {name}' shows the reasons. Correct them, then use 'resend'.",
+                    name = shell_word(&name)
+                ),
             },
         ),
         ConnectorState::Retrying if lasted_ms >= OUTAGE_MS => (
@@ -91,7 +99,10 @@ fn of_state(report: &Report) -> Option<Finding> {
             Severity::Notice,
             "connector_paused",
             format!("The connector {name} is paused. {waiting}"),
-            format!("raftmq ctl connector resume {name}"),
+            format!(
+                "raftmq ctl connector resume {name}",
+                name = shell_word(&name)
+            ),
         ),
         ConnectorState::Running | ConnectorState::Starting if age >= BEHIND_SECONDS => (
             Severity::Warning,
@@ -127,8 +138,11 @@ fn of_room(report: &Report) -> Option<Finding> {
         return None;
     };
     let raising = match &definition.stream {
-        Some(stream) => format!("raftmq ctl stream change {stream}"),
-        None => format!("raftmq ctl connector set {name}"),
+        Some(stream) => format!(
+            "raftmq ctl stream change {stream}",
+            stream = shell_word(&stream)
+        ),
+        None => format!("raftmq ctl connector set {name}", name = shell_word(&name)),
     };
     Some(finding.fixed_by(format!(
         "Let the connector send, or raise the limit: {raising} --max-bytes SIZE"
@@ -139,7 +153,8 @@ fn of_dead_letters(report: &Report) -> Option<Finding> {
     let (name, count) = (&report.known.definition.name, report.known.dead_letters);
     let message = format!("The connector {name} has dead letters: {count}.");
     let fix = format!(
-        "'raftmq ctl connector dead-letters {name}' shows the reasons. Then use 'resend' or 'discard'."
+        "'raftmq ctl connector dead-letters {name}' shows the reasons. Then use 'resend' or 'discard'.",
+        name = shell_word(&name)
     );
     let finding = Finding::new(Severity::Warning, "connector_dead_letters", message);
     (count > 0 && report.state() != ConnectorState::Held)
@@ -156,7 +171,8 @@ fn of_skips(report: &Report) -> Option<Finding> {
         "The mapping of the connector {name} has made no row of {skipped} of its {sent} messages."
     );
     let fix = format!(
-        "If that is not intended, check its 'when' and 'each': raftmq ctl connector test {name}"
+        "If that is not intended, check its 'when' and 'each': raftmq ctl connector test {name}",
+        name = shell_word(&name)
     );
     let finding = Finding::new(Severity::Notice, "connector_skips", message);
     (skipped > 0 && 2 * skipped >= sent).then(|| finding.shown_by("skipped", skipped).fixed_by(fix))

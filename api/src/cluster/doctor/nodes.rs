@@ -1,6 +1,7 @@
 //! Single nodes that do not answer, or answer and do not serve. In an outage, `quorum` reports the missing nodes.
 
 use raftmq_api_types::{Service, Severity};
+use raftmq_mqtt::text::shell_word;
 use raftmq_proto::versions::REMEDY;
 
 use super::Evidence;
@@ -70,7 +71,8 @@ fn missing(node: &NodeEvidence, silence: &Silence, margin: &Margin) -> Finding {
             format!("Node {id} runs without its data directory, so it is not a member."),
             format!(
                 "Start it with its old data directory. If that is lost, let the new one \
-                 take its place: raftmq ctl join {id} {address}."
+                 take its place: raftmq ctl join {id} {address}.",
+                address = shell_word(&address)
             ),
         ),
         (SilenceCause::OtherProtocol, _) => {

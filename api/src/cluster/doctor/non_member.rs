@@ -2,6 +2,7 @@
 //! this is the one finding about the cluster.
 
 use raftmq_api_types::Severity;
+use raftmq_mqtt::text::shell_word;
 
 use super::Evidence;
 use super::Finding;
@@ -38,8 +39,13 @@ fn left_behind(all: &[NodeEvidence]) -> Option<(&NodeEvidence, Finding)> {
         return None;
     }
     let ids: Vec<_> = answered(all).map(|(node, _)| node.id).collect();
-    let joins =
-        answered(all).map(|(node, _)| format!("raftmq ctl join {} {}", node.id, node.address()));
+    let joins = answered(all).map(|(node, _)| {
+        format!(
+            "raftmq ctl join {} {}",
+            node.id,
+            shell_word(&node.address())
+        )
+    });
     let message = format!("The cluster goes on without the data of {}.", nodes(&ids));
     let finding = Finding::new(Severity::Critical, "node_removed", message)
         .shown_by("state", answer.not_ready.as_str())
@@ -100,7 +106,7 @@ fn removed(node: &NodeEvidence, answer: &InspectReply) -> Finding {
         .fixed_by(format!(
             "Stop it: systemctl disable --now raftmq. To use it again, start it with \
              an empty data directory, then: raftmq ctl join {id} {}.",
-            node.address()
+            shell_word(&node.address())
         ))
 }
 

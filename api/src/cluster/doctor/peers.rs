@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use raftmq_api_types::Severity;
+use raftmq_mqtt::text::shell_word;
 
 use super::Evidence;
 use super::Finding;
@@ -45,7 +46,12 @@ pub(super) fn non_members(evidence: &Evidence) -> impl Iterator<Item = &str> {
 pub(super) fn join_advice(non_members: &[&str]) -> String {
     let joins = non_members.iter().filter_map(|name| name.split_once('@'));
     let joins: Vec<_> = joins
-        .map(|(id, address)| format!("raftmq ctl join {id} {address}"))
+        .map(|(id, address)| {
+            format!(
+                "raftmq ctl join {id} {address}",
+                address = shell_word(&address)
+            )
+        })
         .collect();
     let start = match non_members.len() {
         1 => "start it with an empty data directory",

@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 
+use raftmq_mqtt::text::shell_word;
 use raftmq_telemetry::platform::Platform;
 
 use super::Evidence;
@@ -103,7 +104,7 @@ fn pod(evidence: &Evidence, id: Option<u64>) -> &str {
 }
 
 fn for_pods(finding: &Finding, evidence: &Evidence) -> Option<String> {
-    let name = pod(evidence, finding.node_id);
+    let name = shell_word(pod(evidence, finding.node_id));
     Some(match finding.code {
         "node_unreachable" if names_machine(finding) => format!(
             "kubectl describe pod {name} says why it does not run, and kubectl logs --previous {name} why it ended."
@@ -136,7 +137,7 @@ fn for_pods(finding: &Finding, evidence: &Evidence) -> Option<String> {
             "Check that the network policies open port 5363 to the pods. kubectl logs {name} has the reason."
         ),
         "link_stalled" => {
-            let name = pod(evidence, peer(finding));
+            let name = shell_word(pod(evidence, peer(finding)));
             format!("See what the pod does (kubectl top pod {name}, kubectl logs {name}); if it hangs, delete it.")
         }
         "version_differs" => "Wait for the rollout. If it has stopped, kubectl get pods shows the pod that is not \

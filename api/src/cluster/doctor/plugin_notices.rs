@@ -2,6 +2,7 @@
 //! and failing plugins.
 
 use raftmq_api_types::Severity;
+use raftmq_mqtt::text::shell_word;
 
 use super::Evidence;
 use super::Finding;
@@ -47,14 +48,16 @@ fn finding(notice: &PluginNotice) -> Option<Finding> {
             Severity::Warning,
             "plugin_in_trouble",
             format!(
-                "See the log of the node (journalctl -u raftmq), and the settings in force: raftmq ctl plugin config {plugin}."
+                "See the log of the node (journalctl -u raftmq), and the settings in force: raftmq ctl plugin config {plugin}.",
+                plugin = shell_word(&plugin)
             ),
         ),
         PluginNoticeKind::InactiveWithFile => (
             Severity::Notice,
             "plugin_inactive",
             format!(
-                "Load it: raftmq ctl plugin load {plugin}. If it is not wanted, remove {plugin}.toml."
+                "Load it: raftmq ctl plugin load {plugin}. If it is not wanted, remove {plugin}.toml.",
+                plugin = shell_word(&plugin)
             ),
         ),
     };

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftmq_api_types::Severity;
+use raftmq_mqtt::text::shell_word;
 use serde_json::json;
 
 use super::Finding;
@@ -56,7 +57,8 @@ fn missing(name: &str, states: &States, severity: Severity) -> Option<Finding> {
             .shown_by("not_at_work", without)
             .fixed_by(format!(
                 "Load it on all nodes: raftmq ctl plugin load {name}. Or on none: raftmq \
-                 ctl plugin unload {name}."
+                 ctl plugin unload {name}.",
+                name = shell_word(&name)
             )),
     )
 }
@@ -77,7 +79,8 @@ fn other_settings(name: &str, states: &States) -> Option<Finding> {
             .shown_by("hashes", hashes.collect::<Vec<_>>())
             .fixed_by(format!(
                 "Compare the settings: raftmq ctl plugin config {name}. Then give all \
-                 nodes the same {name}.toml, and run raftmq ctl plugin reload {name}."
+                 nodes the same {name}.toml, and run raftmq ctl plugin reload {name}.",
+                name = shell_word(&name)
             )),
     )
 }

@@ -2,6 +2,7 @@
 
 use raftmq_api_types::Severity;
 use raftmq_mqtt::budget::WARNING_PERCENT;
+use raftmq_mqtt::text::shell_word;
 use raftmq_store::streams::GROUPS_MAX;
 
 use super::Evidence;
@@ -60,7 +61,8 @@ fn of_dead_letters(stream: &KnownStream) -> Option<Finding> {
     let message = format!("The groups of the stream {name} have dead letters: {count}.");
     let fix = format!(
         "'raftmq ctl stream readers {name}' names the groups, and 'raftmq ctl stream dead-letters' shows the jobs. Then \
-         use 'resend' or 'discard'."
+         use 'resend' or 'discard'.",
+        name = shell_word(&name)
     );
     let finding = Finding::new(Severity::Warning, "stream_dead_letters", message)
         .shown_by("stream", name.as_str())
@@ -83,7 +85,8 @@ fn of_many_groups(stream: &KnownStream) -> Option<Finding> {
     }
     let fix = format!(
         "'raftmq ctl stream readers {name}' shows the groups without a connected member, and 'raftmq ctl stream forget' \
-         removes one. 'raftmq ctl role set ROLE --stream-groups NUMBER' limits each user."
+         removes one. 'raftmq ctl role set ROLE --stream-groups NUMBER' limits each user.",
+        name = shell_word(&name)
     );
     let finding = Finding::new(Severity::Warning, "stream_groups", message)
         .shown_by("stream", name.as_str())
@@ -126,7 +129,8 @@ fn of_stream(stream: &KnownStream, now_ms: u64) -> Option<Finding> {
     };
     let fix = format!(
         "'raftmq ctl stream readers {name}' names the slowest reader. Start it, remove it with 'raftmq ctl stream \
-         forget', or raise the limits with 'raftmq ctl stream change {name}'."
+         forget', or raise the limits with 'raftmq ctl stream change {name}'.",
+        name = shell_word(&name)
     );
     let finding = finding
         .shown_by("stream", name.as_str())

@@ -7,6 +7,7 @@
 //! subscriptions of that session, and sends its messages.
 
 use super::settings::Entry;
+use raftmq_mqtt::text::shell_word;
 use raftmq_mqtt::{
     codec::{Publish, QoS},
     stream_filter::{
@@ -194,7 +195,8 @@ impl Entry {
         let name = self.stream()?;
         let Some(known) = known else {
             return Some(format!(
-                "its stream {name} does not exist; add it with raftmq ctl stream add {name} --topic FILTER"
+                "its stream {name} does not exist; add it with raftmq ctl stream add {name} --topic FILTER",
+                name = shell_word(&name)
             ));
         };
         let is_captured = |filter: &str| known.filters.iter().any(|it| topic::covers(it, filter));

@@ -2,6 +2,7 @@
 
 use super::{from_stream::Stored, mapping::Unforwarded, settings::Entry};
 use parking_lot::Mutex;
+use raftmq_mqtt::text::shell_word;
 use raftmq_plugin_api::Host;
 use raftmq_telemetry::{counters::LossReason, log_limit::LogLimit};
 use serde_json::{Value, json};
@@ -287,11 +288,12 @@ impl Tally {
             _ if !self.is_held.load(Relaxed) => String::new(),
             Some(stream) => format!(
                 "{held}, or you skip this one with 'raftmq ctl stream skip {stream} --bridge {}'",
-                entry.bridge
+                shell_word(&entry.bridge),
+                stream = shell_word(&stream)
             ),
             None => format!(
-                "{held}, or you drop all waiting messages with: raftmq ctl kick '{}'",
-                entry.local_client_id()
+                "{held}, or you drop all waiting messages with: raftmq ctl kick {}",
+                shell_word(&entry.local_client_id())
             ),
         }
     }
@@ -302,7 +304,9 @@ impl Tally {
         let stream = entry.stream()?;
         Some(format!(
             "bridge {bridge} has dead letters: {count}; 'raftmq ctl stream dead-letters {stream} --bridge {bridge}' \
-             shows them, then use 'resend' or 'discard'"
+             shows them, then use 'resend' or 'discard'",
+            stream = shell_word(&stream),
+            bridge = shell_word(&bridge)
         ))
     }
 

@@ -6,6 +6,7 @@ use crate::{
 };
 use raftmq_connector_api::{Direction, Failure, Room, Setup, Target};
 use raftmq_engine::Engine;
+use raftmq_mqtt::text::shell_word;
 use raftmq_store::{ReadLimits, StreamReadError, streams::StreamId};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
@@ -173,11 +174,13 @@ impl Run {
         let why = match self.connector.dead_letters == Some(stream) {
             true => format!(
                 "no node has the dead letters {sequence} to {last} intact; to give all waiting letters up: raftmq ctl \
-                 connector discard {name}"
+                 connector discard {name}",
+                name = shell_word(&name)
             ),
             false => format!(
                 "no node has the messages {sequence} to {last} intact; to go on without them: raftmq ctl connector \
-                 rewind {name} --to {end}"
+                 rewind {name} --to {end}",
+                name = shell_word(&name)
             ),
         };
         Setback::Failed(State::Held, why)

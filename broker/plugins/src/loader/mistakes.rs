@@ -9,6 +9,7 @@ use super::{
     startup::{ACCESS_RULES, Deployment, is_there},
     unused_files,
 };
+use raftmq_mqtt::text::shell_word;
 use raftmq_plugin_api::{Decision, Extensions, LoginKind, Logins, Note, Principal, Unmatched};
 use raftmq_proto::v1::{PluginNotice, PluginNoticeKind};
 use std::net::Ipv4Addr;
@@ -92,7 +93,8 @@ impl Survey<'_> {
         );
         let fix = format!(
             "Move the file there, and run raftmq ctl plugin load {name}. {}",
-            way_out(name)
+            way_out(name),
+            name = shell_word(&name)
         );
         Some(critical(name, message, fix))
     }
@@ -113,7 +115,8 @@ impl Survey<'_> {
         let message = format!("{name} is inactive{cause}, so {settings} no effect");
         let fix = format!(
             "Add it to plugins.default_startups, or run raftmq ctl plugin load {name}. {}",
-            way_out(name)
+            way_out(name),
+            name = shell_word(&name)
         );
         Some(critical(name, message, fix))
     }

@@ -25,6 +25,7 @@ use crate::ctl::output::printable;
 pub use layout::Members;
 use layout::Site;
 use raftmq_config::Loaded;
+use raftmq_mqtt::text::shell_word;
 use raftmq_plugin_api::Note;
 use report::{Place, Report};
 use std::path::{Path, PathBuf};
@@ -115,14 +116,8 @@ fn closing(written: &[PathBuf], sites: &[Site]) -> String {
         _ => "Copy each folder to the same path on its machine, and start the nodes:".to_owned(),
     });
     for site in sites {
-        let path = site.folder.join(plan::MAIN_FILE).display().to_string();
-        let is_plain = path
-            .chars()
-            .all(|c| c.is_alphanumeric() || "/._-".contains(c));
-        lines.push(match is_plain {
-            true => format!("  raftmq run -f {path}"),
-            false => format!("  raftmq run -f '{}'", path.replace('\'', "'\\''")),
-        });
+        let path = shell_word(&site.folder.join(plan::MAIN_FILE).display());
+        lines.push(format!("  raftmq run -f {path}"));
     }
     lines.iter().map(|line| printable(line) + "\n").collect()
 }

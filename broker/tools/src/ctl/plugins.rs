@@ -9,6 +9,7 @@ use super::{
     request::{Server, Verb, array, json, typed},
 };
 use raftmq_api_types::{MissingPlugins, NodePlugins, Plugin, Row};
+use raftmq_mqtt::text::shell_word;
 use serde_json::{Value, json as object};
 use std::collections::BTreeMap;
 
@@ -170,7 +171,8 @@ async fn carry_out(
     Ok(match action {
         PluginCommand::Load(_) => "loaded".into(),
         PluginCommand::Reload(_) if reply.body.starts_with(b"inactive") => format!(
-            "is inactive, so its file has no effect. To activate it: raftmq ctl plugin load {name}"
+            "is inactive, so its file has no effect. To activate it: raftmq ctl plugin load {name}",
+            name = shell_word(&name)
         )
         .into(),
         PluginCommand::Reload(_) => "reloaded".into(),

@@ -258,3 +258,25 @@ async fn the_names_of_removed_users_are_counted_and_can_be_freed() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shell_reads_the_name_in_a_suggested_command_as_it_is() {
+    let cluster = Cluster::start(1).await;
+    let ctl = Ctl::of(&cluster).await;
+    for name in ["a;echo${IFS}x", "o'brien", "~", &"long".repeat(30)] {
+        let advice = ctl.run(&format!("user add {name}"), "").await.stderr;
+        let words = Vec::from_iter(advice.split_whitespace());
+        let at = words
+            .iter()
+            .position(|word| *word == "--role")
+            .expect(&advice);
+        let script = format!("printf %s {}", words[at - 1]);
+        let shell = std::process::Command::new("sh")
+            .args(["-c", &script])
+            .output();
+        assert_eq!(
+            String::from_utf8_lossy(&shell.expect("a shell").stdout),
+            name
+        );
+    }
+}

@@ -30,6 +30,7 @@ use letters::Letters;
 use pace::BatchSizing;
 use probes::Probing;
 use raftmq_connector_api::{Position, Setup};
+use raftmq_mqtt::text::shell_word;
 use raftmq_store::streams::{Progress, StreamId};
 use retries::Retrying;
 use selection::Selection;
@@ -165,7 +166,7 @@ impl Outbound {
             run.report.doubts_position(format!(
                 "the target has no position, although {} messages were sent before; if it should have them, run \
                  raftmq ctl connector rewind {} --to {}",
-                known.sent, connector.definition.name, connector.start
+                known.sent, shell_word(&connector.definition.name), connector.start
             ));
         }
         let (next, next_dead_letter) = match stored {

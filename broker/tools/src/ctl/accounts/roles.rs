@@ -3,13 +3,14 @@
 use super::{Listing, One, Removal, changes, facts, given, path};
 use crate::ctl::{
     Failure, habits,
-    output::{cells, name, table::Table, warn},
+    output::{cells, name, printable, table::Table, warn},
     request::{Server, json, typed},
     streams::measures::size,
 };
 use clap::{Args, Subcommand};
 use raftmq_api_types::{Action, RoleRow, Rule, Word};
 use raftmq_config::ByteCount;
+use raftmq_mqtt::text::shell_word;
 use raftmq_mqtt::topic;
 use serde_json::{Value, json as object};
 
@@ -191,9 +192,9 @@ impl Set {
         let has = |rule: &Rule, filter: &String| rule.topic == *filter;
         let mut absent = self.remove_rule.iter();
         if let Some(filter) = absent.find(|filter| !present.iter().any(|rule| has(rule, filter))) {
-            let role = name(&self.role.name);
+            let role = printable(&shell_word(&self.role.name));
             let text =
-                format!("role {role} has no rule for {filter}: see 'raftmq ctl role show {role}'");
+                format!("role {role} has no rule for {filter}. See: raftmq ctl role show {role}");
             return Err(Failure::refused(&text));
         }
         // Imported grants can have any priority.

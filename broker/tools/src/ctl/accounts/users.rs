@@ -12,6 +12,7 @@ use crate::ctl::{
 };
 use clap::{Args, Subcommand};
 use raftmq_api_types::{GroupRow, UserRow};
+use raftmq_mqtt::text::shell_word;
 use serde_json::{Value, json as object};
 
 const USERS: &str = "/accounts/users";
@@ -234,7 +235,7 @@ async fn add(server: &Server, users: &Add) -> Result<(), Failure> {
             warn(&format!(
                 "without a role, only the defaults of 'raftmq ctl accounts status' apply, which at first deny \
                  publishing and subscribing. Give one with: raftmq ctl user set {} --role ROLE",
-                name(one)
+                shell_word(one)
             ));
         }
         habits::warn_of_user(one);

@@ -14,6 +14,7 @@ use crate::ctl::{
     streams::FRESH,
 };
 use raftmq_api_types::{Code, ErrorBody};
+use raftmq_mqtt::text::shell_word;
 use serde_json::{Value, json as object};
 
 /// Why an attempt has ended.
@@ -274,7 +275,7 @@ async fn put(
         warn(&format!(
             "{} begins at the end of its stream. To send the earlier messages: raftmq ctl connector rewind {} --to earliest",
             step.kind.with(&step.name),
-            step.name
+            shell_word(&step.name)
         ));
     }
     Ok(())
