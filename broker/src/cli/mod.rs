@@ -5,6 +5,7 @@
 //! configuration.
 
 mod completions;
+mod ctl_groups;
 #[cfg(test)]
 mod ctl_tests;
 mod flags;
@@ -101,6 +102,7 @@ pub enum Lifetime {
                   The environment can set everything: RAFTMQ_MQTT_ADDR is the setting mqtt.addr.\n\
                   Exit status: 0 done, 1 failed while running, 2 wrong usage or configuration."
 )]
+#[command(mut_subcommand("ctl", ctl_groups::with_groups))]
 struct CommandLine {
     #[command(subcommand)]
     command: Option<Command>,

@@ -25,7 +25,7 @@ async fn every_command_and_flag_is_there() {
                 continue;
             };
             match section {
-                "Commands:" if word != "help" => {
+                _ if section.starts_with("Commands") && word != "help" => {
                     commands.push([&command[..], &[word.to_owned()]].concat());
                 }
                 _ if section == "Arguments:" || section.starts_with("Options") => {
