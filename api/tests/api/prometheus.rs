@@ -155,8 +155,8 @@ async fn all_gauges_and_counters_are_there_with_labels_of_closed_sets() {
     let counters: usize = counters.map(|family| family.samples.len()).sum();
     assert_eq!(
         counters,
-        Metric::COUNT - 4 + 2 + 2,
-        "all but the sums over the origins, one each for the part of the memory budget and the clock, and two for the bridge"
+        Metric::COUNT - 4 + 3 + 2,
+        "all but the sums over the origins, one each for the part of the memory budget, the clock and the peer, and two for the bridge"
     );
     let labels = families.values().flat_map(|family| family.samples.keys());
     let labels: BTreeSet<_> = labels.flatten().map(|(label, _)| label.as_str()).collect();
