@@ -1,9 +1,12 @@
 # What is worth waking up for (severity page), and what can wait for the morning (severity ticket).
+#
+# The targets with equal labels job, namespace and cluster are one cluster, so each aggregation keeps these three.
 groups:
   - name: raftmq
     rules:
       - alert: RaftmqNodeDown
-        expr: up{job="raftmq"} == 0
+        # In a job of another name, a target is a node if it has exported a node's metrics within a week.
+        expr: up{job="raftmq"} == 0 or (up == 0 and on (job, namespace, cluster, instance) last_over_time(raftmq_ready[7d]))
         for: 1m
         labels:
           severity: page
@@ -14,7 +17,7 @@ groups:
 
       - alert: RaftmqNoLeader
         # A node reports a leader only while that leader reaches a majority. If no node answers, RaftmqNodeDown fires.
-        expr: sum(raftmq_has_leader) == 0
+        expr: sum by (job, namespace, cluster) (raftmq_has_leader) == 0
         for: 30s
         labels:
           severity: page
@@ -36,7 +39,9 @@ groups:
 
       - alert: RaftmqNodeSlow
         # The other nodes report it, because a slow node may miss its scrapes. Nobody waits for a drained node.
-        expr: max by (job, peer) (raftmq_peer_slow) == 1 unless on (job, peer) label_replace(raftmq_draining == 1, "peer", "$1", "node", "(.+)")
+        expr: >-
+          max by (job, namespace, cluster, peer) (raftmq_peer_slow) == 1
+          unless on (job, namespace, cluster, peer) label_replace(raftmq_draining == 1, "peer", "$1", "node", "(.+)")
         for: 2m
         labels:
           severity: ticket
@@ -67,7 +72,7 @@ groups:
 
       - alert: RaftmqAccessMistake
         # Copying a changed password file to all nodes takes a moment.
-        expr: max(raftmq_doctor_access_findings) > 0
+        expr: max by (job, namespace, cluster) (raftmq_doctor_access_findings) > 0
         for: 5m
         labels:
           severity: page
@@ -81,13 +86,13 @@ groups:
         expr: label_replace({__name__=~"raftmq_messages_dropped_.+_total"}, "reason", "$1", "__name__", ".+_dropped_(.+)_total")
 
       - alert: RaftmqMessagesDropped
-        # One lost message is enough. Left out: QoS 0 for offline clients, and what a client or an operator has discarded.
+        # One lost message is enough. Left out: the discards that a publisher, a subscriber or an operator has asked for.
         # increase() misses a loss before a node's first scrape, so the second line finds a counter that appears above 0,
         # and the third one a counter of a process that has just started. One client can be the cause, so nobody is woken.
         expr: |
-          increase(raftmq:messages_dropped:total{reason!~"offline|purged|session_ended"}[15m]) > 0
-          or (raftmq:messages_dropped:total{reason!~"offline|purged|session_ended"} > 0 unless last_over_time(raftmq:messages_dropped:total[1h] offset 15m))
-          or (raftmq:messages_dropped:total{reason!~"offline|purged|session_ended"} > 0 and ignoring (reason) time() - raftmq_process_start_time_seconds < 900)
+          increase(raftmq:messages_dropped:total{reason!~"expired|offline|purged|session_ended"}[15m]) > 0
+          or (raftmq:messages_dropped:total{reason!~"expired|offline|purged|session_ended"} > 0 unless last_over_time(raftmq:messages_dropped:total[1h] offset 15m))
+          or (raftmq:messages_dropped:total{reason!~"expired|offline|purged|session_ended"} > 0 and ignoring (reason) time() - raftmq_process_start_time_seconds < 900)
         labels:
           severity: ticket
         annotations:
@@ -97,7 +102,7 @@ groups:
 
       - alert: RaftmqSessionQueueNearlyFull
         # Only for a number in mqtt.max_queued_messages. With auto, RaftmqQueuesNearlyFull is the warning.
-        expr: max(raftmq_queues_fullest_ratio) >= 0.8
+        expr: max by (job, namespace, cluster) (raftmq_queues_fullest_ratio) >= 0.8
         labels:
           severity: ticket
         annotations:
@@ -106,7 +111,7 @@ groups:
           description: At mqtt.max_queued_messages it drops messages. raftmq ctl doctor names the client.
 
       - alert: RaftmqSessionExpiresWithMessages
-        expr: max(raftmq_queues_expiring_messages) > 0
+        expr: max by (job, namespace, cluster) (raftmq_queues_expiring_messages) > 0
         labels:
           severity: ticket
         annotations:
@@ -116,7 +121,7 @@ groups:
 
       - alert: RaftmqOldMessages
         # Raise the threshold if clients are offline for longer by design.
-        expr: max(raftmq_queues_oldest_message_age_seconds) > 3600
+        expr: max by (job, namespace, cluster) (raftmq_queues_oldest_message_age_seconds) > 3600
         labels:
           severity: ticket
         annotations:
@@ -128,7 +133,7 @@ groups:
         # Every node holds the table, so it is one alert for the cluster. The queues have RaftmqQueuesNearlyFull, and
         # caches and connectors may fill their shares.
         expr: |
-          max by (part) (raftmq_memory_used_bytes{part="table"} / raftmq_memory_limit_bytes) >= 0.8
+          max by (job, namespace, cluster, part) (raftmq_memory_used_bytes{part="table"} / raftmq_memory_limit_bytes) >= 0.8
           or raftmq_memory_used_bytes{part!~"table|queues|caches|connectors"} / raftmq_memory_limit_bytes >= 0.8
         for: 1m
         labels:
@@ -150,7 +155,9 @@ groups:
 
       - alert: RaftmqQueuesNearlyFull
         # Every node holds all queues, so this is one alert for the cluster. Older nodes export only the second ratio.
-        expr: max(raftmq_memory_used_bytes{part="queues"} / raftmq_memory_limit_bytes or raftmq_queues_bytes / raftmq_queues_limit_bytes) > 0.8
+        expr: >-
+          max by (job, namespace, cluster) (raftmq_memory_used_bytes{part="queues"} / raftmq_memory_limit_bytes
+          or raftmq_queues_bytes / raftmq_queues_limit_bytes) > 0.8
         for: 1m
         labels:
           severity: page
@@ -160,7 +167,7 @@ groups:
           description: Near mqtt.max_queued_bytes, the largest queues drop messages or their publishers are refused. raftmq ctl clients --sort queue shows the longest queues.
 
       - alert: RaftmqQueuesLackDisk
-        expr: max(raftmq_queues_lack_disk) == 1
+        expr: max by (job, namespace, cluster) (raftmq_queues_lack_disk) == 1
         for: 1m
         labels:
           severity: page
@@ -213,7 +220,7 @@ groups:
 
       - alert: RaftmqBridgeDown
         # One node runs an entry, and the others report 0.
-        expr: max by (bridge, entry) (raftmq_bridge_connected) == 0
+        expr: max by (job, namespace, cluster, bridge, entry) (raftmq_bridge_connected) == 0
         for: 2m
         labels:
           severity: page
@@ -223,7 +230,7 @@ groups:
           description: raftmq ctl doctor says why. Messages wait until the bridge's queue or stream is full.
 
       - alert: RaftmqBridgeStalled
-        expr: max by (bridge, entry) (raftmq_bridge_stalled_seconds) > 120
+        expr: max by (job, namespace, cluster, bridge, entry) (raftmq_bridge_stalled_seconds) > 120
         labels:
           severity: page
         annotations:
@@ -233,7 +240,7 @@ groups:
 
       - alert: RaftmqBridgeBacklog
         # Half of the default message_channel_capacity. That does not limit a bridge with a stream.
-        expr: max by (bridge, entry) (raftmq_bridge_backlog_messages{entry!~".bridge:stream:.*"}) > 50000
+        expr: max by (job, namespace, cluster, bridge, entry) (raftmq_bridge_backlog_messages{entry!~".bridge:stream:.*"}) > 50000
         for: 5m
         labels:
           severity: ticket
@@ -243,7 +250,7 @@ groups:
           description: Beyond message_channel_capacity they are dropped. The other broker or the link is too slow.
 
       - alert: RaftmqBridgeLate
-        expr: max by (bridge, entry) (raftmq_bridge_backlog_seconds) > 3600
+        expr: max by (job, namespace, cluster, bridge, entry) (raftmq_bridge_backlog_seconds) > 3600
         labels:
           severity: ticket
         annotations:
@@ -254,8 +261,8 @@ groups:
       - alert: RaftmqBridgeStreamFills
         # A busy stream is always near its end. That only matters to a bridge that is behind.
         expr: >-
-          min by (bridge, entry) (raftmq_bridge_stream_full_in_seconds) < 6 * 3600
-          and max by (bridge, entry) (raftmq_bridge_backlog_seconds) > 300
+          min by (job, namespace, cluster, bridge, entry) (raftmq_bridge_stream_full_in_seconds) < 6 * 3600
+          and max by (job, namespace, cluster, bridge, entry) (raftmq_bridge_backlog_seconds) > 300
         labels:
           severity: page
         annotations:
@@ -265,7 +272,7 @@ groups:
 
       - alert: RaftmqBridgeDrops
         # Left out: loops, expired messages, and QoS 0 during an outage.
-        expr: sum by (bridge, reason) (increase(raftmq_bridge_dropped_total{reason=~"refused|too_large|bad_topic|missed"}[15m])) > 0
+        expr: sum by (job, namespace, cluster, bridge, reason) (increase(raftmq_bridge_dropped_total{reason=~"refused|too_large|bad_topic|missed"}[15m])) > 0
         labels:
           severity: ticket
         annotations:
@@ -275,7 +282,7 @@ groups:
 
       - alert: RaftmqStreamReaderAtRisk
         # At 1, the stream drops unread messages or refuses publishers.
-        expr: max by (stream) (raftmq_stream_backlog_ratio) >= 0.8
+        expr: max by (job, namespace, cluster, stream) (raftmq_stream_backlog_ratio) >= 0.8
         for: 1m
         labels:
           severity: page
@@ -286,7 +293,9 @@ groups:
 
       - alert: RaftmqStreamLosesUnread
         # Every node counts the same messages. A start replays them, so only the highest count is compared.
-        expr: max by (stream) (raftmq_stream_lost_unread_total) > max by (stream) (max_over_time(raftmq_stream_lost_unread_total[1m] offset 14m))
+        expr: >-
+          max by (job, namespace, cluster, stream) (raftmq_stream_lost_unread_total)
+          > max by (job, namespace, cluster, stream) (max_over_time(raftmq_stream_lost_unread_total[1m] offset 14m))
         labels:
           severity: ticket
         annotations:
@@ -295,7 +304,7 @@ groups:
           description: raftmq ctl stream readers shows how many each reader has missed.
 
       - alert: RaftmqStreamRefuses
-        expr: sum by (stream) (increase(raftmq_stream_refused_total[5m])) > 0
+        expr: sum by (job, namespace, cluster, stream) (increase(raftmq_stream_refused_total[5m])) > 0
         labels:
           severity: page
         annotations:
@@ -304,7 +313,7 @@ groups:
           description: The stream or the disks are full. raftmq ctl doctor says which.
 
       - alert: RaftmqStreamDrops
-        expr: sum by (stream) (increase(raftmq_stream_dropped_total[15m])) > 0
+        expr: sum by (job, namespace, cluster, stream) (increase(raftmq_stream_dropped_total[15m])) > 0
         labels:
           severity: ticket
         annotations:
@@ -325,7 +334,7 @@ groups:
 
       - alert: RaftmqConnectorFails
         # The state may alternate, and the connector may move to another node.
-        expr: sum by (connector) (raftmq_connector_state{state=~"retrying|misconfigured|held"}) > 0
+        expr: sum by (job, namespace, cluster, connector) (raftmq_connector_state{state=~"retrying|misconfigured|held"}) > 0
         for: 5m
         labels:
           severity: page
@@ -336,7 +345,9 @@ groups:
 
       - alert: RaftmqConnectorBehind
         # A node that catches up has an old position, so the lowest lag counts.
-        expr: min by (connector) (raftmq_connector_lag_seconds) >= 300 unless max by (connector) (raftmq_connector_paused) == 1
+        expr: >-
+          min by (job, namespace, cluster, connector) (raftmq_connector_lag_seconds) >= 300
+          unless max by (job, namespace, cluster, connector) (raftmq_connector_paused) == 1
         for: 5m
         labels:
           severity: ticket
@@ -346,7 +357,7 @@ groups:
           description: Its target is down or too slow. raftmq ctl connector list shows whether the lag falls.
 
       - alert: RaftmqConnectorNearlyFull
-        expr: min by (connector) (raftmq_connector_backlog_ratio) >= 0.8
+        expr: min by (job, namespace, cluster, connector) (raftmq_connector_backlog_ratio) >= 0.8
         for: 1m
         labels:
           severity: page
@@ -356,7 +367,7 @@ groups:
           description: Unsent messages fill its stream. Let it send, or raise the limit with raftmq ctl connector set.
 
       - alert: RaftmqConnectorDeadLetters
-        expr: min by (connector) (raftmq_connector_waiting_dead_letters) > 0
+        expr: min by (job, namespace, cluster, connector) (raftmq_connector_waiting_dead_letters) > 0
         for: 5m
         labels:
           severity: ticket
@@ -367,7 +378,9 @@ groups:
 
       - alert: RaftmqConnectorMisses
         # Every node counts the same messages. A start replays them, so only the highest count is compared.
-        expr: max by (connector) (raftmq_connector_missed_total) > max by (connector) (max_over_time(raftmq_connector_missed_total[1m] offset 14m))
+        expr: >-
+          max by (job, namespace, cluster, connector) (raftmq_connector_missed_total)
+          > max by (job, namespace, cluster, connector) (max_over_time(raftmq_connector_missed_total[1m] offset 14m))
         labels:
           severity: page
         annotations:
@@ -376,7 +389,7 @@ groups:
           description: Its stream drops the oldest messages at its limit. Raise the limit, or let it refuse publishers.
 
       - alert: RaftmqConnectorDrops
-        expr: sum by (connector) (increase(raftmq_connector_dropped_total[15m])) > 0
+        expr: sum by (job, namespace, cluster, connector) (increase(raftmq_connector_dropped_total[15m])) > 0
         labels:
           severity: ticket
         annotations:
@@ -385,7 +398,7 @@ groups:
           description: The stream or the disks were full, or the log was congested.
 
       - alert: RaftmqConnectorTargetForgets
-        expr: sum by (connector) (increase(raftmq_connector_forgotten_total[15m])) > 0
+        expr: sum by (job, namespace, cluster, connector) (increase(raftmq_connector_forgotten_total[15m])) > 0
         labels:
           severity: ticket
         annotations:
@@ -404,7 +417,7 @@ groups:
           description: A node whose disk is full ends its service.
 
       - alert: RaftmqConsumerStalled
-        expr: max by (kind, name, source) (raftmq_consumer_stalled_seconds) > 0
+        expr: max by (job, namespace, cluster, kind, name, source) (raftmq_consumer_stalled_seconds) > 0
         for: 1m
         labels:
           severity: page

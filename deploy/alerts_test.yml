@@ -302,9 +302,11 @@ tests:
         eval_time: 55m
         exp_alerts: []
 
-  - name: an operator empties a queue, and a client connects with Clean Start
+  - name: prices expire, an operator empties a queue, and a client connects with Clean Start
     interval: 1m
     input_series:
+      - series: raftmq_messages_dropped_expired_total{instance="m1:6060"}
+        values: 0+200x15
       - series: raftmq_messages_dropped_purged_total{instance="m1:6060"}
         values: 0x4 19000x10
       - series: raftmq_messages_dropped_session_ended_total{instance="m1:6060"}
@@ -921,3 +923,42 @@ tests:
               description: It has not advanced, or has been falling behind, for 3m 0s. raftmq ctl doctor names the oldest message and the cause.
       - alertname: RaftmqConsumerStalled
         eval_time: 7m
+
+  - name: a healthy cluster silences no other one, whichever label tells them apart
+    interval: 1m
+    input_series:
+      - { series: 'raftmq_has_leader{job="raftmq"}', values: 1x10 }
+      - { series: 'raftmq_has_leader{job="raftmq", cluster="south"}', values: 0x10 }
+      - { series: 'raftmq_has_leader{job="raftmq", namespace="test"}', values: 0x10 }
+      - { series: 'raftmq_has_leader{job="mqtt"}', values: 0x10 }
+      - { series: 'raftmq_bridge_connected{job="raftmq", bridge="b", entry="e"}', values: 1x10 }
+      - { series: 'raftmq_bridge_connected{job="raftmq", cluster="south", bridge="b", entry="e"}', values: 0x10 }
+      - { series: 'raftmq_bridge_connected{job="raftmq", namespace="test", bridge="b", entry="e"}', values: 0x10 }
+      - { series: 'raftmq_bridge_connected{job="mqtt", bridge="b", entry="e"}', values: 0x10 }
+      - { series: 'raftmq_connector_backlog_ratio{job="raftmq", connector="c"}', values: 0x10 }
+      - { series: 'raftmq_connector_backlog_ratio{job="raftmq", cluster="south", connector="c"}', values: 0.9x10 }
+      - { series: 'raftmq_connector_backlog_ratio{job="raftmq", namespace="test", connector="c"}', values: 0.9x10 }
+      - { series: 'raftmq_connector_backlog_ratio{job="mqtt", connector="c"}', values: 0.9x10 }
+      - { series: 'raftmq_connector_waiting_dead_letters{job="raftmq", connector="c"}', values: 0x10 }
+      - { series: 'raftmq_connector_waiting_dead_letters{job="raftmq", cluster="south", connector="c"}', values: 3x10 }
+      - { series: 'raftmq_connector_waiting_dead_letters{job="raftmq", namespace="test", connector="c"}', values: 3x10 }
+      - { series: 'raftmq_connector_waiting_dead_letters{job="mqtt", connector="c"}', values: 3x10 }
+    promql_expr_test:
+      - expr: count by (job, namespace, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{job="raftmq", cluster="south"}', value: 4 }
+          - { labels: '{job="raftmq", namespace="test"}', value: 4 }
+          - { labels: '{job="mqtt"}', value: 4 }
+
+  - name: a node stops answering in a job of any name, which also has other programs
+    interval: 1m
+    input_series:
+      - { series: 'up{job="pods", instance="m1:6060"}', values: 1x4 0x60 }
+      - { series: 'raftmq_ready{job="pods", instance="m1:6060", node="1"}', values: 1x4 stale }
+      - { series: 'up{job="pods", instance="m1:9100"}', values: 1x4 0x60 }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="RaftmqNodeDown", alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - { labels: '{instance="m1:6060"}', value: 1 }

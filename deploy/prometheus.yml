@@ -14,3 +14,5 @@ scrape_configs:
     #   credentials_file: /etc/prometheus/raftmq.token
     static_configs:
       - targets: ["m1:6060", "m2:6060", "m3:6060"]
+        # With several clusters in one Prometheus, give each its own entry and name:
+        # labels: { cluster: north }
