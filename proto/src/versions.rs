@@ -128,6 +128,7 @@ pub const VERSIONS: [Version; 16] = [
         number: 16,
         since: "0.4.0",
         changes: "a query for clients can name the sessions to examine; \
+                  the connector of a copied cluster gets a new id in its target; \
                   the table has the fingerprints of each node's plugin files; \
                   a withdrawn right suspends subscriptions and wills, and the queues withhold its messages; \
                   nodes report their share of memory, and how far the clocks were set back; \

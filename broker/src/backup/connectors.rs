@@ -32,6 +32,8 @@ pub(super) async fn add(
         is_paused: true,
         is_importing: true,
         generation: 0,
+        fork: 0,
+        forked_at: 0,
         resend_before: 0,
         chosen_letters: Vec::new(),
         discard_before: 0,

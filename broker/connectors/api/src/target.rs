@@ -93,11 +93,11 @@ pub struct Setup {
     pub definition: Definition,
     /// The values of [`Definition::secrets`].
     pub secrets: BTreeMap<String, Secret>,
-    /// Identifies the cluster and the connector for its whole life. It has only ASCII letters, digits and `-`.
+    /// Identifies the cluster and the connector. It has only ASCII letters, digits and `-`.
     pub id: String,
     /// Rises with each takeover. The same runner may open a target many times with one epoch.
     pub epoch: u64,
-    /// The cluster's position: the number of the next message, or the last [bookmark](Source::bookmark) of a source.
+    /// The number below which a sink may have messages already, or the last [bookmark](Source::bookmark) of a source.
     pub next: u64,
     /// The runner's time limit for one call. A target passes it to its server, so that a frozen node holds no lock.
     pub timeout: std::time::Duration,
@@ -128,6 +128,8 @@ pub struct Position {
     pub next: u64,
     /// The sequence number of the next dead letter to send again.
     pub next_dead_letter: u64,
+    /// Identifies the message before `next`, whose number a copy of the cluster can give to another one. It has 31 bits.
+    pub fingerprint: u32,
 }
 
 /// A connected sink.

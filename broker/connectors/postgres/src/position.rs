@@ -17,6 +17,9 @@ const DEFAULT_TABLE: &str = "raftmq_positions";
 const COLUMNS: &str = "id text PRIMARY KEY, name text NOT NULL, epoch bigint NOT NULL, generation bigint, \
     next bigint, next_dead_letter bigint, reached bigint NOT NULL DEFAULT 0, updated timestamptz";
 
+/// The column `generation` has the fingerprint above these bits. The user may lack the right to add a column.
+const GENERATION_BITS: u32 = 32;
+
 /// The table of positions.
 pub(crate) struct Positions {
     pub name: TableName,
@@ -124,7 +127,8 @@ impl Claim {
              OR generation = $4[1] AND next = $4[2] AND next_dead_letter = $4[3])"
         );
         let numbers = |at: Position| {
-            [at.generation, at.next, at.next_dead_letter]
+            let generation = u64::from(at.fingerprint) << GENERATION_BITS | at.generation;
+            [generation, at.next, at.next_dead_letter]
                 .map(u64::cast_signed)
                 .to_vec()
         };
@@ -217,9 +221,10 @@ fn read(row: &Row) -> Result<(Option<Position>, u64), Error> {
     };
     let position = match (number(0)?, number(1)?, number(2)?) {
         (Some(generation), Some(next), Some(next_dead_letter)) => Some(Position {
-            generation,
+            generation: generation % (1 << GENERATION_BITS),
             next,
             next_dead_letter,
+            fingerprint: (generation >> GENERATION_BITS) as u32,
         }),
         _ => None,
     };

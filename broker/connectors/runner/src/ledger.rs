@@ -147,6 +147,7 @@ fn resumed(progress: Progress, start: u64, stored: Option<Position>) -> Position
         next_dead_letter: progress
             .next_dead_letter
             .max(stored.map_or(0, |it| it.next_dead_letter)),
+        ..Position::default()
     }
 }
 
@@ -168,6 +169,7 @@ mod tests {
                 generation,
                 next,
                 next_dead_letter: 1,
+                ..Position::default()
             })
         };
         for (stored, next) in [
@@ -181,6 +183,7 @@ mod tests {
                 generation: 2,
                 next,
                 next_dead_letter: 4,
+                ..Position::default()
             };
             assert_eq!(resumed(progress, 5, stored), expected, "{stored:?}");
         }

@@ -13,6 +13,7 @@
 
 mod calls;
 mod dead_letter;
+mod fork;
 mod inbound;
 mod ledger;
 mod operations;

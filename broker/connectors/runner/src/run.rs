@@ -37,6 +37,8 @@ pub(crate) enum Setback {
     Stop,
     /// Another node or an operator has changed the position.
     Superseded,
+    /// The target belongs to another runner: a later one of this cluster, or one of a [copy](crate::fork).
+    Displaced,
     /// The run tries again, and shows this state and cause meanwhile.
     Failed(State, String),
     /// The target has asked for a pause of at least this time, for this cause.
@@ -47,9 +49,8 @@ impl From<Failure> for Setback {
     fn from(failure: Failure) -> Setback {
         let state = match failure {
             Failure::Busy { wait, reason } => return Setback::Throttled(wait, reason),
-            Failure::Unavailable(_) | Failure::Unreachable(_) | Failure::Superseded => {
-                State::Retrying
-            }
+            Failure::Superseded => return Setback::Displaced,
+            Failure::Unavailable(_) | Failure::Unreachable(_) => State::Retrying,
             Failure::Misconfigured(_)
             | Failure::Denied(_)
             | Failure::BadMessage { .. }
@@ -105,6 +106,11 @@ impl Run {
                     self.report.throttled(why);
                 }
                 Setback::Failed(state, why) => self.report.failed(state, why),
+                Setback::Displaced => {
+                    outbound.is_displaced = true;
+                    self.report
+                        .failed(State::Retrying, Failure::Superseded.to_string());
+                }
                 // The table usually explains it within moments.
                 Setback::Superseded if pause < PAUSE_MAX => {}
                 Setback::Superseded => {
@@ -124,7 +130,11 @@ impl Run {
         let mut setup = self.unless_stopped(self.setup()).await??;
         let ledger = Ledger::begin(self.engine.clone(), &self.connector);
         let recorder = Recorder::new(self.unless_stopped(ledger).await??);
-        setup.next = recorder.progress().next;
+        // A later runner of this cluster begins its ledger before it opens the target, so this one would have failed.
+        if outbound.is_displaced && self.can_fork() {
+            return Err(self.unless_stopped(Box::pin(self.fork())).await?);
+        }
+        setup.next = recorder.progress().next.max(self.connector.forked_at);
         let working = async {
             match self.connector.definition.direction {
                 Direction::Out => outbound.send(self, &setup, &recorder).await,

@@ -34,6 +34,10 @@ pub struct Connector {
     pub discarded_letters: Vec<u64>,
     /// The only dead letters below `resend_before` that are to be sent again, ascending; empty: all are.
     pub chosen_letters: Vec<u64>,
+    /// A random part of its id in the target, once a copy of the cluster has used the former id; 0: none.
+    pub fork: u64,
+    /// That copy may have written the messages below this number.
+    pub forked_at: u64,
     /// The stream that it reads. An inbound connector has none.
     pub stream: Option<StreamId>,
     /// The stream of its dead letters. It exists from the first claim on.
@@ -99,6 +103,8 @@ impl Connector {
             discard_before: connector.discard_before,
             discarded_letters: connector.discarded_letters.clone(),
             chosen_letters: connector.chosen_letters.clone(),
+            fork: connector.fork,
+            forked_at: connector.forked_at,
             stream: some(stored.stream_id).map(StreamId),
             dead_letters: some(stored.dead_letters_id).map(StreamId),
             node: some(stored.node_id),
@@ -110,7 +116,10 @@ impl Connector {
     /// The value for `Setup::id`. A recovered or imported cluster has a new id, and its epochs and sequence numbers can
     /// be lower. So a target must not take its connector for the old one.
     pub fn target_id(&self, cluster_id: &str) -> String {
-        format!("{cluster_id}-{}", self.id)
+        match self.fork {
+            0 => format!("{cluster_id}-{}", self.id),
+            fork => format!("{cluster_id}-{}-{fork:016x}", self.id),
+        }
     }
 
     /// The value for `Message::origin`.

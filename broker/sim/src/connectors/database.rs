@@ -51,6 +51,7 @@ pub struct Server {
     pub unconfirmed: BTreeMap<u64, u32>,
     /// It takes the bad messages from this sequence number on.
     pub mended_from: u64,
+    connector_id: Option<String>,
     epoch: u64,
     position: Option<Position>,
     /// The number of rows and the position after each commit.
@@ -97,6 +98,7 @@ impl Database {
             refused: BTreeSet::new(),
             unconfirmed: BTreeMap::new(),
             mended_from: u64::MAX,
+            connector_id: None,
             epoch: 0,
             position: None,
             commits: Vec::new(),
@@ -310,6 +312,11 @@ impl Target for Database {
 
     fn open_sink<'a>(&'a self, setup: &'a Setup) -> BoxFuture<'a, Result<Opened, Failure>> {
         Box::pin(async {
+            let former_id = self.0.lock().connector_id.replace(setup.id.clone());
+            assert!(
+                former_id.is_none_or(|id| id == setup.id),
+                "the connector has forked, but the cluster has no copy"
+            );
             let position = self.ask(setup.epoch, None).await?;
             let sink = Box::new(Connection {
                 database: self.clone(),

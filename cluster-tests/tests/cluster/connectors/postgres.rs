@@ -1,6 +1,7 @@
 //! The connector to PostgreSQL, against a real server.
 
 mod connecting;
+mod copies;
 mod failover;
 mod faults;
 mod mapping;

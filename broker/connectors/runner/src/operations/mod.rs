@@ -350,7 +350,7 @@ impl Connectors {
         found.ok_or_else(|| ConnectorError::NoConnector(name.to_owned()))
     }
 
-    async fn edit<T>(
+    pub(crate) async fn edit<T>(
         &self,
         name: &str,
         verb: &str,
@@ -422,6 +422,6 @@ fn no_stream(name: &str) -> ConnectorError {
     ConnectorError::Invalid(format!("there is no stream {name:?}"))
 }
 
-fn overtaken() -> ConnectorError {
+pub(crate) fn overtaken() -> ConnectorError {
     ConnectorError::Conflict("the connector is being changed by others; try again".to_owned())
 }

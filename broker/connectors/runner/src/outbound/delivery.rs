@@ -11,6 +11,7 @@ use super::{
 use crate::{
     DeadLetter, Refusal,
     calls::guarded,
+    fork::NO_FINGERPRINT,
     recorder::Recorder,
     run::{Run, Setback},
     turns::Turn,
@@ -295,7 +296,10 @@ impl<'a> Delivery<'a> {
                 .note(|progress| kind.move_to(numbers.end, progress));
             return Ok(Attempted::Next(numbers.end));
         };
-        let position = self.position_behind(kind, numbers.end);
+        let mut position = self.position_behind(kind, numbers.end);
+        if let (LaneKind::Messages, Some(entry)) = (kind, entries.last()) {
+            position.fingerprint = self.run.fingerprint_of(entry);
+        }
         let batch = Batch {
             messages: &selected.messages,
             position,
@@ -392,6 +396,7 @@ impl<'a> Delivery<'a> {
             generation,
             next,
             next_dead_letter,
+            fingerprint: NO_FINGERPRINT,
         };
         match kind {
             LaneKind::Messages => Position { next: end, ..own },

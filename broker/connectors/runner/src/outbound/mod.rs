@@ -50,6 +50,8 @@ pub(crate) struct Outbound {
     letters: Letters,
     /// The place from which a database needs all again if it has lost its position. Known from the first connection on.
     first: Option<Position>,
+    /// Whether an attempt has ended with [`Setback::Displaced`].
+    pub is_displaced: bool,
 }
 
 impl Outbound {
@@ -61,6 +63,7 @@ impl Outbound {
             retrying: Retrying::default(),
             letters: Letters::default(),
             first: None,
+            is_displaced: false,
         }
     }
 
@@ -83,12 +86,12 @@ impl Outbound {
             .unless_stopped(guarded(setup, setup.timeout, "the connection", opening))
             .await??;
         let is_transactional = opened.sink.is_transactional();
+        let known = recorder.progress();
         let stored = match is_transactional {
-            true => self.stored_or_lost(run, recorder.progress(), opened.position),
+            true => self.own_position(run, known, opened.position).await?,
             false => None,
         };
-        let known = recorder.progress();
-        let resuming = resume(run, recorder, (stream, letters), stored, &mut self.letters);
+        let resuming = resume(run, recorder, letters, stored, &mut self.letters);
         let start = run.unless_stopped(Box::pin(resuming)).await??;
         if start.next < known.next || start.next_dead_letter < known.next_dead_letter {
             self.probing = Probing::default();
@@ -150,6 +153,27 @@ impl Outbound {
         }
     }
 
+    /// The position of a database, unless a copy of the cluster has written it.
+    async fn own_position(
+        &mut self,
+        run: &Run,
+        known: Progress,
+        stored: Option<Position>,
+    ) -> Result<Option<Position>, Setback> {
+        if let Some(stored) = stored
+            && run
+                .unless_stopped(Box::pin(run.is_foreign(stored, known.next)))
+                .await??
+        {
+            if run.can_fork() {
+                return Err(Setback::Displaced);
+            }
+            report_copy(run, known);
+            return Ok(None);
+        }
+        Ok(self.stored_or_lost(run, known, stored))
+    }
+
     /// The position of a database. One without any may be new for this connector, or may have lost all its commits. Only
     /// a run that has seen it before can tell.
     fn stored_or_lost(
@@ -162,7 +186,9 @@ impl Outbound {
             return stored.or(self.first);
         }
         let (connector, generation) = (&run.connector, known.generation);
-        if stored.is_none() && known.sent > 0 && known.confirmed > connector.start {
+        if stored.is_none() && connector.fork != 0 && known.confirmed <= connector.forked_at {
+            report_copy(run, known);
+        } else if stored.is_none() && known.sent > 0 && known.confirmed > connector.start {
             run.report.doubts_position(format!(
                 "the target has no position, although {} messages were sent before; if it should have them, run \
                  raftmq ctl connector rewind {} --to {}",
@@ -177,35 +203,30 @@ impl Outbound {
             generation,
             next,
             next_dead_letter,
+            ..Position::default()
         });
         stored
     }
+}
+
+fn report_copy(run: &Run, known: Progress) {
+    run.report.doubts_position(format!(
+        "another copy of this cluster has written to the target, as after a restore; the connector continues at its own \
+         position {}, and may repeat messages of that copy",
+        known.next
+    ));
 }
 
 /// Reconciles the position of the target with that of the cluster.
 async fn resume(
     run: &Run,
     recorder: &Recorder,
-    (stream, dead_letters): (StreamId, StreamId),
-    mut stored: Option<Position>,
+    dead_letters: StreamId,
+    stored: Option<Position>,
     letters: &mut Letters,
 ) -> Result<Position, Setback> {
     let known = recorder.progress();
     let mut start = recorder.resume_at(stored).await?;
-    let log = run.engine.store.queues();
-    let end = || log.read().stream(stream).map_or(1, |it| it.next());
-    if start.next > end() {
-        // The previous runner may have read further than this node has applied.
-        run.unless_stopped(log.caught_up()).await?;
-    }
-    if start.next > end() {
-        let text = format!(
-            "the target's position {} is beyond the end of the stream, so the connector continues at {}",
-            start.next, known.next
-        );
-        run.report.doubts_position(text);
-        (start, stored) = (recorder.resume_at(None).await?, None);
-    }
     if let Some(stored) = stored {
         let resent =
             stored.next_dead_letter.max(run.connector.discard_before)..start.next_dead_letter;

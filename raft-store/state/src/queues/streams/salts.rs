@@ -22,6 +22,11 @@ impl Salts {
             .map_or(0, |(_, salt)| (salt ^ written_ms).max(1))
     }
 
+    /// The first sequence number with the present leader's salt.
+    pub fn renewed_at(&self) -> Option<u64> {
+        self.0.last().map(|(first, _)| *first)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
