@@ -7,9 +7,7 @@ use crate::shard::{
     report::reasons,
     sessions::SessionKey,
 };
-use raftmq_mqtt::codec::{
-    self, Ack, AckType, DecodeError, Disconnect, Packet, PacketType, ReasonCode,
-};
+use raftmq_mqtt::codec::{self, Ack, DecodeError, Disconnect, Packet, PacketType, ReasonCode};
 use raftmq_telemetry::counters::Metric;
 use std::sync::Arc;
 
@@ -243,25 +241,17 @@ impl PacketHandler<'_> {
     }
 
     fn puback(&mut self, key: SessionKey, packet_id: u16) -> Next {
-        if self
-            .deliverer()
-            .is_out_of_order(key, AckType::PubAck, packet_id)
-        {
-            return broken("PUBACK for a message with QoS 2");
+        match self.deliverer().puback(key, packet_id) {
+            Ok(()) => Next::More,
+            Err(_) => broken("PUBACK for a message with QoS 2"),
         }
-        self.deliverer().puback(key, packet_id);
-        Next::More
     }
 
     fn pubrec(&mut self, key: SessionKey, packet_id: u16, reason: ReasonCode) -> Next {
-        if self
-            .deliverer()
-            .is_out_of_order(key, AckType::PubRec, packet_id)
-        {
-            return broken("PUBREC for a message with QoS 1");
+        match self.deliverer().pubrec(key, packet_id, reason) {
+            Ok(()) => Next::More,
+            Err(_) => broken("PUBREC for a message with QoS 1"),
         }
-        self.deliverer().pubrec(key, packet_id, reason);
-        Next::More
     }
 
     fn pubrel(&mut self, key: SessionKey, packet_id: u16) -> Next {
@@ -273,14 +263,10 @@ impl PacketHandler<'_> {
     }
 
     fn pubcomp(&mut self, key: SessionKey, packet_id: u16) -> Next {
-        if self
-            .deliverer()
-            .is_out_of_order(key, AckType::PubComp, packet_id)
-        {
-            return broken("PUBCOMP for a message with QoS 1, or before PUBREC");
+        match self.deliverer().pubcomp(key, packet_id) {
+            Ok(()) => Next::More,
+            Err(_) => broken("PUBCOMP for a message with QoS 1, or before PUBREC"),
         }
-        self.deliverer().pubcomp(key, packet_id);
-        Next::More
     }
 
     /// [MQTT-3.12.4-1]

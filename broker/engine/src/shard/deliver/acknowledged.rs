@@ -3,94 +3,119 @@
 use super::Deliverer;
 use crate::{
     metrics::counters,
-    shard::{output::turn_budget::PACKET_COST, sessions::SessionKey},
+    shard::{
+        output::turn_budget::{PACKET_COST, TurnBudget},
+        sessions::{SessionEntry, SessionKey},
+    },
 };
 use raftmq_mqtt::{
     codec::{AckType, ReasonCode},
     session::{Acknowledged, Progress},
 };
 
+/// The delivery with this packet identifier awaits another kind of acknowledgement.
+pub(in crate::shard) struct OutOfOrder;
+
 impl Deliverer<'_> {
-    /// Whether the delivery with this packet identifier awaits another kind of acknowledgement.
-    pub(in crate::shard) fn is_out_of_order(
+    pub(in crate::shard) fn puback(
         &mut self,
         key: SessionKey,
-        answer: AckType,
         packet_id: u16,
-    ) -> bool {
-        let outbound = self.sessions.get(key).map(|entry| &entry.session.outbound);
-        outbound.is_some_and(|outbound| {
-            // Any identifier but the oldest may need a search of the window.
-            if outbound.packet_ids_in_flight().next() != Some(packet_id) {
-                self.output
-                    .turn
-                    .charge(PACKET_COST + outbound.inflight_len());
-            }
-            outbound.is_out_of_order(answer, packet_id)
-        })
-    }
-
-    pub(in crate::shard) fn puback(&mut self, key: SessionKey, packet_id: u16) {
+    ) -> Result<(), OutOfOrder> {
         let Some(entry) = self.sessions.get_mut(key) else {
-            return;
+            return Ok(());
         };
-        let acked = entry.puback(packet_id, self.records);
-        if acked.is_some() {
-            entry.update_window(|window, _| {
-                window.acknowledged(Progress::Completed, self.clock.wrapping_ms())
-            });
-        }
+        charge_search(entry, packet_id, &mut self.output.turn);
+        let Some(acked) = entry.puback(packet_id, self.records) else {
+            return check_order(entry, AckType::PubAck, packet_id);
+        };
+        entry.update_window(|window, _| {
+            window.acknowledged(Progress::Completed, self.clock.wrapping_ms())
+        });
+        let queued = entry.session.outbound.queue_len();
         self.acked(key, packet_id, acked);
-        self.window_opened(key);
+        self.window_opened(key, queued);
+        Ok(())
     }
 
-    pub(in crate::shard) fn pubrec(&mut self, key: SessionKey, packet_id: u16, reason: ReasonCode) {
+    pub(in crate::shard) fn pubrec(
+        &mut self,
+        key: SessionKey,
+        packet_id: u16,
+        reason: ReasonCode,
+    ) -> Result<(), OutOfOrder> {
         let Some(entry) = self.sessions.get_mut(key) else {
-            return;
+            return Ok(());
         };
-        let acked = entry.pubrec(key, packet_id, reason, self.records);
-        if acked.is_some() {
+        charge_search(entry, packet_id, &mut self.output.turn);
+        check_order(entry, AckType::PubRec, packet_id)?;
+        let queued = entry.session.outbound.queue_len();
+        if let Some(acked) = entry.pubrec(key, packet_id, reason, self.records) {
             let progress = match reason.is_failure() {
                 true => Progress::Completed,
                 false => Progress::Received,
             };
             entry
                 .update_window(|window, _| window.acknowledged(progress, self.clock.wrapping_ms()));
+            self.acked(key, packet_id, acked);
         }
-        self.acked(key, packet_id, acked);
         self.mark_dirty(key);
-        self.window_opened(key);
+        self.window_opened(key, queued);
+        Ok(())
     }
 
-    pub(in crate::shard) fn pubcomp(&mut self, key: SessionKey, packet_id: u16) {
-        if let Some(entry) = self.sessions.get_mut(key) {
-            let before = entry.session.outbound.inflight_len();
-            entry.pubcomp(packet_id, self.records);
-            entry.update_window(|window, in_flight| {
-                in_flight < before
-                    && window.acknowledged(Progress::Completed, self.clock.wrapping_ms())
-            });
+    pub(in crate::shard) fn pubcomp(
+        &mut self,
+        key: SessionKey,
+        packet_id: u16,
+    ) -> Result<(), OutOfOrder> {
+        let Some(entry) = self.sessions.get_mut(key) else {
+            return Ok(());
+        };
+        charge_search(entry, packet_id, &mut self.output.turn);
+        let before = entry.session.outbound.inflight_len();
+        entry.pubcomp(packet_id, self.records);
+        if entry.session.outbound.inflight_len() == before {
+            return check_order(entry, AckType::PubComp, packet_id);
         }
-        self.window_opened(key);
+        entry.update_window(|window, _| {
+            window.acknowledged(Progress::Completed, self.clock.wrapping_ms())
+        });
+        let queued = entry.session.outbound.queue_len();
+        self.window_opened(key, queued);
+        Ok(())
     }
 
     #[inline(always)]
-    fn acked(&mut self, key: SessionKey, packet_id: u16, acked: Option<Acknowledged>) {
-        let Some(acked) = acked else { return };
+    fn acked(&mut self, key: SessionKey, packet_id: u16, acked: Acknowledged) {
         self.counters.add(counters::acked(acked.origin()), 1);
         if let Acknowledged::Kept(delivery) = acked {
             self.reporter().notify_acked(key, packet_id, &delivery);
         }
     }
 
-    /// Sends from the queue in memory at once, because the client's next packet may add to it.
-    fn window_opened(&mut self, key: SessionKey) {
-        if self
-            .sessions
-            .get(key)
-            .is_some_and(|entry| entry.session.outbound.queue_len() > 0)
-        {
+    /// Sends the `queued` messages in memory at once, because the client's next packet may add to them.
+    #[inline(always)]
+    fn window_opened(&mut self, key: SessionKey, queued: usize) {
+        if queued > 0 {
             self.send_pending(key);
         }
+    }
+}
+
+/// Any identifier but the oldest may need a search of the window.
+#[inline(always)]
+fn charge_search(entry: &SessionEntry, packet_id: u16, turn: &mut TurnBudget) {
+    let outbound = &entry.session.outbound;
+    if outbound.packet_ids_in_flight().next() != Some(packet_id) {
+        turn.charge(PACKET_COST + outbound.inflight_len());
+    }
+}
+
+#[inline(always)]
+fn check_order(entry: &SessionEntry, answer: AckType, packet_id: u16) -> Result<(), OutOfOrder> {
+    match entry.session.outbound.is_out_of_order(answer, packet_id) {
+        true => Err(OutOfOrder),
+        false => Ok(()),
     }
 }

@@ -157,6 +157,9 @@ impl Deliverer<'_> {
         if !is_read_later {
             message.keep_no_sent_copies();
         }
+        // Without a filter, a session may read all other messages.
+        let is_restricted =
+            publication.origin == Origin::System || publication.topic.starts_with('$');
         for subscriber in own {
             let key = subscriber.key();
             let is_own = from == Some(key);
@@ -174,9 +177,10 @@ impl Deliverer<'_> {
             else {
                 continue;
             };
-            if !entry.may_read(publication.topic)
-                || (publication.origin == Origin::System
-                    && entry.is_denied_birth(self.engine, publication.topic))
+            if (is_restricted || entry.read_filter.is_some())
+                && (!entry.may_read(publication.topic)
+                    || (publication.origin == Origin::System
+                        && entry.is_denied_birth(self.engine, publication.topic)))
             {
                 let denied = Denied::of_subscriber(publication);
                 self.reports
