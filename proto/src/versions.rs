@@ -133,7 +133,9 @@ pub const VERSIONS: [Version; 16] = [
                   a withdrawn right suspends subscriptions and wills, and the queues withhold its messages; \
                   nodes report their share of memory, and how far the clocks were set back; \
                   the table notes each login with an old password, and a rotation can be rolled back; \
+                  nodes report the history of clients; \
                   the names of removed users can be forgotten; \
+                  the table writes presence events to streams; a stopping node hands over the events of its web hook; \
                   a node disconnects clients on request, and reports lost protections; \
                   streams have salts for the ids of their messages, and bridges have dead letters",
     },
@@ -147,6 +149,8 @@ pub const WITH_SUSPENSION: u32 = 16;
 pub const WITH_LOGIN_NOTES: u32 = 16;
 /// The version from which an operator can free the names of removed users.
 pub const WITH_FORGETTING: u32 = 16;
+/// The version from which the table writes presence events to streams.
+pub const WITH_PRESENCE: u32 = 16;
 /// The version from which the table and the queues do large work in slices.
 pub const WITH_SLICES: u32 = 12;
 /// The version from which a worker reports the jobs that the stream has dropped before it could read them.

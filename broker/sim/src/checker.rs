@@ -4,6 +4,7 @@
 //! named where the checker makes it.
 
 mod connectors;
+mod presence;
 mod streams;
 
 use crate::{
@@ -47,6 +48,7 @@ pub fn check(history: &History, roles: &[Role]) -> Vec<String> {
     }
     streams::check(&mut checker);
     connectors::check(&mut checker);
+    presence::check(&mut checker);
     checker.violations
 }
 

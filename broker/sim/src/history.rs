@@ -15,6 +15,9 @@ use std::{
 /// A lease of 800 ms on a slow clock, and the time of an answer on its way.
 const LEASE_MS: u64 = 900;
 
+/// The keep alive of the first connection of a client. Each further one has a second more.
+pub const KEEP_ALIVE_SECONDS: u16 = 600;
+
 /// A client, by its place in the fleet.
 pub type ClientIndex = usize;
 
@@ -166,6 +169,21 @@ impl StreamHistory {
     }
 }
 
+/// A message of the stream of presence events.
+#[derive(Clone, Debug)]
+pub struct PresenceEvent {
+    pub client_id: String,
+    pub connection: u32,
+    pub is_online: bool,
+}
+
+/// The stream of presence events at the end of a run.
+pub struct PresenceHistory {
+    /// The time at which the command has returned.
+    pub added_at_ms: u64,
+    pub events: Vec<PresenceEvent>,
+}
+
 /// A message in the target of the connector.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
@@ -221,6 +239,7 @@ pub struct History {
     pub accounts: Editions,
     pub stream: Option<StreamHistory>,
     pub connector: Option<ConnectorHistory>,
+    pub presence: Option<PresenceHistory>,
     pub violations: Vec<String>,
     pub faults: u32,
     pub nodes: usize,

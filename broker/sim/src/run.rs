@@ -17,7 +17,7 @@ use crate::{
     machine::{self, CLOCK_ERRORS_MS, JUMP_MS, now_ms},
     node::Setup,
     outages,
-    streams::{self, StreamOperator, StreamWatch},
+    streams::{self, PresenceOperator, StreamOperator, StreamWatch},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::fmt;
@@ -42,6 +42,7 @@ pub struct Run {
     pub cluster: Cluster,
     pub fleet: Fleet,
     pub stream_watch: StreamWatch,
+    pub presence_operator: Option<PresenceOperator>,
     seed: u64,
     stream_operator: Option<StreamOperator>,
     connector_operator: Option<ConnectorOperator>,
@@ -101,6 +102,7 @@ pub fn run(seed: u64) -> Report {
         fleet,
         stream_watch: StreamWatch::default(),
         seed,
+        presence_operator: None,
         stream_operator: None,
         connector_operator: None,
         faults: None,
@@ -172,6 +174,9 @@ impl Run {
                 self.await_connector()?;
             }
         }
+        if self.seed % 4 == 1 {
+            self.presence_operator = Some(PresenceOperator::new(&mut self.cluster));
+        }
         self.faults = Some(Faults::new(&mut self.cluster));
         let chaos_ms = self.cluster.dice.random_range(10_000..30_000);
         self.pass(chaos_ms)?;
@@ -190,6 +195,7 @@ impl Run {
             self.try_stream_files()?;
         }
         self.come_to_rest()?;
+        streams::read_presence(self)?;
         if let Some(operator) = &self.stream_operator {
             operator.letters.check(&mut self.cluster);
         }
@@ -379,6 +385,9 @@ impl Run {
             }
             if let Some(operator) = &mut self.connector_operator {
                 operator.step(&mut self.cluster, self.faults.is_some());
+            }
+            if let Some(operator) = &mut self.presence_operator {
+                operator.step(&mut self.cluster);
             }
             if !self.is_fleet_held {
                 self.fleet

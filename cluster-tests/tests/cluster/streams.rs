@@ -11,6 +11,7 @@ mod durability;
 mod files;
 mod http;
 mod message_storage;
+mod presence;
 mod raw_reader;
 mod reading;
 mod tenants;

@@ -1,5 +1,5 @@
-//! Messages that enter a queue or a stream without a publisher's connection: wills and delayed messages from the table's
-//! outbox, and the messages of a share group member that has ended or is full (§4.8.2).
+//! Messages that enter a queue or a stream without a publisher's connection: those of the table's outbox, and
+//! the messages of a share group member that has ended or is full (§4.8.2).
 
 use super::{
     Inbox,
@@ -13,6 +13,7 @@ use crate::{
 };
 use raftmq_mqtt::publication::{Origin, Publication};
 use raftmq_net::listener::Listener;
+use raftmq_plugin_api::token_name;
 use raftmq_proto::{v1, versions::WITH_SLICES};
 use raftmq_store::{
     queues::{Message, Path, Queues, Record, Records, Source, TABLE_LOG, Target},
@@ -33,7 +34,11 @@ pub(super) fn carry(queues: &Queues, table: &Table, records: &mut Records) -> Ve
     let mut uncaptured = Vec::new();
     for outgoing in table.outbox_after(queues.carried(TABLE_LOG)) {
         // The publisher of such a delayed message has its acknowledgement.
-        let is_promised = outgoing.kind != OutgoingKind::Will && outgoing.message.qos > 0;
+        let is_delayed = matches!(
+            outgoing.kind,
+            OutgoingKind::Delayed | OutgoingKind::DelayedByApi
+        );
+        let is_promised = is_delayed && outgoing.message.qos > 0;
         if table.has_streams() && !is_promised {
             let targets = without_full_streams(queues, outgoing, &mut uncaptured);
             carry_one(table, outgoing, &targets, records);
@@ -94,19 +99,23 @@ fn carry_one(table: &Table, outgoing: &Outgoing, targets: &[u8], records: &mut R
         OutgoingKind::Will => Origin::Will,
         OutgoingKind::Delayed => Origin::Client,
         OutgoingKind::DelayedByApi => Origin::Admin,
+        OutgoingKind::Presence => Origin::System,
     };
     let Some(publication) = publication_of(&outgoing.message, origin) else {
         return;
     };
     let mut frame = Vec::new();
-    publication.append_to(&mut frame);
+    match outgoing.kind {
+        OutgoingKind::Presence => append_without_tokens(&publication, &mut frame),
+        _ => publication.append_to(&mut frame),
+    }
     let place = outgoing.place;
     let source = match outgoing.kind {
         _ if table.protocol_in_use() < WITH_SLICES => Source::Carried {
             log: TABLE_LOG,
             place,
         },
-        OutgoingKind::Will => Source::Outbox {
+        OutgoingKind::Will | OutgoingKind::Presence => Source::Outbox {
             client: publisher_key(publication.publisher),
             place,
         },
@@ -121,6 +130,19 @@ fn carry_one(table: &Table, outgoing: &Outgoing, targets: &[u8], records: &mut R
         frame: &frame,
         targets,
     });
+}
+
+/// A user name or a client identifier can be a token, which no reader of a presence event may learn.
+fn append_without_tokens(event: &Publication<'_>, frame: &mut Vec<u8>) {
+    let json = String::from_utf8_lossy(event.payload);
+    let [topic, json, publisher] = [event.topic, &*json, event.publisher].map(token_name::hidden);
+    let shown = Publication {
+        topic: &topic,
+        payload: json.as_bytes(),
+        publisher: &publisher,
+        ..*event
+    };
+    shown.append_to(frame);
 }
 
 /// Removes the carried messages from the table's outbox. A later round repeats the command if it is lost.

@@ -224,7 +224,8 @@ impl Client {
         });
         let ends_session = work == Work::ShareBriefly && !self.is_calm && self.dice.random();
         let connect = Connect {
-            keep_alive: 600,
+            // A presence event has the keep alive, and so names its connection.
+            keep_alive: crate::history::KEEP_ALIVE_SECONDS + number as u16,
             client_id: self.role.client_id(number),
             clean_start: !is_persistent || ends_session,
             properties: Some(properties),

@@ -5,9 +5,11 @@
 
 mod bridge_letters;
 mod copies;
+mod presence;
 mod watch;
 
 pub use copies::check_copies;
+pub use presence::{PresenceOperator, read_presence};
 pub use watch::{StreamWatch, await_equal_files};
 
 use crate::{cluster::Cluster, history::StreamHistory, machine::now_ms};

@@ -6,6 +6,7 @@ mod failover;
 mod faults;
 mod mapping;
 mod outages;
+mod presence;
 mod tables;
 mod timed;
 mod trying;

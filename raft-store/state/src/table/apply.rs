@@ -8,6 +8,7 @@ mod drains;
 mod expiry;
 mod nodes;
 mod parts;
+mod presence;
 mod queues;
 mod restore;
 mod retained;
@@ -17,11 +18,11 @@ mod suspensions;
 mod users;
 mod wills;
 
-use raftmq_proto::v1::{self, Batch, Entry, Message, Op, Will, op::Kind};
+use raftmq_proto::v1::{self, Batch, Entry, Op, op::Kind};
 use raftmq_proto::versions::WITH_ACCOUNTS;
 
 use super::attributes::Attributes;
-use super::sessions::SessionWill;
+use super::presence::Change;
 use super::{
     Applied, Countable, EndReason, Ended, Epoch, NodeId, Outcome, Previous, Refusal, Session,
     SessionId, Table, TableEvent,
@@ -160,6 +161,7 @@ impl Run<'_> {
             Some(Kind::ForgetOutgoing(op)) => self.forget_outgoing(op),
             Some(Kind::UseProtocol(op)) => {
                 self.table.protocol_in_use = self.table.protocol_in_use.max(op.version);
+                self.follow_presence_filters(epoch);
                 Outcome::ProtocolInUse
             }
             Some(Kind::Restore(op)) => self.restore(epoch, proposer, op),
@@ -201,6 +203,8 @@ impl Run<'_> {
         let goes_on = known.is_some_and(|session| outlives(session, op.now_ms));
         let session_present = goes_on && !op.clean_start;
         if let Some(previous) = previous {
+            let reason = "taken over by another connection";
+            self.announce(&op.client_id, Change::Disconnected { reason }, op.now_ms);
             self.take_over(&op.client_id, previous, node, epoch, op);
         }
         let mut session = self.claimed(op, epoch);
@@ -213,6 +217,7 @@ impl Run<'_> {
         }
         let (id, is_persistent) = (session.id, session.is_persistent);
         let session = self.table.sessions.insert(session);
+        self.announce(&op.client_id, Change::Connected, op.now_ms);
         self.counted(
             node,
             match session_present {
@@ -316,22 +321,6 @@ impl Run<'_> {
         }
     }
 
-    fn will_to_keep(&self, will: &Will) -> Box<SessionWill> {
-        let message = will.message.as_ref().map(|message| Message {
-            payload: self.to_keep(&message.payload),
-            properties: self.to_keep(&message.properties),
-            ..message.clone()
-        });
-        let delay_seconds = will.delay_seconds;
-        Box::new(SessionWill {
-            will: Will {
-                message,
-                delay_seconds,
-            },
-            due_ms: None,
-        })
-    }
-
     /// Also invalidates the routes of a session that stays on its node, because they depend on its latest claim.
     fn move_routes(&mut self, client_id: &str, from: NodeId, to: NodeId) {
         let Some(session) = self.table.sessions.get(client_id) else {
@@ -385,7 +374,7 @@ impl Run<'_> {
             return;
         };
         if session.expiry_seconds == 0 {
-            self.end_session(client_id, now_ms, end);
+            self.end_session(client_id, now_ms, reason, end);
             return;
         }
         // Routes depend on whether a subscriber is connected.
@@ -395,6 +384,7 @@ impl Run<'_> {
         let delay_ms = will
             .as_ref()
             .map_or(0, |it| u64::from(it.will.delay_seconds) * 1000);
+        self.announce(client_id, Change::Disconnected { reason }, now_ms);
         let reason = self.table.sessions.reasons.of(reason);
         self.table.sessions.update(client_id, |session| {
             session.connected = false;
@@ -410,9 +400,10 @@ impl Run<'_> {
         }
     }
 
-    /// Ends a session; its will, if it has one, is due at once (§3.1.3.2.2).
+    /// Ends a session; its will, if it has one, is due at once (§3.1.3.2.2). `why` is for an open connection.
     /// [MQTT-4.1.0-2]
-    fn end_session(&mut self, client_id: &str, now_ms: u64, reason: EndReason) {
+    fn end_session(&mut self, client_id: &str, now_ms: u64, why: &str, reason: EndReason) {
+        self.announce(client_id, Change::Disconnected { reason: why }, now_ms);
         let Some(session) = self.table.sessions.get(client_id) else {
             return;
         };
@@ -467,7 +458,8 @@ impl Run<'_> {
             connected: session.connected,
             attributes: session.attributes(),
         };
-        self.end_session(&op.client_id, op.now_ms, EndReason::Administrator);
+        let why = "ended by an administrator";
+        self.end_session(&op.client_id, op.now_ms, why, EndReason::Administrator);
         Outcome::Ended(Box::new(ended))
     }
 

@@ -3,6 +3,7 @@
 //! Most devices of a fleet are offline. With this index, the end of a node and a ban do not visit them.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::{Epoch, NodeId, Session, Table};
@@ -43,6 +44,20 @@ impl Connections {
             let clients = self.by_node.entry(node).or_default();
             clients.insert(epoch, client_id.clone());
         }
+    }
+
+    /// The first `count` connections of all nodes within these epochs, the oldest first.
+    pub fn oldest_in(&self, epochs: &Range<Epoch>, count: usize) -> Vec<(Epoch, Arc<str>)> {
+        let of_nodes = self
+            .by_node
+            .values()
+            .flat_map(|clients| clients.range(epochs.clone()).take(count));
+        let mut oldest: Vec<_> = of_nodes
+            .map(|(epoch, client_id)| (*epoch, client_id.clone()))
+            .collect();
+        oldest.sort_unstable();
+        oldest.truncate(count);
+        oldest
     }
 
     pub fn count_on(&self, node: NodeId) -> usize {

@@ -15,6 +15,7 @@
 //! | `attributes`, `reason`, `subscription` | the compact parts of a session |
 //! | `persistence` | which sessions have replicated queues, and since when |
 //! | `outbox`, `targets` | due wills and delayed messages for those queues; their recipients |
+//! | `presence` | the events for the begin and the end of a connection |
 //! | `broadcasts` | the subscribers of a topic that has very many with a queue, in slices |
 //! | `wills`, `candidates` | the recipients of a will; the members of large groups that can be one |
 //! | `query`, `listing`, `direction` | routing and single rows; paginated lists, from either end |
@@ -50,6 +51,7 @@ mod outbox;
 mod outcome;
 mod parts;
 mod persistence;
+mod presence;
 mod query;
 mod reason;
 mod recovery;

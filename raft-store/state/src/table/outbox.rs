@@ -1,4 +1,4 @@
-//! Due wills and delayed messages on their way to the queues of persistent sessions.
+//! Due wills, due delayed messages and presence events on their way to streams and the queues of persistent sessions.
 //!
 //! The leader of the queues carries them over in the order of their places, and then proposes `ForgetOutgoing`. The
 //! queues remember the last place, so each message arrives once, whichever node leads.
@@ -34,6 +34,8 @@ pub enum OutgoingKind {
     Delayed,
     /// A delayed message from the HTTP API.
     DelayedByApi,
+    /// The begin or the end of a connection.
+    Presence,
 }
 
 impl Table {
@@ -139,6 +141,7 @@ impl Outbox {
     /// Appends the next message of a snapshot.
     pub fn restore(&mut self, stored: TableOutgoing) -> Result<(), RestoreError> {
         let kind = match (stored.is_will, stored.by_api) {
+            _ if stored.is_presence => OutgoingKind::Presence,
             (true, _) => OutgoingKind::Will,
             (false, false) => OutgoingKind::Delayed,
             (false, true) => OutgoingKind::DelayedByApi,
@@ -160,6 +163,7 @@ impl Outgoing {
             message: Some((*self.message).clone()),
             is_will: self.kind == OutgoingKind::Will,
             by_api: self.kind == OutgoingKind::DelayedByApi,
+            is_presence: self.kind == OutgoingKind::Presence,
             targets: self.targets.clone(),
         }
     }

@@ -356,6 +356,7 @@ impl Table {
             self.suspensions.first_due().map(|(due_ms, _)| *due_ms),
             self.accounts.first_old_password().map(|(at_ms, _)| at_ms),
             self.delayed.first_due_ms(),
+            self.presence_due().map(|_| 0),
         ]
         .into_iter()
         .flatten()

@@ -369,6 +369,7 @@ impl Frozen {
     /// # Errors
     /// Any error from `out`.
     pub fn write_to(&self, out: &mut impl Write) -> io::Result<()> {
+        let is_presence = |outgoing: &Outgoing| outgoing.kind == super::OutgoingKind::Presence;
         let format = match self.protocol_in_use >= WITH_ACCOUNTS || self.accounts.version() != 0 {
             _ if !self.fingerprints.is_empty() || !self.suspensions.is_empty() => FORMAT_VERSION,
             _ if self
@@ -376,6 +377,9 @@ impl Frozen {
                 .iter()
                 .any(|(_, node)| super::snapshot_rows::drain_state(node).is_some()) =>
             {
+                FORMAT_VERSION
+            }
+            _ if !self.streams.presence.is_empty() || self.outbox.iter().any(is_presence) => {
                 FORMAT_VERSION
             }
             _ if self.connectors.version != 0 => WITHOUT_FINGERPRINTS,

@@ -8,7 +8,7 @@ use raftmq_mqtt::topic::FilterTree;
 use raftmq_proto::v1;
 
 use super::subscribers::Entry;
-use super::{Direction, Epoch, Frozen, Refusal, Table, bytes};
+use super::{Direction, Epoch, Frozen, Refusal, Table, bytes, presence};
 use crate::streams::{self, ReaderKey, STREAMS_MAX, StreamId};
 
 #[derive(Clone, Default)]
@@ -18,6 +18,8 @@ pub(super) struct Streams {
     by_id: BTreeMap<StreamId, v1::Stream>,
     by_name: BTreeMap<Box<str>, StreamId>,
     by_filter: FilterTree<Arc<str>, Vec<StreamId>>,
+    /// The streams that get presence events.
+    pub presence: BTreeMap<StreamId, v1::StreamPresence>,
     pub bytes: u64,
 }
 
@@ -102,6 +104,44 @@ impl Streams {
         Ok((id, stream))
     }
 
+    /// Begins presence anew for each stream whose filters for it have changed. Returns whether there is a change.
+    pub fn follow_presence_filters(&mut self, epoch: Epoch) -> bool {
+        let earlier = std::mem::take(&mut self.presence);
+        for (id, stream) in &self.by_id {
+            let filters = stream
+                .filters
+                .iter()
+                .filter(|filter| filter.starts_with(presence::PREFIX));
+            let mut filters: Vec<_> = filters.cloned().collect();
+            if filters.is_empty() {
+                continue;
+            }
+            filters.sort_unstable();
+            let kept = earlier.get(id).filter(|state| state.filters == filters);
+            let new = v1::StreamPresence {
+                filters,
+                since: epoch.0,
+                next: 0,
+            };
+            self.presence.insert(*id, kept.cloned().unwrap_or(new));
+        }
+        self.presence != earlier
+    }
+
+    /// The streams that get the presence events of a client, each once, by ascending id.
+    pub fn with_presence_of(&self, client_id: &str) -> Vec<StreamId> {
+        let mut found: Vec<StreamId> = Vec::new();
+        self.by_filter
+            .for_each_match(&presence::topic_of(client_id), |filter, ids| {
+                if filter.starts_with(presence::PREFIX) {
+                    found.extend(ids);
+                }
+            });
+        found.sort_unstable();
+        found.dedup();
+        found
+    }
+
     fn iter(&self) -> impl ExactSizeIterator<Item = (StreamId, &v1::Stream)> {
         self.by_id.iter().map(|(id, stream)| (*id, stream))
     }
@@ -111,6 +151,7 @@ impl Streams {
         self.iter().map(|(id, stream)| v1::TableStream {
             id: id.0,
             stream: Some(stream.clone()),
+            presence: self.presence.get(&id).cloned(),
         })
     }
 
@@ -123,6 +164,8 @@ impl Streams {
             return Err(format!("{} is defined twice", stream.name));
         }
         self.insert(id, stream);
+        self.presence
+            .extend(stored.presence.map(|state| (id, state)));
         Ok(())
     }
 }
@@ -185,6 +228,7 @@ impl Table {
         &self,
         name: &str,
         topic: &str,
+        publisher: &str,
         count: usize,
     ) -> Vec<(String, String)> {
         let (prefix, mut found) = ([PREFIX, name].concat(), Vec::new());
@@ -209,7 +253,12 @@ impl Table {
                     .for_each(|it| add(it.client_id, &group.share));
             }
             for (_, clients) in entry.nodes() {
-                clients.for_each(|client_id, _| add(client_id, ""));
+                clients.for_each(|client_id, granted| {
+                    if granted.options & super::targets::NO_LOCAL == 0 || **client_id != *publisher
+                    {
+                        add(client_id, "");
+                    }
+                });
             }
         }
         found
@@ -230,7 +279,7 @@ impl Table {
         self.streams.by_id.get(&id)
     }
 
-    /// The streams that capture a topic, each once, by ascending id.
+    /// The streams that capture a published topic, each once, by ascending id. No publisher can add a presence event.
     pub fn streams_matching(&self, topic: &str) -> impl ExactSizeIterator<Item = StreamId> + use<> {
         let mut found: Vec<StreamId> = Vec::new();
         if self.has_streams() {
@@ -239,6 +288,11 @@ impl Table {
                 .for_each_match(topic, |_, ids| found.extend(ids));
             found.sort_unstable();
             found.dedup();
+            if !self.streams.presence.is_empty()
+                && topic.starts_with(presence::PREFIX.trim_end_matches('/'))
+            {
+                found.retain(|id| !self.streams.presence.contains_key(id));
+            }
         }
         found.into_iter()
     }

@@ -22,6 +22,7 @@ mod outbox;
 mod parts;
 mod permissions;
 mod persistence;
+mod presence;
 mod restore;
 mod room;
 mod rotation;

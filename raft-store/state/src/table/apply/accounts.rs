@@ -158,7 +158,8 @@ impl Run<'_> {
     fn enforce(&mut self, effects: Effects, now_ms: u64) {
         for client_id in self.clients_named(&effects.removed) {
             self.forget_will(&client_id);
-            self.end_session(&client_id, now_ms, EndReason::Administrator);
+            let why = "its user was removed";
+            self.end_session(&client_id, now_ms, why, EndReason::Administrator);
         }
         for client_id in self.clients_named(&effects.logged_out) {
             self.log_out(&client_id, now_ms, "its user was changed or disabled");

@@ -33,6 +33,7 @@ impl Run<'_> {
         self.expire_suspensions(now_ms);
         self.expire_old_passwords(epoch, now_ms);
         self.assign_due_delayed(now_ms);
+        self.announce_older_connections(now_ms);
         Outcome::Ticked
     }
 
@@ -45,7 +46,8 @@ impl Run<'_> {
                 break;
             };
             if session.expires_at_ms().is_some_and(|at| at <= now_ms) {
-                self.end_session(&client_id, now_ms, EndReason::Expired);
+                let why = "the session expired";
+                self.end_session(&client_id, now_ms, why, EndReason::Expired);
                 continue;
             }
             let claim = (session.node, session.epoch);

@@ -30,6 +30,7 @@ impl Run<'_> {
 
     pub(super) fn streams_changed(&mut self, epoch: Epoch, outcome: Outcome) -> Outcome {
         Arc::make_mut(&mut self.table.streams).version = epoch.0;
+        self.follow_presence_filters(epoch);
         self.applied.changed.everything = true;
         self.applied.events.push(TableEvent::StreamsChanged);
         outcome

@@ -6,6 +6,7 @@ use raftmq_proto::v1::{Message, Will};
 use raftmq_proto::versions::WITH_PUBLISHER_EPOCHS;
 
 use super::super::accounts::{Names, Request};
+use super::super::sessions::SessionWill;
 use super::super::{Countable, Epoch, NodeId, Session, TableEvent};
 use super::Run;
 
@@ -17,6 +18,22 @@ pub(super) struct AllowedWill {
 }
 
 impl Run<'_> {
+    pub(super) fn will_to_keep(&self, will: &Will) -> Box<SessionWill> {
+        let message = will.message.as_ref().map(|message| Message {
+            payload: self.to_keep(&message.payload),
+            properties: self.to_keep(&message.properties),
+            ..message.clone()
+        });
+        let delay_seconds = will.delay_seconds;
+        Box::new(SessionWill {
+            will: Will {
+                message,
+                delay_seconds,
+            },
+            due_ms: None,
+        })
+    }
+
     /// The will of a session, unless its roles deny it by now. Its node may have failed before it could drop the will.
     pub(super) fn allowed_will(&self, session: &Session) -> Option<AllowedWill> {
         let will = session.will()?;

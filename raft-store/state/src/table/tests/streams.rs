@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn set(name: &str, filters: &[&str], is_new: bool) -> Kind {
+pub(super) fn set(name: &str, filters: &[&str], is_new: bool) -> Kind {
     let stream = Some(v1::Stream {
         name: name.into(),
         filters: filters.iter().map(|it| it.to_string()).collect(),
