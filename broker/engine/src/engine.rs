@@ -165,6 +165,7 @@ impl Engine {
             cluster_port: self.cluster_port.clone(),
             links: self.links.clone(),
             moves: self.observed.moves.clone(),
+            extensions: self.extensions.clone(),
             stopping: self.stopping.clone(),
             ended: self.ended.clone(),
         })

@@ -2,8 +2,8 @@
 
 use super::{
     AccessRequest, AccessRules, Accounts, AuthenticationMethod, Authenticator, AutoSubscription,
-    Fingerprint, FlappingDetector, LoginStamp, NoticeListener, NoticeListeners, P2pMode, Principal,
-    RewriteRules, TopicGuard,
+    EventQueue, Fingerprint, FlappingDetector, LoginStamp, NoticeListener, NoticeListeners,
+    P2pMode, Principal, RewriteRules, TopicGuard,
 };
 use parking_lot::RwLock;
 use raftmq_mqtt::share::ShareStrategy;
@@ -47,6 +47,8 @@ pub struct Extensions {
     pub flapping: Option<Arc<FlappingDetector>>,
     /// Plugins that are notified of client and message events.
     pub listeners: NoticeListeners,
+    /// The queue of `rmqtt-web-hook`, if it is loaded.
+    pub event_queue: Option<Arc<dyn EventQueue>>,
     /// The parts of the files that can cost data, by name. See [`Host::agreement`](super::Host::agreement).
     pub fingerprints: BTreeMap<String, Fingerprint>,
 }

@@ -65,13 +65,22 @@ impl<T> Inbox<T> {
 
     /// Queues entries, each with its size in bytes, under one lock. Drops new entries that do not fit.
     pub fn put(&self, entries: impl Iterator<Item = (usize, T)>) {
+        self.put_exempting(entries, |_| false);
+    }
+
+    /// Like [`put`](Self::put), but the limits do not apply to exempt entries. The caller must bound their number.
+    pub fn put_exempting(
+        &self,
+        entries: impl Iterator<Item = (usize, T)>,
+        is_exempt: impl Fn(&T) -> bool,
+    ) {
         let mut state = self.state.lock();
         let was_empty = state.entries.is_empty();
         let mut lost = 0;
         for (bytes, entry) in entries {
             let is_full = state.entries.len() >= state.limits.entries_max
                 || state.bytes + bytes > state.limits.bytes_max;
-            if is_full {
+            if is_full && !is_exempt(&entry) {
                 lost += 1;
                 continue;
             }

@@ -169,6 +169,7 @@ mod authentication;
 mod auto_subscription;
 mod backlog;
 mod enhanced_authentication;
+mod event_queue;
 mod extensions;
 pub mod file;
 mod flapping;
@@ -181,6 +182,7 @@ mod notice;
 mod p2p;
 pub mod placeholder;
 mod plugin;
+mod progress;
 mod rewrite;
 mod rmqtt_reasons;
 pub mod secret;
@@ -203,6 +205,7 @@ pub use authentication::{
 pub use auto_subscription::AutoSubscription;
 pub use backlog::{Backlog, LetterChange, LetterState, StoredPublish};
 pub use enhanced_authentication::{AuthenticationMethod, Exchange, Proven, Step};
+pub use event_queue::EventQueue;
 pub use extensions::{Extensions, ExtensionsCell, ExtensionsView, MessageStorage, RetainLimits};
 pub use flapping::{BrokenOn, FlappingDetector};
 pub use host::{
@@ -219,6 +222,7 @@ pub use notice::{
 };
 pub use p2p::P2pMode;
 pub use plugin::{Plugin, Prepared};
+pub use progress::{Progress, ProgressOf};
 pub use rewrite::{RewriteRule, RewriteRules, Rewritten};
 pub use rmqtt_reasons::worded;
 pub use test_host::{PublishedMessage, TEST_CLIENT, TestHost};

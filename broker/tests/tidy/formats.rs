@@ -12,7 +12,12 @@ use crate::tree::{read, root};
 const LAST_WITHOUT_RULE: &str = "127ce49f";
 
 /// The key of each format, the source file that defines its version, and the pattern that precedes the number.
-const FORMATS: [(&str, &str, &str); 12] = [
+const FORMATS: [(&str, &str, &str); 13] = [
+    (
+        "unsent_events",
+        "broker/engine/src/lifecycle/unsent_events.rs",
+        "raftmq unsent events ",
+    ),
     (
         "clock",
         "raft-store/src/time/file.rs",

@@ -5,6 +5,7 @@ mod cluster_watch;
 mod open;
 mod peer_server;
 mod store_config;
+mod unsent_events;
 
 pub use open::{OpenError, Parts};
 pub use store_config::store_config;
@@ -41,6 +42,7 @@ pub struct Lifecycle {
     /// `None` before the start.
     shards: Option<ShardThreads>,
     tasks: Vec<JoinHandle<()>>,
+    unsent: unsent_events::Unsent,
 }
 
 impl Lifecycle {
@@ -61,6 +63,7 @@ impl Lifecycle {
         quic_sockets: Vec<(usize, UdpSocket)>,
     ) -> io::Result<()> {
         let engine = &self.engine;
+        self.unsent.load(engine);
         queues::start(engine);
         self.shards = Some(shard::start(engine, sockets)?);
         quic::start(engine, quic_sockets)?;
@@ -87,6 +90,9 @@ impl Lifecycle {
     /// `limit` until connections are closed and links have been acknowledged.
     pub async fn close_connections(&self, limit: Duration) {
         self.stopping.send_replace(true);
+        if let Some(queue) = &self.engine.extensions.current().event_queue {
+            queue.begin_stop();
+        }
         for mailbox in &self.engine.mailboxes {
             mailbox.put(Mail::Stop);
         }
@@ -105,7 +111,9 @@ impl Lifecycle {
     /// Notifies the cluster and ends all threads. `others` are the caller's tasks that end with [`Engine::ended`].
     pub async fn stop(self, deadline: Instant, others: Vec<JoinHandle<()>>) {
         let left = || deadline.saturating_duration_since(Instant::now());
+        let kept = self.unsent.hand_over(&self.engine).await;
         self.engine.store.shutdown(left()).await;
+        self.unsent.save(&self.engine, kept).await;
         self.ended.send_replace(true);
         for task in others.into_iter().chain(self.tasks) {
             let _ = tokio::time::timeout(left().max(DRAIN_POLL), task).await;

@@ -92,7 +92,6 @@ impl Lifecycle {
         let gauges = Gauges::default();
         let queue_duties = Arc::new(Duties::default());
         let observed = Observed {
-            takeovers: Arc::default(),
             moves: Arc::default(),
             lives: Arc::default(),
             delayed_due: Arc::default(),
@@ -158,6 +157,7 @@ impl Lifecycle {
         Ok(Lifecycle {
             engine,
             stopping,
+            unsent: super::unsent_events::Unsent::new(config),
             ended,
             cluster,
             shards: None,

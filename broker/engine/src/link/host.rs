@@ -39,6 +39,7 @@ pub(crate) struct Host {
     pub cluster_port: Arc<ClusterPort>,
     pub links: Arc<Links>,
     pub moves: Arc<Moves>,
+    pub extensions: Arc<raftmq_plugin_api::ExtensionsCell>,
     pub stopping: watch::Receiver<bool>,
     pub ended: watch::Receiver<bool>,
 }

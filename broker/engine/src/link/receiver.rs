@@ -227,6 +227,18 @@ impl link_server::Link for LinkService {
         self.admit(request.origin.as_ref(), UNNAMED)?;
         Ok(Response::new((self.hear_out)(request).await))
     }
+
+    async fn adopt_events(
+        &self,
+        request: Request<v1::AdoptEventsRequest>,
+    ) -> Result<Response<v1::AdoptEventsReply>, Status> {
+        let request = request.into_inner();
+        self.admit(request.origin.as_ref(), UNNAMED)?;
+        let events = request.events.unwrap_or_default();
+        let adopted = self.host.extensions.current().adopt_events(&events);
+        adopted.map_err(Status::failed_precondition)?;
+        Ok(Response::new(v1::AdoptEventsReply {}))
+    }
 }
 
 /// Sends the welcome, the current acknowledgement, then each later one. Batches up to the welcome's `last_seq` have been

@@ -149,6 +149,24 @@ impl Links {
         reply.map(tonic::Response::into_inner)
     }
 
+    /// Asks another node to send these events of the web hook. Returns whether it has confirmed that.
+    pub(crate) async fn hand_over(
+        &self,
+        store: &Store,
+        node: u64,
+        events: &v1::UnsentEvents,
+    ) -> bool {
+        let place = self.place_of(node);
+        let Some(channel) = self.channel(&self.list()[place]) else {
+            return false;
+        };
+        let request = v1::AdoptEventsRequest {
+            origin: origin(store),
+            events: Some(events.clone()),
+        };
+        LinkClient::new(channel).adopt_events(request).await.is_ok()
+    }
+
     /// Like [`Links::channel`], but returns the address.
     pub(super) fn follow_address(&self, link: &Link) -> Option<String> {
         self.channel(link).map(|_| link.address())

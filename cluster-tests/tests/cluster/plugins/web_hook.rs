@@ -2,6 +2,7 @@
 //! clients.
 
 mod disconnects;
+mod stops;
 
 use std::collections::BTreeMap;
 

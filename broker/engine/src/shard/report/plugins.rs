@@ -69,7 +69,7 @@ impl Reporter<'_> {
 
     /// Hands the collected notices to the plugins.
     #[inline(always)]
-    pub(in crate::shard) fn hand_over_notices(&mut self) {
+    pub(crate) fn hand_over_notices(&mut self) {
         if self.reports.notices.is_empty() {
             return;
         }

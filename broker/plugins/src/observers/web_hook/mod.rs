@@ -14,6 +14,7 @@
 //! All three queues are bounded; overflowing events are dropped and counted. A slow server delays only the later events
 //! in the same lane of the same URL. Events of a kind without a rule are never created.
 
+mod handover;
 mod outbox;
 mod rule_settings;
 mod rules;
@@ -105,6 +106,10 @@ impl Prepared for PreparedHook {
         shown
     }
 
+    fn progress(&self) -> Vec<raftmq_plugin_api::Progress> {
+        self.service.progress()
+    }
+
     fn remarks(&self) -> Vec<String> {
         self.settings.remarks.clone()
     }
@@ -122,7 +127,9 @@ impl Prepared for PreparedHook {
             service: self.service.clone(),
             rules: self.settings.rules.clone(),
         };
-        extensions.listeners.add(Arc::new(listener));
+        let listener = Arc::new(listener);
+        extensions.event_queue = Some(listener.clone());
+        extensions.listeners.add(listener);
     }
 
     fn begin(&self) {
@@ -135,7 +142,7 @@ impl Prepared for PreparedHook {
 
     fn stop(&self, deadline: Instant) -> BoxFuture<'static, ()> {
         let service = self.service.clone();
-        Box::pin(async move { service.stop(deadline).await })
+        Box::pin(async move { service.until_idle(deadline).await })
     }
 }
 
@@ -150,7 +157,9 @@ impl NoticeListener for Listener {
             .iter()
             .filter(|notice| interest.wants(notice.kind(), notice.topic()))
             .map(|notice| (notice.size_bytes(), (self.rules.clone(), notice.clone())));
-        self.service.inbox.put(wanted);
+        self.service
+            .inbox
+            .put_exempting(wanted, |(_, notice)| self.service.is_of_ending_node(notice));
     }
 
     fn has_room(&self) -> bool {

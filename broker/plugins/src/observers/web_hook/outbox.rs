@@ -9,6 +9,7 @@ use crate::loader::http_client;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raftmq_plugin_api::InboxLimits;
+use raftmq_proto::v1::UnsentEvent;
 use raftmq_telemetry::log_limit::LogLimit;
 use serde_json::{Value, json};
 use std::{
@@ -19,7 +20,9 @@ use std::{
 };
 
 /// Lanes of one URL.
-const LANES: usize = 64;
+pub(super) const LANES: usize = 64;
+/// The space beyond the limits for the events of a node that has ended: about 250,000 ends of connections.
+const RESERVE_BYTES: usize = 64 << 20;
 /// Minimum interval between log lines about dropped events.
 const LOSSES_LOGGED_EVERY: Duration = Duration::from_secs(10);
 
@@ -43,11 +46,37 @@ struct Lanes {
     done: [u64; LANES],
     events: usize,
     bytes: usize,
+    /// The parts of `events` and `bytes` that are in the reserve.
+    reserve_events: usize,
+    reserve_bytes: usize,
+}
+
+impl Lanes {
+    fn fits_limits(&self, events: usize, bytes: usize) -> bool {
+        self.events - self.reserve_events + events <= self.limits.entries_max
+            && self.bytes - self.reserve_bytes + bytes <= self.limits.bytes_max
+    }
+
+    fn push(&mut self, lane: usize, event: Queued) -> Put {
+        self.events += 1;
+        self.bytes += event.body.len();
+        let lane = &mut self.all[lane];
+        lane.waiting.push_back(event);
+        match std::mem::replace(&mut lane.has_task, true) {
+            true => Put::Nothing,
+            false => Put::Task,
+        }
+    }
+}
+
+struct Queued {
+    body: Bytes,
+    is_in_reserve: bool,
 }
 
 #[derive(Default)]
 struct Lane {
-    waiting: VecDeque<Bytes>,
+    waiting: VecDeque<Queued>,
     /// Whether a task is sending this lane's events.
     has_task: bool,
 }
@@ -87,6 +116,8 @@ impl Outbox {
                 done: [0; LANES],
                 events: 0,
                 bytes: 0,
+                reserve_events: 0,
+                reserve_bytes: 0,
             }),
             sent: AtomicU64::new(0),
             retries: AtomicU64::new(0),
@@ -105,28 +136,57 @@ impl Outbox {
     /// Queues an event in a lane, or drops it if the queue is full.
     pub fn put(&self, lane: usize, body: Bytes) -> Put {
         let mut lanes = self.lanes.lock();
-        let is_full = lanes.events >= lanes.limits.entries_max
-            || lanes.bytes + body.len() > lanes.limits.bytes_max;
-        if is_full {
+        if !lanes.fits_limits(1, body.len()) {
             drop(lanes);
             self.count_dropped(1);
             return Put::Dropped;
         }
-        lanes.events += 1;
-        lanes.bytes += body.len();
-        let lane = &mut lanes.all[lane];
-        lane.waiting.push_back(body);
-        match std::mem::replace(&mut lane.has_task, true) {
-            true => Put::Nothing,
-            false => Put::Task,
+        let event = Queued {
+            body,
+            is_in_reserve: false,
+        };
+        lanes.push(lane, event)
+    }
+
+    /// Like `put`, but the event displaces no other while the reserve has space.
+    pub fn put_in_reserve(&self, lane: usize, body: Bytes) -> Put {
+        let mut lanes = self.lanes.lock();
+        if lanes.reserve_bytes + body.len() > RESERVE_BYTES {
+            drop(lanes);
+            return self.put(lane, body);
         }
+        lanes.reserve_events += 1;
+        lanes.reserve_bytes += body.len();
+        let event = Queued {
+            body,
+            is_in_reserve: true,
+        };
+        lanes.push(lane, event)
+    }
+
+    /// Whether `put_in_reserve` would drop none of these events.
+    pub fn can_adopt(&self, events: &[UnsentEvent]) -> bool {
+        let bytes: usize = events.iter().map(|event| event.body.len()).sum();
+        let lanes = self.lanes.lock();
+        lanes.reserve_bytes + bytes <= RESERVE_BYTES || lanes.fits_limits(events.len(), bytes)
+    }
+
+    /// The events that are queued or in flight, lane by lane.
+    pub fn unsent(&self) -> Vec<UnsentEvent> {
+        let lanes = self.lanes.lock();
+        let events = lanes.all.iter().zip(0..).flat_map(|(own, lane)| {
+            let bodies = own.waiting.iter().map(|event| event.body.clone());
+            bodies.map(move |body| UnsentEvent { lane, body })
+        });
+        events.collect()
     }
 
     /// Returns the oldest events of a lane without removing them. If there are none, the lane's task must end.
     pub fn front(&self, lane: usize, events_max: usize) -> Vec<Bytes> {
         let mut lanes = self.lanes.lock();
         let lane = &mut lanes.all[lane];
-        let front: Vec<_> = lane.waiting.iter().take(events_max).cloned().collect();
+        let front = lane.waiting.iter().take(events_max);
+        let front: Vec<_> = front.map(|event| event.body.clone()).collect();
         if front.is_empty() {
             *lane = Lane::default();
         }
@@ -149,16 +209,18 @@ impl Outbox {
 
     /// Removes the `count` oldest events of a lane, and counts their outcome.
     pub fn done(&self, lane: usize, count: usize, outcome: Outcome) {
-        let mut lanes = self.lanes.lock();
-        let done: usize = lanes.all[lane]
-            .waiting
-            .drain(..count)
-            .map(|body| body.len())
-            .sum();
+        let mut guard = self.lanes.lock();
+        let lanes = &mut *guard;
+        for event in lanes.all[lane].waiting.drain(..count) {
+            lanes.bytes -= event.body.len();
+            if event.is_in_reserve {
+                lanes.reserve_events -= 1;
+                lanes.reserve_bytes -= event.body.len();
+            }
+        }
         lanes.done[lane] += count as u64;
         lanes.events -= count;
-        lanes.bytes -= done;
-        drop(lanes);
+        drop(guard);
         let counter = match outcome {
             Outcome::Sent => &self.sent,
             Outcome::GivenUp => &self.given_up,
@@ -241,6 +303,21 @@ impl Outbox {
             "problem": self.problem.lock().clone(),
         })
     }
+
+    pub fn progress(&self) -> raftmq_plugin_api::Progress {
+        raftmq_plugin_api::Progress {
+            of: raftmq_plugin_api::ProgressOf::WebHook(
+                http_client::shown_url(&self.target.url).unwrap_or_default(),
+            ),
+            done: self.sent.load(Relaxed),
+            waiting: self.waiting() as u64,
+            is_own: true,
+            cause: match &*self.problem.lock() {
+                Some(problem) => format!("its requests fail: {problem}"),
+                None => "its server does not answer".to_owned(),
+            },
+        }
+    }
 }
 
 #[cfg(test)]
@@ -276,6 +353,21 @@ mod tests {
         let shown = outbox.shown();
         assert_eq!(shown["waiting"], 2);
         assert_eq!((&shown["sent"], &shown["given_up"]), (&json!(1), &json!(1)));
+    }
+
+    #[test]
+    fn the_reserve_is_bounded_and_takes_no_space_from_other_events() {
+        let outbox = outbox(1, 10);
+        assert_eq!(
+            outbox.put_in_reserve(1, vec![0; RESERVE_BYTES].into()),
+            Put::Task
+        );
+        assert_eq!(outbox.put(1, "a".into()), Put::Nothing);
+        assert_eq!(outbox.put_in_reserve(1, "b".into()), Put::Dropped);
+        let unsent = outbox.unsent();
+        assert!(!outbox.can_adopt(&unsent[1..]));
+        outbox.done(1, 1, Outcome::Sent);
+        assert!(outbox.can_adopt(&unsent[..1]));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use super::{
     outbox::{Outbox, Outcome},
     rule_settings::Method,
     rules::Target,
-    service::Service,
+    service::{IDLE_POLL, Service},
     settings::DeliverySettings,
 };
 use crate::loader::http_client::{self, Connections};
@@ -55,10 +55,16 @@ impl Sending {
         })
     }
 
+    /// Lets no further request begin. The first call waits for those in flight.
+    pub async fn close(&self) {
+        let was_open = !self.turns.is_closed();
+        self.turns.close();
+        while was_open && self.turns.available_permits() < self.settings.requests_max {
+            tokio::time::sleep(IDLE_POLL).await;
+        }
+    }
+
     async fn send(&self, target: &Target, events: &[Bytes]) -> Result<(), String> {
-        let Ok(_turn) = self.turns.acquire().await else {
-            return Err("the plugin is at its end".into());
-        };
         if target.method == Method::Append {
             return append(&target.url, events).await;
         }
@@ -166,27 +172,31 @@ pub(super) async fn empty_lane(service: Arc<Service>, outbox: Arc<Outbox>, lane:
         if events.is_empty() {
             return;
         }
-        let outcome = deliver(&service, &outbox, &events).await;
-        outbox.done(lane, events.len(), outcome);
+        deliver(&service, &outbox, lane, &events).await;
     }
 }
 
-async fn deliver(service: &Service, outbox: &Outbox, events: &[Bytes]) -> Outcome {
+/// The events leave their lane within the turn of their request, so that a stopping node does not hand them over, too.
+async fn deliver(service: &Service, outbox: &Outbox, lane: usize, events: &[Bytes]) {
     let begun = Instant::now();
     let mut pause = PAUSE_MIN;
     loop {
         // Fetched for each attempt, because the settings may have changed.
         let sending = service.sending();
+        let Ok(turn) = sending.turns.acquire().await else {
+            return std::future::pending().await;
+        };
         match sending.send(&outbox.target, events).await {
             Ok(()) => {
                 outbox.works();
-                return Outcome::Sent;
+                return outbox.done(lane, events.len(), Outcome::Sent);
             }
             Err(problem) => outbox.fails(problem),
         }
         if begun.elapsed() + pause > sending.settings.retry_time_max {
-            return Outcome::GivenUp;
+            return outbox.done(lane, events.len(), Outcome::GivenUp);
         }
+        drop(turn);
         tokio::time::sleep(pause).await;
         pause = longer(pause, sending.settings.retry_multiplier);
     }

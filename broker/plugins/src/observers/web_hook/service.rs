@@ -2,7 +2,7 @@
 //! delay a shard or a heartbeat.
 
 use super::{
-    outbox::{Outbox, Put, lane_of},
+    outbox::{LANES, Outbox, Put, lane_of},
     rules::{RuleSet, Target},
     sending::{Sending, empty_lane},
     settings::WebHookSettings,
@@ -11,13 +11,14 @@ use crate::observers::event_json;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raftmq_config::Compatibility;
-use raftmq_plugin_api::{Host, Inbox, InboxLimits, Notice};
+use raftmq_plugin_api::{Host, Inbox, InboxLimits, Notice, NoticeKind};
+use raftmq_proto::v1::UnsentEvent;
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -26,7 +27,7 @@ use tokio::{runtime::Runtime, time::Instant};
 /// Notices that are dispatched per batch.
 const PIECE_NOTICES: usize = 256;
 /// Polling interval while waiting for the queues to empty.
-const IDLE_POLL: Duration = Duration::from_millis(10);
+pub(super) const IDLE_POLL: Duration = Duration::from_millis(10);
 
 /// A notice, with the rules that were in effect when it was created.
 pub(super) type QueuedNotice = (Arc<RuleSet>, Arc<Notice>);
@@ -39,6 +40,7 @@ pub(super) struct Service {
     state: Mutex<State>,
     /// Unsent events that were dropped when the plugin was unloaded.
     abandoned: AtomicU64,
+    pub is_stopping: AtomicBool,
 }
 
 struct State {
@@ -50,6 +52,16 @@ struct State {
     revision: u64,
     /// Incremented when the threads start or stop.
     generation: u64,
+}
+
+impl State {
+    fn outbox(&mut self, target: &Target) -> Arc<Outbox> {
+        let new = || Arc::new(Outbox::new(target.clone(), self.limits));
+        self.outboxes
+            .entry(target.clone())
+            .or_insert_with(new)
+            .clone()
+    }
 }
 
 /// The plugin's runtime. Dropping it does not wait for its threads.
@@ -102,6 +114,7 @@ impl Service {
                 generation: 0,
             }),
             abandoned: AtomicU64::new(0),
+            is_stopping: AtomicBool::new(false),
         }
     }
 
@@ -149,33 +162,70 @@ impl Service {
         let service = self.clone();
         if let Some(threads) = &state.threads {
             threads.spawn(async move {
-                while !service.is_idle() && Instant::now() < deadline {
-                    tokio::time::sleep(IDLE_POLL).await;
-                }
-                service.finish(Some(revision));
+                service.until_idle(deadline).await;
+                service.finish(revision);
             });
         }
     }
 
-    /// Called at node shutdown. Sends queued events until the deadline and then stops.
-    pub async fn stop(&self, deadline: Instant) {
+    /// Waits until all queued events are sent, or until the deadline.
+    pub async fn until_idle(&self, deadline: Instant) {
         while !self.is_idle() && Instant::now() < deadline {
             tokio::time::sleep(IDLE_POLL).await;
         }
-        self.finish(None);
+    }
+
+    /// Whether a connection or session has ended with its node. These notices come all at once.
+    pub fn is_of_ending_node(&self, notice: &Notice) -> bool {
+        matches!(
+            notice.kind(),
+            NoticeKind::ClientDisconnected | NoticeKind::SessionTerminated
+        ) && (self.is_stopping.load(Relaxed) || notice.node_id != self.host.node_id())
+    }
+
+    /// Removes the queues of all URLs. Later events get new ones.
+    pub fn take_outboxes(&self) -> Vec<Arc<Outbox>> {
+        std::mem::take(&mut self.state.lock().outboxes)
+            .into_values()
+            .collect()
+    }
+
+    /// Queues all these events of a stopped node, or none.
+    pub fn adopt(
+        self: &Arc<Self>,
+        target: &Target,
+        events: &[UnsentEvent],
+    ) -> Result<(), &'static str> {
+        let mut state = self.state.lock();
+        let outbox = state.outbox(target);
+        let threads = state
+            .threads
+            .as_ref()
+            .filter(|_| !self.is_stopping.load(Relaxed));
+        let threads = threads.ok_or("the plugin stops")?;
+        if !outbox.can_adopt(events) {
+            return Err("the queue is full");
+        }
+        for event in events {
+            let lane = event.lane as usize % LANES;
+            if outbox.put_in_reserve(lane, event.body.clone()) == Put::Task {
+                threads.spawn(empty_lane(self.clone(), outbox.clone(), lane));
+            }
+        }
+        Ok(())
     }
 
     /// Drops the remaining events and stops the threads, unless the plugin has been loaded again since `revision`.
-    fn finish(&self, revision: Option<u64>) {
+    fn finish(&self, revision: u64) {
         let mut state = self.state.lock();
-        if revision.is_some_and(|revision| revision != state.revision) {
+        if revision != state.revision {
             return;
         }
         let left: usize = state.outboxes.values().map(|outbox| outbox.waiting()).sum();
         if left > 0 {
             tracing::warn!(
                 events = left,
-                "rmqtt-web-hook stops with events that it could not send in time (flush_timeout)"
+                "rmqtt-web-hook is unloaded with events that it could not send in time (flush_timeout)"
             );
         }
         self.abandoned.fetch_add(left as u64, Relaxed);
@@ -247,7 +297,11 @@ impl Service {
                 let Some(outbox) = self.outbox(target, generation) else {
                     return;
                 };
-                if outbox.put(lane, text.clone()) == Put::Task {
+                let put = match self.is_of_ending_node(notice) {
+                    true => outbox.put_in_reserve(lane, text.clone()),
+                    false => outbox.put(lane, text.clone()),
+                };
+                if put == Put::Task {
                     tokio::spawn(empty_lane(self.clone(), outbox, lane));
                 }
             }
@@ -257,15 +311,7 @@ impl Service {
     /// The queue of a URL. `None`: the caller's threads have been stopped.
     fn outbox(&self, target: &Target, generation: u64) -> Option<Arc<Outbox>> {
         let mut state = self.state.lock();
-        if state.generation != generation {
-            return None;
-        }
-        if let Some(outbox) = state.outboxes.get(target) {
-            return Some(outbox.clone());
-        }
-        let outbox = Arc::new(Outbox::new(target.clone(), state.limits));
-        state.outboxes.insert(target.clone(), outbox.clone());
-        Some(outbox)
+        (state.generation == generation).then(|| state.outbox(target))
     }
 
     /// The current delivery error of the first failing URL.
@@ -283,6 +329,11 @@ impl Service {
             "abandoned": self.abandoned.load(Relaxed),
             "urls": outboxes.iter().map(|outbox| outbox.shown()).collect::<Vec<_>>(),
         })
+    }
+
+    pub fn progress(&self) -> Vec<raftmq_plugin_api::Progress> {
+        let outboxes: Vec<_> = self.state.lock().outboxes.values().cloned().collect();
+        outboxes.iter().map(|outbox| outbox.progress()).collect()
     }
 }
 
