@@ -50,6 +50,11 @@ pub trait Prepared: Send + Sync {
         Value::Object(serde_json::Map::new())
     }
 
+    /// The progress of each target to which the plugin delivers messages.
+    fn progress(&self) -> Vec<crate::Progress> {
+        Vec::new()
+    }
+
     /// Warnings about settings with no effect or a surprising one.
     fn remarks(&self) -> Vec<String> {
         Vec::new()

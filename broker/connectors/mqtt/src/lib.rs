@@ -150,6 +150,10 @@ impl Prepared for PreparedBridge {
         self.service.shown()
     }
 
+    fn progress(&self) -> Vec<raftmq_plugin_api::Progress> {
+        self.service.progress()
+    }
+
     fn remarks(&self) -> Vec<String> {
         self.settings.findings.remarks()
     }

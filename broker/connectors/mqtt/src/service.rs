@@ -169,6 +169,13 @@ impl Service {
         let entries: Vec<_> = entries.map(|at| at.tally.shown(&at.entry)).collect();
         json!({ "entries": entries })
     }
+
+    pub fn progress(&self) -> Vec<raftmq_plugin_api::Progress> {
+        let mut state = self.state.lock();
+        state.forget_finished();
+        let entries = state.running.values();
+        entries.map(|at| at.tally.progress(&at.entry)).collect()
+    }
 }
 
 impl State {

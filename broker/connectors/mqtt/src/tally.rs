@@ -352,4 +352,30 @@ impl Tally {
         }
         shown
     }
+
+    pub fn progress(&self, entry: &Arc<Entry>) -> raftmq_plugin_api::Progress {
+        let is_running = matches!(*self.role.lock(), Role::Running);
+        let is_connected = *self.remote_is_up.lock();
+        let unstored = self.unstored();
+        let cause = match (is_running, &*self.last_error.lock()) {
+            (_, Some(error)) if unstored > 0 => {
+                format!("this cluster does not take its messages: {error}")
+            }
+            (true, Some(error)) if !is_connected => format!("it is not connected: {error}"),
+            (true, _) => "its messages are not acknowledged".to_owned(),
+            (false, _) => String::new(),
+        };
+        raftmq_plugin_api::Progress {
+            of: raftmq_plugin_api::ProgressOf::Bridge {
+                name: entry.bridge.clone(),
+                filter: entry.filter.clone(),
+                client_id: entry.local_client_id(),
+                stream: entry.stream().map(str::to_owned),
+            },
+            done: self.forwarded.load(Relaxed),
+            waiting: self.pending.load(Relaxed).max(unstored) as u64,
+            is_own: is_running || unstored > 0,
+            cause,
+        }
+    }
 }

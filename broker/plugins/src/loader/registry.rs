@@ -221,6 +221,14 @@ impl PluginRegistry {
         digests
     }
 
+    /// The progress of the active plugins' deliveries.
+    pub async fn progress(&self) -> Vec<raftmq_plugin_api::Progress> {
+        let plugins = self.plugins.lock().await;
+        let active = plugins.entries.values().filter(|entry| entry.active);
+        let prepared = active.filter_map(|entry| entry.prepared.as_ref());
+        prepared.flat_map(|prepared| prepared.progress()).collect()
+    }
+
     /// At node shutdown, lets the active plugins finish until the deadline.
     pub async fn stop(&self, deadline: Instant) {
         let stopping: Vec<_> = {

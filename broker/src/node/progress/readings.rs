@@ -7,11 +7,11 @@ use raftmq_connector_runner::State;
 use raftmq_engine::{Consumer, Engine};
 use raftmq_mqtt::publication::Publication;
 use raftmq_net::connect_request::is_reserved;
+use raftmq_plugin_api::{Progress, ProgressOf};
 use raftmq_proto::v1::OldestMessage;
 use raftmq_store::streams::{ReaderKey, connector_of};
 use raftmq_telemetry::clock::{on_calendar, steady_ms};
-use serde_json::Value;
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 /// The most consumers of one shard.
 const OF_SHARD_MAX: usize = 4096;
@@ -19,6 +19,8 @@ const OF_SHARD_MAX: usize = 4096;
 const PIECE_SESSIONS: usize = 256;
 
 const UNACKNOWLEDGED: &str = "the client does not acknowledge its messages";
+const BRIDGE_BOUNDS: &str =
+    "; its rate is at most limits.max_rate, and v5.receive_maximum messages for each round trip";
 const UNREAD: &str = "the client does not read from its connection";
 
 /// `interval` is the time since the last round.
@@ -34,16 +36,7 @@ pub(super) async fn all(node: &LocalNode, interval: Duration) -> Vec<Reading> {
     }
     readings.extend(of_groups(engine));
     readings.extend(of_connectors(node));
-    for plugin in node.plugins.rows().await.iter().filter(|it| it.active) {
-        let (list, read): (_, fn(&Engine, &Value) -> Option<Reading>) = match &*plugin.name {
-            "rmqtt-web-hook" => ("urls", of_web_hook),
-            name if name.starts_with("rmqtt-bridge-") => ("entries", of_bridge),
-            _ => continue,
-        };
-        let attributes: Value = serde_json::from_str(&plugin.attributes_json).unwrap_or_default();
-        let entries = attributes[list].as_array().into_iter().flatten();
-        readings.extend(entries.filter_map(|entry| read(engine, entry)));
-    }
+    readings.extend(of_plugins(engine, node.plugins.progress().await));
     readings.retain(|reading| reading.waiting > 0);
     readings
 }
@@ -218,44 +211,54 @@ fn of_connectors(node: &LocalNode) -> Vec<Reading> {
     all.map(reading).collect()
 }
 
-/// Outgoing messages wait in the bridge's stream or in the queue of its session, and incoming ones in the bridge.
-fn of_bridge(engine: &Engine, entry: &Value) -> Option<Reading> {
-    let (number, text) = (
-        |name: &str| entry[name].as_u64().unwrap_or(0),
-        |name: &str| entry[name].as_str(),
-    );
-    let is_running = entry["role"] == "running";
-    let in_bridge = || Reading {
-        front: number("forwarded"),
-        done: number("forwarded"),
-        waiting: number("under_way").max(number("unstored")),
-        ..Reading::default()
-    };
-    let cause = match (is_running, text("last_error")) {
-        (_, Some(error)) if number("unstored") > 0 => {
-            format!("this cluster does not take its messages: {error}")
+fn of_plugins(engine: &Engine, all: Vec<Progress>) -> Vec<Reading> {
+    let mut namesakes = HashMap::new();
+    let reading = |progress: Progress| {
+        let in_plugin = Reading {
+            front: progress.done,
+            done: progress.done,
+            waiting: progress.waiting,
+            ..Reading::default()
+        };
+        let reading = match progress.of {
+            // The path of a URL can be a secret, so the further hooks of a host get numbers.
+            ProgressOf::WebHook(url) => {
+                let mut name = raftmq_api::without_url_paths(&url);
+                let number = namesakes.entry(name.clone()).or_insert(0);
+                *number += 1;
+                if *number > 1 {
+                    name += &format!(" ({number})");
+                }
+                Reading {
+                    name: ("web_hook", name, String::new()),
+                    cause: raftmq_api::without_url_paths(&progress.cause),
+                    ..in_plugin
+                }
+            }
+            // Outgoing messages wait in the bridge's stream or in the queue of its session, and incoming ones in the bridge.
+            ProgressOf::Bridge {
+                name,
+                filter,
+                client_id,
+                stream,
+            } => {
+                let waiting = stream.and_then(|stream| in_stream(engine, &stream, &client_id));
+                let waiting = waiting.or_else(|| of_queue(engine, &client_id, Duration::ZERO));
+                Reading {
+                    name: ("bridge", name, filter),
+                    cause: progress.cause,
+                    bounds: BRIDGE_BOUNDS,
+                    ..waiting.unwrap_or(in_plugin)
+                }
+            }
+        };
+        Reading {
+            is_present: true,
+            is_own: progress.is_own,
+            ..reading
         }
-        (true, Some(error)) if entry["remote_connected"] != true => {
-            format!("it is not connected: {error}")
-        }
-        (true, _) => "its messages are not acknowledged".to_owned(),
-        (false, _) => String::new(),
     };
-    let client_id = text("clientid")?;
-    let waiting = text("stream").and_then(|name| in_stream(engine, name, client_id));
-    let waiting = waiting.or_else(|| of_queue(engine, client_id, Duration::ZERO));
-    Some(Reading {
-        name: (
-            "bridge",
-            text("bridge")?.to_owned(),
-            text("entry")?.to_owned(),
-        ),
-        is_present: true,
-        is_own: is_running || number("unstored") > 0,
-        cause,
-        bounds: "; its rate is at most limits.max_rate, and v5.receive_maximum messages for each round trip",
-        ..waiting.unwrap_or_else(in_bridge)
-    })
+    all.into_iter().map(reading).collect()
 }
 
 /// `None` also if nothing waits, because a two-way bridge can still have incoming messages.
@@ -269,31 +272,6 @@ fn in_stream(engine: &Engine, name: &str, client_id: &str) -> Option<Reading> {
         waiting,
         oldest: Oldest::Stored(unread.stream, front),
         full_in_seconds: unread.known.full_in_seconds,
-        ..Reading::default()
-    })
-}
-
-/// The path of a URL can be a secret.
-fn of_web_hook(_: &Engine, url: &Value) -> Option<Reading> {
-    let (name, sent) = (url["url"].as_str()?, url["sent"].as_u64()?);
-    let cause = url["problem"]
-        .as_str()
-        .map(|it| format!("its requests fail: {it}"));
-    Some(Reading {
-        name: (
-            "web_hook",
-            raftmq_api::without_url_paths(name),
-            String::new(),
-        ),
-        front: sent,
-        done: sent,
-        waiting: url["waiting"].as_u64()?,
-        is_present: true,
-        is_own: true,
-        oldest: Oldest::Unknown,
-        cause: raftmq_api::without_url_paths(
-            cause.as_deref().unwrap_or("its server does not answer"),
-        ),
         ..Reading::default()
     })
 }

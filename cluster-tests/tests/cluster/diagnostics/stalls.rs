@@ -34,7 +34,7 @@ async fn each_kind_of_consumer_is_named_while_it_stands_still() {
     let [hook, remote] = [25_000, 25_001].map(|port| cluster.address().port(port));
     let files = [
         format!(
-            "urls = ['http://{hook}']\nrule.message_publish = [{{action = 'message_publish'}}]"
+            "urls = ['http://{hook}/a', 'http://{hook}/b']\nrule.message_publish = [{{action = 'message_publish'}}]"
         ),
         format!(
             "[[bridges]]\nname = 'centre'\nserver = '{remote}'\n\
@@ -76,7 +76,8 @@ async fn each_kind_of_consumer_is_named_while_it_stands_still() {
     .await;
     assert_eq!(idle.publish("a", 1, "1").await, Ok(0));
 
-    let web_hook = format!("web_hook http://{hook}/");
+    let web_hook = format!("web_hook http://{hook}/(hidden)");
+    let second_hook = format!("{web_hook} (2)");
     let all = [
         "bridge centre",
         "connector out",
@@ -86,6 +87,7 @@ async fn each_kind_of_consumer_is_named_while_it_stands_still() {
         "session worker",
         "stream_group jobs",
         &web_hook,
+        &second_hook,
     ];
     stalled(&cluster, &all).await;
     let causes = ["its target confirms nothing", "its requests fail"];
