@@ -81,6 +81,17 @@ groups:
           summary: Logins, access rules or tokens have a hole, or differ between the nodes
           description: raftmq ctl doctor names the mistake and its remedy.
 
+      - alert: RaftmqClientsTurnedAway
+        # A single burst stays a finding for at most 10 minutes.
+        expr: max by (job, namespace, cluster, code) (raftmq_doctor_client_findings) > 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          runbook: docs/troubleshooting.md#raftmqclientsturnedaway
+          summary: "Clients are refused or disconnected: {{ $labels.code }}"
+          description: raftmq ctl doctor names the clients and the reason.
+
       # The counters of dropped messages as one series, with the label reason.
       - record: raftmq:messages_dropped:total
         expr: label_replace({__name__=~"raftmq_messages_dropped_.+_total"}, "reason", "$1", "__name__", ".+_dropped_(.+)_total")

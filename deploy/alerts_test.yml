@@ -97,6 +97,23 @@ tests:
               summary: Logins, access rules or tokens have a hole, or differ between the nodes
               description: raftmq ctl doctor names the mistake and its remedy.
 
+  - name: one burst of forced disconnects, and a fleet that stays refused
+    interval: 1m
+    input_series:
+      - series: raftmq_doctor_client_findings{instance="m1:6060", code="clients_disconnected"}
+        values: 0x5 1x10
+      - series: raftmq_doctor_client_findings{instance="m1:6060", code="clients_refused"}
+        values: 1x16
+    alert_rule_test:
+      - alertname: RaftmqClientsTurnedAway
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: ticket, code: clients_refused }
+            exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqclientsturnedaway
+              summary: "Clients are refused or disconnected: clients_refused"
+              description: raftmq ctl doctor names the clients and the reason.
+
   - name: a certificate with 20 days left and one with 22, and a reload that fails for a moment and for good
     interval: 1m
     input_series:

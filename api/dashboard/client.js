@@ -4,11 +4,12 @@
 import { adminButton, badge, facts, failure, h, heading, missing, notice, show, update } from "./dom.js";
 import { ask, query } from "./api.js";
 import { askToBan } from "./bans.js";
+import { drawHistory } from "./client_history.js";
 import { confirm } from "./dialog.js";
 import { examine } from "./findings.js";
 import { count, plural, shortened } from "./format.js";
 import { byCursor, List } from "./list.js";
-import { causeOf, LOST } from "./losses.js";
+import { causeOf, LOST, lostRecently } from "./losses.js";
 import { askToEmpty, queueList } from "./queue.js";
 import { askToSubscribe } from "./subscribe.js";
 import { subscriptionTable } from "./subscriptions.js";
@@ -73,10 +74,13 @@ class ClientPage {
     const head = (/** @type {string} */ title, /** @type {Child} */ action) => h("div", { class: "section-head" }, h("h2", {}, title), action);
     show(this.lists, head("Subscriptions", subscribe), this.subscriptions.element, head("Queue", this.purge), this.queuePlace);
     const links = [h("a", { href: `#/events${query({ clientid: id })}` }, "Its live events"), " · ", h("a", { href: "#/clients" }, "All clients")];
+    this.history = h("section", { "aria-label": "History" });
     this.trace = new Trace(id);
-    show(view, heading(shortened(id), links, this.actions), this.said, this.state, this.lists, this.trace.element);
+    show(view, heading(shortened(id), links, this.actions), this.said, this.state, this.lists, this.history, this.trace.element);
     this.timer = 0;
     this.isClosed = false;
+    /** @type {Promise<void> | null} The history asks all nodes, so the rest of the page does not wait for it. */
+    this.askingHistory = null;
     this.refreshing = this.refresh();
   }
 
@@ -90,6 +94,7 @@ class ClientPage {
     clearTimeout(this.timer);
     // A dialog is about to change the client.
     if (!document.querySelector("dialog[open]") && !(document.hidden && this.row)) {
+      this.askingHistory ??= drawHistory(this.history, this.id).finally(() => { this.askingHistory = null; });
       await ask(`/client${query({ clientid: this.id })}`).then((answer) => this.draw(answer), (error) => this.drawWithout(error));
     }
     clearTimeout(this.timer);
@@ -119,7 +124,7 @@ class ClientPage {
     // A queue that only grows or shrinks is not read again, so that its rows stay under the reader's eyes.
     const shape = (/** @type {any} */ one) => `${one?.mqueue_bytes === null} ${one?.mqueue_len > 0}`;
     if (!before || shape(before) !== shape(row)) this.drawQueue(row);
-    if ((row.dropped_recently || !row.node_answers) && !this.findings) this.askDoctor();
+    if ((lostRecently(row) || !row.node_answers) && !this.findings) this.askDoctor();
   }
 
   /** @param {any} row */
@@ -157,6 +162,7 @@ class ClientPage {
   ended(text) {
     this.close();
     show(this.said, h("p", { class: "said notice idle", role: "status" }, text));
+    drawHistory(this.history, this.id);
     this.drawWithout(null);
   }
 }
@@ -165,8 +171,9 @@ class ClientPage {
  * @param {any} row
  * @param {import("./findings.js").Finding[] | null} findings
  */
-function lossOf({ clientid, dropped_recently: counted, node_answers: isCounted }, findings) {
-  const lost = isCounted ? counted : (findings ?? []).reduce((sum, { evidence }) => sum + evidence?.messages, 0);
+function lossOf(row, findings) {
+  const { clientid, node_answers: isCounted } = row;
+  const lost = isCounted ? lostRecently(row) : (findings ?? []).reduce((sum, { evidence }) => sum + evidence?.messages, 0);
   if (!lost) return null;
   const causes = (findings ?? []).map(({ evidence, fix }) => h("span", { class: "cause" }, `Cause: ${causeOf(evidence?.reason)}. ${fix ?? ""}`));
   return notice("bad", h("strong", {}, `This client lost ${plural(lost, "message")} in the last minutes. `),
@@ -201,7 +208,8 @@ function factsOf(row) {
     ["Subscriptions", count(row.subscriptions_cnt)],
     ["Queue", known(count(row.mqueue_len) + (row.mqueue_grows ? ", limited by memory alone" : ` of ${count(row.max_mqueue)}`))],
     ["In flight", known(`${count(row.inflight)} of ${count(row.max_inflight)}`)],
-    ["Lost recently", row.dropped_recently ? badge("bad", plural(row.dropped_recently, "message")) : row.node_answers ? "none reported" : unknownAt(row)],
+    ["Lost recently", lostRecently(row) ? badge("bad", plural(lostRecently(row), "message")) : row.node_answers ? "none reported" : unknownAt(row)],
+    row.discarded_recently ? ["Discarded recently", `${plural(row.discarded_recently, "message")}, as intended`] : null,
     ["Will", will ? `${will.topic}, QoS ${will.qos}${will.retain ? ", retained" : ""}` : "none"],
   ];
 }

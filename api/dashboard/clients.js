@@ -5,7 +5,7 @@ import { badge, h, heading, show } from "./dom.js";
 import { openClient, userOf, versionOf } from "./client.js";
 import { count } from "./format.js";
 import { byCursor, List } from "./list.js";
-import { clientLink } from "./losses.js";
+import { clientLink, lostRecently } from "./losses.js";
 import { field, input, nothingMatches, searchForm, select, valuesOf } from "./search.js";
 import { table } from "./table.js";
 import { time } from "./time.js";
@@ -14,6 +14,8 @@ import { time } from "./time.js";
 const ORDERS = [
   ["", "Name"],
   ["-mqueue_len", "Longest queue"],
+  ["-messages_in", "Most messages in"],
+  ["-messages_out", "Most messages out"],
   ["-inflight", "Most in flight"],
   ["-subscriptions_cnt", "Most subscriptions"],
   ["-connected_at", "Last connected"],
@@ -45,13 +47,19 @@ export function open(view, parameters) {
     label: "Clients",
     read: byCursor("/clients"),
     draw: ({ rows }) => clientTable(rows, form),
-    empty: (isFiltered) => (isFiltered ? nothingMatches("No client matches this filter.", () => form) : nobody()),
+    empty: (isFiltered) => (isFiltered ? [nothingMatches("No client matches this filter.", () => form), historyLink(valuesOf(form)._like_clientid)] : nobody()),
     lost: "The state of clients there is unknown.",
   });
   show(view, heading("Clients", "Connected clients, and sessions that wait for their clients, on all nodes."), form, list.element);
   list.search(valuesOf(form));
   return list.follow();
 }
+
+/**
+ * A client without a session is in no list, but has a page.
+ * @param {string | undefined} id
+ */
+const historyLink = (id) => (id ? h("p", {}, "See the history of ", clientLink(id), ".") : null);
 
 function nobody() {
   return [h("p", {}, "No client has a session on this cluster."), h("p", {}, "To try it out: ", h("code", {}, `mosquitto_sub -h ${location.hostname} -t '#' -v`))];
@@ -66,6 +74,9 @@ function clientTable(rows, form) {
     /** @type {HTMLSelectElement} */ (form.elements.namedItem("_sort")).value = by;
     form.requestSubmit();
   };
+  const order = { by: valuesOf(form)._sort, choose };
+  /** @type {(title: string, key: string) => import("./table.js").Column<any>} A narrow screen shows it only while it sorts. */
+  const traffic = (title, key) => ({ title, kind: "number", sort: `-${key}`, cell: (row) => (row.connected ? count(row[key]) : "–"), ...(order.by === `-${key}` ? {} : { phone: "hidden", only: "wide" }) });
   /** @type {import("./table.js").Column<any>[]} */
   const columns = [
     { title: "Client", phone: "lead", cell: (row) => clientLink(row.clientid) },
@@ -75,12 +86,13 @@ function clientTable(rows, form) {
     { title: "Address", kind: "fixed", phone: "hidden", only: "wide", cell: (row) => `${row.ip_address}:${row.port}` },
     { title: "MQTT", kind: "number", phone: "hidden", only: "widest", cell: versionOf },
     { title: "Subscriptions", kind: "number", phone: "hidden", sort: "-subscriptions_cnt", cell: (row) => count(row.subscriptions_cnt) },
+    traffic("In", "messages_in"),
+    traffic("Out", "messages_out"),
     { title: "Queue", kind: "number", sort: "-mqueue_len", cell: (row) => (row.mqueue_known ? count(row.mqueue_len) : "unknown") },
-    { title: "Lost recently", kind: "number", cell: (row) => (row.dropped_recently ? badge("bad", count(row.dropped_recently)) : "–") },
+    { title: "Lost recently", kind: "number", cell: (row) => (lostRecently(row) ? badge("bad", count(lostRecently(row))) : "–") },
     { title: "In flight", kind: "number", phone: "hidden", only: "widest", sort: "-inflight", cell: (row) => (row.mqueue_known ? count(row.inflight) : "unknown") },
     { title: "Since", kind: "fixed", phone: "hidden", only: "widest", cell: (row) => time(row.connected ? row.connected_at_ms : row.disconnected_at_ms) },
   ];
-  const order = { by: valuesOf(form)._sort, choose };
   return table({ label: "Clients", columns, rows, order, attributes: (row) => ({ "data-client": row.clientid }) });
 }
 

@@ -3,6 +3,7 @@
 
 import { badge, failure, h, heading, missing, notice, show } from "./dom.js";
 import { ask, query } from "./api.js";
+import { formerSubscribers } from "./client_history.js";
 import { count, plural } from "./format.js";
 import { byCursor, List } from "./list.js";
 import { clientLink } from "./losses.js";
@@ -85,6 +86,8 @@ async function explained(asked) {
     subscribers.length + groups.length ? null : notice("idle", "No client subscribes to this topic."),
     subscribers.length ? [h("h2", {}, plural(subscribers.length, "subscriber")), outcomeTable("Subscribers", subscribers, false)] : null,
     ...groups.map(shareGroup),
+    body.near_filters ? nearFilters(body.near_filters) : null,
+    formerSubscribers(body.former_subscribers),
     body.truncated ? notice("warn", "There are more subscribers than are shown.") : null,
   ];
 }
@@ -92,6 +95,17 @@ async function explained(asked) {
 /** @param {{ name: string, outcome: string, why: string }} stream */
 function streamNotice({ name, outcome, why }) {
   return outcome === "captured" ? notice("idle", `Stream ${name} keeps the message.`) : notice("warn", `Stream ${name} does not keep the message: ${why}.`);
+}
+
+/** @param {{ filter: string, clientid: string, subscriptions: number, why: string }[]} rows */
+function nearFilters(rows) {
+  /** @type {import("./table.js").Column<typeof rows[number]>[]} */
+  const columns = [
+    { title: "Filter", phone: "lead", cell: (row) => h("code", {}, row.filter) },
+    { title: "Client", cell: (row) => [clientLink(row.clientid), row.subscriptions > 1 ? ` and ${count(row.subscriptions - 1)} more` : ""] },
+    { title: "Why it does not match", phone: "bare", isProse: true, cell: (row) => row.why },
+  ];
+  return [h("h2", {}, "Filters that nearly match"), table({ label: "Near filters", columns, rows })];
 }
 
 /** @param {any} group */

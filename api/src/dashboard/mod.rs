@@ -60,6 +60,7 @@ const FILES: &[File] = &files![
     "bans.js": JAVASCRIPT,
     "chart.js": JAVASCRIPT,
     "client.js": JAVASCRIPT,
+    "client_history.js": JAVASCRIPT,
     "clients.js": JAVASCRIPT,
     "cluster.js": JAVASCRIPT,
     "connector_actions.js": JAVASCRIPT,

@@ -33,7 +33,7 @@ pub use raftmq_proto::v1::{
     CertificateRole, ClaimConnector, ConnectorRun, ConnectorTestReply, TlsCertificate, TlsUsage,
     UncheckedClient, UncheckedReply,
 };
-pub use raftmq_proto::v1::{MessagesReply, NodeDelay, WatchedMessage};
+pub use raftmq_proto::v1::{ClientHistoryReply, MessagesReply, NodeDelay, WatchedMessage};
 pub use raftmq_proto::v1::{RebalanceOrder, RebalanceState, disconnect_request::Selection};
 use raftmq_proto::versions::{Speaker, Spoken};
 use raftmq_store::Dialer;
@@ -79,6 +79,9 @@ pub trait Node: Send + Sync + 'static {
 
     /// One session; `None` when this node does not own one of that client.
     fn client(&self, client_id: String) -> Answer<'_, Option<ClientRow>>;
+
+    /// The recent events of a client on this node, with or without a session.
+    fn client_history(&self, client_id: String) -> Answer<'_, ClientHistoryReply>;
 
     /// Publishes on every topic of the publication and counts each as `messages.publish.admin`.
     /// Completes when all are routed and, with QoS 1 and 2, stored by the nodes that own the sessions.
@@ -210,6 +213,8 @@ pub struct ExplainQuestion {
     pub limit: u32,
     /// The topic has been rewritten and stripped of its delay already.
     pub as_routed: bool,
+    /// With `as_routed`: the only receiver, if the topic name addressed one client.
+    pub addressee: Option<String>,
 }
 
 /// Why a node gave no answer.

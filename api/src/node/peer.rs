@@ -421,6 +421,15 @@ impl Node for PeerNode {
         Box::pin(self.ask(ask, |reply: v1::TableHashReply| reply.hash))
     }
 
+    fn client_history(&self, client_id: String) -> Answer<'_, v1::ClientHistoryReply> {
+        let ask = move |mut client: NodeQueryClient<_>, origin| async move {
+            let origin = Some(origin);
+            let request = v1::ClientRequest { origin, client_id };
+            client.client_history(request).await
+        };
+        Box::pin(self.ask(ask, |reply| reply))
+    }
+
     fn unchecked_clients(&self, limit: u32) -> Answer<'_, v1::UncheckedReply> {
         let ask = move |mut client: NodeQueryClient<_>, origin| async move {
             let origin = Some(origin);
@@ -470,6 +479,7 @@ impl Node for PeerNode {
                     limit: question.limit,
                     username: question.username,
                     as_routed: question.as_routed,
+                    addressee: question.addressee,
                     ip_address: question
                         .ip_address
                         .map_or_else(String::new, |ip| ip.to_string()),

@@ -372,6 +372,16 @@ impl NodeQuery for QueryService {
         Ok(Response::new(v1::TableHashReply { hash }))
     }
 
+    async fn client_history(
+        &self,
+        r: Request<v1::ClientRequest>,
+    ) -> Result<Response<v1::ClientHistoryReply>, Status> {
+        let r = r.into_inner();
+        self.admit(r.origin)?;
+        let reply = self.node.client_history(r.client_id).await;
+        reply.map(Response::new).map_err(status)
+    }
+
     async fn unchecked_clients(
         &self,
         r: Request<v1::UncheckedRequest>,
@@ -426,6 +436,7 @@ impl NodeQuery for QueryService {
             ip_address,
             limit: r.limit.max(1),
             as_routed: r.as_routed,
+            addressee: r.addressee,
         };
         self.apart(|node| async move { node.explain(question).await })
             .await

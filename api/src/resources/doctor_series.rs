@@ -17,6 +17,24 @@ pub(super) fn tell_findings(exposition: &mut Exposition, api: &Api) {
         let help = "Findings of the doctor about the whole cluster, as this node sees it.";
         exposition.gauge("raftmq_doctor_findings", help, labels, count as f64);
     }
+    for code in [
+        "clients_refused",
+        "subscriptions_refused",
+        "clients_disconnected",
+        "takeover_storm",
+    ] {
+        let warnings = findings
+            .iter()
+            .filter(|f| f.code == code && f.severity == Severity::Warning);
+        let labels = vec![node.clone(), ("code", code.to_owned())];
+        let help = "Warnings of the doctor about clients that are refused or disconnected.";
+        exposition.gauge(
+            "raftmq_doctor_client_findings",
+            help,
+            labels,
+            warnings.count() as f64,
+        );
+    }
     let count = findings.iter().filter(|f| f.concerns_access()).count();
     let help = "Critical findings of the doctor about logins, access rules and tokens.";
     exposition.gauge(

@@ -8,6 +8,7 @@ mod banned;
 mod bridge_series;
 mod brokers;
 mod certificate_series;
+mod client_history;
 mod client_json;
 mod clients;
 mod clock_series;
@@ -65,7 +66,8 @@ pub use streams::check_stream;
 pub(crate) fn endpoints(endpoints: Endpoints, catalogue: &Arc<Catalogue>) -> Endpoints {
     let endpoints = health::endpoints(index::endpoints(endpoints, catalogue));
     let endpoints = drain::endpoints(nodes::endpoints(brokers::endpoints(endpoints)));
-    let endpoints = subscriptions::endpoints(clients::endpoints(endpoints));
+    let endpoints = client_history::endpoints(clients::endpoints(endpoints));
+    let endpoints = subscriptions::endpoints(endpoints);
     let endpoints = banned::endpoints(mqtt::endpoints(routes::endpoints(endpoints)));
     let endpoints = accounts::endpoints(endpoints);
     let endpoints = membership::endpoints(cluster::endpoints(endpoints));

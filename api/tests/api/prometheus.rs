@@ -164,8 +164,8 @@ async fn all_gauges_and_counters_are_there_with_labels_of_closed_sets() {
     assert_eq!(
         labels,
         BTreeSet::from([
-            "bridge", "entry", "file", "item", "kind", "name", "node", "origin", "owner", "part",
-            "peer", "reason", "setting", "severity", "source"
+            "bridge", "code", "entry", "file", "item", "kind", "name", "node", "origin", "owner",
+            "part", "peer", "reason", "setting", "severity", "source"
         ])
     );
 }
@@ -314,6 +314,34 @@ fn the_dashboard_is_json_whose_panels_do_not_overlap() {
         // Over a range, a single figure would keep the last value from before an outage.
         let is_present = targets.iter().all(|target| target["instant"] == true);
         assert!(panel["type"] != "stat" || is_present, "{}", panel["title"]);
+    }
+}
+
+#[test]
+fn no_alert_and_no_panel_mixes_clusters() {
+    let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy");
+    let read = |file: &str| std::fs::read_to_string(deploy.join(file)).unwrap();
+    for line in read("alerts.yml").lines() {
+        let count =
+            |texts: &[&str]| -> usize { texts.iter().map(|text| line.matches(text).count()).sum() };
+        assert_eq!(
+            count(&["sum(", "min(", "max(", "avg(", "count("]),
+            0,
+            "{line}"
+        );
+        assert_eq!(
+            count(&[" by (", " on ("]),
+            count(&["(job, namespace, cluster"]),
+            "{line}"
+        );
+    }
+    let selector = r#"job=\"$job\", namespace=\"$namespace\", cluster=\"$cluster\""#;
+    for query in values(&read("grafana-dashboard.json"), "\"expr\":") {
+        assert_eq!(
+            query.matches("raftmq_").count(),
+            query.matches(selector).count(),
+            "{query}"
+        );
     }
 }
 

@@ -647,6 +647,25 @@ fn now<T: Send + 'static>(value: Result<T, NodeError>) -> Answer<'static, T> {
 }
 
 impl Node for TestNode {
+    fn client_history(
+        &self,
+        client_id: String,
+    ) -> Answer<'_, raftmq_api::node::ClientHistoryReply> {
+        let event = raftmq_proto::v1::ClientEvent {
+            client_id,
+            kind: raftmq_proto::v1::ClientEventKind::Disconnected.into(),
+            count: 2,
+            first_at_ms: 2_000,
+            last_at_ms: 3_000,
+            reason: "keep alive timeout".into(),
+            reason_code: Some(0x8D),
+            ..Default::default()
+        };
+        now(Ok(raftmq_api::node::ClientHistoryReply {
+            events: vec![event],
+            complete_since_ms: 1_000,
+        }))
+    }
     fn unchecked_clients(&self, _: u32) -> Answer<'_, raftmq_api::node::UncheckedReply> {
         now(Ok(Default::default()))
     }
@@ -836,6 +855,7 @@ impl Node for TestNode {
             ip_address,
             limit,
             as_routed,
+            addressee: _,
         } = question;
         let who = (username, ip_address.map(|ip| ip.to_string()));
         let who = match who {

@@ -31,6 +31,19 @@ impl Acl<'_> {
     }
 }
 
+/// A filter that nearly matches a topic.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct NearFilter {
+    pub filter: String,
+    /// The first of its subscribers.
+    pub clientid: String,
+    pub subscriptions: usize,
+    /// For people.
+    pub why: String,
+}
+
 /// One node's answer beside that of the publisher's node.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
@@ -73,11 +86,17 @@ pub struct Explanation<'a> {
     pub outcomes: Outcomes,
     /// The same for the subscribers of each node.
     pub outcomes_by_node: BTreeMap<u64, Outcomes>,
+    /// Up to 20 clients whose subscription to the topic ended or was refused within a day, the latest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub former_subscribers: Vec<crate::PastEvent>,
     pub subscribers: Vec<SubscriberFate<'a>>,
     pub share_groups: Vec<GroupFate<'a>>,
     /// The streams whose filters match the topic; absent if there is none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub streams: Vec<StreamFate<'a>>,
+    /// Up to ten subscribed filters that miss the topic by a common mistake; absent if there is none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub near_filters: Vec<NearFilter>,
     /// Whether there are more subscribers than rows.
     pub truncated: bool,
     #[serde(skip_serializing_if = "Option::is_none")]

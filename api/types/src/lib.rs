@@ -11,6 +11,7 @@
 mod account_import;
 mod accounts;
 mod backup;
+mod client_history;
 mod clients;
 mod cluster;
 mod code;
@@ -28,6 +29,7 @@ mod versions;
 pub use account_import::*;
 pub use accounts::*;
 pub use backup::*;
+pub use client_history::*;
 pub use clients::*;
 pub use cluster::*;
 pub use code::*;

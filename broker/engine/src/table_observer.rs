@@ -7,7 +7,7 @@ mod dead_node;
 use crate::{
     account::AccountNews,
     ids::shard_of,
-    metrics::{counters::ShardCounters, gauges::Gauges, takeovers::Takeovers},
+    metrics::{counters::ShardCounters, gauges::Gauges},
     moves::Moves,
     shard::event_loop::{
         mailbox::{Mail, Mailbox},
@@ -37,8 +37,6 @@ use tokio::sync::Notify;
 /// The state that the observer writes, and that the rest of the engine reads.
 #[derive(Clone)]
 pub struct Observed {
-    /// Client identifiers that are taken over from connected clients.
-    pub takeovers: Arc<Takeovers>,
     /// The clients that have moved from one node to another.
     pub(crate) moves: Arc<Moves>,
     /// Counts the node's lives in the cluster.
@@ -107,7 +105,6 @@ impl Observer for TableObserver {
                 continue;
             }
             if phase == Phase::Live {
-                self.count_takeover(event);
                 self.watch_flapping(event);
                 self.leave_to_others(event);
             }
@@ -162,14 +159,16 @@ impl TableObserver {
         }
     }
 
-    fn count_takeover(&self, event: &TableEvent) {
-        if let TableEvent::SessionTaken {
-            client_id,
-            was_connected: true,
-            ..
-        } = event
-        {
-            self.observed.takeovers.count(client_id);
+    /// The end of a clean session without subscriptions adds nothing to the end of its connection.
+    fn record_end(&self, session: &Arc<Session>, reason: EndReason) {
+        if session.is_persistent || session.expiry_seconds > 0 || session.subscription_count() > 0 {
+            let mailbox = self.mailbox_of(&session.client_id);
+            let session = session.clone();
+            mailbox.put(Mail::Run(Box::new(move |shard| {
+                crate::shard::Shard::enter(shard)
+                    .reporter()
+                    .record_session_end(&session, reason);
+            })));
         }
     }
 
@@ -349,6 +348,7 @@ impl TableObserver {
             Countable::SessionResumed => self.counters.add(Metric::SessionResumed, 1),
             Countable::SessionTerminated { session, reason } => {
                 self.counters.add(Metric::SessionTerminated, 1);
+                self.record_end(session, *reason);
                 if lost.contains_key(&session.client_id) {
                     return;
                 }

@@ -1,7 +1,7 @@
 //! A dry run of a publication at this node: the router's decisions, and how this node's sessions would handle the
 //! message.
 
-use super::{explain_access, local::LocalNode, member_status::link_states, queue_view};
+use super::{dry_run, explain_access, local::LocalNode, member_status::link_states, queue_view};
 use futures::future::join_all;
 use raftmq_api::{
     NodeError,
@@ -26,11 +26,10 @@ const READERS_MAX: usize = 20;
 impl LocalNode {
     pub(super) async fn explanation(
         &self,
-        question: ExplainQuestion,
+        mut question: ExplainQuestion,
     ) -> Result<ExplainReply, NodeError> {
         let account = explain_access::account_of(&self.engine, &question);
-        let (topic, delay_seconds) = self.published_to(&question, account.as_ref()).await?;
-        let question = ExplainQuestion { topic, ..question };
+        let delay_seconds = self.resolve_name(&mut question, account.as_ref()).await?;
         let engine = &self.engine;
         let topic: Arc<str> = question.topic.as_str().into();
         let asked = topic.clone();
@@ -40,26 +39,32 @@ impl LocalNode {
             .await;
         let publisher = self.publish_decision(&question).await;
         let extensions = engine.extensions.current();
-        let explanation = {
+        let (explanation, streams) = {
             let table = engine.store.table().read();
             let run = DryRun {
                 node: engine.node_id.into(),
                 topic: &topic,
                 publisher: &question.publisher,
+                addressee: question.addressee.as_deref(),
                 turn: turn.unwrap_or(0),
                 strategy: extensions.share_strategy,
                 limit: usize::try_from(question.limit).unwrap_or(usize::MAX),
             };
-            raftmq_engine::explain_among(&table, &run, &|client_id, filter| {
-                Account::admits_member(engine, &table, (client_id, filter), Some(&*topic))
-            })
+            dry_run::route(engine, &table, &run)
         };
-        let live = self
+        let mut live = self
             .receiver_states(&explanation, &extensions, &question.topic)
             .await;
+        for addressee in live.iter_mut().filter(|_| question.addressee.is_some()) {
+            let verdict = addressee.subscribe.as_ref();
+            addressee.withheld |= verdict.is_some_and(|acl| acl.verdict == "denied");
+        }
+        let mut streams = self.capturing_streams(streams, &question);
+        self.judge_readers(&mut streams, &topic).await;
         let mut reply = ExplainReply {
+            addressee: question.addressee.clone(),
             stranded: self.stranded(&explanation, &extensions),
-            streams: self.capturing_streams(&topic),
+            streams,
             queues_refuse: explanation.needs_queues && engine.are_queues_full(),
             ..reply(explanation, live, link_states(engine))
         };
@@ -67,6 +72,8 @@ impl LocalNode {
         queue_view::complete_subscribers(engine, &mut reply.stranded);
         reply.share_strategy = extensions.share_strategy.name().to_owned();
         (reply.topic, reply.delay_seconds) = (question.topic.clone(), delay_seconds);
+        let former = engine.former_subscribers(&topic).await;
+        reply.former_subscribers = former.ok_or_else(super::local::stopped)?;
         reply.publisher_is_here = publisher.is_some();
         reply.publish = Some(match publisher {
             Some(judgement) => explain_access::told(judgement, "PUBLISH"),
@@ -82,17 +89,36 @@ impl LocalNode {
         Ok(reply)
     }
 
-    fn capturing_streams(&self, topic: &str) -> Vec<ExplainedStream> {
+    /// Asks the shards of this node's readers whether their access rules deny the topic.
+    async fn judge_readers(&self, streams: &mut [ExplainedStream], topic: &Arc<str>) {
+        for stream in streams {
+            for reader in stream.readers.iter_mut().filter(|one| !one.is_connector) {
+                let client_id = reader.name.clone();
+                let name = stream.name.clone();
+                let topic = topic.clone();
+                let mailbox = self.engine.mailbox_of(&client_id);
+                let asked = mailbox
+                    .ask(move |shard| shard.inspector().withholds(&client_id, &name, &topic));
+                reader.is_withheld = asked.await.flatten() == Some(true);
+            }
+        }
+    }
+
+    fn capturing_streams(
+        &self,
+        ids: Vec<StreamId>,
+        question: &ExplainQuestion,
+    ) -> Vec<ExplainedStream> {
         let log = self.engine.store.queues();
         let (queues, table) = (log.read(), self.engine.store.table().read());
-        let explained = table.streams_matching(topic).filter_map(|id| {
+        let explained = ids.into_iter().filter_map(|id| {
             Some(ExplainedStream {
                 name: table.stream_by_id(id)?.name.clone(),
                 is_full: queues
                     .stream(id)
-                    .is_some_and(|it| it.refuses(topic.len() as u64)),
+                    .is_some_and(|it| it.refuses(question.topic.len() as u64)),
                 lacks_disk_space: log.lacks_disk_space_for_streams(),
-                readers: readers_of(&self.engine, &table, id, topic),
+                readers: readers_of(&self.engine, &table, id, question),
             })
         });
         let mut streams: Vec<_> = explained.collect();
@@ -100,14 +126,14 @@ impl LocalNode {
         streams
     }
 
-    /// The final topic of a PUBLISH with this topic name, and its delay in seconds.
-    async fn published_to(
+    /// Turns the topic name of a PUBLISH into its final topic and its addressee. Returns its delay in seconds.
+    async fn resolve_name(
         &self,
-        question: &ExplainQuestion,
+        question: &mut ExplainQuestion,
         account: Option<&Account>,
-    ) -> Result<(String, u32), NodeError> {
+    ) -> Result<u32, NodeError> {
         if question.as_routed {
-            return Ok((question.topic.clone(), 0));
+            return Ok(0);
         }
         let delayed = DelayedName::parse(&question.topic);
         let (name, delay_seconds) = match delayed.filter(|_| self.engine.settings.delayed_publish) {
@@ -118,18 +144,27 @@ impl LocalNode {
                 return Err(NodeError::Refused(message));
             }
         };
+        let extensions = self.engine.extensions.current();
+        let address = extensions.p2p.and_then(|mode| mode.split(name));
+        if address.is_some() && delay_seconds > 0 {
+            let message = "a message to one client cannot be delayed";
+            return Err(NodeError::Refused(message.to_owned()));
+        }
+        question.addressee = address.map(|(client_id, _)| client_id.to_owned());
+        let name = address.map_or(name, |(_, name)| name);
         let (publisher, asked) = (question.publisher.clone(), name.to_owned());
         let mailbox = self.engine.mailbox_of(&publisher);
         let known = mailbox.ask(move |shard| shard.inspector().published_name(&publisher, &asked));
         if let Some(topic) = known.await.flatten() {
-            return Ok((topic, delay_seconds));
+            question.topic = topic;
+            return Ok(delay_seconds);
         }
-        let extensions = self.engine.extensions.current();
         let (client_id, user_name) = (&question.publisher, question.username.as_deref());
         let rules = extensions.rewrite.as_ref();
         let name = [account.map_or("", Account::mount_point), name].concat();
         let rewritten = rules.and_then(|rules| rules.name(&name, client_id, user_name));
-        Ok((rewritten.unwrap_or(name), delay_seconds))
+        question.topic = rewritten.unwrap_or(name);
+        Ok(delay_seconds)
     }
 
     /// Checks the publisher against the access rules of its connection, if it is connected to this node.
@@ -207,27 +242,20 @@ fn readers_of(
     engine: &Engine,
     table: &Table,
     stream: StreamId,
-    topic: &str,
+    question: &ExplainQuestion,
 ) -> Vec<ExplainedReader> {
+    let topic = question.topic.as_str();
     let name = table.stream_by_id(stream).map_or("", |it| &it.name);
-    let connectors = table.connectors_reading(stream).map(|name| {
-        let definition = table.connector(name).and_then(|it| it.connector.as_ref());
-        ExplainedReader {
-            name: name.to_owned(),
-            is_connector: true,
-            is_active: definition.is_some_and(|it| !it.is_paused),
-            ..ExplainedReader::default()
-        }
-    });
+    let connectors = dry_run::connectors(table, stream, topic).into_iter();
     let clients = table
-        .stream_subscribers(name, topic, READERS_MAX)
+        .stream_subscribers(name, topic, &question.publisher, READERS_MAX)
         .into_iter();
     let clients = clients.map(|(name, group)| ExplainedReader {
-        is_connector: false,
         is_active: table.session(&name).is_some_and(|it| it.connected),
         is_denied: !Account::admits_member(engine, table, (&name, topic), Some(topic)),
         name,
         group,
+        ..ExplainedReader::default()
     });
     connectors.chain(clients).collect()
 }

@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 use raftmq_api::{
     Node, NodeError, Phase,
     node::{
-        AdminPublication, Answer, BrokerReply, ClientPage, ClientQuery, ClientRow, ConnectorRun,
-        DrainReply, EventFeed, ExplainQuestion, ExplainReply, FeaturesReply, HistoryQuery,
-        InspectReply, LogChange, LogReply, MessageFeed, NodeReply, PluginCommand, PluginRow,
-        Selection, UncheckedReply, VitalsReply,
+        AdminPublication, Answer, BrokerReply, ClientHistoryReply, ClientPage, ClientQuery,
+        ClientRow, ConnectorRun, DrainReply, EventFeed, ExplainQuestion, ExplainReply,
+        FeaturesReply, HistoryQuery, InspectReply, LogChange, LogReply, MessageFeed, NodeReply,
+        PluginCommand, PluginRow, Selection, UncheckedReply, VitalsReply,
     },
 };
 use raftmq_config::Loaded;
@@ -148,7 +148,7 @@ fn plugin_error(error: CommandError) -> NodeError {
 /// The compiler's version, supplied by the build script.
 const RUSTC_VERSION: &str = env!("BUILT_WITH_RUSTC");
 
-fn stopped() -> NodeError {
+pub(super) fn stopped() -> NodeError {
     NodeError::NotServing("this node stops".to_owned())
 }
 
@@ -362,6 +362,15 @@ impl Node for LocalNode {
             .into_iter()
             .map(connectors_view::run);
         Box::pin(std::future::ready(Ok(runs.collect())))
+    }
+
+    fn client_history(&self, client_id: String) -> Answer<'_, ClientHistoryReply> {
+        Box::pin(async {
+            self.engine
+                .client_history(client_id)
+                .await
+                .ok_or_else(stopped)
+        })
     }
 
     fn unchecked_clients(&self, limit: u32) -> Answer<'_, UncheckedReply> {

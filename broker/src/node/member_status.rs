@@ -10,7 +10,7 @@ use super::{
     queue_view, vitals,
 };
 use raftmq_api::node::{
-    CertificateState, ClientLoss, FlushState, InspectReply, LinkState, MemberState, TakeoverCount,
+    CertificateState, ClientLoss, FlushState, InspectReply, LinkState, MemberState,
 };
 use raftmq_config::Loaded;
 use raftmq_engine::{Engine, LinkStatus};
@@ -26,14 +26,8 @@ use std::{
     time::Duration,
 };
 
-/// Maximum number of client identifiers reported for takeovers. The doctor names fewer.
-const TAKEOVERS_TOLD: usize = 32;
-
 /// Maximum number of reported clients that lose messages. The doctor names fewer.
 const LOSSES_TOLD: usize = 32;
-
-/// Maximum number of reported clients with denied messages, for each shard and action.
-const DENIALS_TOLD: usize = 8;
 
 /// The parts of the configuration that other nodes compare or check. No secret is reported.
 pub(super) struct Posture {
@@ -96,14 +90,21 @@ impl LocalNode {
 
     pub(super) async fn inspection(&self) -> InspectReply {
         let (engine, posture) = (&self.engine, &self.posture);
-        let share_members = longest_queues::of_share_members(engine).await;
+        let share_members = longest_queues::of_share_members(engine, &self.progress).await;
+        let clients = engine.client_evidence().await;
         let http = posture.http.settings();
         let has_tokens = super::api_tokens::remember(engine, &self.data_dir).await;
         let status = engine.store.status();
         let data_dir = self.data_dir.clone();
-        let read = move || (machine::read(&data_dir), log_disk_bytes(&data_dir));
+        let read = move || {
+            (
+                machine::read(&data_dir),
+                log_disk_bytes(&data_dir),
+                raftmq_platform::os::is_on_btrfs(&data_dir),
+            )
+        };
         let read = tokio::task::spawn_blocking(read).await;
-        let (machine, log_disk_bytes) = read.unwrap_or_default();
+        let (machine, log_disk_bytes, is_on_btrfs) = read.unwrap_or_default();
         InspectReply {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             incarnation: engine.store.identity().incarnation,
@@ -117,11 +118,13 @@ impl LocalNode {
             disk_total_bytes: machine.disk_total_bytes,
             disk_free_bytes: machine.disk_free_bytes,
             log_disk_bytes,
+            is_on_btrfs,
             links: link_states(engine),
             members: status.members.iter().map(member_state).collect(),
             flushes: Some(flush_state(engine)),
             settings: posture.shared_settings.clone().into_iter().collect(),
-            takeovers: takeover_counts(engine),
+            takeovers: clients.takeovers,
+            client_troubles: clients.troubles,
             losses: client_losses(engine),
             connections: engine.entrance.admission.open() as u64,
             connections_max: engine.entrance.admission.open_max() as u64,
@@ -149,7 +152,7 @@ impl LocalNode {
             arrivals: Some(self.sampler.arrivals()),
             clock: engine.store.clock(),
             stalls: Some(self.progress.stalls()),
-            denials: mostly_denied(engine).await,
+            denials: clients.denials,
             questionable_retained: Some(self.progress.questionable_retained()),
             delays: engine.store.delays(),
             name_troubles: name_troubles(engine),
@@ -301,27 +304,6 @@ fn client_losses(engine: &Engine) -> Vec<ClientLoss> {
             client_id: loss.client_id.to_string(),
             reason: loss.reason.name().to_owned(),
             count: loss.messages,
-        })
-        .collect()
-}
-
-async fn mostly_denied(engine: &Engine) -> Vec<raftmq_proto::v1::ClientDenial> {
-    let mailboxes = engine.mailboxes.iter();
-    let asked = mailboxes.map(|it| it.ask(|shard| shard.inspector().mostly_denied(DENIALS_TOLD)));
-    futures::future::join_all(asked)
-        .await
-        .into_iter()
-        .flatten()
-        .flatten()
-        .collect()
-}
-
-fn takeover_counts(engine: &Engine) -> Vec<TakeoverCount> {
-    let worst = engine.observed.takeovers.worst(TAKEOVERS_TOLD).into_iter();
-    worst
-        .map(|(client_id, count)| TakeoverCount {
-            client_id: client_id.to_string(),
-            count,
         })
         .collect()
 }

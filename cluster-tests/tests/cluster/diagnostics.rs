@@ -1,9 +1,12 @@
 //! What a cluster reports about itself: log, metrics, events, explanations and the doctor's findings.
 
+mod busiest;
+mod client_history;
 pub(crate) mod doctor;
 mod doctor_nodes;
 mod doctor_replication;
 mod explain;
+mod healthy;
 mod logging;
 mod losses;
 mod metrics;

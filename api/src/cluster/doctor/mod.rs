@@ -43,6 +43,7 @@ mod table_hashes;
 mod takeovers;
 #[cfg(test)]
 pub(crate) mod testing;
+mod turned_away;
 
 use raftmq_api_types::Service;
 use raftmq_telemetry::platform::Platform;
@@ -106,11 +107,12 @@ const OF_MEMBERS: [Rule; 16] = [
 ];
 
 /// Rules about single nodes and their clients.
-const OF_NODES: [Rule; 17] = [
+const OF_NODES: [Rule; 18] = [
     opened::findings,
     flushes::findings,
     plugin_notices::findings,
     takeovers::findings,
+    turned_away::findings,
     stalls::findings,
     denials::findings,
     losses::findings,

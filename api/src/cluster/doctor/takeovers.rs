@@ -7,6 +7,7 @@ use raftmq_api_types::Severity;
 use super::Evidence;
 use super::Finding;
 use crate::cluster::evidence::answered;
+use crate::node::TakeoverCount;
 
 /// Takeovers from a connected client within one to two minutes. A device that roams does it once or
 /// twice.
@@ -15,21 +16,41 @@ const TAKEOVERS: u64 = 10;
 const NAMED_MAX: usize = 10;
 
 const FIX: &str = "Give each device an identifier of its own. raftmq ctl clients CLIENTID shows \
-    the address of the one that is connected now.";
+    their addresses.";
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
-    let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
-    // Every node counts all takeovers in the cluster since its own start.
-    for takeover in answered(&evidence.nodes).flat_map(|(_, answer)| &answer.takeovers) {
-        let count = counts.entry(&takeover.client_id).or_default();
-        *count = takeover.count.max(*count);
+    let mut rows: BTreeMap<&str, Vec<&TakeoverCount>> = BTreeMap::new();
+    for row in answered(&evidence.nodes).flat_map(|(_, answer)| &answer.takeovers) {
+        rows.entry(&row.client_id).or_default().push(row);
     }
-    let mut storms: Vec<_> = counts
+    let mut storms: Vec<_> = rows
         .into_iter()
+        .map(|(client_id, rows)| (client_id, contested(&rows)))
         .filter(|(_, count)| *count >= TAKEOVERS)
         .collect();
     storms.sort_by_key(|(client_id, count)| (std::cmp::Reverse(*count), *client_id));
     storms.into_iter().take(NAMED_MAX).map(storm).collect()
+}
+
+/// The takeovers between two running devices. A device that sleeps without closing its socket also takes over from
+/// itself. But its old connection does not react, and it does not alternate between two addresses.
+fn contested(rows: &[&TakeoverCount]) -> u64 {
+    let mut of_address = BTreeMap::new();
+    // An older node counts for the whole cluster.
+    let mut of_older = 0;
+    for row in rows {
+        match &row.ip_address {
+            Some(address) => *of_address.entry(address).or_insert(0) += row.count,
+            None => of_older = row.count.max(of_older),
+        }
+    }
+    let count: u64 = of_address.values().sum();
+    let noticed: u64 = rows.iter().map(|row| row.noticed).sum();
+    let usual_addresses = of_address.values().filter(|part| 3 * **part >= count);
+    match 2 * noticed >= count || usual_addresses.count() > 1 {
+        true => count.max(of_older),
+        false => of_older,
+    }
 }
 
 fn storm((client_id, count): (&str, u64)) -> Finding {
@@ -46,7 +67,6 @@ fn storm((client_id, count): (&str, u64)) -> Finding {
 mod tests {
     use super::super::testing::{codes, healthy};
     use super::*;
-    use crate::node::TakeoverCount;
 
     fn with_takeovers(counts: &[(usize, &str, u64)]) -> Vec<Finding> {
         let mut evidence = healthy();
@@ -55,6 +75,7 @@ mod tests {
                 answer.takeovers.push(TakeoverCount {
                     client_id: (*client_id).into(),
                     count: *count,
+                    ..Default::default()
                 });
             }
         }
@@ -66,6 +87,19 @@ mod tests {
         let findings = with_takeovers(&[(0, "twin", 10), (1, "twin", 12), (2, "twin", 9)]);
         assert_eq!(codes(&findings), ["takeover_storm"]);
         assert_eq!(findings[0].evidence["takeovers"], 12);
+    }
+
+    #[test]
+    fn takeovers_are_contested_if_the_old_client_reacts_or_has_another_address() {
+        let row = |address: &str, noticed| TakeoverCount {
+            client_id: "c".into(),
+            count: 6,
+            ip_address: Some(address.into()),
+            noticed,
+        };
+        assert_eq!(contested(&[&row("a", 1), &row("a", 0)]), 0);
+        assert_eq!(contested(&[&row("a", 6), &row("a", 5)]), 12);
+        assert_eq!(contested(&[&row("a", 0), &row("b", 0)]), 12);
     }
 
     #[test]

@@ -6,6 +6,7 @@
 mod acl;
 mod difference;
 mod group;
+mod near;
 mod outcomes;
 mod streams;
 mod verdict;
@@ -111,6 +112,7 @@ impl Asked {
                 ip_address: query.text("ip").map(|ip| ip_address(&ip)).transpose()?,
                 limit: query.limit()?,
                 as_routed: false,
+                addressee: None,
             },
             from_node: query.number("from_node")?,
             qos: query.qos("qos")?.unwrap_or(0),
@@ -143,10 +145,13 @@ async fn explain(State(api): State<Api>, query: Parameters) -> Result<Response, 
         applied_index: Some(view.applied_index),
         ..Default::default()
     };
+    let topic = route.topic.as_ref().unwrap_or(&asked.question.topic);
+    let near_filters = near::filters(&api, topic).await;
     let explanation = explanation(&asked, from, view, &answers);
     Ok(qualifiers.attach(reply::json(&Explanation {
         published_to: route.topic.as_deref(),
         delay_seconds: Some(route.delay_seconds).filter(|seconds| *seconds > 0),
+        near_filters,
         ..explanation
     })))
 }
@@ -184,6 +189,7 @@ async fn ask(
             let question = ExplainQuestion {
                 topic: topic.clone(),
                 as_routed: true,
+                addressee: told.addressee.clone(),
                 ..question.clone()
             };
             ask_about(question).await
@@ -245,8 +251,10 @@ fn explanation<'a>(
         streams: view
             .streams
             .iter()
-            .map(|it| streams::row(it, &scene.publication))
+            .map(|it| streams::row(it, &scene.publication, answers))
             .collect(),
+        near_filters: Vec::new(),
+        former_subscribers: super::client_history::former_subscribers(answers),
         truncated: view.more,
         nodes: asked
             .wants_all_nodes

@@ -14,8 +14,8 @@ use std::{
 
 /// Maximum number of cached topics. A full cache is cleared.
 const TOPICS_MAX: usize = 1 << 16;
-/// The percentages of the account for the caches of all shards, and for those of all links. Caches are usually full, so
-/// the sum stays below the level at which the budget warns.
+/// The percentages of the account for the caches of all shards, and for those of all links. The history of clients
+/// has the rest.
 const SHARDS_PERCENT: u64 = 60;
 const LINKS_PERCENT: u64 = 10;
 /// The cache checks its limit, and reports to the account, whenever it has grown by this many bytes.

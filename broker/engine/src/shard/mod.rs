@@ -170,7 +170,14 @@ impl Shard {
             releases: disconnect::releases::Releases::default(),
             left_members: deliver::share_group_leavers::LeftMembers::default(),
             sweeps: deliver::absent::Sweeps::default(),
-            reports: report::Reports::new(engine.node_id, engine.events.clone()),
+            reports: report::Reports::new(
+                engine.node_id,
+                engine.events.clone(),
+                report::history::History::new(
+                    engine.budget.of(raftmq_mqtt::budget::Part::Caches),
+                    engine.mailboxes.len(),
+                ),
+            ),
             output: output::Output::new(id, &engine.mailboxes),
             records: records::RecordBuffer::default(),
             record_sender: records::RecordSender::new(&engine),

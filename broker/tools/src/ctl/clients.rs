@@ -1,10 +1,10 @@
 //! `clients`: connected clients and the sessions of offline clients.
 
 use super::{
-    Failure, Format,
-    output::{cells, name, note, printable, shown_ms, table::Table},
+    Failure, Format, client_history,
+    output::{cells, name, note, print, printable, shown_ms, table::Table},
     plan::{Listing, parameters, shown},
-    request::Server,
+    request::{Server, typed},
 };
 use raftmq_api_types::ClientJson;
 
@@ -19,6 +19,8 @@ enum Sort {
     Subs,
     Inflight,
     Queue,
+    In,
+    Out,
 }
 
 impl Sort {
@@ -30,18 +32,23 @@ impl Sort {
             Sort::Subs => "-subscriptions_cnt",
             Sort::Inflight => "-inflight",
             Sort::Queue => "-mqueue_len",
+            Sort::In => "-messages_in",
+            Sort::Out => "-messages_out",
         }
     }
 }
 
 #[derive(Debug, PartialEq, clap::Args)]
 pub struct Clients {
-    /// Print only the client with this identifier
+    /// Print only the client with this identifier, and its history
     #[arg(value_name = "CLIENTID", conflicts_with = "client")]
     client_id: Option<String>,
     /// The same as CLIENTID
     #[arg(long, value_name = "CLIENTID")]
     client: Option<String>,
+    /// Print only the history of CLIENTID, also with --json
+    #[arg(long, requires = "client_id")]
+    history: bool,
     /// Only identifiers that contain this text
     #[arg(long, value_name = "TEXT")]
     like: Option<String>,
@@ -63,7 +70,7 @@ pub struct Clients {
     /// Only clients with at least this many queued messages
     #[arg(long, value_name = "MESSAGES")]
     min_queue: Option<u64>,
-    /// Sort by this column. The largest numbers and latest times come first
+    /// Sort by this column. The largest numbers and latest times come first. in, out: messages of the present connection
     #[arg(long, value_name = "COLUMN")]
     sort: Option<Sort>,
     #[command(flatten)]
@@ -72,6 +79,10 @@ pub struct Clients {
 
 pub async fn list(server: &Server, wish: Clients) -> Result<(), Failure> {
     let one = wish.client_id.or(wish.client);
+    if let (Some(client_id), true) = (&one, wish.history) {
+        let answer = server.get(&client_history::path(client_id)).await?;
+        return server.show_as(&answer, client_history::text);
+    }
     let conditions = parameters([
         ("clientid", one.clone()),
         ("_like_clientid", wish.like),
@@ -83,22 +94,34 @@ pub async fn list(server: &Server, wish: Clients) -> Result<(), Failure> {
         ("_gte_mqueue_len", shown(wish.min_queue)),
         ("_sort", shown(wish.sort.map(Sort::field))),
     ]);
+    // A script that adds a condition tests for a row.
+    let is_plain = conditions.len() == 1 && server.format() == Format::Text;
     let rows = wish.list.rows(server, "/clients", conditions).await?;
+    let history = match one.as_deref().filter(|id| is_plain && !id.is_empty()) {
+        Some(client_id) => client_history::fetch(server, client_id).await?,
+        None => None,
+    };
     if let (Some(client_id), true, Format::Text) = (&one, rows.is_empty(), server.format()) {
         let client_id = name(client_id);
         note(&format!(
-            "no client has the identifier {client_id}; --like finds parts of identifiers"
+            "no session has the identifier {client_id}; --like finds parts of identifiers"
         ));
     }
     server.show_rows(&rows, |rows| match (one, rows) {
         (Some(_), [row]) => format!("{}\n{}", table(rows), details(row)),
+        _ if matches!(wish.sort, Some(Sort::In | Sort::Out)) => traffic_table(rows),
         _ => table(rows),
-    })
+    })?;
+    match history {
+        Some(history) => print(&format!("\n{}", client_history::text(&typed(&history)?))),
+        None => Ok(()),
+    }
 }
 
 /// The traffic, the limits, the expiry and the losses of one client.
 fn details(row: &ClientJson<'_>) -> String {
     let reason = Some(row.disconnected_reason).filter(|it| !it.is_empty());
+    let discarded = row.discarded_recently;
     let fields = [
         ("messages in", shown(row.messages_in), " on this connection"),
         (
@@ -114,9 +137,10 @@ fn details(row: &ClientJson<'_>) -> String {
         ),
         (
             "lost recently",
-            shown(Some(row.dropped_recently)),
+            shown(row.dropped_recently.checked_sub(discarded.unwrap_or(0))),
             " messages",
         ),
+        ("discarded", shown(discarded), " messages, as intended"),
         ("session expiry", shown(Some(row.expiry_interval)), " s"),
         ("keep alive", shown(Some(row.keepalive)), " s"),
         ("disconnected by", shown(reason), ""),
@@ -180,6 +204,26 @@ pub fn time(unix_ms: u64, text: &str) -> String {
 
 pub fn offline_since(row: &ClientJson<'_>) -> String {
     time(row.disconnected_at_ms.unwrap_or(0), &row.disconnected_at)
+}
+
+/// The counts begin with the connection, so its start is beside them.
+fn traffic_table(rows: &[ClientJson<'_>]) -> String {
+    let mut table = Table::new(["clientid", "node", "since", "in", "out"]).of_names();
+    let figure = |count: Option<u64>| shown(count).unwrap_or_else(|| UNKNOWN.to_owned());
+    for row in rows {
+        let since = match State::of(row) {
+            State::Connected => time(row.connected_at_ms, &row.connected_at),
+            other => other.word().to_owned(),
+        };
+        table.row(cells![
+            row.clientid,
+            row.node_id,
+            since,
+            figure(row.messages_in),
+            figure(row.messages_out)
+        ]);
+    }
+    table.render()
 }
 
 fn table(rows: &[ClientJson<'_>]) -> String {

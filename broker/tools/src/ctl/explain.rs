@@ -78,7 +78,17 @@ fn text(explanation: &Explanation<'_>, page: Page) -> String {
         }
         text.extend(stream.readers.iter().map(|it| reader_line(it, page)));
     }
-    text
+    if !explanation.near_filters.is_empty() {
+        text += "\nFilters that nearly match:\n";
+    }
+    for near in &explanation.near_filters {
+        let mut who = format!("{} of {}", name(&near.filter), name(&near.clientid));
+        if near.subscriptions > 1 {
+            who += &format!(" and {} more", near.subscriptions - 1);
+        }
+        text += &verdict(Outcome::NotDelivered, &who, &near.why, page);
+    }
+    text + &super::client_history::former_subscribers(&explanation.former_subscribers)
 }
 
 /// The summary: whether any subscriber gets the message, and the facts that apply to all subscribers.

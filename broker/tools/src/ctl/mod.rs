@@ -18,6 +18,7 @@ mod backup;
 mod bans;
 mod choice;
 mod cleanup;
+mod client_history;
 mod clients;
 mod cluster;
 mod commands;

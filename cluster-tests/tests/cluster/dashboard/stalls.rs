@@ -72,4 +72,23 @@ async fn the_first_page_shows_what_is_stuck_and_a_clients_page_what_is_denied() 
         .await;
     fits_phone_and_desktop(&page, "denied-client").await;
     assert_eq!(page.errors(), [""; 0]);
+
+    sensor.subscribed("house/<b>", 0).await;
+    sensor.disconnect().await;
+    page.wait_for_text("[aria-label=State]", "has no session", START)
+        .await;
+    view(&page, "clients").await;
+    page.fill("[name=_like_clientid]", "sensor", SOON).await;
+    page.click("form [type=submit]", SOON).await;
+    page.click(".empty a.client", SOON).await;
+    for text in [
+        "Publish denied",
+        "Session ended",
+        "house/<b>",
+        "Complete since",
+    ] {
+        page.wait_for_text("[aria-label=History]", text, START)
+            .await;
+    }
+    fits_phone_and_desktop(&page, "client-history").await;
 }

@@ -2,7 +2,7 @@
 
 use super::Inspector;
 use crate::shard::{connection::state::Connection, sessions::SessionEntry};
-use raftmq_proto::v1::{ClientDenial, ClientTraffic, OldestMessage};
+use raftmq_proto::v1::{ClientTraffic, OldestMessage};
 use raftmq_store::streams::StreamId;
 use raftmq_telemetry::clock::{on_calendar, steady_ms};
 use std::sync::Arc;
@@ -33,7 +33,13 @@ impl Inspector<'_> {
             let entry = self.sessions.of_client(&client_id);
             let connection = entry.and_then(|it| it.connection.as_deref());
             let (messages_in, messages_out) = connection.map_or((0, 0), Connection::messages);
-            let denials = self.denials.of_client(&client_id);
+            let denials = self
+                .history
+                .get(&client_id)
+                .and_then(|record| record.denials.as_ref());
+            let denials = denials
+                .map(|denials| denials.of_last_hour(&client_id, steady_ms()))
+                .unwrap_or_default();
             (
                 client_id,
                 ClientTraffic {
@@ -44,12 +50,6 @@ impl Inspector<'_> {
             )
         };
         client_ids.into_iter().map(of).collect()
-    }
-
-    /// The clients whose recent messages were mostly denied, at most `count` for each action.
-    pub fn mostly_denied(&self, count: usize) -> Vec<ClientDenial> {
-        self.denials
-            .mostly_denied(self.sessions, steady_ms(), count)
     }
 
     /// The first `count` ordinary sessions and readers of streams for which messages wait.

@@ -4,11 +4,14 @@
 //! | --- | --- |
 //! | `live_sessions` | live state of sessions; subscribes and unsubscribes for a client |
 //! | `consumers` | the traffic, the denials and the progress of clients |
+//! | `history`, `troubles` | the history of clients, and its summary for the doctor |
 //! | `explain` | dry run of a publication |
 
 pub(super) mod consumers;
 pub(super) mod explain;
+mod history;
 pub(super) mod live_sessions;
+mod troubles;
 
 use super::{
     Turn,
@@ -24,7 +27,7 @@ pub struct Inspector<'s> {
     /// A lookup evicts outdated routes.
     routes: &'s mut Routes,
     sessions: &'s Sessions,
-    denials: &'s super::report::denials::Denials,
+    history: &'s super::report::history::History,
     engine: &'s Engine,
     extensions: &'s Extensions,
     counters: &'s ShardCounters,
@@ -49,7 +52,7 @@ impl Turn<'_> {
         Inspector {
             routes: &mut shard.routes,
             sessions: &shard.sessions,
-            denials: &shard.reports.denials,
+            history: &shard.reports.history,
             engine: &shard.engine,
             extensions: shard.extensions.get(),
             counters: &shard.counters,

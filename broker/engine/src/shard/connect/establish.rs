@@ -21,7 +21,7 @@ use crate::{
     scheduler,
     shard::{
         Shard, ShardRef, connection::read_loop, policy::disk_full::check_disk_space, proposals,
-        sessions::ownership::ClaimInFlight,
+        report::history::Entry, sessions::ownership::ClaimInFlight,
     },
 };
 use raftmq_mqtt::codec::{
@@ -97,6 +97,15 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
                     code: Some(refusal.reason),
                 };
                 engine.events.refused(engine.node_id, refused_client);
+                let password = request
+                    .password
+                    .as_ref()
+                    .map_or(&[][..], |password| &password.0);
+                let mut turn = Shard::enter(&shard);
+                let entry = Entry::of_refusal(refused_client, password, turn.clock.steady_ms());
+                turn.reports
+                    .history
+                    .add(&refused_client.client_id.into(), entry);
             }
             // Close the connection, and ignore all data after CONNECT [MQTT-3.1.4-6], [MQTT-3.2.2-7], [MQTT-3.14.0-1].
             if !refusal.is_silent {

@@ -231,10 +231,7 @@ impl Ingress<'_> {
         let of_properties = self
             .reserve(decoded_bytes, &transport, &bytes, peer)
             .await?;
-        let mut request = certified(ConnectRequest::new(&connect), &named, self.listener);
-        if let Ok(request) = &mut request {
-            request.hide_token(|name| self.engine.extensions.current().stand_in(name));
-        }
+        let request = certified(ConnectRequest::new(&connect), &named, self.listener);
         match request.and_then(|request| identified(request, self.listener)) {
             Ok(request) => {
                 let rest = bytes[frame.total_len..].to_vec();
@@ -367,6 +364,7 @@ impl Ingress<'_> {
             reason: refused.why,
             code: Some(refused.reason),
         };
+        self.engine.record_refusal(refused_client);
         self.engine
             .events
             .refused(self.engine.node_id, refused_client);
@@ -384,6 +382,7 @@ impl Ingress<'_> {
             Closed::Refused(why) => self.tell_refused(peer, why, None),
             Closed::Logged(why) => {
                 let refused_client = unnamed(peer, why, None);
+                self.engine.record_refusal(refused_client);
                 self.engine
                     .events
                     .tell_refused(self.engine.node_id, refused_client);
@@ -393,6 +392,7 @@ impl Ingress<'_> {
 
     fn tell_refused(&self, peer: SocketAddr, why: &str, code: Option<ReasonCode>) {
         let refused_client = unnamed(peer, why, code);
+        self.engine.record_refusal(refused_client);
         self.engine
             .events
             .refused(self.engine.node_id, refused_client);

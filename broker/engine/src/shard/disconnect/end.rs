@@ -50,24 +50,26 @@ fn should_reconnect(reason: ReasonCode) -> bool {
 }
 
 /// Shuts down the write side, and waits briefly for the client to close. Closing a socket with unread bytes would reset
-/// the connection, and the client would lose data that it has not read yet.
-pub(in crate::shard) async fn linger(stream: &Transport) {
+/// the connection, and the client would lose data that it has not read yet. Returns whether the client has closed.
+pub(in crate::shard) async fn linger(stream: &Transport) -> bool {
     let mut discarded = [0; 1024];
     let mut total = 0;
-    let _ = timeout(LINGER, async {
+    timeout(LINGER, async {
         if stream.close_writing().await.is_err() {
-            return;
+            return false;
         }
         while total < LINGER_BYTES_MAX && stream.discardable().await.is_ok() {
             match stream.try_discard(&mut discarded) {
-                Ok(0) => return,
+                Ok(0) => return true,
                 Ok(n) => total += n,
                 Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {}
-                Err(_) => return,
+                Err(_) => return false,
             }
         }
+        false
     })
-    .await;
+    .await
+    .unwrap_or(false)
 }
 
 impl Disconnector<'_> {
@@ -142,7 +144,7 @@ impl Disconnector<'_> {
                     .reporter()
                     .report_disconnected(key, &connection, &why, None);
                 if !self.is_silent(key, &connection) {
-                    self.finish(*connection);
+                    self.finish(*connection, None);
                 }
                 (discard_will, expiry_seconds, why)
             }
@@ -151,7 +153,7 @@ impl Disconnector<'_> {
                 self.deliverer
                     .reporter()
                     .report_disconnected(key, &connection, &why, Some(reason));
-                self.disconnect_with_reason(*connection, reason, &why);
+                self.disconnect_with_reason(*connection, reason, &why, None);
                 (false, None, why)
             }
             End::Redirected { server_reference } => {
@@ -168,6 +170,7 @@ impl Disconnector<'_> {
                         server_reference,
                         ..Disconnect::new(reason)
                     },
+                    None,
                 );
                 (false, None, why.to_owned())
             }
@@ -259,12 +262,13 @@ impl Disconnector<'_> {
 
     /// Sends the remaining output, then DISCONNECT to an MQTT 5 client, and closes the connection.
     /// [MQTT-3.14.4-1], [MQTT-3.14.4-2], [MQTT-4.13.2-1]
-    pub(in crate::shard) fn send_disconnect(&self, connection: Connection, reason: ReasonCode) {
-        self.disconnect_with_reason(connection, reason, reasons::of_end(reason));
-    }
-
-    /// Like `send_disconnect`, with `why` as the Reason String if the client accepts one.
-    fn disconnect_with_reason(&self, connection: Connection, reason: ReasonCode, why: &str) {
+    fn disconnect_with_reason(
+        &self,
+        connection: Connection,
+        reason: ReasonCode,
+        why: &str,
+        taken_over: Option<Arc<str>>,
+    ) {
         let goodbye = Disconnect {
             diagnostics: Diagnostics {
                 reason_string: connection.reason_string(why),
@@ -272,10 +276,15 @@ impl Disconnector<'_> {
             },
             ..Disconnect::new(reason)
         };
-        self.say(connection, &goodbye);
+        self.say(connection, &goodbye, taken_over);
     }
 
-    fn say(&self, mut connection: Connection, goodbye: &Disconnect<'_>) {
+    fn say(
+        &self,
+        mut connection: Connection,
+        goodbye: &Disconnect<'_>,
+        taken_over: Option<Arc<str>>,
+    ) {
         connection.drop_held(self.deliverer.records.applied());
         let is_sent =
             self.engine.settings.disconnect_at_stop || !should_reconnect(goodbye.reason_code);
@@ -283,16 +292,23 @@ impl Disconnector<'_> {
             let max_packet_size = connection.max_packet_size;
             let _ = goodbye.encode(Version::V5, max_packet_size, &mut connection.out);
         }
-        self.finish(connection);
+        self.finish(connection, taken_over);
     }
 
-    /// Sends the remaining output and closes the connection.
-    fn finish(&self, mut connection: Connection) {
+    /// Sends the remaining output and closes the connection. After a takeover, `taken_over` is the client identifier.
+    fn finish(&self, mut connection: Connection, taken_over: Option<Arc<str>>) {
         let _ = connection.write(self.deliverer.records.applied());
         // The connection's task exits when it finds that the session entry no longer has this connection.
         connection.wake();
         let stream: Arc<Transport> = connection.stream;
-        scheduler::spawn(async move { linger(&stream).await });
+        let me = self.me.clone();
+        scheduler::spawn(async move {
+            if linger(&stream).await
+                && let Some(client_id) = taken_over
+            {
+                me.enter(|shard| shard.reporter().record_noticed_takeover(&client_id));
+            }
+        });
     }
 
     /// Removes the session's entry, and drops the messages in this shard's memory.
@@ -316,7 +332,11 @@ impl Disconnector<'_> {
             reasons::of_end(reason),
             Some(reason),
         );
-        self.send_disconnect(*connection, reason);
+        let entry = self.deliverer.sessions.get(key);
+        let taken_over = entry
+            .filter(|_| reason == ReasonCode::SessionTakenOver)
+            .map(|entry| entry.client_id.clone());
+        self.disconnect_with_reason(*connection, reason, reasons::of_end(reason), taken_over);
         self.deliverer.record_connection_end(key);
     }
 

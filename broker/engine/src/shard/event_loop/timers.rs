@@ -135,9 +135,7 @@ impl Shard {
             self.engine.entrance.user_rates.forget_idle(self.clock.now);
         }
         self.reporter().hand_over_losses();
-        self.reports
-            .denials
-            .age(&self.sessions, self.clock.steady_ms());
+        self.reports.history.report_memory();
         self.engine.events.log_counts(self.clock.now);
         self.reporter().report_counted_drops();
     }

@@ -191,8 +191,7 @@ impl Publishing<'_> {
         let is_repeat = self
             .deliverer
             .reports
-            .denials
-            .has_publish(&entry.client_id, publish.topic);
+            .has_denied_publish(&entry.client_id, publish.topic);
         let rule = (!is_repeat).then(|| self.policy(key).rule_for(publish).unwrap_or_default());
         let denied = Denied::of_publisher(publish.topic, rule.as_deref());
         self.deliverer

@@ -5,7 +5,10 @@
 //! goes no faster than the plugins. If a client reconnects meanwhile, its disconnection is reported at once, before its
 //! new connection.
 
-use super::Reporter;
+use super::{
+    Reporter,
+    history::{Entry, Kind},
+};
 use crate::{
     engine::Engine,
     scheduler,
@@ -48,6 +51,11 @@ impl Reporter<'_> {
     /// Queues these clients. Returns whether the caller must start the task that reports them.
     #[must_use]
     fn queue_lost(&mut self, lost: Vec<LostClient>) -> bool {
+        for client in &lost {
+            let reason = format!("on node {}: {}", client.node_id, client.reason);
+            let entry = Entry::new(Kind::Disconnected, reason, self.clock.steady_ms());
+            self.reports.history.add(&client.client.client_id, entry);
+        }
         let is_wanted = self.is_heard()
             || self.wants(NoticeKind::ClientDisconnected)
             || self.wants(NoticeKind::SessionTerminated);

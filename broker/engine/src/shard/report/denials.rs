@@ -1,8 +1,12 @@
 //! The messages of each client that access rules have denied, for its page and for the doctor.
 //!
-//! A record outlives the connection, because many devices connect for one message. A client without a denial has none.
+//! They are a part of its history, because many devices connect for one message.
 
-use super::{Reports, tail::named};
+use super::{
+    Reports,
+    history::{History, Kind, Record, cut},
+    tail::named,
+};
 use crate::{
     clock::CoarseClock,
     metrics::counters::ShardCounters,
@@ -12,27 +16,22 @@ use crate::{
     },
 };
 use raftmq_mqtt::publication::Publication;
-use raftmq_proto::v1::ClientDenial;
+use raftmq_proto::v1::{ClientDenial, ClientEvent};
 use raftmq_telemetry::{
     clock::on_calendar,
     counters::Metric,
     event::{Event, EventKind, TraceStep},
 };
-use rustc_hash::FxHashMap;
-use std::sync::Arc;
+use std::cmp::Reverse;
 
-/// The memory of one shard's records. Beyond it, further clients are only counted until the oldest records have gone.
-const BYTES_MAX: usize = 1 << 20;
-/// A record keeps this much of its topic, and of its rule.
-const TEXT_BYTES_MAX: usize = 256;
-/// The memory of a record beside its client identifier.
-const RECORD_BYTES: usize = size_of::<Denial>() + 2 * TEXT_BYTES_MAX + 32;
-/// A record stays for this long after its last denial.
+/// The most clients that a shard names to the doctor.
+const NAMED_MAX: usize = 16;
+/// The row of a client shows a denial for this long.
 const KEPT_MS: u64 = 3_600_000;
 /// The doctor hears of it for this long.
 const RECENT_MS: u64 = 300_000;
-/// Each second, earlier messages lose weight by this factor. They have half of it after 30 s.
-const DECAY: f64 = 0.977;
+/// Earlier messages lose weight with this time constant. They have half of it after 30 s.
+const DECAY_MS: f64 = 43_000.0;
 /// So many earlier messages of a connection count against its first denial. One stray message is then no finding.
 const EARLIER_MAX: u64 = 2;
 
@@ -64,6 +63,7 @@ pub(in crate::shard) struct Denied<'a> {
     pub rule: Option<&'a str>,
     pub publisher: &'a str,
     pub count: u64,
+    pub is_of_stream: bool,
 }
 
 impl<'a> Denied<'a> {
@@ -74,6 +74,7 @@ impl<'a> Denied<'a> {
             rule,
             publisher: "",
             count: 1,
+            is_of_stream: false,
         }
     }
 
@@ -88,6 +89,7 @@ impl<'a> Denied<'a> {
     pub fn of_reader(message: &Publication<'a>) -> Self {
         Denied {
             rule: Some(OF_READER),
+            is_of_stream: true,
             ..Denied::of_subscriber(message)
         }
     }
@@ -98,27 +100,45 @@ struct Denial {
     count: u64,
     topic: String,
     rule: String,
+    is_of_stream: bool,
+    first_ms: u64,
     at_ms: u64,
-    /// The weights of the recent messages.
+    weights: Weights,
+}
+
+/// The weights of the recent messages at `at_ms`.
+#[derive(Clone, Copy, Default)]
+struct Weights {
     denied: f64,
     passed: f64,
+    at_ms: u64,
     /// The connection's count of messages, as far as the weights have them.
     weighed: Option<(ConnectionId, u64)>,
 }
 
+impl Weights {
+    /// Adds the connection's further messages, as if they were spread evenly over the time since `at_ms`.
+    fn at(self, action: Action, connection: Option<&Connection>, now_ms: u64) -> Weights {
+        let age = now_ms.saturating_sub(self.at_ms) as f64 / DECAY_MS;
+        let decay = (-age).exp();
+        let mean_decay = if age > 0.0 { (1.0 - decay) / age } else { 1.0 };
+        let weighed = connection.map(|connection| (connection.id, action.count_of(connection)));
+        let further = match (self.weighed, weighed) {
+            (Some((known, before)), Some((id, count))) if known == id => {
+                count.saturating_sub(before)
+            }
+            _ => weighed.map_or(0, |(_, count)| count),
+        };
+        Weights {
+            denied: self.denied * decay,
+            passed: self.passed * decay + further as f64 * mean_decay,
+            at_ms: now_ms,
+            weighed,
+        }
+    }
+}
+
 impl Denial {
-    fn unweighed(&self, action: Action, connection: &Connection) -> u64 {
-        let own = self.weighed.filter(|(id, _)| *id == connection.id);
-        action
-            .count_of(connection)
-            .saturating_sub(own.map_or(0, |(_, count)| count))
-    }
-
-    fn weigh(&mut self, action: Action, connection: &Connection) {
-        self.passed += self.unweighed(action, connection) as f64;
-        self.weighed = Some((connection.id, action.count_of(connection)));
-    }
-
     fn shown(&self, client_id: &str, action: Action) -> ClientDenial {
         ClientDenial {
             client_id: cut(client_id).to_owned(),
@@ -127,141 +147,138 @@ impl Denial {
             topic: self.topic.clone(),
             reason: self.rule.clone(),
             at_ms: on_calendar(self.at_ms),
-            is_of_stream: self.rule == OF_READER,
+            is_of_stream: self.is_of_stream,
         }
     }
 }
 
-fn cut(text: &str) -> &str {
-    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
-}
-
-/// The records of one shard.
+/// The denied messages of one client, by [`Action`].
 #[derive(Default)]
-pub(in crate::shard) struct Denials {
-    /// By [`Action`].
-    records: [FxHashMap<Arc<str>, Denial>; 2],
-    bytes: usize,
-    has_overflowed: bool,
-}
+pub(in crate::shard) struct Denials([Denial; 2]);
 
 const ACTIONS: [Action; 2] = [Action::Publish, Action::Receive];
 
 impl Denials {
-    /// Whether the client's record has the rule for a PUBLISH on this topic.
-    pub fn has_publish(&self, client_id: &str, topic: &str) -> bool {
-        let known = self.records[Action::Publish as usize].get(client_id);
-        known.is_some_and(|it| it.topic == topic)
+    fn each(&self) -> impl Iterator<Item = (&Denial, Action)> {
+        self.0
+            .iter()
+            .zip(ACTIONS)
+            .filter(|(denial, _)| denial.count > 0)
     }
 
-    fn add(&mut self, entry: &SessionEntry, denied: &Denied<'_>, now_ms: u64) -> Option<&Denial> {
-        let (action, connection) = (denied.action, entry.connection.as_deref());
-        let records = &mut self.records[action as usize];
-        if !records.contains_key(&entry.client_id) {
-            let bytes = self.bytes + RECORD_BYTES + entry.client_id.len();
-            self.has_overflowed |= bytes > BYTES_MAX;
-            self.bytes = Some(bytes).filter(|bytes| *bytes <= BYTES_MAX)?;
-            let weighed =
-                connection.map(|it| (it.id, action.count_of(it).saturating_sub(EARLIER_MAX)));
-            records.insert(
-                entry.client_id.clone(),
-                Denial {
-                    weighed,
-                    ..Denial::default()
-                },
-            );
+    fn add(&mut self, connection: Option<&Connection>, denied: &Denied<'_>, now_ms: u64) {
+        let action = denied.action;
+        let denial = &mut self.0[action as usize];
+        if denial.count == 0 {
+            denial.first_ms = now_ms;
         }
-        let record = records.get_mut(&entry.client_id)?;
-        if let Some(connection) = connection {
-            record.weigh(action, connection);
+        if denial.count == 0 || now_ms.saturating_sub(denial.at_ms) >= RECENT_MS {
+            let weighed = connection.map(|connection| {
+                (
+                    connection.id,
+                    action.count_of(connection).saturating_sub(EARLIER_MAX),
+                )
+            });
+            denial.weights = Weights {
+                weighed,
+                at_ms: now_ms,
+                ..Weights::default()
+            };
         }
+        denial.weights = denial.weights.at(action, connection, now_ms);
         // The connection counts a denied PUBLISH, too.
-        if let (Action::Publish, Some((_, weighed))) = (action, &mut record.weighed) {
+        if let (Action::Publish, Some((_, weighed))) = (action, &mut denial.weights.weighed) {
             *weighed += denied.count;
         }
-        (record.count, record.at_ms) = (record.count + denied.count, now_ms);
-        record.denied += denied.count as f64;
-        cut(denied.topic).clone_into(&mut record.topic);
+        denial.weights.denied += denied.count as f64;
+        denial.count += denied.count;
+        denial.at_ms = now_ms;
+        denial.is_of_stream = denied.is_of_stream;
+        cut(denied.topic).clone_into(&mut denial.topic);
         if let Some(rule) = denied.rule {
-            cut(rule).clone_into(&mut record.rule);
+            cut(rule).clone_into(&mut denial.rule);
         }
-        Some(record)
     }
 
     /// Weighs the last messages of a connection that has ended.
-    pub fn connection_ended(&mut self, client_id: &str, connection: &Connection) {
-        for (records, action) in self.records.iter_mut().zip(ACTIONS) {
-            if let Some(record) = records.get_mut(client_id) {
-                record.weigh(action, connection);
-            }
+    pub fn weigh(&mut self, connection: &Connection, now_ms: u64) {
+        for (denial, action) in self.0.iter_mut().zip(ACTIONS) {
+            denial.weights = denial.weights.at(action, Some(connection), now_ms);
         }
     }
 
-    /// Call it every second.
-    pub fn age(&mut self, sessions: &Sessions, now_ms: u64) {
-        let mut oldest_ms = now_ms.saturating_sub(KEPT_MS);
-        if std::mem::take(&mut self.has_overflowed) {
-            let all = self.records.iter().flat_map(FxHashMap::values);
-            let mut times = Vec::from_iter(all.map(|it| it.at_ms));
-            times.sort_unstable();
-            oldest_ms = oldest_ms.max(times.get(times.len() / 4).copied().unwrap_or(0));
-        }
-        for (records, action) in self.records.iter_mut().zip(ACTIONS) {
-            for (client_id, _) in records.extract_if(|_, it| it.at_ms <= oldest_ms) {
-                self.bytes -= RECORD_BYTES + client_id.len();
-            }
-            for (client_id, record) in records {
-                (record.denied, record.passed) = (record.denied * DECAY, record.passed * DECAY);
-                let entry = sessions.of_client(client_id);
-                if let Some(connection) = entry.and_then(|it| it.connection.as_deref()) {
-                    record.weigh(action, connection);
-                }
-            }
-        }
+    pub fn last_ms(&self) -> u64 {
+        self.0[0].at_ms.max(self.0[1].at_ms)
     }
 
-    pub fn of_client(&self, client_id: &str) -> Vec<ClientDenial> {
-        let all = self.records.iter().zip(ACTIONS);
-        all.filter_map(|(records, action)| Some(records.get(client_id)?.shown(client_id, action)))
+    pub fn bytes(&self) -> usize {
+        let texts = self
+            .0
+            .iter()
+            .map(|denial| denial.topic.capacity() + denial.rule.capacity());
+        size_of::<Self>() + texts.sum::<usize>()
+    }
+
+    pub fn of_last_hour(&self, client_id: &str, now_ms: u64) -> Vec<ClientDenial> {
+        let kept = self
+            .each()
+            .filter(|(denial, _)| denial.at_ms + KEPT_MS > now_ms);
+        kept.map(|(denial, action)| denial.shown(client_id, action))
             .collect()
     }
 
-    /// The clients whose recent messages were mostly denied: at most `count` of each action, with the most denials.
-    pub fn mostly_denied(
-        &self,
-        sessions: &Sessions,
-        now_ms: u64,
-        count: usize,
-    ) -> Vec<ClientDenial> {
-        let mut found = Vec::new();
-        for (records, action) in self.records.iter().zip(ACTIONS) {
-            let mut worst = Vec::from_iter(records.iter().filter(|(client_id, record)| {
-                let connection = sessions
-                    .of_client(client_id)
-                    .and_then(|it| it.connection.as_deref());
-                let later = connection.map_or(0, |it| record.unweighed(action, it));
-                now_ms.saturating_sub(record.at_ms) < RECENT_MS
-                    && record.denied > record.passed + later as f64
-            }));
-            worst.sort_by_key(|(client_id, it)| {
-                (
-                    it.rule == OF_SUBSCRIBER,
-                    std::cmp::Reverse(it.count),
-                    *client_id,
-                )
-            });
-            found.extend(
-                worst
-                    .iter()
-                    .take(count)
-                    .map(|(id, it)| it.shown(id, action)),
-            );
-        }
-        found
+    pub fn events(&self, client_id: &str) -> impl Iterator<Item = ClientEvent> {
+        self.each().map(move |(denial, action)| ClientEvent {
+            client_id: cut(client_id).to_owned(),
+            kind: [Kind::PublishDenied, Kind::ReceiveDenied][action as usize].into(),
+            count: denial.count,
+            first_at_ms: on_calendar(denial.first_ms),
+            last_at_ms: on_calendar(denial.at_ms),
+            reason: denial.rule.clone(),
+            topics: vec![denial.topic.clone()],
+            ..ClientEvent::default()
+        })
     }
 }
 
+/// The worst of the clients whose recent messages were mostly denied.
+pub(in crate::shard) fn mostly_denied<'r>(
+    records: impl Iterator<Item = &'r Record>,
+    sessions: &Sessions,
+    now_ms: u64,
+) -> Vec<ClientDenial> {
+    let mut found = Vec::new();
+    for record in records {
+        for (denial, action) in record.denials.iter().flat_map(|denials| denials.each()) {
+            let entry = sessions.of_client(&record.client_id);
+            let connection = entry.and_then(|entry| entry.connection.as_deref());
+            let weights = denial.weights.at(action, connection, now_ms);
+            if denial.at_ms + RECENT_MS > now_ms && weights.denied > weights.passed {
+                found.push((&record.client_id, denial, action));
+            }
+        }
+    }
+    found.sort_by_key(|&(client_id, denial, action)| {
+        let is_minor = action == Action::Receive && !denial.is_of_stream;
+        (is_minor, Reverse(denial.count), client_id)
+    });
+    let worst = found.into_iter().take(NAMED_MAX);
+    worst
+        .map(|(client_id, denial, action)| denial.shown(client_id, action))
+        .collect()
+}
+
+fn denial_of<'h>(history: &'h History, client_id: &str, action: Action) -> Option<&'h Denial> {
+    Some(&history.get(client_id)?.denials.as_ref()?.0[action as usize])
+}
+
 impl Reports {
+    /// Whether the client's record has the rule for a PUBLISH on this topic.
+    pub(in crate::shard) fn has_denied_publish(&self, client_id: &str, topic: &str) -> bool {
+        denial_of(&self.history, client_id, Action::Publish)
+            .is_some_and(|denial| denial.topic == topic)
+    }
+
     /// Reports denied messages to the counters, the client's record, `/tail` and traces.
     #[cold]
     #[inline(never)]
@@ -281,10 +298,14 @@ impl Reports {
         if action == Action::Receive {
             counters.add(Metric::MessagesWithheld, count);
         }
-        let record = self.denials.add(entry, &denied, clock.steady_ms());
+        self.history.change(&entry.client_id, |record| {
+            let denials = record.denials.get_or_insert_default();
+            denials.add(entry.connection.as_deref(), &denied, clock.steady_ms());
+        });
         if !self.events.is_heard() {
             return;
         }
+        let record = denial_of(&self.history, &entry.client_id, action);
         let rule = denied
             .rule
             .or(record.map(|it| &*it.rule))
@@ -320,39 +341,28 @@ impl Reports {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shard::testing::limits;
-    use raftmq_mqtt::session::Session;
+    use crate::shard::report::history::Class;
 
     #[test]
-    fn the_records_are_bounded_and_the_oldest_make_room() {
-        let (mut denials, sessions) = (Denials::default(), Sessions::default());
+    fn the_doctor_hears_of_a_denial_for_minutes_and_the_history_keeps_it() {
+        let mut history = History::default();
         let topic = "t".repeat(60_000);
-        let deny = |denials: &mut Denials, number: u64| {
-            let session = Session::new(limits());
-            let entry = SessionEntry::new(format!("c{number}").into(), session);
-            let denied = Denied::of_publisher(&topic, Some("a rule"));
-            denials.add(&entry, &denied, KEPT_MS + number).is_some()
+        history.change(&"c".into(), |record| {
+            let denials = record.denials.get_or_insert_default();
+            denials.add(None, &Denied::of_publisher(&topic, Some("a rule")), 1);
+            assert!(denials.bytes() < 1_000);
+            assert_eq!(denials.of_last_hour("c", KEPT_MS).len(), 1);
+            assert_eq!(denials.of_last_hour("c", KEPT_MS + 1), []);
+            assert_eq!(denials.events("c").count(), 1);
+        });
+        let named = |now_ms| {
+            mostly_denied(
+                history.newest(Class::Troubled),
+                &Sessions::default(),
+                now_ms,
+            )
+            .len()
         };
-        let kept = (1..10_000)
-            .take_while(|number| deny(&mut denials, *number))
-            .count();
-        assert!(
-            (1000..2000).contains(&kept) && denials.bytes <= BYTES_MAX,
-            "{kept}"
-        );
-        assert_eq!(denials.of_client("c1")[0].topic.len(), TEXT_BYTES_MAX);
-        denials.age(&sessions, KEPT_MS + 10_000);
-        assert!(denials.of_client("c1").is_empty() && deny(&mut denials, 10_000));
-        assert_eq!(
-            denials.mostly_denied(&sessions, KEPT_MS + 10_000, 5).len(),
-            5
-        );
-        assert!(
-            denials
-                .mostly_denied(&sessions, KEPT_MS + 10_000 + RECENT_MS, 5)
-                .is_empty()
-        );
-        denials.age(&sessions, 3 * KEPT_MS);
-        assert_eq!(denials.bytes, 0);
+        assert_eq!([RECENT_MS, RECENT_MS + 1].map(named), [1, 0]);
     }
 }

@@ -5,6 +5,7 @@
 //! | `tail` | events for `/tail` and the log |
 //! | `plugins` | notices for plugins |
 //! | `publishes` | published messages, for plugins and for operators who watch |
+//! | `history` | the recent events of each client |
 //! | `denials` | the messages of each client that access rules have denied |
 //! | `gauges` | lengths of queues and windows |
 //! | `dead_node_clients` | disconnections of the clients of a dead node |
@@ -13,6 +14,7 @@
 pub(super) mod dead_node_clients;
 pub(super) mod denials;
 pub(super) mod gauges;
+pub(super) mod history;
 pub(super) mod plugins;
 mod publishes;
 pub(super) mod reasons;
@@ -36,7 +38,7 @@ pub(super) struct Reports {
     drops: DropTally,
     /// Messages that clients have lost since the last patrol.
     losses: LossTally,
-    pub denials: denials::Denials,
+    pub history: history::History,
     /// Clients of dead nodes that are not yet reported to plugins and event listeners.
     lost_clients: dead_node_clients::LostClients,
     /// The cluster has declared this node down, so another node reports the disconnection of its clients.
@@ -50,14 +52,14 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    pub fn new(node_id: u64, events: Arc<EventSink>) -> Reports {
+    pub fn new(node_id: u64, events: Arc<EventSink>, history: history::History) -> Reports {
         Reports {
             node_id,
             events,
             load: gauges::Load::default(),
             drops: DropTally::default(),
             losses: LossTally::default(),
-            denials: denials::Denials::default(),
+            history,
             lost_clients: dead_node_clients::LostClients::new(),
             is_reported_by_others: false,
             notices: Vec::new(),
@@ -126,7 +128,10 @@ mod tests {
 
     #[test]
     fn losses_are_counted_without_a_listener_except_qos_0_for_offline_clients() {
-        let (mut reports, mut sessions) = (Reports::new(1, Arc::default()), Sessions::default());
+        let (mut reports, mut sessions) = (
+            Reports::new(1, Arc::default(), Default::default()),
+            Sessions::default(),
+        );
         let key = sessions.begin_claim("a", 1, limits()).key();
         let (mut output, extensions, clock) = (
             Output::new(ShardId(0), &[]),

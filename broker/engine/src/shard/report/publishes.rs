@@ -63,7 +63,10 @@ mod tests {
 
     #[test]
     fn after_the_last_watch_a_publish_costs_one_comparison_again() {
-        let (mut reports, sessions) = (Reports::new(1, Arc::default()), Sessions::default());
+        let (mut reports, sessions) = (
+            Reports::new(1, Arc::default(), Default::default()),
+            Sessions::default(),
+        );
         let mut output = Output::new(ShardId(0), &[]);
         let (extensions, clock) = (Extensions::default(), CoarseClock::new());
         let mut reporter = reports.reporter(&mut output, &sessions, &extensions, &clock);

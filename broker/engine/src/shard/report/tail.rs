@@ -49,11 +49,12 @@ impl Reporter<'_> {
     }
 
     pub(in crate::shard) fn report_connected(
-        &self,
+        &mut self,
         key: SessionKey,
         version: Version,
         session_present: bool,
     ) {
+        self.record_connected(key, session_present);
         let Some(client) = self.client_of(key) else {
             return;
         };
@@ -76,11 +77,7 @@ impl Reporter<'_> {
         reason: &str,
         reason_code: Option<ReasonCode>,
     ) {
-        if let Some(entry) = self.sessions.get(key) {
-            self.reports
-                .denials
-                .connection_ended(&entry.client_id, connection);
-        }
+        self.record_disconnected(key, connection, reason, reason_code);
         if self.reports.is_reported_by_others {
             return;
         }
@@ -136,19 +133,6 @@ impl Reporter<'_> {
             qos: (subscription.options & 0b11) as u8,
         };
         self.tell(client, kind);
-    }
-
-    /// Copies the filters of an UNSUBSCRIBE, to report them once the table says which existed. Returns none if no event
-    /// listener or plugin wants them.
-    pub(in crate::shard) fn to_report(
-        &self,
-        subscriptions: &[v1::Subscription],
-    ) -> Vec<v1::Subscription> {
-        let listeners = &self.extensions.listeners;
-        match self.is_heard() || listeners.have(NoticeKind::SessionUnsubscribed) {
-            true => subscriptions.to_vec(),
-            false => Vec::new(),
-        }
     }
 
     pub(in crate::shard) fn report_unsubscribed(

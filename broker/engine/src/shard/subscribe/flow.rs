@@ -21,6 +21,9 @@ use raftmq_proto::v1;
 use raftmq_store::table::{Outcome, Subscribed};
 use raftmq_telemetry::counters::Metric;
 
+/// The history gets this many refused filters of one request, which can have thousands.
+const RECORDED_MAX: usize = 8;
+
 /// The origin of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::shard) enum Source {
@@ -129,6 +132,7 @@ impl Subscriptions<'_> {
         let mut streams = StreamRequest::starting_at(stream_offset);
         // Most packets have one filter, and `collect` would reserve space for four.
         let mut entries = Vec::with_capacity(1);
+        let mut recorded = 0;
         for (filter, options) in filters {
             if source == Source::Automatic {
                 entries.extend(self.automatic_filter(key, filter, options));
@@ -140,9 +144,18 @@ impl Subscriptions<'_> {
             self.counters.add(Metric::ClientSubscribe, 1);
             let stream =
                 self.checked_stream_filter(key, (filter, options), identifier, &mut streams);
-            entries.push(
-                stream.unwrap_or_else(|| self.checked_filter(key, filter, options, identifier)),
-            );
+            let checked =
+                stream.unwrap_or_else(|| self.checked_filter(key, filter, options, identifier));
+            if let Err(code) = checked.subscription
+                && source != Source::Api
+                && recorded < RECORDED_MAX
+            {
+                recorded += 1;
+                self.deliverer
+                    .reporter()
+                    .record_refused_filter(key, filter, code);
+            }
+            entries.push(checked);
         }
         let live_since = matches!(source, Source::Client(_)).then(|| self.deliverer.live_mark(key));
         let entry = self.deliverer.sessions.get_mut(key)?;
@@ -186,6 +199,7 @@ impl Subscriptions<'_> {
         each: &[Subscribed],
     ) -> Vec<ReasonCode> {
         let (key, source) = (request.key, request.source);
+        self.record_full(&request, each);
         request.keep_granted_readers(each);
         let existed = suback::settle(&mut request.entries, each);
         let codes: Vec<_> = request.entries.iter().map(suback::reason_code).collect();
@@ -225,6 +239,24 @@ impl Subscriptions<'_> {
             self.start_readers(request);
         }
         codes
+    }
+
+    /// Records the filters that the table has refused. A limited subscription is meant to have losers.
+    fn record_full(&mut self, request: &Request, each: &[Subscribed]) {
+        let proposed = request
+            .entries
+            .iter()
+            .flat_map(|filter| &filter.subscription);
+        let full = proposed
+            .zip(each)
+            .filter(|(wanted, outcome)| **outcome == Subscribed::Full && wanted.limit == 0);
+        for (wanted, _) in full.take(RECORDED_MAX) {
+            self.deliverer.reporter().record_refused_filter(
+                request.key,
+                &wanted.filter,
+                ReasonCode::QuotaExceeded,
+            );
+        }
     }
 
     /// Gives the new subscriptions without a share group the messages of `rmqtt-message-storage`.

@@ -28,7 +28,6 @@ pub(in crate::shard) struct Removal {
     replayed: Vec<String>,
     /// The readers of streams that stop.
     streams: Vec<Source>,
-    /// Empty if nobody listens.
     reported: Vec<v1::Subscription>,
 }
 
@@ -67,7 +66,7 @@ impl Subscriptions<'_> {
                     .iter()
                     .filter_map(|s| Source::new(&s.share, &s.filter)),
             ),
-            reported: self.deliverer.reporter().to_report(&subscriptions),
+            reported: subscriptions.clone(),
         };
         let ends = |filter: &str| {
             subscriptions
@@ -90,6 +89,15 @@ impl Subscriptions<'_> {
         }
         self.deliverer
             .stop_replaying(removal.key, removal.replayed.iter().map(String::as_str));
+        let ended = removal.reported.iter().zip(existed);
+        let filters = ended.filter_map(|(subscription, had)| had.then_some(&*subscription.filter));
+        let reason = match removal.cause {
+            Cause::Requested => "on request",
+            Cause::Denied => "the access rules no longer allow the filter",
+        };
+        self.deliverer
+            .reporter()
+            .record_unsubscribed(removal.key, filters, reason);
         self.deliverer
             .reporter()
             .report_unsubscribed(removal.key, removal.reported, existed);
