@@ -228,10 +228,8 @@ impl Feeder<'_> {
     fn room_in_queue(&mut self, task: &Task) -> Option<Room> {
         let deliverer = &mut self.deliverer;
         let entry = deliverer.sessions.get(task.client.key)?;
-        let (cursor, window) = (
-            entry.cursor.as_ref()?,
-            entry.connection.as_ref()?.window.max(),
-        );
+        let cursor = entry.cursor.as_ref()?;
+        let window = entry.connection.as_ref()?.window.max();
         // A reader that was stopped has not waited for its last record.
         if entry.stream_readers.as_ref()?.fed_in > deliverer.records.applied() {
             return Some(Room::AfterRecords(deliverer.records.barrier()));
