@@ -2,7 +2,10 @@
 
 use crate::{
     questionable::is_questionable,
-    stream_filter::{GAP_PROPERTY, SEQUENCE_PROPERTY, TIME_PROPERTY, write_rfc3339},
+    stream_filter::{
+        BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY, GAP_PROPERTY, SEQUENCE_PROPERTY, TIME_PROPERTY,
+        write_rfc3339,
+    },
 };
 
 const PAYLOAD_FORMAT: u8 = 0x01;
@@ -14,6 +17,10 @@ pub const CLIENT_ID_PROPERTY: &str = "raftmq-client-id";
 pub const USER_NAME_PROPERTY: &str = "raftmq-username";
 /// The user property that has the time at which the node received the message, in RFC 3339.
 pub const ARRIVAL_PROPERTY: &str = "raftmq-arrival";
+/// The user property with which a bridge marks a broker that the message has passed.
+pub const VIA_PROPERTY: &str = "raftmq-via";
+/// A bridge does not forward a message with this many marks.
+pub const HOPS_MAX: usize = 16;
 
 /// The facts that the broker knows about the origin of a message.
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,33 +41,54 @@ impl Provenance<'_> {
         // The usual identifiers need no second allocation.
         let mut out = Vec::with_capacity(properties.len() + 192);
         append_without(&mut out, properties, names);
-        let time = self.arrived_at_ms.map(|at_ms| {
-            let mut text = String::new();
-            write_rfc3339(at_ms, &mut text);
-            text
-        });
-        let values = [self.client_id, self.user_name, time.as_deref()];
-        for (name, value) in names.into_iter().zip(values) {
+        for (name, value) in names.into_iter().zip([self.client_id, self.user_name]) {
             if let Some(value) = value.filter(|value| !is_questionable(value)) {
                 append_pair(&mut out, name, value.as_bytes());
             }
+        }
+        if let Some(at_ms) = self.arrived_at_ms {
+            let mut text = String::new();
+            write_rfc3339(at_ms, &mut text);
+            append_pair(&mut out, ARRIVAL_PROPERTY, text.as_bytes());
         }
         out
     }
 }
 
-/// The encoded `properties` without those of [`Provenance`]. If there are none, without those of a stream, which a
-/// reader needs more. `None`: the broker has added nothing.
+/// The encoded `properties` without the additions that a subscriber needs least: those of [`Provenance`], else a mark
+/// of a bridge, else the id from a bridge, else those of a stream. `None`: no broker has added anything.
 pub fn with_fewer_additions(properties: &[u8]) -> Option<Vec<u8>> {
-    let mut fewer = Provenance::default().added_to(properties);
-    if fewer.len() == properties.len() {
-        fewer.clear();
-        append_without(
-            &mut fewer,
-            properties,
-            [SEQUENCE_PROPERTY, TIME_PROPERTY, GAP_PROPERTY],
-        );
+    without(
+        properties,
+        [CLIENT_ID_PROPERTY, USER_NAME_PROPERTY, ARRIVAL_PROPERTY],
+    )
+    .or_else(|| without_oldest_mark(properties))
+    .or_else(|| without(properties, [BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY]))
+    .or_else(|| without(properties, [SEQUENCE_PROPERTY, TIME_PROPERTY, GAP_PROPERTY]))
+}
+
+/// The encoded `properties` without the first [`VIA_PROPERTY`]. `None`: they have none.
+pub fn without_oldest_mark(properties: &[u8]) -> Option<Vec<u8>> {
+    let mut marks = Vec::new();
+    let mut at = 0;
+    while let Some((whole, name)) = first_property(&properties[at..]) {
+        if name == VIA_PROPERTY.as_bytes() {
+            marks.push(at..at + whole.len());
+        }
+        // No bridge adds so many, and a publisher must not choose the number of attempts.
+        if marks.len() > HOPS_MAX {
+            return without(properties, [VIA_PROPERTY]);
+        }
+        at += whole.len();
     }
+    let oldest = marks.first()?;
+    Some([&properties[..oldest.start], &properties[oldest.end..]].concat())
+}
+
+/// `None`: no user property has one of these names.
+fn without<const N: usize>(properties: &[u8], names: [&str; N]) -> Option<Vec<u8>> {
+    let mut fewer = Vec::new();
+    append_without(&mut fewer, properties, names);
     (fewer.len() < properties.len()).then_some(fewer)
 }
 

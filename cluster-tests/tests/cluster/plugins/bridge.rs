@@ -13,6 +13,7 @@ mod plugin;
 mod progress;
 mod reaching;
 mod refusals;
+mod sizes;
 mod tls;
 
 use std::net::SocketAddr;

@@ -45,6 +45,7 @@ use std::{
 mod answers;
 mod extras;
 mod sending;
+mod trimming;
 
 use answers::Plan;
 pub(super) use extras::{Ahead, Extras};
@@ -114,6 +115,7 @@ pub(super) struct Relay {
     confirms_retained: bool,
     /// The retained messages at which the target has closed, and when. Each reconnect would bring them again.
     unwanted: HashMap<u64, Instant>,
+    unmarked: trimming::Unmarked,
     /// Set if the relay's direction mirrors retained messages.
     pub ledger: Option<Arc<Mutex<Ledger>>>,
     throttle: Throttle,
@@ -152,6 +154,7 @@ impl Relay {
             has_failed: false,
             confirms_retained: false,
             unwanted: HashMap::new(),
+            unmarked: trimming::Unmarked::default(),
             ledger: None,
             throttle: Throttle::default(),
             triage: Triage::default(),

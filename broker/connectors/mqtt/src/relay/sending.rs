@@ -1,6 +1,6 @@
 //! The target's side of a relay: its connection, the choice of the next message, and the time limit for an answer.
 
-use super::{Connection, Place, Plan, Relay, Target, unexpected};
+use super::{Connection, Place, Plan, Relay, Target, trimming, unexpected};
 use crate::{
     mapping::Unforwarded,
     pace::SendWindow,
@@ -320,23 +320,15 @@ impl Relay {
         packet.packet_id = Some(packet_id);
         packet.forwardable = &message.properties;
         packet.message_expiry_interval = expiry_seconds;
-        let mut encoded =
-            packet.encode(target.version, target.packet_bytes_max, &mut self.to_target);
-        // The properties that name the publisher give way before the id, which stays at the end.
-        let trimmed = encoded.is_err().then(|| {
-            raftmq_mqtt::user_properties::Provenance::default().added_to(&message.properties)
-        });
-        if let Some(trimmed) = &trimmed {
-            packet.forwardable = trimmed;
-            encoded = packet.encode(target.version, target.packet_bytes_max, &mut self.to_target);
+        let out = &mut self.to_target;
+        if message.may_lack_marks
+            || packet
+                .encode(target.version, target.packet_bytes_max, out)
+                .is_err()
+        {
+            let may_go_unmarked = || pending.is_repeated || self.unmarked.admit(message, now);
+            trimming::encode(&packet, message, target, may_go_unmarked, out)?;
         }
-        // A message without its id is better than none.
-        if encoded.is_err() && message.identity_bytes > 0 {
-            packet.forwardable =
-                &packet.forwardable[..packet.forwardable.len() - message.identity_bytes];
-            encoded = packet.encode(target.version, target.packet_bytes_max, &mut self.to_target);
-        }
-        encoded?;
         connection.pace.sent(now);
         if packet.qos == QoS::AtMostOnce {
             if message.retain {
