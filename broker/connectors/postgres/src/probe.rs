@@ -124,6 +124,9 @@ fn remarks_on_table(options: &Options, plan: &Plan) -> Vec<String> {
             "{name} has no column payload, so a message that is no JSON becomes a dead letter"
         ));
     }
+    if plan.mapping.keeps_only_json() {
+        remarks.push(r#"the mapping stores NULL for a payload that is no JSON; with {"field": ""} it becomes a dead letter"#.to_owned());
+    }
     if plan.filled_keys().next().is_none() {
         remarks.push(format!(
             "{name} has no unique key whose columns the connector fills, so a rewind writes its rows a second time"

@@ -65,8 +65,9 @@ pub(crate) fn of(cell: &Cell<'_>) -> Result<Option<i64>, String> {
         return Ok(with_offset(text));
     };
     let is_plausible = |micros: &i64| PLAUSIBLE_MICROS.contains(micros);
+    // 0 is the same time in each unit.
     let found = Some(guessed)
-        .filter(is_plausible)
+        .filter(|micros| *micros == 0 || is_plausible(micros))
         .or_else(|| of_digits(text).filter(is_plausible))
         .or_else(|| {
             Some(guessed).filter(|micros| UNAMBIGUOUS_MICROS.contains(micros) && !may_be_date(text))
@@ -97,7 +98,8 @@ fn of_digits(text: &str) -> Option<i64> {
 fn may_be_date(text: &str) -> bool {
     let has_format = |pattern: &&str| strtime::parse(pattern, text).is_ok();
     match text.len() {
-        12 => ["%y%m%d%H%M%S", "%Y%m%d%H%M"].iter().any(has_format),
+        // A year from 2040 on is less likely than milliseconds of the 1980s.
+        12 if text < "40" => ["%y%m%d%H%M%S", "%Y%m%d%H%M"].iter().any(has_format),
         14 | 17 => text.starts_with("20"),
         _ => false,
     }
@@ -165,6 +167,8 @@ mod tests {
     #[test]
     fn a_unix_time_before_1990_or_after_2099_needs_no_unit() {
         for (text, seconds) in [
+            ("0", 0),
+            ("500101120000", 500_101_120),
             ("315964800", 315_964_800),
             ("315964800000", 315_964_800),
             ("4294967295", 4_294_967_295),
@@ -183,7 +187,6 @@ mod tests {
             "261224190000",
             "202612241900",
             "20261324190000",
-            "0",
             "86400",
             "-1",
             "1e300",

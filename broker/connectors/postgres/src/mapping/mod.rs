@@ -108,6 +108,11 @@ impl Mapping {
         })
     }
 
+    /// Whether a payload that is no JSON leaves only a NULL in its row.
+    pub fn keeps_only_json(&self) -> bool {
+        !self.is_default && self.has_column_for(Field::Json) && !self.has_column_for(Field::Payload)
+    }
+
     fn has_column_for(&self, field: Field) -> bool {
         let is_it = |source: &Source| matches!(source, Source::Message(it) if *it == field);
         self.columns.iter().any(|(_, source)| source.has(&is_it))

@@ -72,9 +72,10 @@ impl Mapping {
         Ok(())
     }
 
-    /// The column `json` stays NULL for a payload that is no JSON, so another one must have it.
+    /// The column `json` stays NULL for a payload that is no JSON, so another one must have it. An operator's
+    /// mapping chooses for itself which parts of a message to keep.
     fn check_without_json(&self, message: &Message<'_>) -> Result<(), String> {
-        match message.publication.payload.is_empty() || self.has_column_for(Field::Payload) {
+        match !self.is_default || message.publication.payload.is_empty() || self.has_column_for(Field::Payload) {
             true => Ok(()),
             false => Err("the payload is no JSON that jsonb takes, and the table has no column for other payloads".into()),
         }

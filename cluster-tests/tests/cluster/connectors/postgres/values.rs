@@ -91,6 +91,21 @@ async fn no_payload_is_dropped_and_counted_as_sent() {
         )
         .await;
     dead_letters(&cluster, 1, "j", 2).await;
+
+    // A mapping can ask for the NULL.
+    server
+        .execute("CREATE TABLE m (topic text, json jsonb)")
+        .await;
+    let mapping = json!({"columns": {"topic": {"message": "topic"}, "json": {"message": "json"}}});
+    let added = add_connector(&cluster, mapped("m", &server.url(), &mapping)).await;
+    assert!(
+        added["remarks"].to_string().contains("stores NULL"),
+        "{added}"
+    );
+    publish(&cluster, "m/1", &["ON"]).await;
+    server
+        .shows("SELECT topic, json FROM m", &["m/1|NULL"])
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
