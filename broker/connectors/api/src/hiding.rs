@@ -9,6 +9,10 @@ pub const HIDDEN: &str = "(hidden)";
 
 /// A parameter of a URL with one of these in its name counts as a secret.
 const SECRET_PARAMETERS: [&str; 7] = ["pass", "pwd", "token", "secret", "key", "sig", "auth"];
+/// Names with such a part whose value is a file, a method or a label. They are in lower case, without `_` and `-`.
+const PLAIN_PARAMETERS: &str = "sslkey passfile keyfile requireauth authtype authmethod authsource tokentype \
+    author authority assignee design signal keyspace keyword keywords partitionkey primarykey sortkey shardkey \
+    passive passthrough compass";
 /// Each piece of a secret with this length is hidden. So a quote that is cut or escaped keeps only short remnants.
 const PIECE_BYTES: usize = 6;
 /// A shorter word of a secret is hidden only if it is the whole secret.
@@ -27,12 +31,27 @@ fn secret_in(pair: &str) -> Option<(&str, &str)> {
 
 /// A stored URL without its secret parameters. Its password is among the secrets already.
 pub fn shown_url(url: &str) -> String {
+    without_secrets(url, "")
+}
+
+/// Like [`shown_url`], for a backup. A restored connector needs the parameters that only sound like secrets.
+pub fn exported_url(url: &str) -> String {
+    without_secrets(url, PLAIN_PARAMETERS)
+}
+
+fn without_secrets(url: &str, plain_names: &str) -> String {
+    let is_plain = |name: &str| {
+        let name = name.replace(['_', '-'], "");
+        plain_names
+            .split(' ')
+            .any(|plain| plain.eq_ignore_ascii_case(&name))
+    };
     let Some((before, query)) = url.split_once('?') else {
         return url.to_owned();
     };
     let pairs = query.split('&').map(|pair| match secret_in(pair) {
-        Some((name, _)) => format!("{name}={HIDDEN}"),
-        None => pair.to_owned(),
+        Some((name, _)) if !is_plain(name) => format!("{name}={HIDDEN}"),
+        _ => pair.to_owned(),
     });
     format!("{before}?{}", Vec::from_iter(pairs).join("&"))
 }

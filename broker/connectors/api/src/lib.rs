@@ -21,7 +21,7 @@ pub mod tls;
 pub use change::ConnectorChange;
 pub use definition::{Definition, Direction, WhenFull};
 pub use failure::Failure;
-pub use hiding::{HIDDEN, shown_url};
+pub use hiding::{HIDDEN, exported_url, shown_url};
 pub use message::{Incoming, Message, Properties};
 pub use preview::{Preview, preview_of};
 pub use raftmq_mqtt::budget::{Account, Holding};

@@ -6,7 +6,7 @@ use super::{
     shift_times,
 };
 use raftmq_api::BackupExtent;
-use raftmq_connector_api::shown_url;
+use raftmq_connector_api::exported_url;
 use raftmq_proto::v1::{self, backup_item::Kind, backup_stream::Part};
 use raftmq_store::{
     Batch, ReadLimits, StreamReadError,
@@ -188,6 +188,6 @@ fn without_keys(json: &str) -> io::Result<String> {
         url: String,
     }
     let Target { url } = serde_json::from_str(json)?;
-    let [whole, shown] = [&url, &shown_url(&url)].map(serde_json::to_string);
+    let [whole, shown] = [&url, &exported_url(&url)].map(serde_json::to_string);
     Ok(json.replace(&whole?, &shown?))
 }

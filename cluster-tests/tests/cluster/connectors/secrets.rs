@@ -76,6 +76,12 @@ async fn a_restored_connector_needs_the_key_of_its_url_again() {
     let url = http_target(&old).await;
     let whole = format!("{}?key=zq7", url.1);
     add_connector(&old, json!({"name": "hook", "url": whole, "topics": ["a"]})).await;
+    let plain = format!("{}?sslkey=/etc/k.pem&Partition_Key=7", url.1);
+    add_connector(
+        &old,
+        json!({"name": "plain", "url": plain, "topics": ["b"]}),
+    )
+    .await;
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("backup").display().to_string();
     printed(&old, &format!("export {file}")).await;
@@ -88,4 +94,14 @@ async fn a_restored_connector_needs_the_key_of_its_url_again() {
     connector_when(&new, 1, "hook", "one sent", |row| row["sent"] == 1).await;
     let request = url.0.log().pop().expect("a request");
     assert!(request.head.contains("?key=zq7 "), "{}", request.head);
+
+    printed(&new, "connector resume plain").await;
+    publish_numbers(&new.connect(1, "writer").open().await, "b", 1..=1).await;
+    connector_when(&new, 1, "plain", "one sent", |row| row["sent"] == 1).await;
+    let request = url.0.log().pop().expect("a request");
+    assert!(
+        request.head.contains("k.pem&Partition_Key=7 "),
+        "{}",
+        request.head
+    );
 }
