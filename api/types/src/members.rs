@@ -135,6 +135,9 @@ pub struct DrainAnswer {
     pub step: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// Whether the cluster has drained the node because it is slow. It then returns by itself. Absent: false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub automatic: bool,
     pub leads: bool,
     pub clients: u64,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -115,6 +115,7 @@ fn drain_answer(reply: DrainReply, order: Option<KnownDrain>) -> DrainAnswer {
             .as_ref()
             .map(|progress| progress.reason.clone())
             .filter(|reason| !reason.is_empty()),
+        automatic: reply.progress.iter().any(|progress| progress.is_automatic),
         step: reply.progress.map(|progress| progress.step),
     }
 }

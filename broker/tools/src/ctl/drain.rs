@@ -160,6 +160,7 @@ fn progress(status: &DrainStatus) -> Vec<String> {
     let answer = status.answer.as_ref().unwrap_or(&none);
     let left = clients(answer.clients);
     let mut sentences = vec![match answer.step.as_deref() {
+        Some("drained") if answer.automatic => format!("Node {node} is drained."),
         Some("drained") => format!(
             "Node {node} is drained. It takes no clients until 'raftmq ctl undrain {node}'."
         ),
@@ -178,6 +179,10 @@ fn progress(status: &DrainStatus) -> Vec<String> {
             )
         }
     }];
+    if answer.automatic {
+        let why = "The cluster found it slow. It takes clients again by itself when it is well.";
+        sentences.push(why.to_owned());
+    }
     if let Some(reason) = answer.reason.as_ref().filter(|reason| !reason.is_empty()) {
         sentences.push(format!("It waits: {reason}"));
     }
@@ -209,6 +214,16 @@ mod tests {
             "Node 2 can be stopped afterwards: 2 nodes are left then, 2 needed.",
         ];
         assert_eq!(forecast(&sample(&answer())), expected);
+    }
+
+    #[test]
+    fn only_the_drain_of_an_operator_needs_undrain() {
+        for automatic in [false, true] {
+            let status = json!({"draining": true, "step": "drained", "automatic": automatic});
+            let text = progress(&sample(&status)).join(" ");
+            assert_eq!(text.contains("by itself"), automatic, "{text}");
+            assert_ne!(text.contains("undrain"), automatic, "{text}");
+        }
     }
 
     #[test]

@@ -88,6 +88,39 @@ async fn a_far_node_on_standby_lists_and_reaches_each_new_subscriber() {
 mod long {
     use super::*;
 
+    /// The median time on node 1 for the CONNACK of a persistent session, a SUBACK and the PUBACK of a retained message.
+    async fn three_answers(cluster: &Cluster, state: &str) -> Duration {
+        let mut times = Vec::new();
+        for round in 0..21 {
+            let began = std::time::Instant::now();
+            let name = format!("{state}-{round}");
+            let client = cluster.connect(1, &name).persistent().open().await;
+            client.subscribed(&name, 1).await;
+            client
+                .publish_retained(&name, 1, "m")
+                .await
+                .expect("PUBACK");
+            times.push(began.elapsed());
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+        times.sort();
+        println!("{state}: median {:?}, longest {:?}", times[10], times[20]);
+        times[10]
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: scripts/test --long runs it"]
+    async fn a_drained_node_that_is_far_or_frozen_adds_no_latency() {
+        let cluster = Setup::nodes(3).linked().start().await;
+        let limit = 2 * three_answers(&cluster, "near").await;
+        cluster.set_links_of(3, LinkState::Delayed(Duration::from_millis(40)));
+        assert!(three_answers(&cluster, "far").await > limit);
+        put_on_standby(&cluster, 3).await;
+        assert!(three_answers(&cluster, "far-drained").await < limit);
+        cluster.node(3).sigstop().await;
+        assert!(three_answers(&cluster, "frozen-drained").await < limit);
+    }
+
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "long: scripts/test --long runs it"]
     async fn a_pausing_leader_is_named_drained_and_taken_back() {
@@ -116,6 +149,14 @@ mod long {
                 })
                 .await;
             }
+            let drain = format!("/api/v1/nodes/{}/drain", roles.leader);
+            eventually("the cause of the drain", START, async || {
+                let status = healthy.try_json(&drain).await?;
+                (status["automatic"] == true)
+                    .then_some(())
+                    .ok_or(status.to_string())
+            })
+            .await;
             for node in healthy
                 .json("/api/v1/nodes")
                 .await
