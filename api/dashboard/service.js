@@ -94,7 +94,9 @@ export function pulse(live) {
   if (isLost) return badge("bad", `No connection${answeredAt ? ` for ${span(Date.now() - answeredAt)}` : ""}`);
   if (!service) return problem ? badge("warn", problem) : "Connecting…";
   if (!service.available) return badge("bad", "Out of service");
-  const text = service.members === 1 ? "In service" : `${service.serving} of ${service.members} nodes in service`;
+  // A drained node counts for the quorum, but takes no clients.
+  const serving = service.serving - live.nodes.filter((node) => !node.error && node.member?.drain).length;
+  const text = service.members === 1 ? "In service" : `${serving} of ${service.members} nodes in service`;
   const isLosing = Date.now() - (lastLossAt(live) ?? 0) < LOSING_MS;
-  return [badge(service.serving < service.members || isLosing || stalls.length ? "warn" : "ok", text), isLosing && h("a", { href: LOSSES_PAGE }, badge("bad", "Losing messages"))];
+  return [badge(serving < service.members || isLosing || stalls.length ? "warn" : "ok", text), isLosing && h("a", { href: LOSSES_PAGE }, badge("bad", "Losing messages"))];
 }

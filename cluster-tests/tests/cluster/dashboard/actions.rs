@@ -28,6 +28,8 @@ async fn a_node_is_drained_after_a_preview_and_accepts_clients_again() {
     page.wait_for_text("tr[data-node='3']", "drained, no clients left", POLLED)
         .await;
 
+    page.wait_for_text("#pulse .warn", "2 of 3 nodes in service", POLLED)
+        .await;
     page.click("[data-node='3'] [data-action=undrain]", SOON)
         .await;
     page.click(CONFIRM, SOON).await;
