@@ -57,8 +57,9 @@ pub use queues::{
     PurgeError, await_broadcasts,
     backlog::{BacklogScan, PIECES_PER_SECOND},
     carry_all, count_offline, purge,
+    rest::Revision,
 };
-pub use router::{DryRun, Explained, ExplainedGroup, Explanation, explain, explain_among};
+pub use router::{DryRun, Explained, ExplainedGroup, Explanation, explain};
 pub use shard::connect::stream_login::{StreamLogin, StreamRights};
 pub use shard::{
     Consumer, DrainLoad, ListenSockets, LiveSession, PublishOutcome, ReceiverState,

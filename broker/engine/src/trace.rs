@@ -3,14 +3,13 @@
 use crate::{
     engine::Engine,
     events::{EventStream, ROUTED, Stepper, Terms, TooManyListeners},
-    router::{DryRun, explain},
+    router::DryRun,
 };
 use futures::future::join_all;
-use raftmq_store::streams::connector_of;
 use raftmq_telemetry::event::{Event, EventKind, Told};
 use std::sync::Arc;
 
-/// The step `routed` names this many receivers of each kind.
+/// The step `routed` names this many sessions.
 const NAMED_MAX: usize = 10;
 
 /// One trace on this node. Dropping it ends the trace.
@@ -41,8 +40,8 @@ impl Trace {
         Ok(trace)
     }
 
-    /// Waits for the next events. `None`: the trace has ended.
-    pub async fn next(&mut self) -> Option<Told> {
+    /// Waits for the next events. `None`: the trace has ended. `receivers` describes the route of a message.
+    pub async fn next(&mut self, receivers: fn(&Engine, &DryRun<'_>) -> String) -> Option<Told> {
         let mut told = self.events.as_mut()?.next().await?;
         if let Told::Event(event) = &mut told
             && matches!(&event.kind, EventKind::Traced(it) if it.step == ROUTED)
@@ -52,50 +51,18 @@ impl Trace {
                 ..
             } = Arc::make_mut(event)
         {
-            step.detail = self.receivers(step.topic.as_deref()?, &client.client_id);
+            let run = DryRun {
+                node: self.engine.node_id.into(),
+                topic: step.topic.as_deref()?,
+                publisher: &client.client_id,
+                addressee: Some(&*step.detail).filter(|addressee| !addressee.is_empty()),
+                turn: 0,
+                strategy: self.engine.extensions.current().share_strategy,
+                limit: NAMED_MAX,
+            };
+            step.detail = receivers(&self.engine, &run);
         }
         Some(told)
-    }
-
-    /// The receivers of a topic as the table has them now, a moment after the message.
-    fn receivers(&self, topic: &str, publisher: &str) -> String {
-        let run = DryRun {
-            node: self.engine.node_id.into(),
-            topic,
-            publisher,
-            turn: 0,
-            strategy: self.engine.extensions.current().share_strategy,
-            limit: NAMED_MAX,
-        };
-        let table = self.engine.store.table().read();
-        let found = explain(&table, &run);
-        let (mut streams, mut connectors) = (Vec::new(), Vec::new());
-        for id in table.streams_matching(topic) {
-            let name = table.stream_by_id(id).map(|it| &*it.name);
-            streams.extend(name.filter(|name| connector_of(name).is_none()));
-            connectors.extend(
-                table
-                    .connectors_reading(id)
-                    .chain(name.and_then(connector_of)),
-            );
-        }
-        connectors.dedup();
-        let sessions = Vec::from_iter(found.subscribers.iter().map(|it| &*it.subscriber.client_id));
-        let groups = Vec::from_iter(found.groups.iter().map(|it| &*it.share));
-        let lists = [
-            ("sessions", sessions),
-            ("groups", groups),
-            ("streams", streams),
-            ("connectors", connectors),
-        ];
-        let lists = lists.iter().filter(|(_, names)| !names.is_empty());
-        let mut parts =
-            Vec::from_iter(lists.map(|(kind, names)| format!("{kind} {}", names.join(", "))));
-        parts.extend(found.more.then(|| "further subscribers".to_owned()));
-        match parts.is_empty() {
-            true => "no subscriber, stream or connector has this topic".to_owned(),
-            false => format!("to {}", parts.join("; ")),
-        }
     }
 }
 

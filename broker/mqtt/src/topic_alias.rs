@@ -113,6 +113,11 @@ struct Given {
 }
 
 impl OutboundAliases {
+    /// The topic name that an alias stands for.
+    pub fn get(&self, alias: NonZeroU16) -> Option<&str> {
+        Some(&self.given.get(usize::from(alias.get() - 1))?.topic)
+    }
+
     /// `maximum` is the lower of the client's Topic Alias Maximum and our limit [MQTT-3.1.2-26], [MQTT-3.3.2-11].
     /// Returns `None` if it is 0, which allows no aliases [MQTT-3.1.2-27].
     pub fn new(maximum: u16) -> Option<OutboundAliases> {

@@ -225,16 +225,20 @@ pub struct NoticedMessage {
     pub publisher: String,
     /// The time at which this node received the message, in Unix milliseconds.
     pub taken_at_ms: u64,
+    /// The only receiver, if the publisher has addressed one client.
+    pub addressee: Option<String>,
 }
 
 impl NoticedMessage {
     /// Copies a publication.
     pub fn new(publication: &Publication<'_>, taken_at_ms: u64) -> Arc<NoticedMessage> {
+        let target = publication.target.filter(|target| target.group.is_empty());
         Arc::new(NoticedMessage {
             topic: publication.topic.to_owned(),
             payload: publication.payload.to_vec(),
             origin: publication.origin,
             publisher: publication.publisher.to_owned(),
+            addressee: target.map(|target| target.client_id.to_owned()),
             taken_at_ms: publication
                 .expiry
                 .map_or(taken_at_ms, |expiry| expiry.received_at_ms),

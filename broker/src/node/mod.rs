@@ -14,6 +14,7 @@ mod connectors_view;
 mod control;
 mod data_dir;
 mod drain;
+mod dry_run;
 mod example_commands;
 mod explain;
 mod explain_access;

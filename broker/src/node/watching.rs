@@ -1,6 +1,6 @@
 //! Hands the messages of this node to an operator who watches a topic filter, at the API of any node.
 
-use super::retained;
+use super::{dry_run::receivers, retained};
 use futures::stream;
 use raftmq_api::{
     NodeError,
@@ -70,6 +70,6 @@ pub(super) async fn trace(
     let trace = begun.map_err(|full| NodeError::NotServing(full.to_string()))?;
     Ok(Box::pin(futures::stream::unfold(
         (trace, place),
-        async |(mut trace, place)| Some((Ok(trace.next().await?), (trace, place))),
+        async |(mut trace, place)| Some((Ok(trace.next(receivers).await?), (trace, place))),
     )))
 }

@@ -3,15 +3,26 @@
 use raftmq_api_types::{ReaderFate, StreamFate, StreamOutcome};
 use raftmq_proto::v1::ExplainedReader;
 
+use super::Answers;
 use super::verdict::Publication;
 use crate::node::ExplainedStream;
 
-fn reader_fate(reader: &ExplainedReader) -> ReaderFate<'_> {
+fn reader_fate<'a>(reader: &'a ExplainedReader, stream: &str, answers: &Answers) -> ReaderFate<'a> {
+    // Only the node of a client knows the rules of its connection.
+    let is_withheld = answers
+        .iter()
+        .filter_map(|(_, answer)| answer.as_ref().ok())
+        .flat_map(|reply| &reply.streams)
+        .filter(|other| other.name == stream)
+        .flat_map(|other| &other.readers)
+        .any(|other| other.is_withheld && other.name == reader.name);
     let (outcome, why) = match (reader.is_active, reader.is_connector) {
         _ if reader.is_denied => (
             "not_delivered",
             "its roles do not allow the topic, so it skips the message",
         ),
+        (_, false) if is_withheld => ("not_delivered", "the access rules deny it the topic"),
+        _ if reader.is_filtered => ("not_delivered", "none of its filters matches the topic"),
         (true, _) => ("sent", "it reads the stream"),
         (false, true) => ("queued", "the connector is paused"),
         (false, false) => ("queued", "the client is offline"),
@@ -37,6 +48,7 @@ pub(super) fn is_closed(stream: &ExplainedStream) -> bool {
 pub(super) fn row<'a>(
     stream: &'a ExplainedStream,
     publication: &Publication<'_>,
+    answers: &Answers,
 ) -> StreamFate<'a> {
     let obstacle = match stream.lacks_disk_space {
         true => "the disks are nearly full",
@@ -59,10 +71,19 @@ pub(super) fn row<'a>(
             "a filter of the stream matches the topic",
         )
     };
+    let readers = stream.readers.iter().map(|reader| {
+        let mut fate = reader_fate(reader, &stream.name, answers);
+        if !matches!(outcome, StreamOutcome::Captured) {
+            fate.outcome = "not_delivered";
+            fate.why = "the stream does not keep the message";
+        }
+        fate
+    });
+    let readers = readers.collect();
     StreamFate {
         name: &stream.name,
         outcome,
         why,
-        readers: stream.readers.iter().map(reader_fate).collect(),
+        readers,
     }
 }

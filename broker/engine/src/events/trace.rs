@@ -90,8 +90,8 @@ impl Stepper {
             id => format!("QoS {}, packet {id}", copy.qos),
         };
         let (step, detail) = match &notice.what {
-            // The listener adds the receivers, outside the shard's turn.
-            What::Publish(_) => (ROUTED, String::new()),
+            // The listener replaces the addressee with the receivers, outside the shard's turn.
+            What::Publish(_) => (ROUTED, message.addressee.clone().unwrap_or_default()),
             What::Delivered(_) => ("delivered", packet),
             What::Acked(_) => ("acknowledged", packet),
             What::Offline(_) => ("queued", "the client is offline".to_owned()),

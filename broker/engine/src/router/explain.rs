@@ -7,7 +7,8 @@
 use super::{
     Chooser, GroupMember, Recipient, ShareStrategy,
     destinations::{LocalSubscriber, Resolver, local_subscriber},
-    merging::merge_overlapping,
+    merging::{NO_LOCAL, merge_overlapping},
+    p2p_member,
 };
 use raftmq_store::table::{NodeId, Subscriber, Table};
 use std::{
@@ -80,6 +81,8 @@ pub struct DryRun<'a> {
     pub topic: &'a str,
     /// The publisher's client identifier.
     pub publisher: &'a str,
+    /// The only receiver, if the publisher addresses one client.
+    pub addressee: Option<&'a str>,
     /// The round-robin counter of the publisher's shard.
     pub turn: usize,
     /// The share strategy of the publisher's node.
@@ -88,17 +91,43 @@ pub struct DryRun<'a> {
     pub limit: usize,
 }
 
-/// Explains where a publication would go.
-pub fn explain(table: &Table, run: &DryRun<'_>) -> Explanation {
-    explain_among(table, run, &|_, _| true)
+impl Explained {
+    /// Whether No Local keeps the messages of this publisher from the subscriber.
+    pub fn is_spared(&self, publisher: &str) -> bool {
+        self.subscriber.options & NO_LOCAL != 0 && *self.subscriber.client_id == *publisher
+    }
 }
 
-/// Like [`explain`], but share groups choose only among the members that `admits` accepts.
-pub fn explain_among(
+/// The topic stands for the receiver's filter, because the rules for subscriptions judge such a message.
+fn explain_addressed(table: &Table, run: &DryRun<'_>, addressee: &str) -> Explanation {
+    let member = p2p_member(table, addressee);
+    let subscribers = member.iter().filter_map(|member| {
+        let subscriber = LocalSubscriber {
+            client_id: member.client_id.clone(),
+            options: member.options,
+            subscription_ids: Vec::new(),
+            only_own: false,
+        };
+        explained(table, subscriber, vec![run.topic.into()])
+    });
+    Explanation {
+        applied_index: table.applied_index(),
+        subscribers: subscribers.collect(),
+        needs_queues: member.iter().any(GroupMember::is_queued),
+        publisher_is_persistent: Recipient::of(table, run.publisher).is_persistent,
+        ..Explanation::default()
+    }
+}
+
+/// Explains where a publication would go. Share groups choose among the members that `admits` accepts.
+pub fn explain(
     table: &Table,
     run: &DryRun<'_>,
     admits: super::destinations::AdmitsMember<'_>,
 ) -> Explanation {
+    if let Some(addressee) = run.addressee {
+        return explain_addressed(table, run, addressee);
+    }
     let DryRun {
         node,
         topic,
@@ -338,11 +367,12 @@ mod tests {
                 node: NodeId(1),
                 topic,
                 publisher: "",
+                addressee: None,
                 turn,
                 strategy,
                 limit,
             };
-            explain(&self.table, &run)
+            explain(&self.table, &run, &|_, _| true)
         }
     }
 

@@ -11,6 +11,7 @@ mod explain;
 mod filter_set;
 mod merging;
 mod meter;
+mod p2p;
 mod pending;
 #[cfg(test)]
 pub mod testing;
@@ -20,8 +21,9 @@ pub use addressees::{Addressee, BroadcastSlice, Recipient, Size, queued_addresse
 pub use cache::{CacheOwner, TopicCache};
 pub(crate) use chooser::Chooser;
 pub use destinations::{GroupMember, LocalSubscriber, Reach, Resolver, ShardSet, ShareGroup};
-pub use explain::{DryRun, Explained, ExplainedGroup, Explanation, explain, explain_among};
+pub use explain::{DryRun, Explained, ExplainedGroup, Explanation, explain};
 pub use filter_set::FilterSet;
 pub use meter::{ALLOCATION_BYTES, Charge, Meter, bytes_of};
+pub(crate) use p2p::{P2P_OPTIONS, p2p_member};
 pub use pending::{PendingRequest, PendingSubscription, PendingSubscriptions};
 pub use raftmq_mqtt::share::ShareStrategy;

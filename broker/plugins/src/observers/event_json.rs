@@ -250,6 +250,7 @@ pub(crate) mod tests {
     pub(crate) fn copied(topic: &str) -> Copied {
         Copied {
             message: Arc::new(NoticedMessage {
+                addressee: None,
                 topic: topic.to_owned(),
                 payload: b"\xffx".to_vec(),
                 origin: Origin::Client,

@@ -267,3 +267,31 @@ async fn every_node_refuses_invalid_requests() {
         assert_eq!(http.json("/api/v1/routes/%65xplain").await, json!([]));
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn filters_that_nearly_match_are_listed_with_a_subscriber_and_the_mistake() {
+    let cluster = Cluster::start(3).await;
+    let mut clients = Vec::new();
+    for (node, id, filter) in [
+        (1, "a", "/c/t"),
+        (2, "b", "C/t"),
+        (3, "c", "$share/g/C/t"),
+        (2, "d", "c/t/"),
+        (3, "e", "c/*"),
+        (3, "f", "c/u"),
+    ] {
+        let client = cluster.connect(node, id).open().await;
+        client.subscribed(filter, 1).await;
+        clients.push(client);
+    }
+    let answer = explain(&cluster, 1, "topic=c/t").await;
+    let near = answer["near_filters"].as_array().expect("filters");
+    let filters: Vec<_> = near.iter().map(|row| &row["filter"]).collect();
+    assert_eq!(filters, ["/c/t", "c/t/", "C/t", "c/*"]);
+    super::prints(
+        &cluster,
+        "explain c/t",
+        &["no C/t of b and 1 more: upper and lower case differ"],
+    )
+    .await;
+}

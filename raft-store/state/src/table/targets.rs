@@ -8,7 +8,7 @@ use crate::queues::{Options, Path, Target};
 
 /// Bits of the subscription options, MQTT 5 §3.8.3.1.
 pub(super) const QOS_BITS: u8 = 0b11;
-const NO_LOCAL: u8 = 1 << 2;
+pub(super) const NO_LOCAL: u8 = 1 << 2;
 const RETAIN_AS_PUBLISHED: u8 = 1 << 3;
 
 /// A matching subscription of a persistent session.

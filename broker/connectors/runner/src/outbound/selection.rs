@@ -5,6 +5,7 @@ use crate::{
     inbound::PUBLISHER_PREFIX,
     run::{Run, Setback},
     status::State,
+    stored::Connector,
 };
 use raftmq_connector_api::{Direction, Message};
 use raftmq_mqtt::{
@@ -20,28 +21,36 @@ pub(super) struct Selection<'r> {
     can_loop: bool,
 }
 
+impl Connector {
+    /// Whether it sends a message of its stream that has this topic.
+    pub fn sends(&self, topic: &str) -> bool {
+        is_selected(self.filters(), topic)
+    }
+
+    fn filters(&self) -> &[String] {
+        match self.definition.stream {
+            Some(_) => &self.definition.topics,
+            // An own stream has only messages that matched when they arrived.
+            None => &[],
+        }
+    }
+}
+
+fn is_selected(filters: &[String], name: &str) -> bool {
+    filters.is_empty() || filters.iter().any(|filter| topic::matches(filter, name))
+}
+
 impl<'r> Selection<'r> {
     pub fn of(run: &'r Run) -> Selection<'r> {
-        let definition = &run.connector.definition;
         Selection {
-            // An own stream has only messages that matched when they arrived.
-            filters: if definition.stream.is_some() {
-                &definition.topics
-            } else {
-                &[]
-            },
+            filters: run.connector.filters(),
             can_loop: run.target.settings(Direction::In).is_some(),
         }
     }
 
     /// An expired message matches, too: its expiry is for subscribers, and the target is to get all that was acknowledged.
     pub fn matches(&self, message: &Message<'_>) -> bool {
-        let name = message.publication.topic;
-        self.filters.is_empty()
-            || self
-                .filters
-                .iter()
-                .any(|filter| topic::matches(filter, name))
+        is_selected(self.filters, message.publication.topic)
     }
 
     /// Whether an inbound connector has brought back a message that was sent from this stream. The header with its id

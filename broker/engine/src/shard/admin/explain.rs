@@ -3,7 +3,12 @@
 
 use super::Inspector;
 use crate::account::{Account, request_of};
-use raftmq_mqtt::topic::SharedFilter;
+use crate::shard::policy::streams::StreamAccess;
+use raftmq_mqtt::{
+    codec::QoS,
+    stream_filter::StreamFilter,
+    topic::{self, SharedFilter},
+};
 use raftmq_plugin_api::{Access, AccessRequest, Judgement};
 use raftmq_store::table::accounts::Request;
 use std::sync::Arc;
@@ -54,6 +59,30 @@ impl Inspector<'_> {
     pub fn publish_decision(&self, client_id: &str, topic: &str) -> Option<Judgement> {
         let key = self.sessions.find(client_id)?;
         self.policy(key).judgement(Access::Publish(topic).into())
+    }
+
+    /// Whether the access rules make a reader of a stream skip a topic. `None` if the client is not connected here.
+    pub fn withholds(&self, client_id: &str, stream: &str, topic: &str) -> Option<bool> {
+        let entry = self.sessions.of_client(client_id)?;
+        entry.connection.as_ref()?;
+        let table = self.engine.store.table().read();
+        let subscriptions: Vec<_> = table.subscriptions_of(client_id).cloned().collect();
+        drop(table);
+        let mut verdicts = subscriptions.iter().filter_map(|subscription| {
+            let parsed = StreamFilter::parse(&subscription.filter)?.ok()?;
+            let is_wanted = parsed
+                .filter
+                .is_none_or(|filter| topic::matches(filter, topic));
+            let access = (parsed.name == stream && is_wanted).then_some(StreamAccess {
+                name: stream,
+                topics: parsed.filter.unwrap_or_default(),
+                share: subscription.share().map_or("", |share| share),
+                qos: QoS::from_number(subscription.options & 0b11)?,
+            })?;
+            let check = access.check_for(entry, self.extensions)?;
+            Some(access.allows(check, entry, self.extensions, topic))
+        });
+        Some(!verdicts.any(|is_allowed| is_allowed) || entry.is_denied_birth(self.engine, topic))
     }
 
     /// The round-robin counter that share groups would use for the next publication on this topic.

@@ -45,7 +45,7 @@ impl PacketHandler<'_> {
     ) -> (usize, Next) {
         let (used, next) = self.each_packet(key, id, bytes);
         if self.engine.events.is_tracing() {
-            self.trace_input(key, &bytes[..used]);
+            self.trace_input(key, bytes, used);
         }
         // All acknowledgements of a read open the window together, so the replicated queue is locked once.
         if !matches!(next, Next::Close(..) | Next::Disconnect { .. }) {

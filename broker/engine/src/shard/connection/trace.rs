@@ -11,7 +11,7 @@ use crate::{
 use raftmq_mqtt::codec::{self, PACKET_SIZE_MAX, Packet, Publish, ReasonCode, Version};
 use raftmq_plugin_api::AccessRequest;
 use raftmq_telemetry::event::{EventClient, TraceStep};
-use std::sync::Arc;
+use std::{collections::BTreeMap, num::NonZeroU16, sync::Arc};
 
 /// A trace names this many filters or reason codes of one packet.
 const LISTED_MAX: usize = 8;
@@ -59,8 +59,10 @@ impl Connection {
         let Some(tracer) = &mut extras.tracer else {
             return;
         };
-        let bytes = self.out.get(tracer.reported..end).unwrap_or_default();
-        for packet in packets_in(bytes, self.version) {
+        let bytes = self.out.get(tracer.reported..).unwrap_or_default();
+        let aliases = self.outbound_aliases.as_deref();
+        let length = end.saturating_sub(tracer.reported);
+        for packet in unaliased(bytes, length, self.version, |alias| aliases?.get(alias)) {
             let step = step("sent", &packet, self.version);
             tracer
                 .events
@@ -71,9 +73,9 @@ impl Connection {
 }
 
 impl PacketHandler<'_> {
-    /// Reports the packets that were just handled.
+    /// Reports the packets that were just handled: the first `used` bytes.
     #[cold]
-    pub(super) fn trace_input(&self, key: SessionKey, bytes: &[u8]) {
+    pub(super) fn trace_input(&self, key: SessionKey, bytes: &[u8], used: usize) {
         let entry = self.entry(key);
         let Some((entry, connection)) = entry.zip(entry.and_then(|it| it.connection.as_deref()))
         else {
@@ -81,12 +83,18 @@ impl PacketHandler<'_> {
         };
         let (events, version) = (&self.engine.events, connection.version);
         let policy = self.publishing.policy(key);
-        for packet in packets_in(bytes, version) {
+        let aliases = connection.inbound_aliases.as_ref();
+        for packet in unaliased(bytes, used, version, |alias| aliases?.get(alias)) {
             let publish = match &packet {
                 Packet::Publish(it) if !it.topic.is_empty() => Some(it),
                 _ => None,
             };
-            let topic = publish.map(|it| policy.rewritten_name(it.topic));
+            let topic = publish.map(|publish| {
+                let undelayed = self.publishing.undelayed_name(publish.topic);
+                let name = undelayed.map_or(publish.topic, |(name, _)| name);
+                let address = self.publishing.p2p_address(name);
+                policy.rewritten_name(address.map_or(name, |(_, name)| name))
+            });
             if !events.traces(&entry.client_id, topic.as_deref()) {
                 continue;
             }
@@ -113,6 +121,33 @@ impl PacketHandler<'_> {
     }
 }
 
+/// The packets in the first `length` bytes, with the topics of their aliases. `latest` has the aliases as they are
+/// after these bytes, so an alias stays unresolved before the packet that sets it anew.
+fn unaliased<'a>(
+    bytes: &'a [u8],
+    length: usize,
+    version: Version,
+    latest: impl Fn(NonZeroU16) -> Option<&'a str>,
+) -> impl Iterator<Item = Packet<'a>> {
+    let set_here = packets_in(bytes, version).filter_map(|packet| match packet {
+        Packet::Publish(publish) if !publish.topic.is_empty() => publish.properties.topic_alias(),
+        _ => None,
+    });
+    let mut topics: BTreeMap<_, &'a str> = set_here.map(|alias| (alias, "")).collect();
+    packets_in(bytes.get(..length).unwrap_or_default(), version).map(move |mut packet| {
+        if let Packet::Publish(publish) = &mut packet
+            && let Some(alias) = publish.properties.topic_alias()
+        {
+            if !publish.topic.is_empty() {
+                topics.insert(alias, publish.topic);
+            }
+            let topic = topics.get(&alias).copied().or_else(|| latest(alias));
+            publish.topic = topic.unwrap_or_default();
+        }
+        packet
+    })
+}
+
 /// Ends before a packet that is incomplete or malformed.
 fn packets_in(mut bytes: &[u8], version: Version) -> impl Iterator<Item = Packet<'_>> {
     std::iter::from_fn(move || {
@@ -128,7 +163,7 @@ fn step(direction: &'static str, packet: &Packet<'_>, version: Version) -> Trace
         detail: described(packet, version),
         ..TraceStep::default()
     };
-    // The topic of an alias is not known here, and its payload could have a password.
+    // The payload of an unresolved alias could have a password.
     if let Packet::Publish(Publish { topic, payload, .. }) = packet
         && !topic.is_empty()
     {

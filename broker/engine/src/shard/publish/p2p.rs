@@ -11,19 +11,25 @@ use super::{
 use crate::{
     account::permitted,
     control_topics::is_control,
-    router::{Addressee, GroupMember, Recipient},
+    router::{Addressee, GroupMember, P2P_OPTIONS, p2p_member},
     shard::{policy::access::PublishDecision, sessions::SessionKey},
 };
 use raftmq_mqtt::{
-    codec::{Publish, QoS, ReasonCode},
+    codec::{Publish, ReasonCode},
     publication::{Origin, Publication, Target},
     topic,
 };
-use raftmq_net::connect_request::is_reserved;
 use std::sync::Arc;
 
-/// The receiver gets the QoS of the PUBLISH.
-const OPTIONS: u8 = QoS::ExactlyOnce as u8;
+/// Marks a publication for one client.
+pub(super) fn target_of(receiver: &str) -> Target<'_> {
+    Target {
+        client_id: receiver,
+        group: "",
+        options: P2P_OPTIONS,
+        packed_ids: &[],
+    }
+}
 
 impl Publishing<'_> {
     /// The receiver and the topic, if the plugin is loaded and the name has its form.
@@ -92,7 +98,7 @@ impl Publishing<'_> {
                 Origin::Client
             },
             publisher: &publisher,
-            target: None,
+            target: Some(target_of(receiver)),
         };
         self.deliverer
             .reporter()
@@ -106,42 +112,22 @@ impl Publishing<'_> {
         Ok(())
     }
 
-    /// Sends a publication to one client. Its topic no longer names the receiver.
+    /// Sends a publication to one client. Its target names the receiver, and its topic no longer does.
     pub(super) fn publish_p2p(
         &mut self,
         publication: &Publication<'_>,
         receiver: &str,
         reply_to: ReplyTo,
     ) {
-        let target = Target {
-            client_id: receiver,
-            group: "",
-            options: OPTIONS,
-            packed_ids: &[],
-        };
-        let directed = Publication {
-            target: Some(target),
-            retain: false,
-            ..*publication
-        };
         let route = PledgedRoute::unretained(self.p2p_route(receiver, publication.topic));
-        self.publish(&directed, route, None, reply_to);
+        self.publish(publication, route, None, reply_to);
     }
 
-    /// Empty if the client has no session, or certainly may not receive the topic. The client of a bridge gets nothing,
-    /// because it would pass any topic on.
+    /// Empty if the client has no session, or certainly may not receive the topic.
     pub(in crate::shard) fn p2p_route(&mut self, receiver: &str, topic: &str) -> Arc<Route> {
         let table = self.engine.store.table().read();
         self.routes.refresh();
-        let session = table.session(receiver).filter(|_| !is_reserved(receiver));
-        let member = session.map(|session| GroupMember {
-            client_id: session.client_id.clone(),
-            is_stranded: !table.is_node_up(session.node),
-            recipient: Recipient::of(&table, receiver),
-            node: session.node,
-            options: OPTIONS,
-            subscription_id: 0,
-        });
+        let member = p2p_member(&table, receiver);
         drop(table);
         let may_receive = |member: &GroupMember| {
             !permitted(

@@ -210,6 +210,7 @@ impl Publishing<'_> {
             && delay_seconds == 0
         {
             (publication.topic, publication.retain) = (topic, false);
+            publication.target = Some(super::p2p::target_of(receiver));
             self.deliverer.reporter().notify_publish_of(&publication);
             return self.publish_p2p(&publication, receiver, ReplyTo::Admin(answer));
         }
