@@ -29,6 +29,10 @@ pub enum ClientField {
     Queue,
     /// Messages lost in the last minutes.
     Dropped,
+    /// PUBLISH packets from the client on its present connection.
+    MessagesIn,
+    /// PUBLISH packets to it.
+    MessagesOut,
 }
 
 impl OrderField for ClientField {
@@ -43,6 +47,8 @@ impl OrderField for ClientField {
         ("inflight", ClientField::Inflight),
         ("mqueue_len", ClientField::Queue),
         ("dropped_recently", ClientField::Dropped),
+        ("messages_in", ClientField::MessagesIn),
+        ("messages_out", ClientField::MessagesOut),
     ];
 }
 
@@ -56,8 +62,11 @@ struct Value<'a>(u64, &'a str);
 impl ClientOrder {
     /// Whether only the session's node knows the values.
     pub fn is_live(self) -> bool {
-        use ClientField::{Dropped, Inflight, Queue};
-        matches!(self.field, Inflight | Queue | Dropped)
+        use ClientField::{Dropped, Inflight, MessagesIn, MessagesOut, Queue};
+        matches!(
+            self.field,
+            Inflight | Queue | Dropped | MessagesIn | MessagesOut
+        )
     }
 
     fn value<'a>(self, row: &ClientFacts<'a>) -> Value<'a> {
@@ -73,6 +82,8 @@ impl ClientOrder {
             ClientField::Inflight => Value(row.inflight, ""),
             ClientField::Queue => Value(row.queue, ""),
             ClientField::Dropped => Value(row.dropped_recently, ""),
+            ClientField::MessagesIn => Value(row.messages_in, ""),
+            ClientField::MessagesOut => Value(row.messages_out, ""),
         }
     }
 

@@ -36,10 +36,13 @@ pub struct ClientFacts<'a> {
     pub queue: u64,
     pub queue_is_replicated: bool,
     pub dropped_recently: u64,
+    pub messages_in: u64,
+    pub messages_out: u64,
 }
 
 impl<'a> From<&'a ClientRow> for ClientFacts<'a> {
     fn from(row: &'a ClientRow) -> Self {
+        let traffic = row.traffic.as_ref();
         Self {
             node_id: row.node_id,
             client_id: &row.client_id,
@@ -58,6 +61,8 @@ impl<'a> From<&'a ClientRow> for ClientFacts<'a> {
             queue: row.queue,
             queue_is_replicated: row.queue_is_replicated,
             dropped_recently: row.dropped_recently,
+            messages_in: traffic.map_or(0, |traffic| traffic.messages_in),
+            messages_out: traffic.map_or(0, |traffic| traffic.messages_out),
         }
     }
 }

@@ -8,7 +8,7 @@
 
 use raftmq_api::node::{ClientRow, WillRow};
 use raftmq_engine::{Engine, LiveSession};
-use raftmq_plugin_api::{token_name, worded};
+use raftmq_plugin_api::worded;
 use raftmq_proto::v1;
 use raftmq_store::table::Session;
 use raftmq_telemetry::clock::on_calendar;
@@ -20,8 +20,7 @@ pub(super) fn from_table(session: &Session, engine: &Engine, now_ms: u64) -> Cli
     ClientRow {
         node_id: session.node.into(),
         client_id: session.client_id.to_string(),
-        // A session of an earlier version can have a token as its user name.
-        username: token_name::stand_in(&attributes.username).unwrap_or(attributes.username),
+        username: attributes.username,
         superuser: attributes.superuser,
         protocol_version: attributes.protocol_version,
         peer_address: attributes.peer_address,
@@ -45,6 +44,7 @@ pub(super) fn from_table(session: &Session, engine: &Engine, now_ms: u64) -> Cli
         will: session.will().and_then(will_row),
         listener: attributes.listener,
         dropped_recently: 0,
+        discarded_recently: 0,
         queue_is_replicated: false,
         queue_bytes: 0,
         queue_grows: settings.outbound_limits.grows,
@@ -59,7 +59,14 @@ pub(super) fn add_live(row: &mut ClientRow, live: &LiveSession) {
         inflight,
         inflight_max,
         queue,
+        messages_in,
+        messages_out,
     } = *live;
+    row.traffic = Some(v1::ClientTraffic {
+        messages_in,
+        messages_out,
+        ..Default::default()
+    });
     row.inflight = inflight as u64;
     row.inflight_max = inflight_max.into();
     row.queue = queue as u64;

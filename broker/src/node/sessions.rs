@@ -61,11 +61,7 @@ impl Sessions for TableSessions {
                 row
             };
             let queue = needs_queues.then(queue).flatten();
-            // A search for parts of a name would reveal the token in a session of an earlier version.
-            let stand_in = raftmq_plugin_api::token_name::stand_in(session.user_name());
-            let mut facts = facts(session, queue, offset_ms);
-            facts.username = stand_in.as_deref().unwrap_or(facts.username);
-            visitor(&mut facts, &row);
+            visitor(&mut facts(session, queue, offset_ms), &row);
         }
         next
     }
@@ -92,5 +88,7 @@ fn facts<'a>(session: &'a Session, queue: Option<&Queue>, offset_ms: i64) -> Cli
         queue: counts.waiting,
         queue_is_replicated: queue.is_some_and(queue_view::is_complete),
         dropped_recently: 0,
+        messages_in: 0,
+        messages_out: 0,
     }
 }

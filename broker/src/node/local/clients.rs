@@ -8,6 +8,7 @@ use raftmq_api::node::{
     Search, Sessions,
 };
 use raftmq_engine::{LiveSession, shard_of};
+use raftmq_telemetry::counters::Gravity;
 use std::{collections::HashMap, sync::Arc};
 
 impl LocalNode {
@@ -61,11 +62,15 @@ impl LocalNode {
         self.page(query).await.rows.pop()
     }
 
-    /// Messages lost in the last minutes, by client.
-    fn dropped_recently(&self) -> HashMap<Arc<str>, u64> {
+    /// Messages dropped in the last minutes, by client.
+    fn dropped_recently(&self) -> HashMap<Arc<str>, Dropped> {
         let mut dropped = HashMap::new();
         for loss in self.engine.events.losses.heaviest(usize::MAX) {
-            *dropped.entry(loss.client_id).or_default() += loss.messages;
+            let of_client: &mut Dropped = dropped.entry(loss.client_id).or_default();
+            of_client.all += loss.messages;
+            if loss.reason.gravity() == Gravity::Chosen {
+                of_client.intended += loss.messages;
+            }
         }
         dropped
     }
@@ -81,7 +86,10 @@ impl LocalNode {
         let answers = join_all(asked).await.into_iter().flatten().flatten();
         let mut traffic: HashMap<_, _> = answers.collect();
         for row in rows {
-            row.traffic = traffic.remove(row.client_id.as_str());
+            // The counts of messages stay those by which the page is sorted.
+            if let Some(traffic) = traffic.remove(row.client_id.as_str()) {
+                row.traffic.get_or_insert_default().denials = traffic.denials;
+            }
         }
     }
 
@@ -109,11 +117,17 @@ impl LocalNode {
     }
 }
 
+#[derive(Clone, Copy, Default)]
+struct Dropped {
+    all: u64,
+    intended: u64,
+}
+
 /// A page whose sessions get the values that only their own node knows.
 struct OwnPage {
     builder: PageBuilder,
-    /// Messages lost in the last minutes, by client.
-    dropped: HashMap<Arc<str>, u64>,
+    /// Messages dropped in the last minutes, by client.
+    dropped: HashMap<Arc<str>, Dropped>,
 }
 
 impl OwnPage {
@@ -123,15 +137,20 @@ impl OwnPage {
         row: &dyn Fn() -> ClientRow,
         live: Option<&LiveSession>,
     ) {
-        facts.dropped_recently = self.dropped.get(facts.client_id).copied().unwrap_or(0);
+        let dropped = self.dropped.get(facts.client_id).copied();
+        let dropped = dropped.unwrap_or_default();
+        facts.dropped_recently = dropped.all;
         if let Some(live) = live {
             facts.inflight = live.inflight as u64;
             facts.queue = live.queue as u64;
+            facts.messages_in = live.messages_in;
+            facts.messages_out = live.messages_out;
         }
         self.builder.offer_with(facts, || {
             let mut row = ClientRow {
                 connected: facts.connected,
                 dropped_recently: facts.dropped_recently,
+                discarded_recently: dropped.intended,
                 ..row()
             };
             if let Some(live) = live {

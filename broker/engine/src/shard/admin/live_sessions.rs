@@ -22,6 +22,10 @@ pub struct LiveSession {
     pub inflight_max: u16,
     /// Queued messages.
     pub queue: usize,
+    /// PUBLISH packets from the client on this connection.
+    pub messages_in: u64,
+    /// PUBLISH packets to it.
+    pub messages_out: u64,
 }
 
 /// The clients of one shard that a drain affects.
@@ -136,12 +140,15 @@ impl Inspector<'_> {
     /// The live state of a session, if its client is connected here.
     pub fn live_session(&self, client_id: &str) -> Option<LiveSession> {
         let entry = self.sessions.get(self.sessions.find(client_id)?)?;
-        let window = entry.connection.as_ref()?.window.max();
+        let connection = entry.connection.as_ref()?;
+        let (messages_in, messages_out) = connection.messages();
         Some(LiveSession {
             client_id: entry.client_id.clone(),
             inflight: entry.session.outbound.inflight_len(),
-            inflight_max: window,
+            inflight_max: connection.window.max(),
             queue: entry.queue_len(),
+            messages_in,
+            messages_out,
         })
     }
 
