@@ -76,7 +76,7 @@ function drawChart(chart, live) {
 function lossTile(live, now) {
   const at = lastLossAt(live);
   const title = h("dt", {}, h("a", { href: LOSSES_PAGE }, "Messages lost"));
-  if (at === undefined || now.unwanted) return h("div", { class: now.unwanted ? "losing" : null }, title, h("dd", {}, short(now.dropped), h("small", {}, "/s")));
+  if (at === undefined || now.dropped) return h("div", { class: now.dropped ? "losing" : null }, title, h("dd", {}, short(now.dropped), h("small", {}, "/s")));
   return h("div", { class: "lost" }, title, h("dd", {}, span(Date.now() - at), h("small", {}, " ago")));
 }
 

@@ -5,6 +5,7 @@ import { badge, button, failure, h, heading, show } from "./dom.js";
 import { query } from "./api.js";
 import { plural, shortened } from "./format.js";
 import { causeOf, clientLink, showLosses } from "./losses.js";
+import { INTENDED } from "./samples.js";
 import { field, input, searchForm, select, valuesOf } from "./search.js";
 import { listen } from "./stream.js";
 import { timeOfDay, zone } from "./time.js";
@@ -43,7 +44,7 @@ const CHOICES = [
   ["", "All"],
   ["connected,disconnected,taken_over,refused", "Connections"],
   ["refused", "Refused clients"],
-  ["dropped", "Lost messages"],
+  ["dropped", "Dropped messages"],
   ["denied", "Denied messages"],
   ["subscribed,unsubscribed", "Subscriptions"],
 ];
@@ -138,7 +139,8 @@ function lossLine(event, rows) {
 
 /** @param {any} event */
 export function line(event) {
-  const known = KINDS[event.event];
+  const isDiscard = event.event === "dropped" && INTENDED.includes(event.reason);
+  const known = isDiscard ? { ...KINDS.dropped, kind: /** @type {Kind} */ ("idle"), word: "Discarded" } : KINDS[event.event];
   // A client that is refused early has no identifier.
   const client = event.clientid ? clientLink(event.clientid) : null;
   return h("li", { "data-event": event.event },

@@ -46,7 +46,13 @@ const GRAVE = ["no_room", "not_bridged", "not_stored", "queue_full", "session_ex
  * The time of the last unwanted loss among the samples, or `undefined`.
  * @param {import("./live.js").Live} live
  */
-export const lastLossAt = ({ samples }) => samples.filter(({ sum }) => sum.unwanted).at(-1)?.at;
+export const lastLossAt = ({ samples }) => samples.filter(({ nodes }) => Object.values(nodes).some((values) => values.dropped)).at(-1)?.at;
+
+/**
+ * The recent losses of a client, without the intended discards.
+ * @param {{ dropped_recently: number, discarded_recently?: number }} client
+ */
+export const lostRecently = (client) => client.dropped_recently - (client.discarded_recently ?? 0);
 
 /**
  * A notice of unwanted losses, because a burst leaves the rate at 0 a moment later.
@@ -72,7 +78,7 @@ export async function showLosses(place) {
   try {
     const { findings, unreachable } = await examine();
     const lost = findings.filter((finding) => finding.code === LOST);
-    show(place, h("h2", {}, "Clients that lost most in the last minutes"), missing(unreachable, "Losses there are unknown."), lost.length ? lossTable(lost) : h("p", { class: "foot" }, "No client lost a message."), h("h2", {}, "Each loss, as it happens"));
+    show(place, h("h2", {}, "Clients that lost most in the last minutes"), missing(unreachable, "Losses there are unknown."), lost.length ? lossTable(lost) : h("p", { class: "foot" }, "No client lost a message."), h("h2", {}, "Each loss and discard, as it happens"));
   } catch (error) {
     show(place, failure(error));
   }

@@ -1,7 +1,7 @@
 // @ts-check
 // The samples that the charts draw. Counters become rates.
 
-/** @typedef {Record<string, number | null>} Values By the key of a series, and `unwanted` for the rate of such losses; `null`: unknown. */
+/** @typedef {Record<string, number | null>} Values By the key of a series; `null`: unknown. */
 
 /**
  * @typedef {object} Sample
@@ -26,11 +26,15 @@ export const UNWANTED = [
   "link_full", "no_room", "no_session", "node_down", "not_bridged", "not_stored", "publisher_moved", "queue_full", "session_expired", "set_aside", "shard_full", "slow_reader", "too_large",
 ];
 
+/** The reasons for a discard that a client or an operator has asked for. */
+export const INTENDED = ["expired", "offline", "purged", "session_ended"];
+
 /** @type {Series[]} */
 export const SERIES = [
   { key: "in", title: "Messages in", unit: "/s", metric: "messages.publish" },
   { key: "out", title: "Messages out", unit: "/s", metric: "messages.delivered" },
-  { key: "dropped", title: "Messages lost", unit: "/s", metric: "messages.dropped" },
+  { key: "dropped", title: "Messages lost", unit: "/s" },
+  { key: "discarded", title: "Discarded as intended", unit: "/s" },
   { key: "connects", title: "Connects", unit: "/s", metric: "client.connected" },
   { key: "connections", title: "Connections", unit: "", stat: "connections.count" },
   { key: "queued", title: "Messages queued", unit: "", stat: "message_queues.count" },
@@ -53,8 +57,9 @@ export function valuesOf(now, earlier, seconds) {
     // A counter that shrank began at 0 again: the node was restarted.
     return grown >= 0 && seconds > 0 ? grown / seconds : null;
   };
-  const unwanted = UNWANTED.reduce((sum, reason) => sum + (value({ metric: `messages.dropped.${reason}` }) ?? 0), 0);
-  return { unwanted, ...Object.fromEntries(SERIES.map((series) => [series.key, value(series)])) };
+  const isKnown = value({ metric: "messages.dropped" }) !== null;
+  const rateOf = (/** @type {string[]} */ reasons) => (isKnown ? reasons.reduce((sum, reason) => sum + (value({ metric: `messages.dropped.${reason}` }) ?? 0), 0) : null);
+  return { ...Object.fromEntries(SERIES.map((series) => [series.key, value(series)])), dropped: rateOf(UNWANTED), discarded: rateOf(INTENDED) };
 }
 
 /**
@@ -68,7 +73,7 @@ export function sampleOf(at, nodes) {
     const known = Object.values(nodes).map((values) => values[key]).filter((value) => value !== null);
     return known.length ? known.reduce((sum, value) => sum + value, 0) : null;
   };
-  return { at, nodes, sum: { unwanted: total("unwanted"), ...Object.fromEntries(SERIES.map(({ key }) => [key, total(key)])) } };
+  return { at, nodes, sum: Object.fromEntries(SERIES.map(({ key }) => [key, total(key)])) };
 }
 
 /** Older values are not shown as current. */

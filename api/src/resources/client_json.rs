@@ -58,6 +58,7 @@ impl<'a> From<&'a ShownClient> for ClientJson<'a> {
                 ""
             },
             dropped_recently: row.dropped_recently,
+            discarded_recently: Some(row.discarded_recently).filter(|count| *count > 0),
             expiry_interval: row.expiry_seconds,
             extra_attrs: row.extra_attributes,
             inflight: row.inflight,

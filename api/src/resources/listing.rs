@@ -143,6 +143,7 @@ fn complete(row: &mut ClientRow, live: &ClientRow) {
         inflight_max,
         queue,
         dropped_recently,
+        discarded_recently,
         node_id: _,
         client_id: _,
         username: _,
@@ -173,6 +174,7 @@ fn complete(row: &mut ClientRow, live: &ClientRow) {
     row.inflight_max = inflight_max;
     row.queue = queue;
     row.dropped_recently = dropped_recently;
+    row.discarded_recently = discarded_recently;
     row.traffic.clone_from(traffic);
 }
 

@@ -28,9 +28,12 @@ pub struct ClientJson<'a> {
     /// Unix milliseconds; null while connected, and when the time is not known.
     pub disconnected_at_ms: Option<u64>,
     pub disconnected_reason: &'a str,
-    /// Messages that the client lost in the last five to ten minutes, if it is among the clients of its node that lose
-    /// most; else 0.
+    /// Messages that were dropped for the client in the last five to ten minutes, if it is among the clients of its node
+    /// with the most drops; else 0.
     pub dropped_recently: u64,
+    /// The part of `dropped_recently` that was intended, such as expired messages. Absent: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub discarded_recently: Option<u64>,
     pub expiry_interval: u32,
     pub extra_attrs: u64,
     /// Messages on their way to the client. Has no meaning while `mqueue_known` is false.

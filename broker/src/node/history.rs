@@ -23,18 +23,22 @@ pub(super) async fn sample(node: Arc<LocalNode>, mut ended: watch::Receiver<bool
     let mut record = Record::open(&node).await;
     let started = Instant::now();
     while !*ended.borrow_and_update() {
+        let began_ms = wall_clock_ms();
         // The clock can be behind until it is synchronised. A sample taken then would delete all newer samples.
-        if wall_clock_ms() >= record.restored_until_ms || started.elapsed() > CLOCK_PATIENCE {
+        if began_ms >= record.restored_until_ms || started.elapsed() > CLOCK_PATIENCE {
             let sample = node.take_sample().await;
             record.keep(&node, sample).await;
         }
-        let wait = Duration::from_millis(until_next_window_ms(wall_clock_ms()));
+        let wait = Duration::from_millis(until_next_window_ms(began_ms, wall_clock_ms()));
         let _ = tokio::time::timeout(wait, ended.changed()).await;
     }
 }
 
-fn until_next_window_ms(now_ms: u64) -> u64 {
-    FINE_MS - now_ms % FINE_MS
+/// The time until the window after that of the last sample. The timer can wake just before a window by the cluster's
+/// clock, and that window has then begun when the sample is stored.
+fn until_next_window_ms(sampled_ms: u64, now_ms: u64) -> u64 {
+    let next_ms = sampled_ms - sampled_ms % FINE_MS + FINE_MS;
+    next_ms.saturating_sub(now_ms).min(FINE_MS)
 }
 
 /// The state of the history file.
@@ -101,8 +105,10 @@ mod tests {
 
     #[test]
     fn a_sample_is_taken_at_the_start_of_every_window() {
-        assert_eq!(until_next_window_ms(20_000), FINE_MS);
-        assert_eq!(until_next_window_ms(20_001), FINE_MS - 1);
-        assert_eq!(until_next_window_ms(29_999), 1);
+        assert_eq!(until_next_window_ms(20_000, 20_000), FINE_MS);
+        assert_eq!(until_next_window_ms(20_000, 20_001), FINE_MS - 1);
+        assert_eq!(until_next_window_ms(20_000, 29_999), 1);
+        assert_eq!(until_next_window_ms(29_999, 30_004), 0, "an early sample");
+        assert_eq!(until_next_window_ms(90_000, 0), FINE_MS, "a clock set back");
     }
 }

@@ -1,6 +1,7 @@
 //! For the doctor: the members of share groups with the longest queues. The shards know the queues, and the table knows
 //! the groups. Routing does not use this.
 
+use super::progress::Progress;
 use futures::future::join_all;
 use raftmq_api::node::ShareMemberState;
 use raftmq_engine::Engine;
@@ -12,7 +13,10 @@ const MEMBERS_TOLD: usize = 64;
 const SESSIONS_MAX: usize = 256;
 
 /// This node's members with the longest queues, at most [`MEMBERS_TOLD`].
-pub(super) async fn of_share_members(engine: &Engine) -> Vec<ShareMemberState> {
+pub(super) async fn of_share_members(
+    engine: &Engine,
+    progress: &Progress,
+) -> Vec<ShareMemberState> {
     let mailboxes = engine.mailboxes.iter();
     let asked = mailboxes
         .map(|mailbox| mailbox.ask(|shard| shard.inspector().longest_queues(SESSIONS_MAX)));
@@ -50,6 +54,7 @@ pub(super) async fn of_share_members(engine: &Engine) -> Vec<ShareMemberState> {
                 inflight: live.inflight as u64,
                 inflight_max: live.inflight_max.into(),
                 candidates: *candidates,
+                is_catching_up: !progress.is_backlogged(&live.client_id),
                 connected_ms: now_ms.saturating_sub(session.attributes().connected_at_ms),
             });
         }

@@ -1,4 +1,4 @@
-//! The clients that lose the most messages, with the cause and the remedy.
+//! The clients that lose the most messages, with the cause and the remedy. Intended discards share one notice.
 
 use std::cmp::Reverse;
 
@@ -18,15 +18,41 @@ const NAMED_MAX: usize = 5;
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let lost = answered(&evidence.nodes)
         .flat_map(|(node, answer)| answer.losses.iter().map(move |loss| (node.id, loss)));
-    let mut lost: Vec<_> = lost.collect();
+    let (discarded, mut lost): (Vec<_>, Vec<_>) =
+        lost.partition(|(_, loss)| gravity(loss) == Some(Gravity::Chosen));
     lost.sort_by_key(|(node, loss)| (severity(loss), Reverse(loss.count), &loss.client_id, *node));
     let worst = lost.into_iter().take(NAMED_MAX);
-    worst.map(|(node, loss)| finding(node, loss)).collect()
+    let found = worst.map(|(node, loss)| finding(node, loss));
+    found.chain(of_discards(&discarded)).collect()
+}
+
+/// Names the client with the most discards for each reason.
+fn of_discards(discarded: &[(u64, &ClientLoss)]) -> Option<Finding> {
+    let sentences: String = LossReason::ALL
+        .iter()
+        .filter_map(|reason| {
+            let all = discarded.iter().map(|(_, loss)| loss);
+            let most = all
+                .filter(|loss| loss.reason == reason.name() && !loss.client_id.is_empty())
+                .max_by_key(|loss| (loss.count, &loss.client_id))?;
+            let ClientLoss {
+                client_id, count, ..
+            } = most;
+            Some(format!(" {count} for {client_id:?}: {}.", reason.cause()))
+        })
+        .collect();
+    let message = format!("Messages were discarded as intended. The most:{sentences}");
+    let finding = Finding::new(Severity::Notice, "messages_discarded", message)
+        .fixed_by("Nothing. To see all discards: raftmq ctl tail --event dropped");
+    (!sentences.is_empty()).then_some(finding)
+}
+
+fn gravity(loss: &ClientLoss) -> Option<Gravity> {
+    LossReason::named(&loss.reason).map(LossReason::gravity)
 }
 
 fn severity(loss: &ClientLoss) -> Severity {
-    match LossReason::named(&loss.reason).map(LossReason::gravity) {
-        Some(Gravity::Chosen) => Severity::Notice,
+    match gravity(loss) {
         Some(Gravity::Passing) if loss.count < PASSING_MESSAGES => Severity::Notice,
         _ => Severity::Warning,
     }
@@ -105,6 +131,7 @@ mod tests {
             [Severity::Warning, Severity::Notice, Severity::Notice]
         );
         assert_eq!(found[0].evidence["client_id"], "sleeper");
+        assert_eq!(codes(&found)[2], "messages_discarded");
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::node::ShareMemberState;
 const QUEUE_MESSAGES: u64 = 100;
 /// A member is hot if its queue is this many times the average of the others.
 const TIMES_THE_OTHERS: u64 = 4;
-/// A queue that is filled to this percentage is about to drop messages.
+/// A queue is long from this percentage of its limit on. With `auto`, the nominal limit only gives the scale.
 const FILLED_PERCENT: u64 = 50;
 /// Maximum number of groups reported, worst first.
 const NAMED_MAX: usize = 10;
@@ -24,8 +24,8 @@ const HOT_MEMBER_FIX: &str = "If the strategy gives it more than the others (sti
     rmqtt-shared-subscription. If not, the member is slower than the others: restart it, or let it \
     take more at once (Receive Maximum).";
 const FALLS_BEHIND_FIX: &str = "Start more members with the same $share name, or make them faster; \
-    until then a larger mqtt.max_queued_messages (on every node, with a restart) gives them time \
-    before messages are dropped.";
+    until then a larger mqtt.max_queued_messages, if it is a number (on every node, with a restart), \
+    gives them time before messages are dropped.";
 
 /// Filter and share name.
 type Key<'a> = (&'a str, &'a str);
@@ -61,7 +61,8 @@ fn judged(key: Key<'_>, members: &[&ShareMemberState]) -> Option<Finding> {
     if filled * 2 > candidates {
         return Some(behind(key, members, candidates, filled));
     }
-    let hot = members.iter().max_by_key(|member| member.queue)?;
+    let backlogged = members.iter().filter(|member| !member.is_catching_up);
+    let hot = backlogged.max_by_key(|member| member.queue)?;
     let others = waiting(members) - hot.queue;
     let fair = others.checked_div(candidates - 1)?;
     let is_hot = hot.queue >= QUEUE_MESSAGES && hot.queue >= fair.saturating_mul(TIMES_THE_OTHERS);
@@ -69,7 +70,9 @@ fn judged(key: Key<'_>, members: &[&ShareMemberState]) -> Option<Finding> {
 }
 
 fn is_filled(member: &ShareMemberState) -> bool {
-    member.queue >= QUEUE_MESSAGES && member.queue * 100 >= member.queue_max * FILLED_PERCENT
+    !member.is_catching_up
+        && member.queue >= QUEUE_MESSAGES
+        && member.queue * 100 >= member.queue_max * FILLED_PERCENT
 }
 
 fn hot_member(
@@ -104,7 +107,7 @@ fn behind(
 ) -> Finding {
     let message = format!(
         "The share group '{share}' of '{filter}' cannot keep up: the queues of \
-         {filled} of its {candidates} members are half full or more."
+         {filled} of its {candidates} members are long, and do not shrink."
     );
     let longest = members.iter().map(|member| member.queue).max();
     let queue_max = members.iter().map(|member| member.queue_max).max();
@@ -140,6 +143,7 @@ mod tests {
                     inflight: 10,
                     inflight_max: 10,
                     candidates,
+                    is_catching_up: false,
                 });
             }
         }

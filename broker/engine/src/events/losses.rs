@@ -22,6 +22,8 @@ const PLACES: usize = 256;
 const SPAN: Duration = Duration::from_secs(5 * 60);
 /// Within this time, the log names at most [`LINES_MAX`] clients for each reason, and each of them once.
 const LINE_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval for discards that are part of ordinary operation, and would otherwise fill the log.
+const ROUTINE_LINE_INTERVAL: Duration = Duration::from_secs(3_600);
 const LINES_MAX: usize = 10;
 /// Longer client identifiers are cut, because they can have 64 KiB.
 const CLIENT_ID_CHARS_MAX: usize = 256;
@@ -180,7 +182,11 @@ impl Losses {
 
 impl Lines {
     fn due(&mut self, reason: LossReason, now: Instant) -> Vec<Told> {
-        let is_over = |began| now.saturating_duration_since(began) >= LINE_INTERVAL;
+        let interval = match reason {
+            LossReason::Expired | LossReason::SessionEnded => ROUTINE_LINE_INTERVAL,
+            _ => LINE_INTERVAL,
+        };
+        let is_over = |began| now.saturating_duration_since(began) >= interval;
         if self.began.is_some_and(is_over) {
             (self.began, self.named) = (None, Vec::new());
         }
@@ -347,6 +353,22 @@ mod tests {
         assert!((1..=LINES_MAX).contains(&lines.len()));
         assert_eq!(lines[0].of_all, 10_000);
         assert_eq!(state.due(now + LINE_INTERVAL), []);
+    }
+
+    #[test]
+    fn routine_discards_get_ten_lines_an_hour() {
+        let mut state = State::default();
+        let start = Instant::now();
+        let lines = (0..7_200).map(|second| {
+            let now = start + Duration::from_secs(second);
+            let discard = Loss {
+                reason: SessionEnded,
+                ..loss(&format!("c{second}"), 1)
+            };
+            state.add(&[discard], now);
+            state.due(now).len()
+        });
+        assert_eq!(lines.sum::<usize>(), 2 * LINES_MAX);
     }
 
     #[test]

@@ -40,10 +40,16 @@ const READ_TIME: Duration = Duration::from_millis(200);
 #[derive(Default)]
 pub(super) struct Progress {
     stalls: Mutex<Stalls>,
+    /// The clients whose queues do not shrink.
+    backlogged: Mutex<HashSet<String>>,
     retained: Mutex<QuestionableRetained>,
 }
 
 impl Progress {
+    pub fn is_backlogged(&self, client_id: &str) -> bool {
+        self.backlogged.lock().contains(client_id)
+    }
+
     pub fn stalls(&self) -> Stalls {
         self.stalls.lock().clone()
     }
@@ -70,6 +76,9 @@ pub(super) async fn run(node: Arc<LocalNode>, patience: Duration) {
             false => Vec::new(),
         };
         let (count, worst) = worst(watch.round(readings, Instant::now()));
+        let backlogged = watch.not_shrinking(Instant::now());
+        let sessions = backlogged.filter(|(kind, ..)| *kind == "session");
+        *node.progress.backlogged.lock() = sessions.map(|(_, name, ..)| name.clone()).collect();
         let mut stalls = Stalls {
             count,
             worst: Vec::new(),

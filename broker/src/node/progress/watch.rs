@@ -53,6 +53,11 @@ struct Watched {
     /// The beginning of the present period, with `done` and `waiting` at that time.
     period: (Instant, u64, u64),
     losing_periods: u32,
+    /// When the backlog began.
+    began_at: Instant,
+    /// The most messages that have waited since then, and when they last did.
+    peak: u64,
+    peak_at: Instant,
 }
 
 pub(super) struct Watch {
@@ -93,6 +98,16 @@ impl Watch {
         }
         stalled
     }
+
+    /// The consumers whose backlog does not shrink: it was at its peak lately, and long after it began. A batch has its
+    /// peak at the beginning.
+    pub fn not_shrinking(&self, now: Instant) -> impl Iterator<Item = &Name> {
+        let span = self.patience / 2;
+        self.all.iter().filter_map(move |(name, watched)| {
+            let is_lasting = watched.peak_at - watched.began_at >= span;
+            (is_lasting && now - watched.peak_at < span).then_some(name)
+        })
+    }
 }
 
 impl Watched {
@@ -103,6 +118,9 @@ impl Watched {
             present_at: now,
             period: (now, reading.done, reading.waiting),
             losing_periods: 0,
+            began_at: now,
+            peak: reading.waiting,
+            peak_at: now,
         }
     }
 
@@ -112,6 +130,10 @@ impl Watched {
         }
         if reading.is_present {
             self.present_at = now;
+        }
+        if reading.waiting >= self.peak {
+            self.peak = reading.waiting;
+            self.peak_at = now;
         }
         let (began_at, done, waiting) = self.period;
         if now - began_at >= patience {
@@ -199,6 +221,30 @@ mod tests {
             first_report(|second| (second.min(50), 1, true)),
             Some((110, false))
         );
+    }
+
+    #[test]
+    fn a_batch_shrinks_however_slowly_and_a_growing_or_full_queue_does_not() {
+        let first_second = |waiting: fn(u64) -> u64| {
+            let mut watch = Watch::new(Duration::from_secs(60));
+            let start = Instant::now();
+            (0..300).step_by(5).find(|second| {
+                let now = start + Duration::from_secs(*second);
+                let reading = Reading {
+                    waiting: waiting(*second),
+                    is_present: true,
+                    ..Reading::default()
+                };
+                watch.round(vec![reading], now);
+                watch.not_shrinking(now).count() > 0
+            })
+        };
+        assert_eq!(
+            first_second(|second| (1 + 50 * second).min(750 - second)),
+            None
+        );
+        assert_eq!(first_second(|second| 100 + second), Some(30));
+        assert_eq!(first_second(|_| 1_000), Some(30));
     }
 
     #[test]

@@ -34,6 +34,7 @@ pub(crate) async fn advised(cluster: &Cluster, asked: u64, code: &str, advice: &
 async fn every_node_detects_a_stalled_member_of_a_share_group() {
     let cluster = Setup::nodes(3)
         .set("RAFTMQ_MQTT_MAX_INFLIGHT", "10")
+        .set("RAFTMQ_NODE_STALL_AFTER", "2s")
         .start()
         .await;
     cluster.links_up().await;

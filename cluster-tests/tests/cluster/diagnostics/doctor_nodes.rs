@@ -164,6 +164,7 @@ async fn a_draining_node_is_found() {
 async fn a_share_group_that_acknowledges_nothing_is_found() {
     let cluster = Setup::nodes(1)
         .set("RAFTMQ_MQTT_MAX_INFLIGHT", "10")
+        .set("RAFTMQ_NODE_STALL_AFTER", "2s")
         .set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "200")
         .start()
         .await;

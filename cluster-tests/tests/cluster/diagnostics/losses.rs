@@ -116,14 +116,16 @@ async fn an_expiry_with_messages_is_one_warning_and_a_chosen_end_is_none() {
         .await;
     assert_eq!(event["reason"], "session_expired", "{event}");
     assert_eq!(event["count"], 5, "{event}");
-    for (client_id, reason, messages, level, severity) in [
-        ("worker", "session_expired", 5, " WARN ", "warning"),
-        ("kicked", "session_ended", 6, " INFO ", "notice"),
-        ("restarted", "session_ended", 6, " INFO ", "notice"),
+    let found = finding(&cluster, "messages_lost", Some("worker")).await;
+    assert_eq!(found["severity"], "warning", "{found}");
+    assert_eq!(found["evidence"]["reason"], "session_expired", "{found}");
+    let found = finding(&cluster, "messages_discarded", None).await;
+    assert_eq!(found["severity"], "notice", "{found}");
+    for (client_id, reason, messages, level) in [
+        ("worker", "session_expired", 5, " WARN "),
+        ("kicked", "session_ended", 6, " INFO "),
+        ("restarted", "session_ended", 6, " INFO "),
     ] {
-        let found = finding(&cluster, "messages_lost", Some(client_id)).await;
-        assert_eq!(found["severity"], severity, "{found}");
-        assert_eq!(found["evidence"]["reason"], reason, "{found}");
         let named = format!("client_id={client_id:?} messages={messages} ");
         let line = only_line(&cluster, &[&named, reason]).await;
         assert!(line.contains(level), "{line}");
