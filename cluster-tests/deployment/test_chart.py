@@ -154,6 +154,17 @@ def test_an_install_generates_secrets_that_belong_to_no_revision():
     assert "HTTP_BEARER_TOKEN" not in variables(render({"http": {"generateToken": False}}, cluster=installed(first)))
 
 
+def test_an_install_without_hooks_has_certificates_and_an_upgrade_keeps_them() -> None:
+    first = render({}, cluster={})
+    for name in hooks(first, "pre-install"):
+        del first[name]
+    check_schemas(first.values())
+    second = render({}, cluster=installed(first))
+    assert second["Secret/raftmq-node-certificates"]["data"] == first["Secret/raftmq-first-certificates"]["data"]
+    assert "Secret/raftmq-node-certificates" not in hooks(second, "pre-upgrade")
+    assert second["StatefulSet/raftmq"] == first["StatefulSet/raftmq"]
+
+
 def test_the_generated_secret_of_an_older_chart_stays_and_a_rollback_cannot_change_it(tmp_path):
     older = render({"http": {"generateToken": True}})
     objects = render({}, cluster=installed(older))
@@ -272,3 +283,14 @@ def test_values_that_are_empty_or_absent_after_an_older_chart_work():
     objects = render(absent, cluster=installed(render({}, cluster={})))
     assert {"CLUSTER_MANAGE_MEMBERS", "CLUSTER_PEERS_FILE"} <= variables(objects).keys()
     assert {"Job/raftmq-settings", "Job/raftmq-members"} <= hooks(objects, "pre-upgrade")
+
+
+def test_the_pod_monitor_selects_the_nodes_and_names_their_cluster() -> None:
+    assert "PodMonitor/raftmq" not in render({"podMonitor": None})
+    objects = render(EVERYTHING | {"podMonitor": {"enabled": True}}, "north")
+    monitor = objects["PodMonitor/north-raftmq"]["spec"]
+    assert monitor["selector"] == objects["StatefulSet/north-raftmq"]["spec"]["selector"]
+    [endpoint] = monitor["podMetricsEndpoints"]
+    assert endpoint["scheme"] == "https"
+    assert endpoint["authorization"]["credentials"] == {"name": "no", "key": "read-only-token"}
+    assert {"targetLabel": "cluster", "replacement": "north"} in endpoint["relabelings"]

@@ -56,6 +56,14 @@ cluster:
   # DNS domain of the Kubernetes cluster.
   domain: cluster.local
 
+# A PodMonitor, for the Prometheus Operator. With http.tokenSecret, that secret needs the key `read-only-token`.
+podMonitor:
+  enabled: false
+  # The labels by which your Prometheus selects its monitors.
+  labels: {}
+  # With http.tlsSecret: the `ca` and the `serverName` of the certificate.
+  tlsConfig: {}
+
 # Address on which the nodes listen. For pods with IPv6: "[::]".
 bindAddress: 0.0.0.0
 
