@@ -15,6 +15,7 @@ use futures::{
     future::{BoxFuture, FutureExt},
     stream::FuturesUnordered,
 };
+use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1;
 use raftmq_store::table::{DelayedMessage, Outcome};
 use std::{collections::HashSet, sync::Arc, time::Duration};
@@ -47,7 +48,7 @@ async fn publish_all(engine: &Arc<Engine>) {
         tokio::select! {
             () = engine.observed.delayed_due.notified() => {}
             Some(done) = publishing.running.next() => publishing.ended(&done),
-            () = tokio::time::sleep(LOOK_INTERVAL) => {}
+            () = tokio::time::sleep(until_tick(LOOK_INTERVAL)) => {}
         }
     }
 }

@@ -4,6 +4,7 @@ use super::drain;
 use raftmq_api::DrainOrder;
 use raftmq_config::{Config, read_peers_file};
 use raftmq_engine::{DrainStep, Engine};
+use raftmq_platform::clock::until_tick;
 use raftmq_store::{Peer, WantedMembers};
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -39,7 +40,7 @@ impl ManagedMembers {
         let following = async {
             loop {
                 self.tick().await;
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(until_tick(LOOK)).await;
             }
         };
         tokio::select! {

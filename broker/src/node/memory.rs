@@ -4,6 +4,7 @@
 //! idle node would keep the memory of its last burst. And in that second, large messages can use up a small budget.
 
 use raftmq_config::Loaded;
+use raftmq_platform::clock::until_tick;
 use std::{env, os::unix::process::CommandExt, process::Command, time::Duration};
 use tokio::sync::watch;
 
@@ -38,7 +39,7 @@ pub fn suit_allocator_to_budget(loaded: &Loaded) {
 
 /// Runs until the node ends.
 pub(super) async fn give_back(mut ended: watch::Receiver<bool>) {
-    while tokio::time::timeout(INTERVAL, ended.wait_for(|end| *end))
+    while tokio::time::timeout(until_tick(INTERVAL), ended.wait_for(|end| *end))
         .await
         .is_err()
     {

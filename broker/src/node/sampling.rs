@@ -5,7 +5,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use raftmq_api::node::{Arrivals, Backlog};
 use raftmq_engine::Engine;
-use raftmq_engine::{BacklogScan, PIECES_PER_SECOND};
+use raftmq_engine::{BacklogScan, PIECES_PER_SECOND, Revision};
 use raftmq_telemetry::clock::steady_ms;
 use raftmq_telemetry::counters::{LossReason, Metric, Stat, Stats};
 use std::{
@@ -83,7 +83,7 @@ impl Sampler {
         self.backlog.lock().clone()
     }
 
-    /// See [`BacklogScan::take_waiting`].
+    /// See [`BacklogScan::waiting`].
     pub fn waiting_sessions(&self) -> Vec<Arc<str>> {
         self.waiting_sessions.lock().clone()
     }
@@ -102,11 +102,17 @@ impl Sampler {
 
     async fn scan_queues(&self, scan: &mut BacklogScan) {
         let store = &self.engine.store;
+        let revision = Revision::of(&self.engine);
         for _ in 0..PIECES_PER_SECOND {
-            let found = scan.advance(&store.queues().read(), &store.table().read(), steady_ms());
+            let found = scan.advance(
+                &store.queues().read(),
+                &store.table().read(),
+                revision,
+                steady_ms(),
+            );
             if let Some(backlog) = found {
                 *self.backlog.lock() = backlog;
-                *self.waiting_sessions.lock() = scan.take_waiting();
+                *self.waiting_sessions.lock() = scan.waiting();
                 return;
             }
             tokio::task::yield_now().await;

@@ -1,8 +1,9 @@
 //! Finds the longest, oldest and fullest queues of persistent sessions, and those that will expire with messages.
 //!
 //! A round visits all sessions, a bounded number in each second. So the message path keeps no index for these figures,
-//! and a million sessions make them older, not more expensive.
+//! and a million sessions make them older, not more expensive. During a [`Rest`] no round runs, and only the times advance.
 
+use super::rest::{Rest, Revision};
 use raftmq_net::connect_request::is_reserved;
 use raftmq_proto::v1::{Backlog, QueueMark};
 use raftmq_store::{
@@ -29,14 +30,34 @@ const AWAY_MS: u64 = 60_000;
 pub struct BacklogScan {
     /// The last session that this round has visited.
     after: Option<String>,
+    /// Without the figures that depend on the time.
     so_far: Backlog,
+    /// The arrival of the oldest message, and the first expiry of a session that is about to expire.
+    oldest_ms: Option<QueueMark>,
+    next_expiry_ms: Option<QueueMark>,
     waiting: Vec<Arc<str>>,
+    rest: Rest,
 }
 
 impl BacklogScan {
-    /// Visits the next sessions. Returns the result if the round is complete.
-    pub fn advance(&mut self, queues: &Queues, table: &Table, now_ms: u64) -> Option<Backlog> {
+    /// Visits the next sessions. Returns the result if the round is complete, or if the last one still holds.
+    pub fn advance(
+        &mut self,
+        queues: &Queues,
+        table: &Table,
+        revision: Revision,
+        now_ms: u64,
+    ) -> Option<Backlog> {
         let after = self.after.take();
+        if after.is_none() {
+            if self.rest.lasts(revision, now_ms) {
+                return Some(self.result(now_ms));
+            }
+            *self = BacklogScan {
+                rest: Rest::after_scan_of(revision, now_ms),
+                ..BacklogScan::default()
+            };
+        }
         if table.has_persistent_sessions() {
             let piece = table.sessions_from(after.as_deref()).take(PIECE_SESSIONS);
             for (session, count) in piece.zip(1..) {
@@ -47,13 +68,27 @@ impl BacklogScan {
             }
         }
         let is_complete = self.after.is_none();
-        is_complete.then(|| std::mem::take(&mut self.so_far))
+        is_complete.then(|| self.result(now_ms))
+    }
+
+    fn result(&self, now_ms: u64) -> Backlog {
+        let in_seconds = |mark: &QueueMark, ms: u64| QueueMark {
+            client_id: mark.client_id.clone(),
+            value: ms / 1_000,
+        };
+        let since = |mark: &QueueMark| in_seconds(mark, now_ms.saturating_sub(mark.value));
+        let until = |mark: &QueueMark| in_seconds(mark, mark.value.saturating_sub(now_ms));
+        Backlog {
+            oldest_seconds: self.oldest_ms.as_ref().map(since),
+            next_expiry_seconds: self.next_expiry_ms.as_ref().map(until),
+            ..self.so_far.clone()
+        }
     }
 
     /// After a complete round: the clients that are connected, or were a moment ago, and for which messages wait.
     /// The session of a bridge never expires, so it always counts.
-    pub fn take_waiting(&mut self) -> Vec<Arc<str>> {
-        std::mem::take(&mut self.waiting)
+    pub fn waiting(&self) -> Vec<Arc<str>> {
+        self.waiting.clone()
     }
 
     fn visit(&mut self, session: &Session, queue: &Queue, queues: &Queues, now_ms: u64) {
@@ -65,12 +100,28 @@ impl BacklogScan {
             let client_id = session.client_id.to_string();
             Some(QueueMark { client_id, value })
         };
-        let age_ms = now_ms.saturating_sub(queues.message(first).at_ms);
+        let keep_earliest = |earliest: &mut Option<QueueMark>, at_ms: u64| {
+            if earliest.as_ref().is_none_or(|known| at_ms < known.value) {
+                *earliest = mark(at_ms);
+            }
+        };
+        // Each comparison with the time goes through here, so that the rest ends when its answer changes.
+        let mut has_come = |at_ms: u64| {
+            if now_ms < at_ms {
+                self.rest.end_by(at_ms);
+            }
+            now_ms >= at_ms
+        };
+        let arrival_ms = queues.message(first).at_ms;
+        keep_earliest(&mut self.oldest_ms, arrival_ms);
         found.messages += counts.deliveries();
         let is_present = session.connected
             || is_reserved(&session.client_id)
-            || now_ms.saturating_sub(session.disconnected_at_ms) < AWAY_MS;
-        if is_present && age_ms >= WATCHED_AGE_MS && self.waiting.len() < WATCHED_MAX {
+            || !has_come(session.disconnected_at_ms.saturating_add(AWAY_MS));
+        if is_present
+            && has_come(arrival_ms.saturating_add(WATCHED_AGE_MS))
+            && self.waiting.len() < WATCHED_MAX
+        {
             self.waiting.push(session.client_id.clone());
         }
         let percent = match queue.limits().growth {
@@ -81,7 +132,6 @@ impl BacklogScan {
         for (highest, value) in [
             (&mut found.longest_messages, counts.deliveries()),
             (&mut found.largest_bytes, queue.bytes()),
-            (&mut found.oldest_seconds, age_ms / 1_000),
             (&mut found.fullest_percent, percent),
         ] {
             if highest.as_ref().is_none_or(|known| value > known.value) {
@@ -91,13 +141,10 @@ impl BacklogScan {
         let Some(at_ms) = session.expires_at_ms().filter(|_| counts.waiting > 0) else {
             return;
         };
-        let left_seconds = at_ms.saturating_sub(now_ms) / 1_000;
-        if left_seconds < u64::from(session.expiry_seconds) / EXPIRING_DIVISOR {
+        let expiring_ms = u64::from(session.expiry_seconds) / EXPIRING_DIVISOR * 1_000;
+        if expiring_ms > 0 && has_come(at_ms.saturating_sub(expiring_ms) + 1) {
             found.expiring_messages += counts.waiting;
-            let next = &mut found.next_expiry_seconds;
-            if next.as_ref().is_none_or(|known| left_seconds < known.value) {
-                *next = mark(left_seconds);
-            }
+            keep_earliest(&mut self.next_expiry_ms, at_ms);
         }
     }
 }
@@ -130,10 +177,17 @@ mod tests {
 
     /// The result of a round, and its number of steps.
     fn round(cluster: &Cluster, now_ms: u64) -> (Backlog, usize) {
-        let mut scan = BacklogScan::default();
+        round_of(&mut BacklogScan::default(), cluster, now_ms)
+    }
+
+    fn round_of(scan: &mut BacklogScan, cluster: &Cluster, now_ms: u64) -> (Backlog, usize) {
+        let revision = Revision {
+            table: cluster.table.applied_index(),
+            queues: 0,
+        };
         let step = |count| {
             Some((
-                scan.advance(&cluster.queues, &cluster.table, now_ms)?,
+                scan.advance(&cluster.queues, &cluster.table, revision, now_ms)?,
                 count,
             ))
         };
@@ -160,6 +214,32 @@ mod tests {
         assert_eq!(shown(&found.fullest_percent), Some(("long", 80)));
         assert_eq!(shown(&found.oldest_seconds), Some(("old", 7)));
         assert_eq!(shown(&found.largest_bytes).map(|it| it.0), Some("big"));
+    }
+
+    #[test]
+    fn sessions_are_visited_only_after_a_change_or_a_deadline_and_the_result_stays_current() {
+        let mut cluster = Cluster::up().formed();
+        for n in 0..PIECE_SESSIONS {
+            cluster.connect(1, &format!("idle-{n}"), 60);
+        }
+        let claim = cluster.connect(2, "away", 100);
+        cluster.lose_node_2();
+        let sent_upto = Some(0);
+        cluster.record(Record::Disconnected { claim, sent_upto });
+        enqueue(&mut cluster, claim, b"x", 0);
+        let mut scan = BacklogScan::default();
+        let visits = |second: &u64| {
+            if *second == 30 {
+                cluster.connect(1, "new", 60);
+            }
+            let mut fresh = BacklogScan::default();
+            let (found, steps) = round_of(&mut scan, &cluster, second * 1_000);
+            assert_eq!(found, round_of(&mut fresh, &cluster, second * 1_000).0);
+            assert_eq!(scan.waiting(), fresh.waiting());
+            steps > 1
+        };
+        // The start, the age for being watched, the change, the end of being watched, and the last quarter.
+        assert_eq!(Vec::from_iter((0..100).filter(visits)), [0, 1, 30, 60, 76]);
     }
 
     #[test]

@@ -6,6 +6,7 @@ use super::{
     ends::Suspects,
     forwarding, limits,
     quotas::QuotaReview,
+    rest::Revision,
     stale::{Rules, StaleSearch},
     stream_leavers::{Holders, ReaderReview},
     stream_limits::{self, Freeing},
@@ -191,6 +192,7 @@ pub(super) async fn run(engine: Arc<Engine>) {
 async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost> {
     let (mut records, mut ends) = (Records::default(), Records::default());
     let room = limits::room(engine);
+    let revision = Revision::of(engine);
     let (unwanted, uncaptured) = {
         let queues = engine.store.queues().read();
         let table = engine.store.table().read();
@@ -213,8 +215,8 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
         // After the orphans, because they would be dropped if a move took their places.
         if let Some(rules) = room.map(|room| search_rules(engine, room))
             && work.search.round(
-                &queues,
-                &table,
+                (&queues, &table),
+                revision,
                 &engine.listeners,
                 rules,
                 steady_ms(),

@@ -14,6 +14,7 @@
 //! | `heirs` | chooses the member that takes over a job |
 //! | `ends` | finds queues whose session or connection has ended |
 //! | `walk` | visits all queues in slices |
+//! | `rest` | pauses the scans of all queues until a change or a deadline |
 //! | `chosen_ends` | tells the expiry of a session from an end that a client or an operator has chosen |
 //! | `stream_limits` | the definitions of streams; drops their segments for age or disk space |
 //! | `stream_leavers` | finds the bookings and readers of streams whose connection or subscription has ended |
@@ -32,6 +33,7 @@ mod limits;
 mod observer;
 mod purge;
 mod quotas;
+pub mod rest;
 mod stale;
 mod stream_leavers;
 mod stream_limits;

@@ -2,10 +2,11 @@
 //! group can do.
 //!
 //! A *pass* visits each such queue once, in rounds of one slice. It reads a delivery of a long queue again only if
-//! the notes of an earlier pass say that there is work.
+//! the notes of an earlier pass say that there is work. No pass begins during a [`Rest`].
 
 use super::{
     heirs::{Fitness, Heirs},
+    rest::{Rest, Revision},
     walk::Walk,
 };
 use crate::stored::publication_in;
@@ -50,6 +51,7 @@ pub(super) struct StaleSearch {
     /// The queues that the walk has passed, and that wait for their visit. The next is last.
     pending: Vec<SessionId>,
     next_pass_ms: u64,
+    rest: Rest,
     /// The jobs and bytes that each ordinary member has got in this pass.
     given: FxHashMap<SessionId, (usize, usize)>,
 }
@@ -79,8 +81,8 @@ impl StaleSearch {
     /// Appends the records of one round, which must be applied before the next. Returns whether the pass goes on.
     pub fn round(
         &mut self,
-        queues: &Queues,
-        table: &Table,
+        (queues, table): (&Queues, &Table),
+        revision: Revision,
         listeners: &[Arc<Listener>],
         rules: Rules,
         now_ms: u64,
@@ -89,9 +91,12 @@ impl StaleSearch {
         let pause_ms = PAUSE_MS.max(queues.iter().len() as u64 / QUEUES_PER_MS);
         if !self.walk.is_running() {
             // The clock may have been set back.
-            if (now_ms..=now_ms + pause_ms).contains(&self.next_pass_ms) {
+            if (now_ms..=now_ms + pause_ms).contains(&self.next_pass_ms)
+                || self.rest.lasts(revision, now_ms)
+            {
                 return false;
             }
+            self.rest = Rest::after_scan_of(revision, now_ms);
             self.earlier_notes = std::mem::take(&mut self.notes);
             self.given.clear();
             self.walk.begin();
@@ -104,6 +109,7 @@ impl StaleSearch {
             now_ms,
             slice: Slice::default(),
             given: &mut self.given,
+            rest: &mut self.rest,
             records,
         };
         let given = round.given.iter();
@@ -114,7 +120,9 @@ impl StaleSearch {
                 self.walk
                     .advance(queues, &mut round.slice, |session, queue| {
                         let oldest = queue.withheld().next();
-                        if oldest.is_some_and(|withheld| withheld.until_ms <= now_ms) {
+                        let lapse_ms = oldest.map_or(u64::MAX, |withheld| withheld.until_ms);
+                        round.rest.end_by(lapse_ms);
+                        if lapse_ms <= now_ms {
                             round.records.push(&Record::Lapsed {
                                 session,
                                 at_ms: now_ms,
@@ -164,6 +172,7 @@ struct Round<'s, 'r> {
     now_ms: u64,
     slice: Slice,
     given: &'r mut FxHashMap<SessionId, (usize, usize)>,
+    rest: &'r mut Rest,
     records: &'r mut Records,
 }
 
@@ -182,7 +191,11 @@ impl<'s> Round<'s, '_> {
             // `read` reports a damaged message, but here that would repeat in each pass.
             let parsed = Publication::parse(&self.queues.message(delivery).frame).ok();
             let expiry_ms = parsed.and_then(|(publication, _)| expiry_ms_of(&publication));
-            has_expired |= expiry_ms.is_some_and(|expiry_ms| expiry_ms <= self.now_ms);
+            match expiry_ms {
+                Some(expiry_ms) if expiry_ms <= self.now_ms => has_expired = true,
+                Some(expiry_ms) => self.rest.end_by(expiry_ms),
+                None => {}
+            }
         }
         let notes = || Notes {
             connection: (queue.epoch(), false),
@@ -206,6 +219,9 @@ impl<'s> Round<'s, '_> {
             true => self.hangs(queue, notes),
             false => self.now_ms.abs_diff(notes.seen_ms) >= PAUSE_MS,
         };
+        if !is_unread {
+            self.rest.end_by(self.now_ms);
+        }
         let known = self.table.session(queue.client_id());
         if !is_unread || known.is_none_or(|known| known.id != session) {
             return true;
@@ -229,6 +245,11 @@ impl<'s> Round<'s, '_> {
             notes,
             worst,
         );
+        // The places of the other members change with each pass, so a waiting job allows no rest.
+        self.rest.end_by(match notes.groups.is_empty() {
+            true => notes.expiry_ms.unwrap_or(u64::MAX),
+            false => self.now_ms,
+        });
         !notes.is_unfinished
     }
 

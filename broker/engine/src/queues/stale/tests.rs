@@ -20,6 +20,17 @@ fn member(
     jobs: usize,
     expiry_seconds: Option<u32>,
 ) -> Claim {
+    subscriber(cluster, client_id, "g/t", jobs, expiry_seconds)
+}
+
+/// Like [`member`]. With an empty `group`, the messages are no jobs.
+fn subscriber(
+    cluster: &mut Cluster,
+    client_id: &str,
+    group: &str,
+    jobs: usize,
+    expiry_seconds: Option<u32>,
+) -> Claim {
     let claim = cluster.connect(1, client_id, 60);
     cluster.subscribe(client_id, "g/t", 1, 0);
     let (mut frame, mut targets, mut message) = (Vec::new(), Vec::new(), message(1));
@@ -29,7 +40,7 @@ fn member(
         .append_to(&mut frame);
     let options = Options {
         qos: 1,
-        group: "g/t",
+        group,
         ..Options::default()
     };
     Target {
@@ -56,14 +67,22 @@ fn leave(cluster: &mut Cluster, claim: Claim) {
     });
 }
 
+/// The test's queues have no log, so their size stands for its index.
+fn revision(cluster: &Cluster) -> Revision {
+    Revision {
+        table: cluster.table.applied_index(),
+        queues: cluster.queues.bytes(),
+    }
+}
+
 /// Runs a pass, and applies each record twice, as with two leaders.
 fn pass(search: &mut StaleSearch, cluster: &mut Cluster, rules: Rules, now_ms: u64) {
     let mut goes_on = true;
     while goes_on {
         let mut records = Records::default();
         goes_on = search.round(
-            &cluster.queues,
-            &cluster.table,
+            (&cluster.queues, &cluster.table),
+            revision(cluster),
             &[],
             rules,
             now_ms,
@@ -186,8 +205,8 @@ fn a_fleet_with_an_expiring_broadcast_is_searched_in_slices_and_without_notes() 
     while goes_on {
         let (mut records, before) = (Records::default(), waiting(&cluster));
         goes_on = search.round(
-            &cluster.queues,
-            &cluster.table,
+            (&cluster.queues, &cluster.table),
+            revision(&cluster),
             &[],
             MOVES,
             10_000,
@@ -197,4 +216,41 @@ fn a_fleet_with_an_expiring_broadcast_is_searched_in_slices_and_without_notes() 
         assert!(before - waiting(&cluster) <= Slice::STEPS as u64);
     }
     assert_eq!((waiting(&cluster), search.notes.len()), (0, 0));
+}
+
+/// Offers a pass every two seconds, and returns the seconds at which one ran.
+fn passes(
+    search: &mut StaleSearch,
+    cluster: &mut Cluster,
+    seconds: std::ops::Range<u64>,
+) -> Vec<u64> {
+    let runs = |second: &u64| {
+        let before = search.next_pass_ms;
+        pass(search, cluster, MOVES, second * 1_000);
+        search.next_pass_ms != before
+    };
+    seconds.step_by(2).filter(runs).collect()
+}
+
+#[test]
+fn offline_queues_are_searched_only_after_a_change_and_when_a_message_expires() {
+    let (mut cluster, mut search) = (Cluster::up().formed(), StaleSearch::default());
+    let queues = [
+        ("empty", 0, None),
+        ("lasting", 20, None),
+        ("short", 2, Some(100)),
+        ("long", 20, Some(200)),
+    ];
+    let claims = queues.map(|(id, count, expiry)| subscriber(&mut cluster, id, "", count, expiry));
+    claims
+        .into_iter()
+        .for_each(|claim| leave(&mut cluster, claim));
+    // A long queue is first read in its second pass, and each removal is a change.
+    assert_eq!(
+        passes(&mut search, &mut cluster, 2..1_000),
+        [2, 4, 100, 102, 200, 202]
+    );
+    assert_eq!(claims.map(|claim| length(&cluster, claim)), [0, 20, 0, 0]);
+    cluster.connect(1, "new", 60);
+    assert_eq!(passes(&mut search, &mut cluster, 1_000..2_000), [1_000]);
 }
