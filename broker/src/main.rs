@@ -19,6 +19,9 @@ use tokio::signal::unix::{SignalKind, signal};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    // Before the first allocation: with huge pages, each touched part of the heap takes 2 MiB. If a sandbox refuses the
+    // call, the program only needs more memory.
+    let _ = raftmq_platform::os::disable_huge_pages();
     match cli::parse(std::env::args_os(), std::env::vars_os().collect()) {
         Err(refusal) => refusal.report(),
         Ok(Job::Print(text)) => cli::show(&text),

@@ -1,4 +1,4 @@
-//! Disks that fill up. A node stops serving with less than 16 MiB free.
+//! Disks that fill up or wear out. A node stops serving with less than 16 MiB free.
 
 use raftmq_api_types::Severity;
 
@@ -16,13 +16,27 @@ const FREE_PERCENT: u64 = 5;
 const FIX: &str = "Free space on the file system of node.data_dir (df -h, du -xh --max-depth=2), or \
     move the data directory to a larger one while the node is stopped.";
 
+const BTRFS_FIX: &str = "Move node.data_dir to ext4 or XFS while the node is stopped, one node at a time. \
+    chattr +C does not help.";
+
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     answered(&evidence.nodes)
-        .filter_map(|(node, answer)| finding(node, answer))
+        .flat_map(|(node, answer)| [low_disk(node, answer), btrfs(node, answer)])
+        .flatten()
         .collect()
 }
 
-fn finding(node: &NodeEvidence, answer: &InspectReply) -> Option<Finding> {
+fn btrfs(node: &NodeEvidence, answer: &InspectReply) -> Option<Finding> {
+    answer.is_on_btrfs.then(|| {
+        let message = format!(
+            "The data directory of node {} is on btrfs, which writes many times as much as ext4 or XFS for a small commit. That wears out flash storage.",
+            node.name
+        );
+        Finding::new(Severity::Notice, "data_on_btrfs", message).at(node.id).fixed_by(BTRFS_FIX)
+    })
+}
+
+fn low_disk(node: &NodeEvidence, answer: &InspectReply) -> Option<Finding> {
     let (free, total) = (answer.disk_free_bytes, answer.disk_total_bytes);
     let is_low = answer.out_of_room
         || free < FREE_BYTES
@@ -87,6 +101,16 @@ mod tests {
         assert_eq!(codes(&found), ["low_disk"]);
         assert_eq!(found[0].severity, Severity::Critical);
         assert!(found[0].message.contains("refuses"), "{found:?}");
+    }
+
+    #[test]
+    fn btrfs_is_a_notice_for_its_node() {
+        let found = findings(&healthy_with(2, |node| node.is_on_btrfs = true));
+        assert_eq!(codes(&found), ["data_on_btrfs"]);
+        assert_eq!(
+            (found[0].severity, found[0].node_id),
+            (Severity::Notice, Some(2))
+        );
     }
 
     #[test]

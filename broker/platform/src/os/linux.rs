@@ -11,6 +11,7 @@ use std::{
     io,
     net::TcpListener,
     os::{fd::AsFd, linux::net::SocketAddrExt, unix::net::SocketAddr},
+    path::Path,
     time::Duration,
 };
 
@@ -79,4 +80,16 @@ pub fn set_thread_niceness(niceness: i32) -> io::Result<()> {
 /// The highest soft limit of open files that the system accepts under this hard limit. `None` means unlimited.
 pub fn open_files_max(hard_limit: Option<u64>) -> Option<u64> {
     hard_limit
+}
+
+/// Turns transparent huge pages off for this process, and for the programs that it starts.
+pub fn disable_huge_pages() -> io::Result<()> {
+    Ok(rustix::thread::disable_transparent_huge_pages(true)?)
+}
+
+/// Whether `path` is known to be on btrfs.
+pub fn is_on_btrfs(path: &Path) -> bool {
+    /// `BTRFS_SUPER_MAGIC` of statfs(2). It has 32 bits, although the field's type differs by platform.
+    const BTRFS: u32 = 0x9123_683e;
+    rustix::fs::statfs(path).is_ok_and(|disk| disk.f_type as u32 == BTRFS)
 }

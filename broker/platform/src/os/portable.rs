@@ -6,6 +6,7 @@ use std::{
     io::{self, ErrorKind},
     net::TcpListener,
     os::{fd::AsFd, unix::net::SocketAddr},
+    path::Path,
     time::Duration,
 };
 
@@ -66,4 +67,14 @@ pub fn set_thread_niceness(_niceness: i32) -> io::Result<()> {
 /// The highest soft limit of open files that the system accepts under this hard limit. `None` means unlimited.
 pub fn open_files_max(hard_limit: Option<u64>) -> Option<u64> {
     hard_limit.or(Some(OPEN_MAX))
+}
+
+/// Does nothing: POSIX has no transparent huge pages.
+pub fn disable_huge_pages() -> io::Result<()> {
+    Ok(())
+}
+
+/// Always `false`: only Linux has btrfs.
+pub fn is_on_btrfs(_path: &Path) -> bool {
+    false
 }

@@ -99,6 +99,15 @@ macro_rules! rules_of_both_forms {
         }
 
         #[test]
+        fn another_file_system_or_a_missing_path_is_not_taken_for_btrfs() {
+            assert!(!os::is_on_btrfs("/dev/null".as_ref()));
+            assert!(!os::is_on_btrfs("/nonexistent/x".as_ref()));
+        }
+
+        /// A call would change the process of all tests, so a test with a real node checks the effect.
+        const _: fn() -> io::Result<()> = os::disable_huge_pages;
+
+        #[test]
         fn all_files_of_a_finite_hard_limit_can_be_used() {
             assert_eq!(os::open_files_max(Some(524_288)), Some(524_288));
         }

@@ -9,12 +9,13 @@ use serde_json::{Value, json};
 /// Distinct from the nodes' ports, below the ephemeral ports.
 const OTHER_RPC_PORT: u16 = 25_364;
 /// Findings about the machine that runs the tests, and not about the cluster.
-const OF_THE_MACHINE: [&str; 5] = [
+const OF_THE_MACHINE: [&str; 6] = [
     "slow_flush",
     "flush_stalled",
     "node_lags",
     "node_slow",
     "low_disk",
+    "data_on_btrfs",
 ];
 
 /// The findings of a node's doctor.

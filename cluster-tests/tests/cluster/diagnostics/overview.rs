@@ -48,6 +48,7 @@ async fn doctor_finds(cluster: &Cluster, asked: u64, expected: &[(&str, Option<u
         "node_lags",
         "node_slow",
         "low_disk",
+        "data_on_btrfs",
     ];
     eventually("these findings", START, async || {
         let mut found = findings(cluster, asked).await?;

@@ -154,6 +154,7 @@ async fn found(http: &Http, severity: &str) -> String {
             "node_lags",
             "node_slow",
             "low_disk",
+            "data_on_btrfs",
         ]
         .contains(&finding["code"].as_str().unwrap_or_default())
     };
