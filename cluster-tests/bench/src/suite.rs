@@ -24,6 +24,8 @@ mod persistent;
 mod plot;
 mod process;
 mod programs;
+mod rabbitmq;
+mod replicated;
 mod report;
 mod rounds;
 mod streams;
@@ -82,6 +84,7 @@ async fn measure(options: &Options) -> Result<Report, Failure> {
             Part::Fleet => Box::pin(fleet::measure(&mut bench)).await?,
             Part::Everyday => Box::pin(everyday::measure(&mut bench)).await?,
             Part::Distance => Box::pin(distance::measure(&mut bench)).await?,
+            Part::Replicated => Box::pin(replicated::measure(&mut bench)).await?,
             Part::Growth => growth::measure(&mut bench).await?,
         }
     }

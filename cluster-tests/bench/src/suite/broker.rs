@@ -12,7 +12,7 @@ use super::address::Loopback;
 use super::client::Client;
 use super::process::Process;
 use super::programs::{OtherBroker, Programs};
-use super::{Failure, http};
+use super::{Failure, http, rabbitmq};
 
 /// The name of the baseline in reports.
 pub(super) const WIRE_LIMIT: &str = "wirelimit";
@@ -42,6 +42,8 @@ pub(super) enum Broker {
     Nats(OtherBroker, u16),
     /// The same with its listeners for MQTT at these addresses.
     NatsMqtt(OtherBroker, u16),
+    /// A cluster of RabbitMQ with quorum queues.
+    RabbitMq(OtherBroker, u16),
 }
 
 impl Broker {
@@ -64,6 +66,7 @@ impl Broker {
             Self::Mosquitto(mosquitto) => format!("mosquitto {}", mosquitto.version),
             Self::Nats(nats, _) => format!("{NATS} {}, JetStream", nats.version),
             Self::NatsMqtt(nats, _) => format!("{NATS} {}, MQTT", nats.version),
+            Self::RabbitMq(rabbit, nodes) => format!("RabbitMQ {}, {nodes} nodes", rabbit.version),
         }
     }
 
@@ -96,6 +99,9 @@ impl Broker {
                 }
             }
             Self::NatsMqtt(nats, nodes) => running.start_nats_mqtt(&nats.program, *nodes).await?,
+            Self::RabbitMq(rabbit, nodes) => {
+                Box::pin(rabbitmq::start(&mut running, &rabbit.program, *nodes)).await?
+            }
             Self::RaftMq(program, nodes) => {
                 for node in 0..*nodes {
                     running.start(running.node(program, node, *nodes))?;
@@ -121,6 +127,7 @@ pub(super) fn mosquitto_configuration(address: SocketAddr) -> String {
 pub(super) struct Running {
     // Declared before `folder`, so that the processes end before their files are removed.
     nodes: Vec<Process>,
+    companion: Option<Process>,
     folder: TempDir,
     address: Loopback,
 }
@@ -130,6 +137,7 @@ impl Running {
     pub(super) fn new() -> Result<Self, Failure> {
         Ok(Self {
             nodes: Vec::new(),
+            companion: None,
             folder: tempfile::tempdir()?,
             address: Loopback::reserve()?,
         })
@@ -162,7 +170,10 @@ impl Running {
 
     /// An error with the end of its log if a process has ended.
     pub(super) fn check(&mut self) -> Result<(), Failure> {
-        self.nodes.iter_mut().try_for_each(Process::check)
+        self.nodes
+            .iter_mut()
+            .chain(&mut self.companion)
+            .try_for_each(Process::check)
     }
 
     /// The MQTT address of each node.
@@ -225,6 +236,13 @@ impl Running {
     pub(super) fn start(&mut self, command: Command) -> Result<(), Failure> {
         let log = self.folder.path().join(format!("{}.log", self.nodes.len()));
         self.nodes.push(Process::start(command, &log)?);
+        Ok(())
+    }
+
+    /// Starts a process that the nodes need, and that is not measured.
+    pub(super) fn start_companion(&mut self, command: Command) -> Result<(), Failure> {
+        let log = self.folder().join("companion.log");
+        self.companion = Some(Process::start(command, &log)?);
         Ok(())
     }
 

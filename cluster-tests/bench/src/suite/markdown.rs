@@ -9,10 +9,10 @@ use super::numbers::{Format, precise, rounded, with_factor};
 use super::pages::PLOT;
 use super::report::{Figure, Part, Report};
 use super::rounds::LIGHT_LOAD;
-use super::{distance, everyday, fleet, growth, streams, suback};
+use super::{distance, everyday, fleet, growth, replicated, streams, suback};
 
 /// A broker that delivers less than this part of a fixed rate is overloaded: its latency only shows the length of the run.
-const SUSTAINED_MIN: f64 = 0.95;
+pub(super) const SUSTAINED_MIN: f64 = 0.95;
 
 /// The heading, the name and the format of each figure of `mqload clients`.
 pub(super) const CLIENT_COLUMNS: [(&str, &str, Format); 6] = [
@@ -37,13 +37,16 @@ pub(super) fn results(report: &Report) -> String {
         fleet::section(report),
         everyday::section(report),
         distance::section(report),
+        replicated::section(report),
     ];
     // The sections of these parts name the machine themselves.
     if !report.measurements.is_empty()
-        && report
-            .measurements
-            .iter()
-            .all(|it| matches!(it.part, Part::Fleet | Part::Everyday | Part::Distance))
+        && report.measurements.iter().all(|it| {
+            matches!(
+                it.part,
+                Part::Fleet | Part::Everyday | Part::Distance | Part::Replicated
+            )
+        })
     {
         texts.remove(0);
     }

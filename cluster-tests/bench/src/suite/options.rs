@@ -14,10 +14,10 @@ Measures RaftMQ on this machine, and compares it with mosquitto if that is insta
 
 Usage: scripts/bench [OPTIONS]
 
-The whole run takes up to 15 minutes, after RaftMQ has been built. Five parts run only if --only names them: growth,
+The whole run takes up to 15 minutes, after RaftMQ has been built. Six parts run only if --only names them: growth,
 which takes about 8 minutes, streams, with 3 minutes and the time to fill its stream, fleet, everyday, with 4 minutes,
-and distance, with 3. Streams and everyday are compared with nats-server if that is installed. For figures that can be
-compared, the machine must do nothing else.
+distance, with 3, and replicated. Streams and everyday are compared with nats-server if that is installed, and replicated
+with RabbitMQ. For figures that can be compared, the machine must do nothing else.
 
 The steps of fleet are quiet, visits, connections, retained, storm and cluster-storm, and for each size of --devices:
 memory, restart, dashboard, broadcast, snapshot, copy, backlog, expiry, sweep and shortage. It goes on after a failed step,
@@ -33,17 +33,17 @@ pub const FLAGS: &[Flag] = &[
         "only",
         "PART",
         "Measure this part alone: one-node, latency, clients, three-nodes, persistent, failover, growth, \
-         streams, fleet, everyday or distance (may be repeated)",
+         streams, fleet, everyday, distance or replicated (may be repeated)",
     ),
     flag(
         "rounds",
         "N",
-        "Rounds, of which the medians are reported [default: 5, quick: 3, everyday and distance: 1]",
+        "Rounds, of which the medians are reported [default: 5, quick: 3, everyday, distance and replicated: 1]",
     ),
     flag(
         "seconds",
         "SECONDS",
-        "Length of a measurement of traffic [default: 1.5, quick: 0.5, everyday and distance: 3]",
+        "Length of a measurement of traffic [default: 1.5, quick: 0.5, everyday, distance and replicated: 3]",
     ),
     flag(
         "clients",
@@ -221,7 +221,8 @@ impl Options {
             Ok::<_, String>(number.unwrap_or(default[usize::from(is_quick)]))
         };
         // These parts have many scenarios, and few events in a second.
-        let is_slow = |part: &Part| matches!(part, Part::Everyday | Part::Distance);
+        let is_slow =
+            |part: &Part| matches!(part, Part::Everyday | Part::Distance | Part::Replicated);
         let (rounds, length_s) = match parts.iter().all(is_slow) {
             true => ([1, 1], 3.0),
             false => ([5, 3], 1.5),

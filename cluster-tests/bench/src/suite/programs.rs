@@ -23,6 +23,7 @@ pub(super) struct Programs {
     pub(super) mqload: PathBuf,
     pub(super) fleet: PathBuf,
     pub(super) wirelimit: PathBuf,
+    pub(super) commitlimit: PathBuf,
     pub(super) raftmq: PathBuf,
     pub(super) raftmq_version: String,
     /// Another RaftMQ, for the parts `fleet` and `everyday`.
@@ -66,6 +67,7 @@ pub(super) async fn find(options: &Options) -> Result<Programs, Failure> {
         fleet: beside("fleet"),
         baseline,
         wirelimit: beside("wirelimit"),
+        commitlimit: beside("commitlimit"),
         raftmq_version: version(&raftmq, "--version", "raftmq ")?,
         raftmq,
         mosquitto,
@@ -92,7 +94,7 @@ fn absolute(program: &Path) -> PathBuf {
     }
 }
 
-fn installed(name: &str) -> Option<PathBuf> {
+pub(super) fn installed(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let folders = std::env::split_paths(&path).chain(FOLDERS_OF_SERVERS.map(PathBuf::from));
     folders

@@ -37,6 +37,8 @@ pub enum Part {
     Everyday,
     /// Three nodes that are far apart.
     Distance,
+    /// Replicated messages beside their floor, and beside RabbitMQ.
+    Replicated,
 }
 
 impl Part {
@@ -65,6 +67,7 @@ impl Part {
             Self::Fleet => "fleet",
             Self::Everyday => "everyday",
             Self::Distance => "distance",
+            Self::Replicated => "replicated",
         }
     }
 
@@ -79,6 +82,7 @@ impl Part {
             Self::Fleet,
             Self::Everyday,
             Self::Distance,
+            Self::Replicated,
         ]);
         let found = all.clone().find(|part| part.name() == name);
         found.ok_or_else(|| {

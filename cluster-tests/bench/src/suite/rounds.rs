@@ -1,6 +1,7 @@
 //! Runs each broker under the same load, in turn, for some rounds.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::process::Stdio;
 
 use serde_json::Value;
@@ -240,6 +241,26 @@ impl<'a> Bench<'a> {
         } else {
             &nodes[..1]
         };
+        let label = format!("{scenario}: {broker}");
+        let (result, faults) = self.mqload(&label, running, nodes, arguments).await?;
+        self.report.faults.extend(faults);
+        let value = |&(name, place): &(&'static str, _)| {
+            let value = result.pointer(place)?.as_f64()?;
+            Some((name, value))
+        };
+        let key = (part, &*scenario, &*broker);
+        self.report.add(key, figures.iter().filter_map(value));
+        Ok(())
+    }
+
+    /// Runs `mqload` with its publishers on `nodes`. Returns its figures, and its faults, which begin with `label`.
+    pub(super) async fn mqload(
+        &self,
+        label: &str,
+        running: &Running,
+        nodes: &[SocketAddr],
+        arguments: Vec<String>,
+    ) -> Result<(Value, Vec<String>), Failure> {
         let output = tokio::process::Command::new(&self.programs.mqload)
             .args(arguments)
             .args(["--brokers", &list(nodes)])
@@ -253,18 +274,11 @@ impl<'a> Bench<'a> {
             .output()
             .await?;
         let told = String::from_utf8_lossy(&output.stderr);
-        let result: Value = serde_json::from_slice(&output.stdout)
-            .map_err(|_| format!("{scenario}: {broker}: {told}"))?;
+        let result: Value =
+            serde_json::from_slice(&output.stdout).map_err(|_| format!("{label}: {told}"))?;
         let faults = told.lines().map(|line| line.trim_start_matches("mqload: "));
-        let faults = faults.map(|fault| format!("{scenario}: {broker}: {fault}"));
-        self.report.faults.extend(faults);
-        let value = |&(name, place): &(&'static str, _)| {
-            let value = result.pointer(place)?.as_f64()?;
-            Some((name, value))
-        };
-        let key = (part, &*scenario, &*broker);
-        self.report.add(key, figures.iter().filter_map(value));
-        Ok(())
+        let faults = faults.map(|fault| format!("{label}: {fault}"));
+        Ok((result, faults.collect()))
     }
 }
 

@@ -212,6 +212,14 @@ async fn distant_nodes_have_every_figure_and_a_puback_takes_a_round_trip() {
 
 #[tokio::test]
 #[ignore = "long: scripts/test --long runs it"]
+async fn each_replicated_load_has_a_floor() {
+    let page = page_of("--only replicated").await;
+    let is_complete = |row: &&str| row.contains("| RaftMQ, 3 nodes |") && !row.contains("| – |");
+    assert_eq!(page.lines().filter(is_complete).count(), 3, "{page}");
+}
+
+#[tokio::test]
+#[ignore = "long: scripts/test --long runs it"]
 async fn ctrl_c_ends_all_processes() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut bench = bench(folder.path(), &["--only", "three-nodes"]);
