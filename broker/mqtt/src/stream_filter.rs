@@ -44,6 +44,8 @@ const UNIX_SECONDS: std::ops::Range<u64> = 1_000_000_000..4_102_444_800;
 const LAG_MESSAGES_MAX: u64 = 10_000_000;
 /// The clocks of an operator and of the cluster may differ by this much.
 const CLOCK_SLACK_MS: u64 = 5_000;
+/// The numbers that spell a time of this century, such as 20261224190000.
+const DATE_DIGITS: std::ops::Range<u64> = 20_000_101_000_000..21_000_000_000_000;
 
 /// Why a filter or a start is not valid. The texts contain nothing of the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -110,21 +112,22 @@ impl Start {
         }
     }
 
-    /// Checks the place to which a command moves a position. One beyond the end would skip all waiting messages.
+    /// Checks the place to which a command moves a position. `false`: it lies beyond the end, and so means `latest`.
     ///
     /// # Errors
-    /// The reason, for the operator.
-    pub fn check_reached(self, next: u64, now_ms: u64) -> Result<(), String> {
-        let why = match self.in_stream(next) {
-            Start::Sequence(number) if number > next => {
-                format!("the stream has not reached message {number}, and its next one is {next}")
+    /// The number spells a date. It would skip the messages that the operator wants to have again.
+    pub fn check_reached(self, next: u64, now_ms: u64) -> Result<bool, String> {
+        match self.in_stream(next) {
+            Start::Sequence(number) if number > next && DATE_DIGITS.contains(&number) => {
+                Err(format!(
+                    "the stream has not reached message {number}; write a time as 2026-12-24T19:00:00Z, \
+                 or to skip all waiting messages, write latest"
+                ))
             }
-            Start::UnixMs(at_ms) if at_ms > now_ms.saturating_add(CLOCK_SLACK_MS) => {
-                "that time is in the future".to_owned()
-            }
-            _ => return Ok(()),
-        };
-        Err(why + "; to skip all waiting messages, write latest")
+            Start::Sequence(number) => Ok(number <= next),
+            Start::UnixMs(at_ms) => Ok(at_ms <= now_ms.saturating_add(CLOCK_SLACK_MS)),
+            _ => Ok(true),
+        }
     }
 }
 
@@ -239,14 +242,18 @@ mod tests {
         for number in [AT_MS / 1_000, AT_MS, AT_MS * 1_000, AT_MS * 1_000_000] {
             let start = Start::parse(&number.to_string()).unwrap();
             assert_eq!(start.in_stream(8), Start::UnixMs(AT_MS), "{number}");
-            assert_eq!(start.check_reached(8, AT_MS), Ok(()));
-            assert!(start.check_reached(8, AT_MS - 60_000).is_err());
+            assert_eq!(start.check_reached(8, AT_MS), Ok(true));
+            assert_eq!(start.check_reached(8, AT_MS - 60_000), Ok(false));
         }
         let reached = Start::Sequence(AT_MS / 1_000);
         assert_eq!(reached.in_stream(AT_MS / 1_000 - 5), reached);
-        for (number, is_reached) in [(8, true), (9, false), (20_261_224_190_000, false)] {
+        for (number, is_reached) in [
+            (8, Some(true)),
+            (9, Some(false)),
+            (20_261_224_190_000, None),
+        ] {
             let checked = Start::Sequence(number).check_reached(8, AT_MS);
-            assert_eq!(checked.is_ok(), is_reached, "{number}");
+            assert_eq!(checked.ok(), is_reached, "{number}");
         }
     }
 

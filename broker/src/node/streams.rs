@@ -67,7 +67,13 @@ impl NodeStreams {
                     .stream(stream)
                     .map(Stream::next);
                 let reached = start.check_reached(end.unwrap_or(1), wall_clock_ms());
-                reached.map_err(StreamError::Invalid)?;
+                if !reached.map_err(StreamError::Invalid)? {
+                    tracing::warn!(
+                        stream = name,
+                        end,
+                        "a seek beyond the end of the stream skips all unread messages"
+                    );
+                }
                 let next = self.resolve(stream, start).await;
                 let next = next.map_err(|error| StreamError::Full(error.to_string()))?;
                 streams

@@ -244,7 +244,12 @@ async fn a_group_is_added_moved_and_forgotten() {
     wait_for_last(&cluster, 1, "s", 10).await;
     let added = shown(&cluster, "seek s --group g --to 4").await;
     assert_eq!(added, "Added group g. It reads from 4.\n");
-    wait_for_reader(&cluster, ["group", "g", "offline", "4", "7"]).await;
+    for beyond in ["999999", "2999-01-01T00:00:00Z"] {
+        shown(&cluster, &format!("seek s --group g --to {beyond}")).await;
+        wait_for_reader(&cluster, ["group", "g", "offline", "11", "0"]).await;
+        shown(&cluster, "seek s --group g --to 4").await;
+        wait_for_reader(&cluster, ["group", "g", "offline", "4", "7"]).await;
+    }
 
     let mut member = cluster.connect(2, "member").open().await;
     member.subscribed("$share/g/$stream/s", 1).await;

@@ -327,7 +327,12 @@ impl Connectors {
         let log = self.engine.store.queues();
         let end = log.read().stream(stream).map_or(1, Stream::next);
         let reached = start.check_reached(end, wall_clock_ms());
-        reached.map_err(ConnectorError::Invalid)?;
+        if !reached.map_err(ConnectorError::Invalid)? {
+            tracing::warn!(
+                end,
+                "a rewind beyond the end of the stream skips all unsent messages"
+            );
+        }
         let next = log
             .streams()
             .resolve(stream, start, wall_clock_ms())

@@ -118,9 +118,11 @@ async fn a_rewind_works_with_any_key_and_skips_nothing_for_a_unix_time() {
     done(&cluster, &["pause", "t"]).await;
     publish(&cluster, "t/1", &["3"]).await;
     let hour_ago = jiff::Timestamp::now().as_second() - 3_600;
+    let ran = ctl(&cluster, &["rewind", "t", "--to", "20261224190000"]).await;
+    assert!(ran.stderr.contains("write latest"), "{ran:?}");
     for place in [999, hour_ago + 7_200] {
-        let ran = ctl(&cluster, &["rewind", "t", "--to", &place.to_string()]).await;
-        assert!(ran.stderr.contains("write latest"), "{ran:?}");
+        let skipped = done(&cluster, &["rewind", "t", "--to", &place.to_string()]).await;
+        assert!(skipped.contains("message 4."), "{skipped}");
     }
     let rewound = done(&cluster, &["rewind", "t", "--to", &hour_ago.to_string()]).await;
     assert!(rewound.contains("message 1."), "{rewound}");
@@ -134,7 +136,7 @@ async fn a_rewind_works_with_any_key_and_skips_nothing_for_a_unix_time() {
         .await;
     assert_eq!(page["items"].as_array().map(Vec::len), Some(3), "{page}");
     let url = format!("http://{}", cluster.node(1).http_address());
-    for (place, code) in [(999, 1), (hour_ago, 0)] {
+    for (place, code) in [(20_261_224_190_000, 1), (999, 0), (hour_ago, 0)] {
         let seek = [
             "ctl",
             "stream",
