@@ -9,6 +9,9 @@ use super::settings::{Config, Range};
 use super::types::ByteCount;
 use super::value::{Input, Raw, Value};
 
+/// A node counts on this part of the memory outside its budget. Three nodes on one machine then still leave some.
+const SPARE_PARTS: u64 = 4;
+
 /// A size, or `"auto"`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemoryLimit {
@@ -30,19 +33,24 @@ impl MemoryLimit {
 impl Config {
     /// A new, unused budget for this machine.
     pub fn budget(&self) -> Budget {
-        let total_bytes = self.node.max_memory.fixed_bytes().unwrap_or_else(|| {
-            let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-            let machine = raftmq_telemetry::machine::memory_bytes();
-            let machine = machine.map(|bytes| bytes * u64::from(self.node.memory_percent) / 100);
-            usable_bytes(machine, &groups, Path::new("/sys/fs/cgroup"))
-        });
+        let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        let machine = raftmq_telemetry::machine::memory_bytes();
+        let machine = machine.map(|bytes| bytes * u64::from(self.node.memory_percent) / 100);
+        let usable = usable_bytes(machine, &groups, Path::new("/sys/fs/cgroup"));
+        let total_bytes = self.node.max_memory.fixed_bytes().unwrap_or(usable);
+        // A lower percentage says that others need the rest of the machine.
+        let spare_bytes = match self.node.memory_percent {
+            100 => usable.saturating_sub(total_bytes) / SPARE_PARTS,
+            _ => 0,
+        };
+        let budget = Budget::new(total_bytes).with_spare(spare_bytes);
         let chosen = [
             (Part::Table, self.mqtt.max_table_bytes),
             (Part::Queues, self.mqtt.max_queued_bytes),
         ];
         let chosen = chosen.into_iter();
         let chosen = chosen.filter_map(|(part, limit)| Some((part, limit.fixed_bytes()?)));
-        chosen.fold(Budget::new(total_bytes), |budget, (part, bytes)| {
+        chosen.fold(budget, |budget, (part, bytes)| {
             budget.with_share(part, bytes)
         })
     }

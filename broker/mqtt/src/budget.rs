@@ -95,6 +95,7 @@ impl Part {
 #[derive(Clone, Debug)]
 pub struct Budget {
     total_bytes: u64,
+    spare_bytes: u64,
     accounts: [Arc<Account>; Part::ALL.len()],
     fixed: Arc<Account>,
 }
@@ -112,6 +113,7 @@ impl Budget {
         let fixed_percent = UNBORROWED_PERCENT + BORROWED_PERCENT_MAX;
         Budget {
             total_bytes,
+            spare_bytes: 0,
             accounts: Part::ALL.map(account),
             fixed: Arc::new(Account::new(total_bytes / 100 * fixed_percent)),
         }
@@ -125,6 +127,20 @@ impl Budget {
             Part::Queues => self.with_share(Part::Readers, bytes / QUEUES_PER_READERS),
             _ => self,
         }
+    }
+
+    /// Sets [`Budget::spare_bytes`].
+    #[must_use]
+    pub fn with_spare(self, spare_bytes: u64) -> Budget {
+        Budget {
+            spare_bytes,
+            ..self
+        }
+    }
+
+    /// Memory of the machine outside the budget, which the kernel's sockets and one large password hash may take.
+    pub fn spare_bytes(&self) -> u64 {
+        self.spare_bytes
     }
 
     /// The memory that the node may use.

@@ -16,6 +16,8 @@ const WAITING_BYTES_MAX: usize = 64 << 10;
 const WAIT_POLL: Duration = Duration::from_millis(50);
 /// A CONNECT exists as a packet or request, as a command, and as a log entry.
 const COPIES: u64 = 3;
+/// The part of a fixed cost that is the socket in the kernel; see docs/scaling.md.
+const KERNEL_BYTES: u64 = 3_840;
 /// Below this budget, the kernel's send buffers of 4 MiB each are a danger for the control group.
 const SMALL_BUDGET_BYTES: u64 = 1 << 30;
 /// The unsent bytes that the kernel takes for one socket then.
@@ -34,6 +36,8 @@ pub struct ConnectionMemory {
     arriving: Arc<Account>,
     packet_bytes_max: u64,
     is_small: bool,
+    /// The part of each fixed cost that the spare memory of the machine covers.
+    uncounted_bytes: u64,
 }
 
 /// Bytes that count against the connections' share and against one of its limits, until it is dropped.
@@ -58,6 +62,11 @@ impl ConnectionMemory {
             arriving: Arc::new(Account::new(arriving)),
             account,
             packet_bytes_max,
+            // The sockets of the most connections take almost as much as the whole budget.
+            uncounted_bytes: match budget.spare_bytes() >= budget.total_bytes() {
+                true => KERNEL_BYTES,
+                false => 0,
+            },
             is_small: budget.total_bytes() < SMALL_BUDGET_BYTES,
         }
     }
@@ -73,7 +82,8 @@ impl ConnectionMemory {
             TransportKind::SecureWebSocket => 11_000,
             TransportKind::Quic => 130_000,
         };
-        self.take(&self.fixed, bytes, 0).or_else(|| self.refuse())
+        self.take(&self.fixed, bytes - self.uncounted_bytes, 0)
+            .or_else(|| self.refuse())
     }
 
     /// Reserves the memory for handling a packet of a client that has no CONNACK yet. `Err`: there is no room.
@@ -170,5 +180,16 @@ mod tests {
         let admitted = Vec::from_iter(std::iter::from_fn(|| memory.admit(TransportKind::Tcp)));
         assert_eq!(admitted.len(), 25_600);
         assert_eq!(memory.buffers(), (0, 19_200_000));
+    }
+
+    #[test]
+    fn the_sockets_count_only_on_a_machine_without_spare_memory() {
+        const TOTAL_BYTES: u64 = 100_000_000;
+        for (spare_bytes, expected) in [(0, 10_000), (TOTAL_BYTES, 27_777)] {
+            let memory =
+                ConnectionMemory::for_packets(&Budget::new(TOTAL_BYTES).with_spare(spare_bytes), 0);
+            let admitted = Vec::from_iter(std::iter::from_fn(|| memory.admit(TransportKind::Tcp)));
+            assert_eq!(admitted.len(), expected);
+        }
     }
 }

@@ -86,6 +86,8 @@ impl Setup {
                 machine.disk.lock().path().display().to_string(),
             ),
             ("node.max_memory", "1GiB".to_owned()),
+            // No result may depend on the spare memory of the host.
+            ("node.memory_percent", "50".to_owned()),
             ("cluster.peers", peers.join(",")),
             ("mqtt.queue_qos0", self.queues_qos_0.to_string()),
             ("listener.small.addr", "0.0.0.0:1884".to_owned()),

@@ -22,9 +22,6 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{net::TcpListener, runtime::Handle, sync::watch, task::JoinHandle};
 use tonic::service::Routes;
 
-/// Password hashes take at most the memory budget divided by this.
-const HASHES_SHARE: u64 = 6;
-
 impl Node {
     /// Checks everything, opens ports and disk and starts all parts. Does not wait for other nodes.
     ///
@@ -65,7 +62,7 @@ impl Node {
         };
         let mut lifecycle = Lifecycle::open(config, parts).await?;
         let engine = lifecycle.engine().clone();
-        raftmq_plugins::passwords::limit_memory(engine.budget.total_bytes() / HASHES_SHARE);
+        raftmq_plugins::passwords::limit_memory(&engine.budget);
         plugins.forget_overruled().map_err(StartError::Plugins)?;
         let journal = upgrade::load(&config.node.data_dir, engine.store.identity()).await?;
         let plugins = Arc::new(plugins);

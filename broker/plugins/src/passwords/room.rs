@@ -1,24 +1,34 @@
 //! The memory that all Argon2 hashes of the process may take at one time.
 
 use parking_lot::{Condvar, Mutex};
-use raftmq_telemetry::log_limit::LogLimit;
+use raftmq_mqtt::budget::Budget;
+use raftmq_telemetry::{log_limit::LogLimit, machine::resident_memory_bytes};
 use std::time::Instant;
 
 static ROOM: Room = Room::new(u64::MAX);
 static REFUSALS: LogLimit = LogLimit::new(1);
 
-/// Limits the memory of password hashes. A hash of up to twice as much runs alone, and so does one of the default cost.
-pub fn limit_memory(bytes: u64) {
-    ROOM.kib.lock().max = (bytes >> 10).max(argon2::Params::DEFAULT_M_COST.div_ceil(2).into());
+/// Hashes that run together take at most the memory budget divided by this.
+const HASHES_PARTS: u64 = 6;
+/// A large hash leaves this part of the budget for the growth of the node while it runs.
+const MARGIN_PARTS: u64 = 10;
+
+/// Limits the memory of password hashes. A hash of up to twice their share runs alone, and so does one of the default
+/// cost. A larger one also needs that much free memory.
+pub fn limit_memory(budget: &Budget) {
+    let mut all = ROOM.kib.lock();
+    let share_kib = (budget.total_bytes() / HASHES_PARTS) >> 10;
+    all.max = share_kib.max(argon2::Params::DEFAULT_M_COST.div_ceil(2).into());
+    all.budget = Some(budget.clone());
 }
 
 /// # Errors
-/// A hash with this memory can never be checked.
+/// A hash with this memory does not fit.
 pub(super) fn check(kib: u32) -> Result<(), String> {
-    ROOM.check(kib)
+    ROOM.kib.lock().check(kib.into())
 }
 
-/// Waits for room, and runs `hash` in it. `None`: it can never fit.
+/// Waits for room, and runs `hash` in it. `None`: it does not fit.
 pub(super) fn within<T>(kib: u32, hash: impl FnOnce() -> T) -> Option<T> {
     let refused = |why: &String| {
         if REFUSALS.admit(Instant::now()).is_some() {
@@ -35,6 +45,33 @@ pub(super) fn within<T>(kib: u32, hash: impl FnOnce() -> T) -> Option<T> {
 struct Kib {
     max: u64,
     taken: u64,
+    budget: Option<Budget>,
+}
+
+impl Kib {
+    /// The memory that is free once the running hashes have ended. The resident memory lacks the sockets.
+    fn free(&self) -> u64 {
+        self.budget.as_ref().map_or(0, |budget| {
+            let most =
+                budget.total_bytes() - budget.total_bytes() / MARGIN_PARTS + budget.spare_bytes();
+            let used = resident_memory_bytes().saturating_sub(self.taken << 10)
+                + budget.fixed_of_connections().used_bytes();
+            most.saturating_sub(used) >> 10
+        })
+    }
+
+    fn check(&self, kib: u64) -> Result<(), String> {
+        let assured = self.max.saturating_mul(2);
+        if kib <= assured {
+            return Ok(());
+        }
+        match self.free().max(assured) {
+            free if kib <= free => Ok(()),
+            free => Err(format!(
+                "the hash needs {kib} KiB of memory, and node.max_memory leaves {free} KiB for that; set the password anew"
+            )),
+        }
+    }
 }
 
 struct Room {
@@ -49,28 +86,23 @@ struct Taken<'a>(&'a Room, u64);
 impl Room {
     const fn new(max: u64) -> Room {
         Room {
-            kib: Mutex::new(Kib { max, taken: 0 }),
+            kib: Mutex::new(Kib {
+                max,
+                taken: 0,
+                budget: None,
+            }),
             freed: Condvar::new(),
             turn: Mutex::new(()),
         }
     }
 
-    fn check(&self, kib: u32) -> Result<(), String> {
-        match self.kib.lock().max.saturating_mul(2) {
-            max if u64::from(kib) <= max => Ok(()),
-            max => Err(format!(
-                "the hash needs {kib} KiB of memory, and node.max_memory leaves {max} KiB for that; set the password anew"
-            )),
-        }
-    }
-
     fn take(&self, kib: u32) -> Result<Taken<'_>, String> {
-        self.check(kib)?;
         let (_turn, kib) = (self.turn.lock(), u64::from(kib));
         let mut all = self.kib.lock();
         while all.taken > 0 && all.taken + kib > all.max {
             self.freed.wait(&mut all);
         }
+        all.check(kib)?;
         all.taken += kib;
         Ok(Taken(self, kib))
     }

@@ -18,7 +18,7 @@ async fn connections_take_the_free_room_and_table_and_queues_keep_their_data() {
     files.current = files.maximum;
     setrlimit(Resource::Nofile, files).expect("the hard limit of open files");
     let setup = Setup::nodes(3).set("RAFTMQ_NODE_MAX_MEMORY", &BUDGET_BYTES.to_string());
-    let cluster = setup.start().await;
+    let cluster = setup.set("RAFTMQ_NODE_MEMORY_PERCENT", "30").start().await;
     let away = cluster.connect(2, "away").persistent().open().await;
     away.subscribed("kept/#", 1).await;
     away.disconnect().await;

@@ -1,6 +1,6 @@
 //! A password hash that needs more memory than the budget leaves.
 
-use raftmq_cluster_tests::Cluster;
+use raftmq_cluster_tests::{Cluster, START, Setup, eventually};
 use serde_json::json;
 
 use crate::accounts::{create, refusal};
@@ -22,6 +22,7 @@ async fn such_a_hash_is_refused_and_a_stored_one_takes_no_memory() {
     )
     .await;
     cluster.node_mut(1).set("RAFTMQ_NODE_MAX_MEMORY", "256MB");
+    cluster.node_mut(1).set("RAFTMQ_NODE_MEMORY_PERCENT", "50");
     cluster.node_mut(1).restart();
     cluster.all_ready().await;
 
@@ -41,4 +42,32 @@ async fn such_a_hash_is_refused_and_a_stored_one_takes_no_memory() {
     assert!(refusal(login).await.is_some());
     assert!(node.peak_resident_bytes() < 200 << 20);
     assert!(node.log_text().contains("its password cannot be checked"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_hash_logs_in_if_the_budget_or_the_machine_has_room() {
+    /// The password `right`, with 128 MiB.
+    const LARGE: &str = "$argon2id$v=19$m=131072,t=1,p=1$6sP03uJZY+kSLL1FHDUaiA$62OtCleLABQBZCTPWcGqeEO86UH0GmL/DzwpkUXql1U";
+    for (budget, percent) in [("350MB", "50"), ("128MB", "100")] {
+        let setup = Setup::nodes(1).set("RAFTMQ_NODE_MAX_MEMORY", budget);
+        let cluster = setup
+            .set("RAFTMQ_NODE_MEMORY_PERCENT", percent)
+            .start()
+            .await;
+        create(
+            &cluster,
+            "users",
+            json!({"name": "ann", "password_hash": LARGE}),
+        )
+        .await;
+        // On a busy machine the hash can outlast the client's wait for CONNACK.
+        eventually("the login", START, async || {
+            let login = cluster
+                .connect(1, "device")
+                .username("ann")
+                .password("right");
+            login.try_open().await.map_err(|refused| refused.reason)
+        })
+        .await;
+    }
 }
