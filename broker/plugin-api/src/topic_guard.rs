@@ -31,4 +31,9 @@ pub trait TopicGuard: Send + Sync {
         client: &Principal<'_>,
         request: &AccessRequest<'_>,
     ) -> Result<(), &'static str>;
+
+    /// Whether it can refuse a subscription. The rules alone then do not show that two clients may read the same.
+    fn judges_subscriptions(&self) -> bool {
+        true
+    }
 }

@@ -305,6 +305,23 @@ impl AccessRules {
         })
     }
 
+    /// The rules that can decide whether this client gets a message, whatever their topics are. `request` is its
+    /// subscription to any topic name.
+    pub fn reading_rules(&self, who: &Principal<'_>, request: &AccessRequest<'_>) -> Vec<&Rule> {
+        let can_decide = |rule: &&Rule| match rule.action {
+            Action::Connect | Action::Publish => false,
+            Action::Receive | Action::PublishAndReceive => true,
+            Action::Subscribe | Action::Both | Action::All => {
+                rule.options.include(request, who, rule.permission)
+            }
+        };
+        let rules = self.candidates(who.client_id, who.user_name);
+        rules
+            .filter(|rule| rule.subject.matches(who))
+            .filter(can_decide)
+            .collect()
+    }
+
     /// The first matching rule and its index.
     fn deciding(&self, who: &Principal<'_>, request: &AccessRequest<'_>) -> Option<(usize, &Rule)> {
         let at = self.first_position(who, request.access, |rule| rule.applies(who, request))?;

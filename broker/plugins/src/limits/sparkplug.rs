@@ -39,6 +39,10 @@ impl Prepared for Sparkplug {
 }
 
 impl TopicGuard for Sparkplug {
+    fn judges_subscriptions(&self) -> bool {
+        false
+    }
+
     fn check(&self, _: &Principal<'_>, request: &AccessRequest<'_>) -> Result<(), &'static str> {
         match request.access {
             Access::Publish(topic) if sparkplug::birth_of(topic).is_some() => {

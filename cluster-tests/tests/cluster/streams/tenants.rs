@@ -107,6 +107,72 @@ async fn of_two_unlike_workers_that_join_together_one_gets_a_refusal_and_no_subs
     assert_eq!(listed.as_array().expect("a list").len(), 10, "{listed}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn users_with_equal_rules_for_the_topics_of_a_group_share_it() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = r##"rules = [
+        ["allow", { user = "c" }, "subscribe", ["$stream/all", "dev/open/#", "inbox/c"]],
+        ["allow", { user = "d" }, "pubsub", ["dev/open/#", "$stream/all"]],
+        ["allow", { user = "e" }, "pubsub", ["dev/closed/#", "$stream/all"]],
+        ["allow", "all", "publish"],
+        ["deny", "all", "subscribe"],
+    ]"##;
+    std::fs::write(folder.path().join("rmqtt-acl.toml"), file).expect("a file");
+    let cluster = Setup::nodes(3)
+        .set("RAFTMQ_PLUGINS_DIR", &folder.path().display().to_string())
+        .set("RAFTMQ_PLUGINS_DEFAULT_STARTUPS", "rmqtt-acl")
+        .start()
+        .await;
+    add_stream(&cluster, "all", "dev/#").await;
+    let of_file = |node, name| cluster.connect(node, name).username(name);
+    let stranger = of_file(1, "e").open().await;
+    let mut logins = vec![of_file(2, "c"), of_file(3, "d")];
+    for (node, name) in [(2, "a"), (3, "b")] {
+        let rules = ["dev/open/#", "inbox/%u", "$stream/all"]
+            .map(|topic| json!({"action": "subscribe", "topic": topic}));
+        create(&cluster, "roles", json!({"name": name, "rules": rules})).await;
+        logins.push(
+            add_user(&cluster, name, &[name])
+                .await
+                .connect(&cluster, node, name),
+        );
+    }
+    for (number, login) in (0..).zip(logins.clone()) {
+        let group = format!("$share/{}/$stream/all", number / 2);
+        let mut worker = login.open().await;
+        assert_eq!(suback(&worker, &group).await, 1, "{number}");
+        assert_eq!(suback(&stranger, &group).await, DENIED);
+        let open = format!("dev/open/{number}");
+        for topic in ["dev/closed/1", &open] {
+            publish_numbers(&stranger, topic, 0..=0).await;
+        }
+        // The job of the previous worker can come again.
+        while worker.next_message(START).await.topic != open {}
+        worker.disconnect().await;
+    }
+
+    // A working member that loses a right leaves those jobs to the other one.
+    let group = "$share/1/$stream/all";
+    let mut first = logins[2].clone().open().await;
+    assert_eq!(suback(&first, group).await, 1);
+    publish_numbers(&stranger, "dev/open/last", 0..=0).await;
+    while first.next_message(START).await.topic != "dev/open/last" {}
+    let blind = json!([{"action": "receive", "topic": "dev/open/secret", "allow": false}]);
+    create(&cluster, "roles", json!({"name": "blind", "rules": blind})).await;
+    change(&cluster, "/users/a", json!({"add_roles": ["blind"]})).await;
+    publish_numbers(&stranger, "dev/open/secret", 0..=0).await;
+    eventually("the member stops", START, async || {
+        let log = cluster.node(2).log_text();
+        log.contains("a reader gets no messages")
+            .then_some(())
+            .ok_or(log)
+    })
+    .await;
+    let mut second = logins[3].clone().open().await;
+    assert_eq!(suback(&second, group).await, 1);
+    while second.next_message(START).await.topic != "dev/open/secret" {}
+}
+
 /// Resumes or begins a persistent session that acknowledges nothing by itself.
 async fn raw_session(cluster: &Cluster, user: &User, number: u64) -> RawClient {
     let mut client = RawClient::open(cluster.node(1 + number % 3).mqtt()).await;

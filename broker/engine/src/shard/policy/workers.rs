@@ -2,9 +2,15 @@
 
 use super::{access::ClientIdentity, streams::StreamAccess};
 use crate::{account::Account, shard::sessions::SessionEntry};
-use raftmq_plugin_api::{AccessRequest, Extensions};
+use raftmq_mqtt::{codec::QoS, topic};
+use raftmq_plugin_api::{AccessRequest, AccessRules, Action, Extensions, Permission, TopicPattern};
 use raftmq_store::streams::{Applicant, Likeness};
+use rustc_hash::FxBuildHasher;
 use sha2::{Digest, Sha256};
+use std::{
+    hash::BuildHasher,
+    sync::{Arc, Weak},
+};
 
 /// Equal for all nodes and versions, and never 0. Clients choose some parts, so they must not find a collision.
 fn number_of<'t>(parts: impl IntoIterator<Item = &'t str>) -> u64 {
@@ -17,6 +23,165 @@ fn number_of<'t>(parts: impl IntoIterator<Item = &'t str>) -> u64 {
     digest
         .first_chunk()
         .map_or(1, |it| u64::from_le_bytes(*it) | 1)
+}
+
+/// A worker's likeness, with all that it depends on. Finding it visits each rule, which is too much for each job.
+pub(in crate::shard) struct KnownLikeness {
+    likeness: Likeness,
+    /// A weak pointer keeps its address from being used again.
+    extensions: Weak<Extensions>,
+    account: Option<Weak<Account>>,
+    rules: Option<Weak<AccessRules>>,
+    superuser: bool,
+    qos: QoS,
+    captured_hash: u64,
+}
+
+impl KnownLikeness {
+    pub fn new(
+        likeness: Likeness,
+        identity: &ClientIdentity,
+        extensions: &Arc<Extensions>,
+        qos: QoS,
+        captured: &[String],
+    ) -> KnownLikeness {
+        KnownLikeness {
+            likeness,
+            extensions: Arc::downgrade(extensions),
+            account: identity.account().map(Arc::downgrade),
+            rules: identity.rules.as_ref().map(Arc::downgrade),
+            superuser: identity.superuser,
+            qos,
+            captured_hash: FxBuildHasher.hash_one(captured),
+        }
+    }
+
+    /// `None`: it may be out of date.
+    pub fn get(
+        &self,
+        identity: &ClientIdentity,
+        extensions: &Extensions,
+        qos: QoS,
+        captured: &[String],
+    ) -> Option<Likeness> {
+        let is_current = std::ptr::eq(self.extensions.as_ptr(), extensions)
+            && self.account.as_ref().map(Weak::as_ptr) == identity.account().map(Arc::as_ptr)
+            && self.rules.as_ref().map(Weak::as_ptr) == identity.rules.as_ref().map(Arc::as_ptr)
+            && self.superuser == identity.superuser
+            && self.qos == qos
+            && self.captured_hash == FxBuildHasher.hash_one(captured);
+        is_current.then_some(self.likeness)
+    }
+}
+
+/// Spells out a client's rules for the topics of a group. Clients with equal words may read the same jobs.
+struct GroupRules<'a> {
+    /// The topics of the group.
+    filters: Vec<&'a str>,
+    identity: &'a ClientIdentity,
+    client_id: &'a str,
+    mount_point: &'a str,
+}
+
+impl<'a> GroupRules<'a> {
+    /// The words for one topic of a rule. `None`: it matches no job, whatever names fill its placeholders.
+    fn of_topic(&self, kind: [&'a str; 3], text: &'a str) -> Option<[&'a str; 6]> {
+        let widest = match text.split_once('%') {
+            Some((known, _)) => [known.trim_end_matches(|it| it != '/'), "#"].concat(),
+            None => text.to_owned(),
+        };
+        let mounted = [self.mount_point, &widest].concat();
+        // Rules for other topics can decide on one with `$`, such as a certificate of Sparkplug.
+        let is_concerned = |filter: &&str| {
+            filter.contains('$')
+                || topic::overlaps(&widest, filter)
+                || topic::overlaps(&mounted, filter)
+        };
+        let user = self
+            .identity
+            .user_name
+            .as_deref()
+            .filter(|_| text.contains("%u"));
+        let client = if text.contains("%c") {
+            self.client_id
+        } else {
+            ""
+        };
+        let words = [
+            kind[0],
+            kind[1],
+            kind[2],
+            text,
+            user.unwrap_or_default(),
+            client,
+        ];
+        self.filters.iter().any(is_concerned).then_some(words)
+    }
+
+    fn of_roles(&self) -> Vec<&'a str> {
+        let Some(account) = self.identity.account() else {
+            return Vec::new();
+        };
+        let rules = account.permissions().reading_rules().filter_map(|rule| {
+            let verdict = if rule.allow { "allow" } else { "deny" };
+            self.of_topic([verdict, rule.kind().as_str_name(), ""], &rule.topic)
+        });
+        let standing = if account.is_superuser() {
+            "superuser"
+        } else {
+            "roles"
+        };
+        [standing].into_iter().chain(rules.flatten()).collect()
+    }
+
+    /// `None`: a guard can tell any two clients apart.
+    fn of_plugins(
+        &self,
+        extensions: &'a Extensions,
+        request: &AccessRequest<'_>,
+    ) -> Option<Vec<&'a str>> {
+        if extensions
+            .guards
+            .iter()
+            .any(|guard| guard.judges_subscriptions())
+        {
+            return None;
+        }
+        let mut words = Vec::from_iter(self.identity.superuser.then_some("superuser"));
+        let who = self.identity.who(self.client_id);
+        for list in [self.identity.rules.as_deref(), extensions.access.as_ref()] {
+            words.push("list");
+            for rule in list
+                .map(|list| list.reading_rules(&who, request))
+                .unwrap_or_default()
+            {
+                let verdict = match rule.permission {
+                    Permission::Allow => "allow",
+                    Permission::Deny => "deny",
+                };
+                let action = match rule.action {
+                    Action::Receive | Action::PublishAndReceive => "receive",
+                    _ => "subscribe",
+                };
+                if rule.topics.is_empty() {
+                    words.extend([verdict, action, "all"]);
+                }
+                for pattern in &rule.topics {
+                    let form = match pattern {
+                        TopicPattern::Filter(_) | TopicPattern::Within(_) => "filter",
+                        TopicPattern::Equal(_) => "equal",
+                        TopicPattern::Verbatim(_) => "verbatim",
+                    };
+                    words.extend(
+                        self.of_topic([verdict, action, form], pattern.text())
+                            .into_iter()
+                            .flatten(),
+                    );
+                }
+            }
+        }
+        Some(words)
+    }
 }
 
 impl StreamAccess<'_> {
@@ -39,14 +204,47 @@ impl StreamAccess<'_> {
             if by_user { user } else { "" },
             if by_client { client_id } else { "" },
         ];
-        let roles = match account {
-            // The rules of plugins can name any user.
-            Some(it) if !extensions.restricts_topics() && identity.rules.is_none() => {
-                let standing = if it.is_superuser() { "superuser" } else { "" };
+        let rules = GroupRules {
+            filters: match self.topics {
+                "" => captured.iter().map(String::as_str).collect(),
+                topics => vec![topics],
+            },
+            identity,
+            client_id,
+            mount_point,
+        };
+        let of_plugins = match extensions.restricts_topics() || identity.rules.is_some() {
+            true => rules.of_plugins(
+                extensions,
+                &AccessRequest::subscribe("job", self.qos).in_group(self.share),
+            ),
+            false => Some(Vec::new()),
+        };
+        // The names of the roles outlast a change of their rules.
+        let roles = account
+            .zip(of_plugins.as_ref())
+            .map_or(0, |(account, of_plugins)| {
+                let standing = if account.is_superuser() {
+                    "superuser"
+                } else {
+                    ""
+                };
                 let own = [mount_point, standing].into_iter().chain(names);
-                number_of(own.chain(it.permissions().role_names()))
-            }
-            _ => 0,
+                number_of(
+                    own.chain(account.permissions().role_names())
+                        .chain(of_plugins.iter().copied()),
+                )
+            });
+        let whole = match of_plugins {
+            _ if self.allows_all(client_id, identity, extensions, captured) => 1,
+            Some(words) => number_of(
+                [mount_point]
+                    .into_iter()
+                    .chain(rules.of_roles())
+                    .chain(words),
+            )
+            .max(2),
+            None => 0,
         };
         let limits = account
             .filter(|_| identity.is_table_user())
@@ -56,9 +254,7 @@ impl StreamAccess<'_> {
             likeness: Likeness {
                 user: number_of([user, names[1]]),
                 roles,
-                whole: self
-                    .allows_all(client_id, identity, extensions, captured)
-                    .into(),
+                whole,
             },
             is_private: limits.is_some_and(|it| it.topic_prefix.contains("%u"))
                 && self.topics.starts_with(mount_point),

@@ -1,6 +1,9 @@
 //! The readers of one connection, and the jobs that its groups have not acknowledged.
 
-use crate::shard::{policy::streams::StreamAccess, records::RecordBuffer};
+use crate::shard::{
+    policy::{streams::StreamAccess, workers::KnownLikeness},
+    records::RecordBuffer,
+};
 use raftmq_mqtt::{
     codec::{SubscriptionIdentifier, SubscriptionOptions},
     session::Outbound,
@@ -118,6 +121,7 @@ pub(super) struct RunningReader {
     /// The stream in which a member has taken bookings.
     pub booked_in: Option<StreamId>,
     pub skipping: Skipping,
+    pub likeness: Option<Box<KnownLikeness>>,
     /// By ascending number.
     pub jobs: Vec<Job>,
     pub staged: Option<StagedJobs>,
@@ -176,6 +180,7 @@ impl StreamReaders {
             granted,
             booked_in: None,
             skipping: Skipping::Allowed,
+            likeness: None,
             jobs: Vec::new(),
             staged: None,
             jobs_added: 0,

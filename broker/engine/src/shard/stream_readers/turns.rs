@@ -5,12 +5,12 @@
 
 use super::{
     Feeder,
-    position::applicant,
     state::Skipping,
     task::{Stop, Task},
 };
+use crate::shard::policy::workers::KnownLikeness;
 use crate::streams::lines::{Line, Roster, Turn};
-use raftmq_store::streams::StreamId;
+use raftmq_store::streams::{Likeness, StreamId};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -114,11 +114,41 @@ impl Task {
 }
 
 impl Feeder<'_> {
-    fn offer(&mut self, task: &Task, id: StreamId, line: &Line) -> Option<Result<Offer, Work>> {
-        let (granted, source) = (self.reader_of(task)?.granted, &*task.source);
+    fn likeness(&mut self, task: &Task, id: StreamId) -> Option<Likeness> {
+        let reader = self.reader_of(task)?;
+        let access = task.source.access(reader.granted);
+        let mut known = reader.likeness.take();
         let entry = self.deliverer.sessions.get(task.client.key)?;
-        let likeness =
-            applicant(&self.deliverer, entry, (id, source), granted).map(|it| it.likeness);
+        let identity = &entry.connection.as_ref()?.identity;
+        let extensions = self.deliverer.extensions;
+        let table = task.engine.store.table().read();
+        let captured = &table.stream_by_id(id)?.filters;
+        let mut likeness = known
+            .as_ref()
+            .and_then(|known| known.get(identity, extensions, access.qos, captured));
+        if likeness.is_none() {
+            likeness = access
+                .applicant(entry, extensions, captured)
+                .map(|applicant| applicant.likeness);
+            // The shard may not have seen the last reload yet.
+            let current = task.engine.extensions.current();
+            known = likeness
+                .filter(|_| std::ptr::eq(current.as_ref(), extensions))
+                .map(|found| {
+                    Box::new(KnownLikeness::new(
+                        found, identity, &current, access.qos, captured,
+                    ))
+                });
+        }
+        self.reader_of(task)?.likeness = known;
+        likeness
+    }
+
+    fn offer(&mut self, task: &Task, id: StreamId, line: &Line) -> Option<Result<Offer, Work>> {
+        self.reader_of(task)?;
+        let source = &*task.source;
+        let likeness = self.likeness(task, id);
+        let entry = self.deliverer.sessions.get(task.client.key)?;
         let queues = task.engine.store.queues().read();
         let stream = queues.stream(id);
         let Some((stream, group)) =

@@ -23,7 +23,7 @@ pub struct Likeness {
     pub user: u64,
     /// They have the same roles, and these do not depend on their names.
     pub roles: u64,
-    /// Each may read all messages of the group.
+    /// 1: each may read all messages of the group. A larger number: they have the same rules for its topics.
     pub whole: u64,
 }
 
@@ -101,7 +101,7 @@ impl Members {
 
     /// Whether a message that one member may not read is denied to all of them.
     pub fn have_equal_rights(&self) -> bool {
-        self.likeness.user != 0 || self.likeness.roles != 0
+        self.likeness.user != 0 || self.likeness.roles != 0 || self.likeness.whole > 1
     }
 
     /// Whether such a client has joined before, so that it needs no record.

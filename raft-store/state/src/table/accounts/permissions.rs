@@ -216,6 +216,19 @@ impl Permissions {
         )
     }
 
+    /// The rules for subscribing and receiving, in the order in which they decide.
+    pub fn reading_rules(&self) -> impl Iterator<Item = &v1::RoleRule> {
+        let of_kinds = move |kinds: &'static [RuleKind]| {
+            self.roles.iter().flat_map(move |role| {
+                kinds.iter().flat_map(move |kind| {
+                    role.rules.iter().filter(move |rule| rule.kind() == *kind)
+                })
+            })
+        };
+        of_kinds(&[RuleKind::SubscribeLiteral, RuleKind::SubscribePattern])
+            .chain(of_kinds(&[RuleKind::Receive]))
+    }
+
     /// The names of the roles, in their order.
     pub fn role_names(&self) -> impl Iterator<Item = &str> {
         self.roles.iter().map(|role| &*role.name)
