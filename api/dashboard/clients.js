@@ -14,8 +14,8 @@ import { time } from "./time.js";
 const ORDERS = [
   ["", "Name"],
   ["-mqueue_len", "Longest queue"],
-  ["-messages_in", "Most messages in"],
-  ["-messages_out", "Most messages out"],
+  ["-messages_in", "Messages in"],
+  ["-messages_out", "Messages out"],
   ["-inflight", "Most in flight"],
   ["-subscriptions_cnt", "Most subscriptions"],
   ["-connected_at", "Last connected"],

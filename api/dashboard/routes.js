@@ -88,6 +88,7 @@ async function explained(asked) {
     ...groups.map(shareGroup),
     body.near_filters ? nearFilters(body.near_filters) : null,
     formerSubscribers(body.former_subscribers),
+    body.near_filters_incomplete ? notice("idle", "The search for filters that nearly match ran out of time.") : null,
     body.truncated ? notice("warn", "There are more subscribers than are shown.") : null,
   ];
 }

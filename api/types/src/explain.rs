@@ -97,6 +97,9 @@ pub struct Explanation<'a> {
     /// Up to ten subscribed filters that miss the topic by a common mistake; absent if there is none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub near_filters: Vec<NearFilter>,
+    /// Whether the search for them ran out of time. Absent: false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub near_filters_incomplete: bool,
     /// Whether there are more subscribers than rows.
     pub truncated: bool,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -146,12 +146,13 @@ async fn explain(State(api): State<Api>, query: Parameters) -> Result<Response, 
         ..Default::default()
     };
     let topic = route.topic.as_ref().unwrap_or(&asked.question.topic);
-    let near_filters = near::filters(&api, topic).await;
+    let (near_filters, near_filters_incomplete) = near::filters(&api, topic).await;
     let explanation = explanation(&asked, from, view, &answers);
     Ok(qualifiers.attach(reply::json(&Explanation {
         published_to: route.topic.as_deref(),
         delay_seconds: Some(route.delay_seconds).filter(|seconds| *seconds > 0),
         near_filters,
+        near_filters_incomplete,
         ..explanation
     })))
 }
@@ -254,6 +255,7 @@ fn explanation<'a>(
             .map(|it| streams::row(it, &scene.publication, answers))
             .collect(),
         near_filters: Vec::new(),
+        near_filters_incomplete: false,
         former_subscribers: super::client_history::former_subscribers(answers),
         truncated: view.more,
         nodes: asked

@@ -1,6 +1,7 @@
 //! Finds the subscribed filters that miss a topic by a common mistake.
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use raftmq_api_types::NearFilter;
 use raftmq_mqtt::topic::matches;
@@ -11,6 +12,8 @@ use crate::replicated::{PIECE_ROWS, SubscriptionScope};
 
 /// The most filters in an answer.
 const SHOWN_MAX: usize = 10;
+/// The search ends then, so that a busy node with millions of routes still answers.
+const SEARCH_TIME: Duration = Duration::from_secs(2);
 /// Shorter levels that differ in one letter are usually different names.
 const TYPO_BYTES_MIN: usize = 3;
 
@@ -38,8 +41,9 @@ impl Mistake {
     }
 }
 
-/// Reads all routes, in pieces: no index finds a filter by its mistake.
-pub(super) async fn filters(api: &Api, topic: &str) -> Vec<NearFilter> {
+/// Reads all routes, in pieces: no index finds a filter by its mistake. Also returns whether the time ran out.
+pub(super) async fn filters(api: &Api, topic: &str) -> (Vec<NearFilter>, bool) {
+    let began = Instant::now();
     let table = api.replicated();
     let names: Vec<_> = levels(topic).collect();
     let mut found = BTreeSet::new();
@@ -53,6 +57,9 @@ pub(super) async fn filters(api: &Api, topic: &str) -> Vec<NearFilter> {
         }
         tokio::task::yield_now().await;
         routes = table.routes_after(Ascending, Some(last), PIECE_ROWS);
+        if began.elapsed() > SEARCH_TIME {
+            break;
+        }
     }
     let rows = found.into_iter().filter_map(|(mistake, filter)| {
         let scope = SubscriptionScope::Filter(filter.clone());
@@ -64,7 +71,7 @@ pub(super) async fn filters(api: &Api, topic: &str) -> Vec<NearFilter> {
             why: mistake.why().to_owned(),
         })
     });
-    rows.collect()
+    (rows.collect(), !routes.is_empty())
 }
 
 fn levels(text: &str) -> impl Iterator<Item = &str> {

@@ -139,6 +139,9 @@ fn conclusions(explanation: &Explanation<'_>) -> Vec<String> {
     if let Some(seconds) = explanation.delay_seconds {
         sentences.push(format!("The message is delayed by {seconds} s."));
     }
+    if explanation.near_filters_incomplete {
+        sentences.push("The search for filters that nearly match ran out of time.".to_owned());
+    }
     if explanation.truncated {
         sentences.push("There are more subscribers than are shown: see --limit.".to_owned());
     }
