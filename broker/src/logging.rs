@@ -59,7 +59,7 @@ type Output = Arc<dyn Fn() -> Box<dyn io::Write> + Send + Sync>;
 fn lines(config: &LogConfig, output: Output, has_colours: bool) -> Lines {
     let layer = tracing_subscriber::fmt::layer().with_ansi(has_colours);
     if config.format == LogFormat::Json {
-        let layer = layer.with_writer(move || JsonLines(output()));
+        let layer = layer.with_writer(move || WithoutTokens(JsonLines(output())));
         let layer = layer.json().flatten_event(true);
         return match config.timestamps {
             true => layer.boxed(),
@@ -67,11 +67,27 @@ fn lines(config: &LogConfig, output: Output, has_colours: bool) -> Lines {
         };
     }
     let layer = layer
-        .with_writer(move || output())
+        .with_writer(move || WithoutTokens(output()))
         .fmt_fields(EscapedFields);
     match config.timestamps {
         true => layer.boxed(),
         false => layer.without_time().boxed(),
+    }
+}
+
+/// Hides the tokens that clients send as their names. Each write is a whole line.
+struct WithoutTokens<W>(W);
+
+impl<W: io::Write> io::Write for WithoutTokens<W> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(line);
+        self.0
+            .write_all(raftmq_plugin_api::token_name::hidden(&text).as_bytes())?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
     }
 }
 

@@ -1,10 +1,13 @@
 //! The scopes of tokens. A read-only token changes nothing, and reads nothing that may be a secret. An accounts token
 //! reaches only users, groups and roles. The login of a user reaches only the messages of streams.
 
+use axum::body::{Body, Bytes, HttpBody, to_bytes};
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use futures::TryStreamExt;
 use raftmq_api_types::Code;
+use raftmq_plugin_api::token_name;
 
 use super::caller::Caller;
 use crate::error::ApiError;
@@ -38,10 +41,38 @@ pub(super) async fn serve(caller: Caller, mut request: Request, next: Next) -> R
     request.extensions_mut().insert(caller);
     let response = GRANTED.scope(granted, next.run(request)).await;
     match granted {
-        Access::ReadOnly => reply::with_access(response, "read-only"),
-        Access::Accounts => reply::with_access(response, "accounts"),
+        Access::ReadOnly => reply::with_access(without_tokens(response).await, "read-only"),
+        Access::Accounts => reply::with_access(without_tokens(response).await, "accounts"),
         Access::User | Access::Full => response,
     }
+}
+
+/// Hides the tokens that clients send as their names. A part of a streamed answer ends with a row or an event, so no
+/// token is split. Payloads are in Base64, and stay as they are.
+async fn without_tokens(response: Response) -> Response {
+    let hide = |part: Bytes| match str::from_utf8(&part).map(token_name::hidden) {
+        Ok(std::borrow::Cow::Owned(shown)) => Bytes::from(shown),
+        _ => part.clone(),
+    };
+    if response.body().size_hint().exact().is_none() {
+        return response.map(|body| Body::from_stream(body.into_data_stream().map_ok(hide)));
+    }
+    let (mut head, body) = response.into_parts();
+    match to_bytes(body, usize::MAX).await {
+        Ok(whole) => {
+            // The answer to HEAD has only its length.
+            if !whole.is_empty() {
+                head.headers.remove(axum::http::header::CONTENT_LENGTH);
+            }
+            Response::from_parts(head, hide(whole).into())
+        }
+        Err(error) => ApiError::internal(error.to_string()).into_response(),
+    }
+}
+
+/// Whether the text has a client's token that the current request may not see.
+pub(super) fn has_hidden_token(text: &str) -> bool {
+    granted() != Access::Full && token_name::has_token(text)
 }
 
 /// Serves a request that has the login of a user among its extensions.

@@ -5,9 +5,11 @@ use std::collections::BinaryHeap;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use raftmq_plugin_api::token_name::{seal, unseal};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::access::has_hidden_token;
 use super::parameters::Parameters;
 use crate::error::ApiError;
 use crate::node::{Direction, Order, OrderField};
@@ -239,14 +241,23 @@ impl<K: Ord, R> Eq for Row<K, R> {}
 
 /// The key of a page's last row, opaque to clients.
 pub(crate) fn encode_cursor<T: Serialize>(key: &T) -> Option<String> {
-    serde_json::to_vec(key)
-        .ok()
-        .map(|json| URL_SAFE_NO_PAD.encode(json))
+    let json = serde_json::to_string(key).ok()?;
+    Some(URL_SAFE_NO_PAD.encode(match has_hidden_token(&json) {
+        true => seal(json.into_bytes())?,
+        false => json.into_bytes(),
+    }))
 }
 
 pub(crate) fn decode_cursor<T: DeserializeOwned>(text: &str) -> Option<T> {
-    let json = URL_SAFE_NO_PAD.decode(text).ok()?;
-    serde_json::from_slice(&json).ok()
+    let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
+    if let Some(json) = unseal(&bytes) {
+        return serde_json::from_slice(&json).ok();
+    }
+    // With cursors of its own making, a caller could find a token by bisection.
+    let key: serde_json::Value = serde_json::from_slice(&bytes).ok()?;
+    serde_json::from_slice(&bytes)
+        .ok()
+        .filter(|_| !has_hidden_token(&key.to_string()))
 }
 
 #[cfg(test)]

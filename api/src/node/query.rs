@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use raftmq_plugin_api::token_name::{has_part, is_named};
 use raftmq_store::table::PeerAddress;
 
 use super::{ClientFacts, ClientFilter, ClientOrder, ClientPlace, Direction};
@@ -78,9 +79,10 @@ impl ClientQuery {
 
 fn names_match(filter: &ClientFilter, row: &ClientFacts<'_>) -> bool {
     let username = shown_username(row.username);
-    let is = |wanted: &Option<String>, value: &str| wanted.as_deref().is_none_or(|w| w == value);
+    let is =
+        |wanted: &Option<String>, value: &str| wanted.as_deref().is_none_or(|w| is_named(value, w));
     let has =
-        |wanted: &Option<String>, value: &str| wanted.as_deref().is_none_or(|w| value.contains(w));
+        |wanted: &Option<String>, value: &str| wanted.as_deref().is_none_or(|w| has_part(value, w));
     is(&filter.client_id, row.client_id)
         && is(&filter.username, username)
         && filter

@@ -56,8 +56,6 @@ pub struct ConnectRequest {
     pub is_certified: bool,
     /// User name.
     pub user_name: Option<String>,
-    /// The user name as the client sent it, if that is a token. `user_name` then has its stand-in.
-    pub name_token: Option<Password>,
     /// Password.
     pub password: Option<Password>,
     /// Will.
@@ -108,7 +106,6 @@ impl ConnectRequest {
             is_assigned,
             is_certified: false,
             user_name: connect.user_name.map(str::to_owned),
-            name_token: None,
             password: connect.password.map(|bytes| Password(bytes.to_vec())),
             session_expiry_seconds: (connect.version == Version::V5)
                 .then(|| properties.session_expiry_interval.unwrap_or(0)),
@@ -137,24 +134,6 @@ impl ConnectRequest {
 }
 
 impl ConnectRequest {
-    /// Replaces a user name that is a token.
-    pub fn hide_token(&mut self, stand_in: impl FnOnce(&str) -> Option<String>) {
-        if let Some(name) = self.user_name.as_deref().and_then(stand_in) {
-            self.name_token = self
-                .user_name
-                .replace(name)
-                .map(|token| Password(token.into_bytes()));
-        }
-    }
-
-    /// The user name for login plugins, which can be a token.
-    pub fn sent_user_name(&self) -> Option<&str> {
-        match &self.name_token {
-            Some(token) => std::str::from_utf8(&token.0).ok(),
-            None => self.user_name.as_deref(),
-        }
-    }
-
     /// Replaces the client identifier, also as the publisher of the will.
     pub fn set_client_id(&mut self, client_id: &str) {
         self.client_id = client_id.to_owned();

@@ -181,11 +181,6 @@ pub trait Authenticator: Send + Sync {
     /// Checks a client's credentials.
     fn decide(&self, credentials: Arc<Credentials>) -> BoxFuture<'static, Decision>;
 
-    /// Whether a JSON Web Token can be a client's credential. See [`token_name`](crate::token_name).
-    fn takes_tokens(&self) -> bool {
-        false
-    }
-
     /// Whether a [`Grant`] of this plugin can have rules. A node that no longer knows the login of an offline session
     /// then cannot judge the session.
     fn may_grant_rules(&self) -> bool {

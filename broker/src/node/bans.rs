@@ -14,19 +14,7 @@ pub(super) fn with_times(ban: Ban, convert: fn(u64) -> u64) -> Ban {
     }
 }
 
-/// The name under which the table knows the clients of a token.
-fn stand_in(engine: &Engine, of: BanOf, who: &str) -> Option<String> {
-    engine
-        .extensions
-        .current()
-        .stand_in(who)
-        .filter(|_| of == BanOf::User)
-}
-
-pub(super) async fn set(engine: &Engine, mut ban: Ban) -> Result<(), BanRefusal> {
-    if let Some(name) = stand_in(engine, ban.of, &ban.who) {
-        ban.who = name.into();
-    }
+pub(super) async fn set(engine: &Engine, ban: Ban) -> Result<(), BanRefusal> {
     match engine.proposer.propose(ban.order()).await {
         Ok(Outcome::BanSet) => Ok(()),
         Ok(Outcome::Refused(Refusal::Malformed)) => Err(BanRefusal::Malformed),
@@ -43,14 +31,6 @@ pub(super) async fn lift(
     of: BanOf,
     who: String,
 ) -> Result<bool, ReplicationError> {
-    let had_stand_in = match stand_in(engine, of, &who) {
-        Some(name) => lift_exactly(engine, of, name).await?,
-        None => false,
-    };
-    Ok(lift_exactly(engine, of, who).await? || had_stand_in)
-}
-
-async fn lift_exactly(engine: &Engine, of: BanOf, who: String) -> Result<bool, ReplicationError> {
     let of = of.stored().into();
     let op = v1::Op {
         kind: Some(v1::op::Kind::LiftBan(v1::LiftBan { of, who })),

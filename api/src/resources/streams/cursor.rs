@@ -7,6 +7,8 @@ use raftmq_api_types::Code;
 use raftmq_mqtt::publication::Publication;
 use raftmq_mqtt::stream_filter::Start;
 use raftmq_mqtt::topic;
+use raftmq_mqtt::user_properties::{CLIENT_ID_PROPERTY, USER_NAME_PROPERTY};
+use raftmq_plugin_api::token_name::hidden;
 use raftmq_store::streams::StreamId;
 use raftmq_store::{Batch, ReadLimits, StoredEntry, StreamReadError};
 use serde_json::value::{RawValue, to_raw_value};
@@ -150,8 +152,22 @@ impl Cursor {
             Some(topic) => publication.topic = topic,
             None => return Ok(None),
         }
-        let properties = self.streams().properties(publication.properties);
-        let json = to_raw_value(&stream_message(entry, publication, properties));
+        let mut properties = self.streams().properties(publication.properties);
+        // A user must not get the token of another client. Messages of earlier versions also have it in properties.
+        let shown = rights.map(|_| {
+            for property in &mut properties.user_properties {
+                if [CLIENT_ID_PROPERTY, USER_NAME_PROPERTY].contains(&property.name.as_str()) {
+                    property.value = hidden(&property.value).into_owned();
+                }
+            }
+            [publication.publisher, &*entry.user].map(hidden)
+        });
+        let mut message = stream_message(entry, publication, properties);
+        if let Some([client_id, user_name]) = &shown {
+            message.clientid = client_id;
+            message.username = message.username.and(Some(&**user_name));
+        }
+        let json = to_raw_value(&message);
         json.map(Some)
             .map_err(|error| ApiError::internal(error.to_string()))
     }

@@ -1,6 +1,7 @@
 //! Authentication and authorization by tokens (rmqtt-auth-jwt) and by an HTTP server (rmqtt-auth-http), on the nodes
 //! where these plugins are loaded.
 
+mod token_names;
 mod user_names;
 
 use std::path::Path;

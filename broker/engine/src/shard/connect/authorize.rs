@@ -335,7 +335,7 @@ pub(super) fn credentials(
     Credentials {
         listener: listener.name.clone(),
         client_id: request.client_id.clone(),
-        user_name: request.sent_user_name().map(str::to_owned),
+        user_name: request.user_name.clone(),
         password: request.password.as_ref().map(|password| password.0.clone()),
         login_kind,
         peer,

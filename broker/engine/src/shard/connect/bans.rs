@@ -33,22 +33,7 @@ pub(super) fn check_in(
     peer: SocketAddr,
 ) -> Result<(), Refusal> {
     let table = engine.store.table().read();
-    // A ban of an earlier version names a token itself, and not its stand-in.
-    let of_token = || {
-        request.name_token.as_ref()?;
-        let user_name = request.sent_user_name()?;
-        table.ban_of(
-            &Suspect {
-                user_name,
-                ..suspect(request, peer)
-            },
-            steady_ms(),
-        )
-    };
-    match table
-        .ban_of(&suspect(request, peer), steady_ms())
-        .or_else(of_token)
-    {
+    match table.ban_of(&suspect(request, peer), steady_ms()) {
         Some(ban) if ban.reason.is_empty() => Err(banned(WHY)),
         Some(ban) => Err(banned(format!("{WHY}: {}", ban.reason))),
         None => Ok(()),

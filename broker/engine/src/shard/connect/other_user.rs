@@ -65,14 +65,6 @@ pub(super) async fn guard_for_claim(
     if newcomer.with_session(|_, _| ()).is_none() {
         return Ok(Some(UserGuard::default()));
     }
-    // A session of an earlier version names a token itself, and not its stand-in.
-    let of_same_token = newcomer.with_session(|_, session| {
-        let stand_in = newcomer.extensions.stand_in(session.user_name())?;
-        (identity.user_name.as_deref() == Some(&stand_in)).then(|| session.as_judged())
-    });
-    if let Some(guard) = of_same_token.flatten() {
-        return Ok(Some(guard));
-    }
     if !is_bound && !newcomer.are_logins_checked() {
         return Ok(None);
     }

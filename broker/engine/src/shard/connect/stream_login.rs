@@ -83,7 +83,6 @@ impl StreamLogin {
             SocketAddr::new(from.to_canonical(), 0),
         );
         let mut request = request_of(&engine, user, password);
-        request.hide_token(|name| engine.extensions.current().stand_in(name));
         bans::check_in(&engine, &request, peer)?;
         let admitted = match table_login::log_in(&engine, &request, peer, &listener, None).await? {
             Some(admitted) => {
@@ -222,7 +221,6 @@ fn request_of(engine: &Engine, user: String, password: Vec<u8>) -> ConnectReques
         is_assigned: false,
         is_certified: false,
         user_name: Some(user),
-        name_token: None,
         password: Some(Password(password)),
         will: None,
         will_qos: QoS::AtMostOnce,

@@ -2,7 +2,7 @@
 
 use super::authorize::Refusal;
 use crate::shard::{ShardRef, policy::access::ClientIdentity};
-use raftmq_mqtt::{codec::ReasonCode, topic, user_properties::Provenance};
+use raftmq_mqtt::{codec::ReasonCode, topic};
 use raftmq_net::{connect_request::ConnectRequest, engine_settings::EngineSettings};
 use raftmq_plugin_api::AccessRequest;
 use raftmq_telemetry::log_limit::LogLimit;
@@ -34,11 +34,7 @@ pub(super) fn sign_will(
 ) {
     let message = request.will.as_mut().and_then(|will| will.message.as_mut());
     if let Some(message) = message.filter(|_| settings.adds_publisher_properties) {
-        let provenance = Provenance {
-            client_id: Some(&request.client_id),
-            user_name: identity.user_name.as_deref(),
-            arrived_at_ms: None,
-        };
+        let provenance = identity.provenance(&request.client_id);
         message.properties = provenance.added_to(&message.properties).into();
     }
 }

@@ -1,6 +1,6 @@
 //! Applies the roles and the plugins' rules to a client: permissions to publish, subscribe and retain, and topic rewriting.
 
-use super::{Policy, login::LoginCheck, retain_limits::NotRetained};
+use super::{Policy, login::LoginCheck, retain_limits::NotRetained, shown_names::ShownNames};
 use crate::{
     account::{Account, concerns_control, request_of},
     control_topics::is_control,
@@ -39,7 +39,10 @@ pub(crate) struct ClientIdentity {
     pub(in crate::shard) password: Option<Box<PasswordMark>>,
     protocol_version: u8,
     pub(super) rules: Option<Arc<AccessRules>>,
-    until: Option<SystemTime>,
+    /// Boxed, because few logins expire, and each connection has an identity.
+    until: Option<Box<SystemTime>>,
+    /// Set if one of the client's names has a token.
+    pub(super) shown_names: Option<Box<ShownNames>>,
     pub(super) stamp: Option<LoginStamp>,
     /// Set if no login plugin has admitted the client, but a rule or the default. A plugin that is loaded later revokes
     /// no such login.
@@ -66,7 +69,8 @@ impl ClientIdentity {
             password: password.map(|password| Box::new(PasswordMark::new(&password.0))),
             protocol_version: request.version.level(),
             rules: grant.rules,
-            until: grant.until,
+            until: grant.until.map(Box::new),
+            shown_names: ShownNames::of(request),
             stamp: grant.stamp,
             undecided_as: None,
             check: LoginCheck::Unchecked,
@@ -87,6 +91,7 @@ impl ClientIdentity {
             protocol_version: u8::try_from(attributes.protocol_version).ok()?,
             rules: None,
             until: None,
+            shown_names: None,
             stamp: None,
             undecided_as: None,
             check: LoginCheck::Unchecked,
@@ -116,13 +121,13 @@ impl ClientIdentity {
     pub fn renew(&mut self, grant: Grant) {
         self.superuser = grant.superuser;
         self.rules = grant.rules;
-        self.until = grant.until;
+        self.until = grant.until.map(Box::new);
         self.stamp = grant.stamp;
     }
 
     /// Whether the client's login has expired.
     pub fn is_over(&self, now: SystemTime) -> bool {
-        self.until.is_some_and(|until| now >= until)
+        self.until.as_deref().is_some_and(|until| now >= *until)
     }
 
     /// The principal that access rules match against.
@@ -453,7 +458,8 @@ mod tests {
             password: None,
             protocol_version: 5,
             rules: None,
-            until: Some(end),
+            until: Some(Box::new(end)),
+            shown_names: None,
             stamp: None,
             undecided_as: None,
             check: LoginCheck::Unchecked,

@@ -20,8 +20,9 @@ mod p2p;
 pub(super) mod reading;
 pub(super) mod retain_limits;
 pub(super) mod rights;
+mod shown_names;
 pub(super) mod streams;
-mod workers;
+pub(super) mod workers;
 
 use super::sessions::SessionEntry;
 use crate::{engine::Engine, metrics::counters::ShardCounters};

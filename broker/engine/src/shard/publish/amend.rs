@@ -39,15 +39,20 @@ impl Publishing<'_> {
             return None;
         }
         let entry = client.and_then(|key| self.deliverer.sessions.get(key));
-        let connection = entry.and_then(|entry| entry.connection.as_deref());
-        let provenance = Provenance {
-            client_id: entry.map(|entry| &*entry.client_id),
-            user_name: connection.and_then(|it| it.identity.user_name.as_deref()),
-            arrived_at_ms: Some(self.clock.calendar_ms()),
-        };
+        let shown_id;
+        let mut provenance = Provenance::default();
+        if let Some(entry) = entry {
+            if let Some(connection) = entry.connection.as_deref() {
+                provenance = connection.identity.provenance(&entry.client_id);
+            } else {
+                shown_id = raftmq_plugin_api::token_name::hidden(&entry.client_id);
+                provenance.client_id = Some(&shown_id);
+            }
+        }
+        provenance.arrived_at_ms = Some(self.clock.calendar_ms());
         let added = provenance.added_to(properties);
         // The additions must not take a message beyond the largest retained message, or the largest packet.
-        let other_bytes = other_bytes + provenance.client_id.map_or(0, str::len);
+        let other_bytes = other_bytes + entry.map_or(0, |entry| entry.client_id.len());
         let growth = other_bytes + properties.len()..other_bytes + added.len();
         let is_too_large = growth.contains(&table_bytes_max(self.engine))
             || growth.end + HEADER_BYTES_MAX > PACKET_SIZE_MAX as usize;

@@ -279,10 +279,6 @@ struct Verifier {
 }
 
 impl Authenticator for Verifier {
-    fn takes_tokens(&self) -> bool {
-        true
-    }
-
     fn decide(&self, credentials: Arc<Credentials>) -> BoxFuture<'static, Decision> {
         let inquiry = self.inquiry.clone();
         let asking = async move { inquiry.decide(&credentials).await };

@@ -52,10 +52,6 @@ pub(super) struct TokenChecker {
 pub(super) struct Verifier(pub Arc<TokenChecker>);
 
 impl Authenticator for Verifier {
-    fn takes_tokens(&self) -> bool {
-        true
-    }
-
     fn decide(&self, credentials: Arc<Credentials>) -> BoxFuture<'static, Decision> {
         let checker = self.0.clone();
         Box::pin(async move { checker.decide(&credentials).await })

@@ -4,7 +4,9 @@ use super::{settings::SysTopicSettings, topics};
 use crate::observers::event_json;
 use futures::FutureExt;
 use raftmq_config::Compatibility;
-use raftmq_plugin_api::{Host, Inbox, Message, NodeStatus, Notice, PublishError, Receipt};
+use raftmq_plugin_api::{
+    Host, Inbox, Message, NodeStatus, Notice, PublishError, Receipt, token_name::hidden,
+};
 use serde_json::json;
 use std::{
     collections::VecDeque,
@@ -79,16 +81,22 @@ impl Publisher {
     async fn publish_notice(&mut self, notice: &Notice) {
         let Some(client) = &notice.client else { return };
         let client_id = &*client.client_id;
-        let Some(topic) = topics::of_client(notice.node_id, client_id, notice.kind()) else {
+        let Some(topic) = topics::of_client(notice.node_id, &hidden(client_id), notice.kind())
+        else {
             return;
         };
         let body = event_json::body(notice, self.compatibility, &|client_id| {
             self.host.session(client_id)
         });
-        let payload = serde_json::to_vec(&body).unwrap_or_default();
+        let payload = serde_json::to_string(&body).unwrap_or_default();
         // Publishing through the client's shard keeps its events in order and spreads the load.
-        self.publish(client_id, &topic, &payload, Retaining::Never)
-            .await;
+        self.publish(
+            client_id,
+            &topic,
+            hidden(&payload).as_bytes(),
+            Retaining::Never,
+        )
+        .await;
     }
 
     /// Skipped while the node does not serve, because its view of the cluster may be stale.

@@ -4,7 +4,7 @@ use super::{
     BAD_CREDENTIALS, HTTP, JWT, JWT_FILE, NOT_AUTHORIZED, SERVER_PORT, auth_server, good_token,
     plugins_folder, refused, setup, startups,
 };
-use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, Will, packet};
+use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, packet};
 use serde_json::json;
 use tokio::net::TcpListener;
 
@@ -92,48 +92,4 @@ async fn in_rmqtt_compatibility_mode_no_server_is_asked_about_anonymous_clients(
         assert_eq!(refused(ann).await, BAD_CREDENTIALS, "{compatibility}");
         server.abort();
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_in_the_user_name_reaches_no_client_list_or_log_and_can_be_banned() {
-    let folder = plugins_folder(JWT, &format!("from = 'username'{JWT_FILE}"));
-    let plugins = format!("{},rmqtt-sys-topic", startups(JWT));
-    let cluster = setup(1, folder.path(), &plugins)
-        .set("RAFTMQ_MQTT_ADD_PUBLISHER_PROPERTIES", "true")
-        .start()
-        .await;
-    let login = |id: &str, token: &str| cluster.connect(1, id).username(token).password("x");
-    let mut reader = login("reader", &good_token("reader", &json!({"superuser": true})))
-        .open()
-        .await;
-    for filter in ["a", "$SYS/brokers/+/clients/c/connected"] {
-        reader.subscribed(filter, 1).await;
-    }
-    let token = good_token("c", &json!({}));
-    assert_eq!(refused(login("wrong-id", &token)).await, BAD_CREDENTIALS);
-    let client = login("c", &token).will(Will::new("a", "gone")).open().await;
-    assert_eq!(client.publish("a", 1, "x").await, Ok(0));
-    let http = cluster.node(1).http();
-    let row = http.json("/api/v1/clients/c").await;
-    let name = row["username"].as_str().expect("a name");
-    assert!(name.starts_with("token-"), "{name}");
-    client.abort();
-    for _ in ["the event", "the message", "the will"] {
-        let message = format!("{:?}", reader.next_message(SOON).await);
-        assert!(
-            message.contains(name) && !message.contains(&token),
-            "{message}"
-        );
-    }
-    assert!(!cluster.node(1).log_text().contains(&token[..40]));
-
-    let mut client = login("c", &token).open().await;
-    http.post("/api/v1/banned", &json!({"as": "username", "who": token}))
-        .await;
-    client.wait_closed(SOON).await;
-    assert!(http.get("/api/v1/banned").await.body.contains(name));
-    assert_eq!(refused(login("c", &token)).await.1, Some(0x8A));
-    http.delete(&format!("/api/v1/banned/username/{token}"))
-        .await;
-    login("c", &token).open().await;
 }
