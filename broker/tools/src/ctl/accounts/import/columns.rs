@@ -5,7 +5,7 @@ use super::{
     catalog::{Catalog, Link, Origin, Secret, User},
     cells::{self, intact, intact_secret},
     headings::{Column, column, header, is_common_word, is_title, simplified},
-    restrictions::{Table, is_out_of_use, restricts},
+    restrictions::{Table, is_out_of_use, names_login, restricts},
     sheet::{self, Row, SAMPLE_ROWS, Sheet},
 };
 use crate::ctl::output::{list, name};
@@ -138,9 +138,12 @@ impl Layout {
             .filter(|(_, it)| !import.ignores(it) && column(it, for_name).is_none())
         {
             if cells::may_be_secret(&simplified(heading)) && !has_secret {
-                let why = "may have the passwords, which would be replaced by generated ones. Call it password \
-                           or password_hash, or give --ignore-column";
-                return Err((row.line, format!("the column {} {why}", name(heading))));
+                let why = "may have the passwords, but the users get generated ones. To use it, call it password \
+                           or password_hash, and give --replace";
+                catalog.findings.warning(
+                    file.at(row.line),
+                    format!("the column {} {why}", name(heading)),
+                );
             }
             layout.unknown.push((at, heading.to_owned()));
         }
@@ -311,8 +314,8 @@ impl Layout {
                 Some(Column::Hash) => hash = self.secret(written)?,
                 Some(Column::Salt) => salt = self.secret(written)?,
                 Some(Column::Superuser) => user.superuser = flag(cell, at)?,
-                Some(Column::Disabled) => user.disabled |= flag(cell, at)?,
-                Some(Column::Enabled) => user.disabled |= !flag(cell, at)?,
+                Some(Column::Disabled) => user.disabled |= !is_absent(cell) && flag(cell, at)?,
+                Some(Column::Enabled) => user.disabled |= !is_enabled_by(cell, origin, catalog),
                 Some(Column::Status) => user.disabled |= is_disabled_by(cell, origin, catalog),
                 Some(Column::Role) => add_links(intact(cell)?, &mut user.roles),
                 Some(Column::Group) => add_links(intact(cell)?, &mut user.groups),
@@ -321,8 +324,7 @@ impl Layout {
                     if let Some((_, heading)) = self.unknown.iter().find(|(of, _)| *of == at)
                         && restricts(&simplified(heading), cell, self.table)
                     {
-                        let column = format!("column {}", name(heading));
-                        unapplied(&column, cell, origin, catalog)?;
+                        unapplied("column", heading, cell, origin, catalog)?;
                     }
                 }
                 None => return Err(format!("column {} has a value, but no heading", at + 1).into()),
@@ -332,11 +334,8 @@ impl Layout {
             return Err("the name is missing".to_owned().into());
         }
         if let Some(at) = self.empty_enabled_column(row).filter(|_| !user.disabled) {
-            return Err(format!(
-                "column {} is empty: write true if the user may log in",
-                at + 1
-            )
-            .into());
+            let why = format!("users for whom column {} is empty are enabled", at + 1);
+            catalog.findings.warning_once(origin.at(0), why);
         }
         if user.name.contains(|c| matches!(c, '\u{300}'..='\u{36f}')) {
             let why = "the name has an accent as a character of its own (NFD). Clients must send it in that form";
@@ -358,19 +357,23 @@ impl Layout {
     }
 }
 
-/// Reports a column or key that seems to limit a login. Only a clear yes, no or "blocked" stops the import, because a
-/// date or a text can also describe a device.
+/// Reports a column or key that seems to limit a login. Only a clear yes, no or "blocked" about the login itself stops
+/// the import, because all else can also describe a device.
 pub fn unapplied(
-    what: &str,
+    kind: &str,
+    heading: &str,
     cell: &str,
     origin: Origin,
     catalog: &mut Catalog,
 ) -> Result<(), Mistake> {
+    let what = format!("{kind} {}", name(heading));
     let why = format!(
         "the {what} seems to limit a login, and the import cannot apply it. Express it with roles or the column \
          disabled, and give --ignore-column"
     );
-    if flag(cell, 0).is_ok() || is_out_of_use(cell) == Ok(true) {
+    if names_login(&simplified(heading))
+        && (flag(cell, 0).is_ok() || is_out_of_use(cell) == Ok(true))
+    {
         return Err(Mistake::Options(why));
     }
     catalog.findings.warning_once(origin.at(0), why);
@@ -383,6 +386,18 @@ pub fn is_disabled_by(status: &str, origin: Origin, catalog: &mut Catalog) -> bo
         catalog.findings.warning_once(origin.at(0), why);
         false
     })
+}
+
+/// Reads a cell under a heading such as `active`, which can also have a status or a date.
+pub fn is_enabled_by(cell: &str, origin: Origin, catalog: &mut Catalog) -> bool {
+    flag(cell, 0).unwrap_or_else(|_| !is_disabled_by(cell, origin, catalog))
+}
+
+/// Whether the cell is an export's way to write no value.
+fn is_absent(cell: &str) -> bool {
+    ["null", "\\n", "none", "never", "n/a", "-"]
+        .iter()
+        .any(|word| word.eq_ignore_ascii_case(cell))
 }
 
 /// The error does not quote the cell: in a row that has slipped, it may be a password.

@@ -4,7 +4,7 @@ use super::{
     Import, JsonLines,
     catalog::{Catalog, Origin, Secret, User},
     cells,
-    columns::{Mistake, flag, is_disabled_by, unapplied},
+    columns::{Mistake, flag, is_disabled_by, is_enabled_by, unapplied},
     headings::{Column, column, simplified},
     restrictions::{Table, restricts},
 };
@@ -157,7 +157,9 @@ fn user(
         };
         match column(&member.name, Some("user_id")).map(|(column, _)| column) {
             _ if import.ignores(&member.name) => {}
-            Some(Column::Enabled) => user.disabled |= !flag()?,
+            Some(Column::Enabled) => {
+                user.disabled |= !is_enabled_by(value.trim_matches('"'), origin, catalog)
+            }
             _ if ["null", "\"\"", "[]"].contains(&value) => {}
             Some(Column::Name) => user.name = text()?,
             Some(Column::Password) => secrets[0] = secret()?,
@@ -171,7 +173,8 @@ fn user(
             Some(Column::ClientId) => user.client_id = text()?,
             _ if restricts(&key, value.trim_matches('"'), Table::OfLogins) => {
                 unapplied(
-                    &format!("key {}", name(&member.name)),
+                    "key",
+                    &member.name,
                     value.trim_matches('"'),
                     origin,
                     catalog,

@@ -23,6 +23,22 @@ const SHORT_LIMITS: &str = "allow deny denied";
 /// Ends of headings that limit a login in a table of logins. In a list without passwords they only describe a device.
 const LIMITS_OF_LOGINS: &str = "topic topics ipaddr peerhost cidr clientid enddate roles groups";
 
+/// The words of headings that can only mean the login itself. `tls_enabled` and `sim_status` have another subject.
+const LOGIN_WORDS: &str = "is has can may rol user account login logon connect mqtt device client password topic \
+    status state flag enable enabled active activated aktiv approved valid allow allowed permitted access authorized \
+    authorised expired disabled deactivated inactive locked lockout out blocked banned suspended revoked deleted \
+    gesperrt deaktiviert readonly deny denied blacklisted permission permissions acl acls";
+
+/// Whether the heading consists of [`LOGIN_WORDS`]. It is in lower case, without punctuation.
+pub fn names_login(heading: &str) -> bool {
+    /// Bounds the recursion.
+    const HEADING_BYTES_MAX: usize = 64;
+    let mut rests = LOGIN_WORDS
+        .split_whitespace()
+        .filter_map(|word| heading.strip_prefix(word));
+    heading.len() <= HEADING_BYTES_MAX && rests.any(|rest| rest.is_empty() || names_login(rest))
+}
+
 /// Whether the source has passwords or hashes.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub enum Table {

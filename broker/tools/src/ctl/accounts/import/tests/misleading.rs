@@ -143,14 +143,9 @@ fn a_column_that_restricts_is_applied_or_stops_the_import() {
         );
     }
     for (file, heading) in [
-        ("name,pw_hash\na,00", "pw_hash"),
         ("name,account_locked\na,Y", "account_locked"),
         ("name,is_suspended\na,1", "is_suspended"),
         ("name,user_status\na,blocked", "user_status"),
-        (
-            r#"[{"user_id": "a", "password": "x", "enabled": null}]"#,
-            "enabled",
-        ),
     ] {
         assert_refused("", file, heading);
         good(&format!("--ignore-column {heading}"), &[file.as_bytes()]);
@@ -161,7 +156,26 @@ fn a_column_that_restricts_is_applied_or_stops_the_import() {
         r#"[{"user_id": "a", "password": "x", "acl": ["a"]}]"#,
         "seems to limit",
     );
-    assert_refused("", "name,enabled\na,1\nb,", "column 2 is empty");
+}
+
+#[test]
+fn a_column_that_may_only_describe_a_device_causes_a_warning() {
+    for (file, cause) in [
+        ("name,tls_enabled\na,false", "seems to limit"),
+        ("name,sim_status\na,expired", "seems to limit"),
+        ("name,warranty_expired\na,yes", "seems to limit"),
+        ("name,firmware_hash\na,00", "may have the passwords"),
+        ("name,token\na,00", "may have the passwords"),
+        ("name,active,deleted\na,2026-01-01,NULL", "unknown status"),
+        ("name,enabled\na,", "column 2 is empty"),
+        (
+            r#"[{"user_id": "a", "password": "x", "enabled": null}]"#,
+            "unknown status",
+        ),
+    ] {
+        assert_warned(file, cause);
+        assert!(!good("", &[file.as_bytes()]).users[0].disabled, "{file}");
+    }
 }
 
 #[test]
