@@ -151,6 +151,9 @@ class Pods:
         for volume in self.pod["volumes"]:
             if "configMap" in volume:
                 files = self.objects[f"ConfigMap/{volume['configMap']['name']}"]["data"]
+            elif "projected" in volume:
+                found = (self.objects.get(f"Secret/{source['secret']['name']}", {}) for source in volume["projected"]["sources"])
+                files = {key: base64.b64decode(text).decode() for secret in found for key, text in secret.get("data", {}).items()}
             elif (name := volume["secret"]["secretName"]) in self.secrets:
                 files = self.secrets[name]
             else:

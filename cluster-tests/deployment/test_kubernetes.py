@@ -110,6 +110,18 @@ def test_definitions_follow_the_revisions_but_no_refused_setting_or_revoked_toke
     assert roles() == ["device"] and token() != revoked
 
 
+@pytest.mark.parametrize("options", [[], ["--no-hooks"]])
+def test_the_certificates_outlast_an_upgrade_and_a_rollback(release: Release, options: list[str]) -> None:
+    release.install(*options)
+    before = release.pods()
+    mounted = release.kubectl("exec", "raftmq-1", "--", "cat", "/etc/raftmq/tls/cluster/ca.crt")
+    release.upgrade(*options)
+    release.helm("rollback", "raftmq", 1, *options)
+    release.upgrade()
+    assert base64.b64decode(release.get("secret/raftmq-node-certificates")["data"]["ca.crt"]).decode().strip() == mounted
+    assert release.pods() == before
+
+
 def test_with_a_pod_down_an_upgrade_is_refused_and_a_restart_waits(release):
     release.install()
     with release.load():

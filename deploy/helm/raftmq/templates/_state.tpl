@@ -23,10 +23,14 @@ values are absent, so each of them has its default in the templates, too.
 {{- $generated := print $name "-" (last $choice) }}
 {{- $found := include "raftmq.find" (list $ "v1" "Secret" $generated) | fromJson }}
 {{- $data := $found.data }}
+{{- /* Pods that have started without the hook use the fallback, so it becomes the secret. */}}
+{{- $fallback := ternary (print $name "-first-certificates") "" (and $state.isLive (eq $purpose "certificates")) }}
+{{- if and $fallback (not $data) }}{{ $data = (include "raftmq.find" (list $ "v1" "Secret" $fallback) | fromJson).data }}{{ end }}
+{{- $isKept := or (and $data (not $found.data)) (dig "metadata" "annotations" "helm.sh/resource-policy" "" $found) }}
 {{- $isHook := and $state.isLive (or (not $data) (dig "metadata" "annotations" "helm.sh/hook" "" $found)) }}
 {{- $wish := index $choice 1 }}
 {{- if ternary $wish (or $data (index $choice 2)) (kindIs "bool" $wish) }}
-{{- $secret = dict "name" $generated "isGenerated" true "data" $data "isHook" $isHook }}
+{{- $secret = dict "name" $generated "isGenerated" true "data" $data "isHook" $isHook "isKept" $isKept "fallback" $fallback }}
 {{- end }}
 {{- end }}
 {{- $_ := set $state $purpose $secret }}

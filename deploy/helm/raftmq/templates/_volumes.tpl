@@ -12,9 +12,16 @@
 {{- range $index, $secret := $root.Values.secrets }}
 {{- $secrets = append $secrets (list (print "secret-" $index) $secret (print "secrets/" $secret)) }}
 {{- end }}
+{{- $fallback := (last .).certificates.fallback }}
 {{- range $secrets }}
 {{- if index . 1 }}
-{{- $volumes = append $volumes (dict "name" (first .) "secret" (dict "secretName" (index . 1))) }}
+{{- $volume := dict "name" (first .) "secret" (dict "secretName" (index . 1)) }}
+{{- if and $fallback (eq (first .) "cluster-tls") }}
+{{- /* The files of the later source win. Without any, a node refuses to start. */}}
+{{- $sources := list (dict "secret" (dict "name" $fallback "optional" true)) (dict "secret" (dict "name" (index . 1) "optional" true)) }}
+{{- $volume = dict "name" (first .) "projected" (dict "sources" $sources) }}
+{{- end }}
+{{- $volumes = append $volumes $volume }}
 {{- $mounts = append $mounts (dict "name" (first .) "mountPath" (print "/etc/raftmq/" (last .)) "readOnly" true) }}
 {{- end }}
 {{- end }}

@@ -1,18 +1,25 @@
 {{- /*
 A hook creates each generated secret once. So it belongs to no revision, and no rollback brings back a revoked content.
 Helm would delete a secret that leaves its revisions, so that of an older chart stays in them, guarded by a job.
+
+A template cannot see `--no-hooks`. So the revision that generates certificates also has other ones, as a fallback that
+the pods use only without the secret of the hook. A token has none: it must be found under its name.
 */}}
 {{- $state := include "raftmq.state" . | fromJson }}
 {{- range $purpose := list "certificates" "token" }}
 {{- $secret := get $state $purpose }}
 {{- if and $secret.isGenerated (not (and $secret.isHook $secret.data)) }}
+{{- range $name := list $secret.name (and $secret.isHook $secret.fallback) | compact }}
 ---
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ $secret.name }}
+  name: {{ $name }}
   {{- include "raftmq.metadata" $ | nindent 2 }}
-  {{- if $secret.isHook }}
+  {{- if $secret.isKept }}
+  annotations:
+    helm.sh/resource-policy: keep
+  {{- else if and $secret.isHook (eq $name $secret.name) }}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation
@@ -31,6 +38,7 @@ data:
   tls.crt: {{ b64enc $node.Cert }}
   tls.key: {{ b64enc $node.Key }}
   {{- end }}
+{{- end }}
 {{- if $secret.data }}
 ---
 {{- $content := "" }}

@@ -31,6 +31,7 @@
 {{- end }}
 {{- $volumes := dict }}
 {{- range $volume := $job.volumes }}
+{{- if and .projected (eq .name "cluster-tls") }}{{ $_ := set $volumes .name $volume }}{{ end }}
 {{- with or .secret .configMap }}{{ $_ := set . "optional" true }}{{ $_ := set $volumes $volume.name $volume }}{{ end }}
 {{- end }}
 {{- $mounts := list }}
