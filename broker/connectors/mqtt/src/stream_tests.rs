@@ -158,7 +158,8 @@ fn a_message_has_its_id_and_time_unless_it_only_fits_without_them() {
     ];
     assert_eq!(forward(&mut relay(&text, 1_000).0, "a", 3).unwrap(), all);
     assert_eq!(forward(&mut relay(&text, 50).0, "a", 0).unwrap(), [mark]);
-    let (mut relay, tally) = relay(&text, 10);
+    assert_eq!(forward(&mut relay(&text, 9).0, "a", 0), Some(Vec::new()));
+    let (mut relay, tally) = relay(&text, 8);
     assert_eq!(forward(&mut relay, "a", 0), None);
     let named = tally.shown(&relay.entry)["last_dropped"].to_string();
     assert!(named.contains("number 9 of the stream"), "{named}");
