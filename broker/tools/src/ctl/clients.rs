@@ -46,7 +46,7 @@ pub struct Clients {
     /// The same as CLIENTID
     #[arg(long, value_name = "CLIENTID")]
     client: Option<String>,
-    /// Print only the history of CLIENTID, also with --json
+    /// Print only the history of CLIENTID, as text or JSON
     #[arg(long, requires = "client_id")]
     history: bool,
     /// Only identifiers that contain this text

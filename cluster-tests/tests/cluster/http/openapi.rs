@@ -28,6 +28,7 @@ async fn every_node_serves_the_same_document_which_describes_its_responses() {
                 "/explain",
                 "/detail",
                 "/client",
+                "/client/history",
                 "/client/queue",
             ];
             if !is_plain || left_out.iter().any(|end| path.ends_with(end)) {

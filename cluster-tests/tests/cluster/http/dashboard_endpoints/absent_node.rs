@@ -75,6 +75,7 @@ mod timed {
             .replace("{name}", "nobody")
             .replace("{topic}", "a");
         let query = match endpoint {
+            "/client/history" => "?clientid=holder",
             "/routes/explain" => "?topic=a",
             "/streams/{name}/dead-letters" => "?group=g",
             _ => "",
