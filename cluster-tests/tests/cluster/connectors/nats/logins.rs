@@ -31,8 +31,9 @@ async fn both_directions_work_with_tls_and_the_fewest_permissions() {
         user("writer", json!("mqtt.t.1")),
         user("reader", reading)
     ]);
+    // The server's default of 2 s for a handshake is short for a busy machine.
     let tls = json!({"cert_file": server.certificate, "key_file": server.key,
-        "ca_file": authority.ca(), "verify": true});
+        "ca_file": authority.ca(), "verify": true, "timeout": 30});
     let options = ConnectOptions::with_user_and_password("test".into(), "s3cret@".into())
         .add_root_certificates(authority.ca())
         .add_client_certificate(own.certificate.clone(), own.key.clone());
@@ -47,11 +48,8 @@ async fn both_directions_work_with_tls_and_the_fewest_permissions() {
     let stranger = Authority::new("another");
     settings["tls_ca_file"] = json!(stranger.ca());
     let url = format!("nats://writer:s3cret%40@{address}");
-    assert!(
-        refusal_of(&cluster, &outbound(&url, settings.clone()))
-            .await
-            .contains("TLS with")
-    );
+    let refusal = refusal_of(&cluster, &outbound(&url, settings.clone())).await;
+    assert!(refusal.contains("TLS with"), "{refusal}");
     settings["tls_ca_file"] = json!(authority.ca());
     let wrong = outbound(&format!("nats://writer:s3cret@{address}"), settings.clone());
     let refusal = refusal_of(&cluster, &wrong).await;
