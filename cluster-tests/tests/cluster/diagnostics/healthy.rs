@@ -22,7 +22,7 @@ const JOBS: u32 = 1_500;
 const SECOND: Duration = Duration::from_secs(1);
 /// Parts of the findings, alerts and log targets that can be true of any test machine.
 const OF_THE_DISK: &str = "disk flush";
-/// Those that are true while other tests starve the nodes. The long test runs alone, and excuses none of them.
+/// Parts of the signals that starved nodes give beside other tests. The long test runs alone, and excuses only the disk.
 const OF_OVERLOAD: &str = "disk flush node link leader quorum notready clock not_compared queuesbehind queues_behind \
     queues_stalled raftmq_store";
 
