@@ -12,7 +12,7 @@ use crate::{
     publication::{Publication, Stored, StoredMeter},
     session::{Delivery, Wire},
     topic_alias::{ALIAS_BYTES_MAX, OutboundAliases},
-    user_properties::with_fewer_additions,
+    user_properties::{ClientKind, with_fewer_additions},
 };
 use std::sync::Arc;
 
@@ -126,8 +126,12 @@ impl<'p, 's> Fanout<'p, 's> {
     /// the broker has added. `None`: it has none.
     #[cold]
     #[inline(never)]
-    pub(crate) fn trimmed<T>(&mut self, retry: impl FnOnce(&mut Fanout<'_, '_>) -> T) -> Option<T> {
-        let properties = with_fewer_additions(self.publication.properties)?;
+    pub(crate) fn trimmed<T>(
+        &mut self,
+        subscriber: ClientKind,
+        retry: impl FnOnce(&mut Fanout<'_, '_>) -> T,
+    ) -> Option<T> {
+        let properties = with_fewer_additions(self.publication.properties, subscriber)?;
         let publication = Publication {
             properties: &properties,
             ..self.publication

@@ -22,6 +22,15 @@ pub const VIA_PROPERTY: &str = "raftmq-via";
 /// A bridge does not forward a message with this many marks.
 pub const HOPS_MAX: usize = 16;
 
+/// Whether a client passes its messages on to another broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientKind {
+    /// A device or an application.
+    Ordinary,
+    /// It needs every [`VIA_PROPERTY`] to recognise a loop.
+    Bridge,
+}
+
 /// The facts that the broker knows about the origin of a message.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Provenance<'a> {
@@ -56,13 +65,13 @@ impl Provenance<'_> {
 }
 
 /// The encoded `properties` without the additions that a subscriber needs least: those of [`Provenance`], else a mark
-/// of a bridge, else the id from a bridge, else those of a stream. `None`: no broker has added anything.
-pub fn with_fewer_additions(properties: &[u8]) -> Option<Vec<u8>> {
+/// of a bridge, else the id from a bridge, else those of a stream. `None`: the subscriber can spare no addition.
+pub fn with_fewer_additions(properties: &[u8], subscriber: ClientKind) -> Option<Vec<u8>> {
     without(
         properties,
         [CLIENT_ID_PROPERTY, USER_NAME_PROPERTY, ARRIVAL_PROPERTY],
     )
-    .or_else(|| without_oldest_mark(properties))
+    .or_else(|| without_oldest_mark(properties).filter(|_| subscriber != ClientKind::Bridge))
     .or_else(|| without(properties, [BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY]))
     .or_else(|| without(properties, [SEQUENCE_PROPERTY, TIME_PROPERTY, GAP_PROPERTY]))
 }

@@ -34,6 +34,7 @@ fn step() -> impl Strategy<Value = Step> {
 fn wire(out: &mut Vec<u8>) -> Wire<'_> {
     out.clear();
     Wire {
+        kind: raftmq_mqtt::user_properties::ClientKind::Ordinary,
         version: Version::V5,
         out,
         window: WINDOW,

@@ -25,8 +25,6 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 pub(super) const REMOTE_TOPIC: &str = "${remote.topic}";
 /// Placeholder for the original topic in an egress entry.
 pub(super) const LOCAL_TOPIC: &str = "${local.topic}";
-/// The header of a PUBLISH, and the difference between the lengths of two marks.
-const LIMIT_SLACK_BYTES: usize = 64;
 
 /// How RETAIN is set on a forwarded message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -74,8 +72,6 @@ pub(super) struct Message {
     pub properties: Vec<u8>,
     /// The bytes at the end of `properties` that hold the id and the time of a stream's message.
     pub identity_bytes: usize,
-    /// The message is so near to the bridge's Maximum Packet Size that the source may have left out a mark.
-    pub may_lack_marks: bool,
     pub stored: Option<Stored>,
     pub qos: QoS,
     pub retain: bool,
@@ -93,7 +89,6 @@ impl Message {
             payload: Vec::new(),
             properties,
             identity_bytes: 0,
-            may_lack_marks: false,
             stored: None,
             qos: QoS::AtLeastOnce,
             retain: true,
@@ -178,12 +173,6 @@ impl Entry {
             topic,
             payload: publish.payload.to_vec(),
             identity_bytes: properties.len() - plain_bytes,
-            may_lack_marks: publish.topic.len()
-                + publish.payload.len()
-                + plain_bytes
-                + LIMIT_SLACK_BYTES
-                > self.remote.packet_bytes_max as usize
-                && stored.is_none(),
             properties,
             stored,
             qos: match &self.prefixed {

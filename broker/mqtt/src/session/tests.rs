@@ -53,6 +53,7 @@ impl Peer {
 
     fn split(&mut self) -> (&mut Session, Wire<'_>, &mut Scratch) {
         let wire = Wire {
+            kind: crate::user_properties::ClientKind::Ordinary,
             mount_bytes: 0,
             version: Version::V4,
             out: &mut self.out,
@@ -509,6 +510,7 @@ fn a_message_in_flight_does_not_expire_and_its_exchange_continues() {
     let mut sent_at = |now_ms: u64| {
         let mut out = vec![];
         let mut wire = Wire {
+            kind: crate::user_properties::ClientKind::Ordinary,
             mount_bytes: 0,
             version: Version::V5,
             out: &mut out,

@@ -1,5 +1,6 @@
 //! The outgoing half of a connection, as a session sees it: the output buffer and the client's limits.
 
+use crate::user_properties::ClientKind;
 use crate::{
     codec::{Ack, AckType, PacketId, ReasonCode, Version},
     topic_alias::OutboundAliases,
@@ -10,6 +11,8 @@ use crate::{
 pub struct Wire<'a> {
     /// The protocol version of the connection.
     pub version: Version,
+    /// Decides which properties give way to `max_packet_size`.
+    pub kind: ClientKind,
     /// Bytes to be sent.
     pub out: &'a mut Vec<u8>,
     /// Maximum number of QoS 1 and 2 deliveries in flight: the lower of the client's Receive Maximum and ours.

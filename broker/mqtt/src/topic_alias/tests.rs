@@ -79,6 +79,7 @@ impl Reader {
         };
         let mut out = Vec::new();
         let mut wire = Wire {
+            kind: crate::user_properties::ClientKind::Ordinary,
             mount_bytes: 0,
             version: Version::V5,
             out: &mut out,

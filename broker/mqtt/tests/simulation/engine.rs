@@ -67,6 +67,7 @@ impl Line {
 
     fn wire(&mut self) -> Wire<'_> {
         Wire {
+            kind: raftmq_mqtt::user_properties::ClientKind::Ordinary,
             mount_bytes: 0,
             version: self.version,
             out: &mut self.out,

@@ -321,10 +321,9 @@ impl Relay {
         packet.forwardable = &message.properties;
         packet.message_expiry_interval = expiry_seconds;
         let out = &mut self.to_target;
-        if message.may_lack_marks
-            || packet
-                .encode(target.version, target.packet_bytes_max, out)
-                .is_err()
+        if packet
+            .encode(target.version, target.packet_bytes_max, out)
+            .is_err()
         {
             let may_go_unmarked = || pending.is_repeated || self.unmarked.admit(message, now);
             trimming::encode(&packet, message, target, may_go_unmarked, out)?;

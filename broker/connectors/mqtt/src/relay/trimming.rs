@@ -72,7 +72,7 @@ pub(super) fn encode(
     if is_too_large(&properties) {
         properties.truncate(properties.len() - message.identity_bytes);
     }
-    let mut lacks_marks = message.may_lack_marks;
+    let mut lacks_marks = false;
     while is_too_large(&properties)
         && let Some(fewer) = without_oldest_mark(&properties)
     {

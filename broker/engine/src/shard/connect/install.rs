@@ -21,9 +21,10 @@ use crate::{
     },
 };
 use raftmq_mqtt::{
-    codec::{PACKET_SIZE_MAX, ReasonCode, Version},
+    codec::{PACKET_SIZE_MAX, ReasonCode},
     session::Window,
     topic_alias::OutboundAliases,
+    user_properties::ClientKind,
 };
 use raftmq_net::{
     connect_request::ConnectRequest,
@@ -180,7 +181,11 @@ impl Installer<'_> {
             rate: rate.map(|limits| Box::new(ClientRate::new(limits, self.clock.now))),
             waker: None,
             version: request.version,
-            is_plain_bridge: request.is_bridge && request.version != Version::V5,
+            kind: if request.is_bridge || listener.is_internal {
+                ClientKind::Bridge
+            } else {
+                ClientKind::Ordinary
+            },
             identity: Box::new(identity),
             window: Window::new(
                 request.receive_maximum,

@@ -13,6 +13,7 @@ use raftmq_mqtt::{
     session::{Window, Wire},
     topic::SharedFilter,
     topic_alias::{InboundAliases, OutboundAliases},
+    user_properties::ClientKind,
 };
 use raftmq_net::{
     listener::{Listener, client_rate::ClientRate},
@@ -39,8 +40,7 @@ pub(crate) struct Connection {
     /// Wakes the task that reads from the socket.
     pub waker: Option<Waker>,
     pub version: Version,
-    /// The client is a bridge that speaks a version without No Local and Retain As Published.
-    pub is_plain_bridge: bool,
+    pub kind: ClientKind,
     /// The identity that access rules apply to.
     pub identity: Box<ClientIdentity>,
     /// The most QoS 1 and 2 deliveries that may be in flight.
@@ -141,6 +141,7 @@ impl Connection {
     pub fn wire(&mut self) -> Wire<'_> {
         Wire {
             version: self.version,
+            kind: self.kind,
             window: self.window.size(),
             mount_bytes: self.mount_bytes,
             max_packet_size: self.max_packet_size,
@@ -217,7 +218,7 @@ impl Connection {
     /// The effective options of a subscription. A bridge older than MQTT 5 cannot request No Local and Retain As
     /// Published, so it gets both implicitly. A shared subscription never has No Local [MQTT-3.8.3-4].
     pub fn options_of(&self, filter: &str, asked: SubscriptionOptions) -> SubscriptionOptions {
-        if !self.is_plain_bridge {
+        if self.kind != ClientKind::Bridge || self.version == Version::V5 {
             return asked;
         }
         SubscriptionOptions {

@@ -60,36 +60,56 @@ async fn a_message_that_fits_as_it_was_published_reaches_the_other_broker_and_it
     assert!(small.body.ends_with(&[7; 119]));
 }
 
+/// Two nodes that send `up` to each other, with these limits on packets.
+async fn ring(of_nodes: &str, of_bridges: &str) -> [Bridged; 2] {
+    let mut ring = [(); 2].map(|()| Bridged::build(1, EGRESS));
+    let servers = [1, 0].map(|at: usize| ring[at].cluster.node(1).mqtt());
+    let keys = format!("mqtt_ver = 'v5'\nv5.maximum_packet_size = '{of_bridges}'");
+    for (site, server) in ring.iter_mut().zip(servers) {
+        site.cluster
+            .node_mut(1)
+            .set("RAFTMQ_MQTT_MAX_PACKET_SIZE", of_nodes);
+        site.write(EGRESS, server, &keys, &[("up", "up")]);
+        site.run().await;
+    }
+    for site in &ring {
+        site.runner(EGRESS, &[1]).await;
+    }
+    ring
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_without_room_for_its_marks_leaves_a_ring() {
-    // The bridge leaves out the marks for its target, or the node does for the bridge.
-    for (of_nodes, of_bridges) in [("1KiB", "1M"), ("1MiB", "1K")] {
-        let mut ring = [(); 2].map(|()| Bridged::build(1, EGRESS));
-        let servers = [1, 0].map(|at: usize| ring[at].cluster.node(1).mqtt());
-        let keys = format!("mqtt_ver = 'v5'\nv5.maximum_packet_size = '{of_bridges}'");
-        for (site, server) in ring.iter_mut().zip(servers) {
-            site.cluster
-                .node_mut(1)
-                .set("RAFTMQ_MQTT_MAX_PACKET_SIZE", of_nodes);
-            site.write(EGRESS, server, &keys, &[("up", "up")]);
-            site.run().await;
-        }
-        for site in &ring {
-            site.runner(EGRESS, &[1]).await;
-        }
-        let mut far = ring[1].client(1, "far", "up").await;
-        let publisher = ring[0].cluster.connect(1, "publisher").open().await;
-        assert_eq!(
-            publisher.publish("up", 1, vec![7; FULL_BYTES - 10]).await,
-            Ok(0)
-        );
-        far.next_message(SOON).await;
-        eventually("the end of the loop", START, async || {
-            let entry = ring[0].entry(1, EGRESS).await?;
-            (entry["dropped"]["too_large"] == 1)
-                .then_some(())
-                .ok_or(entry.to_string())
-        })
-        .await;
+    let ring = ring("1KiB", "1M").await;
+    let mut far = ring[1].client(1, "far", "up").await;
+    let publisher = ring[0].cluster.connect(1, "publisher").open().await;
+    assert_eq!(
+        publisher.publish("up", 1, vec![7; FULL_BYTES - 10]).await,
+        Ok(0)
+    );
+    far.next_message(SOON).await;
+    eventually("the end of the loop", START, async || {
+        let entry = ring[0].entry(1, EGRESS).await?;
+        (entry["dropped"]["too_large"] == 1)
+            .then_some(())
+            .ok_or(entry.to_string())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn equal_messages_at_the_limit_of_a_bridge_all_arrive_and_none_comes_back() {
+    const COPIES: usize = 40;
+    let ring = ring("1MiB", "1K").await;
+    let mut near = ring[0].client(1, "near", "up").await;
+    let mut far = ring[1].client(1, "far", "up").await;
+    let payload = vec![7; FULL_BYTES - 10];
+    for _ in 0..COPIES {
+        assert_eq!(near.publish("up", 1, payload.clone()).await, Ok(0));
+        assert_eq!(near.next_message(SOON).await.payload, payload);
+        assert_eq!(far.next_message(SOON).await.payload, payload);
     }
+    // It would follow any copy that came back.
+    assert_eq!(far.publish("up", 1, "last").await, Ok(0));
+    assert_eq!(near.next_message(SOON).await.payload, &b"last"[..]);
 }
