@@ -171,6 +171,16 @@ async fn users_with_equal_rules_for_the_topics_of_a_group_share_it() {
     let mut second = logins[3].clone().open().await;
     assert_eq!(suback(&second, group).await, 1);
     while second.next_message(START).await.topic != "dev/open/secret" {}
+
+    // With the same change for the other member, the group goes on.
+    change(&cluster, "/users/b", json!({"add_roles": ["blind"]})).await;
+    second.disconnect().await;
+    let second = logins[3].clone().open().await;
+    assert_eq!(suback(&second, group).await, 1);
+    second.disconnect().await;
+    publish_numbers(&stranger, "dev/open/after", 0..=0).await;
+    assert_eq!(first.next_message(START).await.topic, "dev/open/after");
+    assert_eq!(suback(&stranger, group).await, DENIED);
 }
 
 /// Resumes or begins a persistent session that acknowledges nothing by itself.

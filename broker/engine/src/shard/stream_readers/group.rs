@@ -23,6 +23,7 @@ const FOREIGN_MAX: u64 = 1 << 16;
 
 const OTHER_RIGHTS: &str =
     "the worker may not read a job that another member of its group may read";
+const RULES_CHANGED: &str = "its access rules have changed, and not all users of its group have connected with the same ones";
 
 impl Task {
     pub(super) async fn read_as_member(&self, stream: StreamId) -> Result<Infallible, Stop> {
@@ -65,6 +66,14 @@ impl Task {
                     drop(turn);
                     match other {
                         Work::Join => _ = self.place_anew(stream).await?,
+                        Work::Unlike { is_listed } => {
+                            if is_listed {
+                                self.warn_of_refusal(RULES_CHANGED);
+                            } else {
+                                self.place_anew(stream).await?;
+                            }
+                            tokio::time::sleep(super::task::POLL).await;
+                        }
                         _ => tokio::time::sleep(TURN_WAIT).await,
                     }
                     continue;

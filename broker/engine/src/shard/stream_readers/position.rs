@@ -119,19 +119,21 @@ impl Task {
             };
             match placed {
                 Ok(next) => return Ok(next),
-                Err((_, why)) if REFUSED.admit(std::time::Instant::now()).is_some() => {
-                    let (client_id, filter) = (&*self.client.id, &*self.source.filter);
-                    tracing::warn!(
-                        client_id,
-                        filter,
-                        group = self.source.group(),
-                        why,
-                        "a reader gets no messages"
-                    );
-                }
-                Err(_) => {}
+                Err((_, why)) => self.warn_of_refusal(why),
             }
             tokio::time::sleep(POLL).await;
+        }
+    }
+
+    pub(super) fn warn_of_refusal(&self, why: &str) {
+        if REFUSED.admit(std::time::Instant::now()).is_some() {
+            tracing::warn!(
+                client_id = &*self.client.id,
+                filter = &*self.source.filter,
+                group = self.source.group(),
+                why,
+                "a reader gets no messages"
+            );
         }
     }
 

@@ -43,6 +43,8 @@ pub(super) enum Work {
     Withheld,
     /// The group has no position, or does not know a member with these rights.
     Join,
+    /// Its rights are no longer those of the group, which may not know that yet.
+    Unlike { is_listed: bool },
 }
 
 impl Task {
@@ -157,6 +159,15 @@ impl Feeder<'_> {
             return Some(Err(Work::Join));
         };
         let members = group.members();
+        if let Some((members, likeness)) = members.zip(likeness) {
+            let is_listed = !queues.are_streams_salted() || members.have_listed(likeness);
+            if !members.are_like(likeness) {
+                return Some(Err(Work::Unlike { is_listed }));
+            }
+            if !is_listed {
+                return Some(Err(Work::Join));
+            }
+        }
         if queues.are_readers_budgeted()
             && !members
                 .zip(likeness)

@@ -392,13 +392,16 @@ impl Queues {
         if checked != Some(Ok(())) {
             return;
         }
+        // The first salt shows that all nodes keep the list, and gives the snapshot a format with a place for it.
+        let lists_users = self.are_streams_salted();
         self.streams.change_reader((id, key), effects, |stream| {
             let has_moved = stream.set_reader(key, next, start, when);
             if let Some(applicant) = applicant {
-                let known = stream.reader(key)?.members();
-                stream
-                    .readers
-                    .set_members(key, Members::with(known, applicant));
+                let mut members = Members::with(stream.reader(key)?.members(), applicant);
+                if lists_users {
+                    members.list(applicant.likeness);
+                }
+                stream.readers.set_members(key, members);
             }
             Some(has_moved)
         });

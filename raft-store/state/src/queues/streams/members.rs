@@ -1,6 +1,9 @@
 //! Which clients may work in a group, and how many groups and positions the streams take.
 //!
-//! A worker finishes the jobs that it may not read. So a group takes only members whose rights are alike.
+//! A worker finishes the jobs that it may not read. So a group takes only members whose rights are alike. A member
+//! whose rules change waits until they return, or until all members have come with the same new ones.
+
+use std::collections::BTreeMap;
 
 use super::super::Queues;
 use super::super::fields::{Fields, Malformed, put_bytes, put_u64};
@@ -15,6 +18,11 @@ const MODEST_TEXT_BYTES: usize = 1 << 10;
 const MODEST_GROUPS: u32 = 16;
 /// The most groups of a stream, with those of such users.
 const ALL_GROUPS_MAX: usize = 4 * GROUPS_MAX;
+/// The most users that a group lists. Further ones have no say in a change of its rules.
+const LISTED_MAX: usize = 256;
+/// The memory of [`Members`], and of each listed user. They decide on refusals, so they are equal in all versions.
+const MEMBERS_BYTES: usize = 48;
+const LISTED_BYTES: usize = 32;
 
 /// Three reasons for which two clients may read the same messages. Each is a number that both have; 0: it does not apply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -86,6 +94,8 @@ pub struct Members {
     user: Box<str>,
     is_private: bool,
     likeness: Likeness,
+    /// By [`Likeness::user`]: the [`Likeness::whole`] with which that user waits, or 0 while it may work.
+    new_rules: BTreeMap<u64, u64>,
 }
 
 impl Members {
@@ -109,9 +119,50 @@ impl Members {
         self.likeness.shared_with(likeness) == self.likeness
     }
 
+    /// Whether such a client may work in the group.
+    pub fn are_like(&self, likeness: Likeness) -> bool {
+        self.likeness.shared_with(likeness) != Likeness::default()
+    }
+
+    /// Whether the list of users needs no record from such a client.
+    pub fn have_listed(&self, likeness: Likeness) -> bool {
+        match self.new_rules.get(&likeness.user) {
+            Some(rules) => *rules == self.new_rules_of(likeness),
+            None => self.new_rules.len() >= LISTED_MAX,
+        }
+    }
+
+    fn new_rules_of(&self, likeness: Likeness) -> u64 {
+        if self.are_like(likeness) {
+            0
+        } else {
+            likeness.whole
+        }
+    }
+
+    /// Lists a member, and adopts its new rules if all users have them.
+    pub(super) fn list(&mut self, likeness: Likeness) {
+        if self.have_listed(likeness) {
+            return;
+        }
+        let whole = self.new_rules_of(likeness);
+        self.new_rules.insert(likeness.user, whole);
+        // A lone user is like itself. If it is not, the group had other users before the list began.
+        let is_unanimous =
+            self.new_rules.len() > 1 && self.new_rules.values().all(|rules| *rules == whole);
+        if whole != 0 && is_unanimous {
+            self.likeness = Likeness {
+                whole,
+                ..Likeness::default()
+            };
+            self.new_rules.values_mut().for_each(|rules| *rules = 0);
+        }
+    }
+
     /// The members after the applicant has joined.
     pub(super) fn with(members: Option<&Members>, applicant: Applicant<'_>) -> Members {
         match members {
+            Some(members) if !members.are_like(applicant.likeness) => members.clone(),
             Some(members) => Members {
                 likeness: members.likeness.shared_with(applicant.likeness),
                 ..members.clone()
@@ -120,26 +171,36 @@ impl Members {
                 user: applicant.user.into(),
                 is_private: applicant.is_private,
                 likeness: applicant.likeness,
+                new_rules: BTreeMap::new(),
             },
         }
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        (size_of::<Members>() + self.user.len()) as u64
+        (MEMBERS_BYTES + self.user.len() + LISTED_BYTES * self.new_rules.len()) as u64
     }
 
     pub(super) fn append_to(&self, out: &mut Vec<u8>) {
         put_bytes(out, self.user.as_bytes());
         out.push(self.is_private.into());
         self.likeness.append_to(out);
+        for (user, rules) in &self.new_rules {
+            put_u64(out, *user);
+            put_u64(out, *rules);
+        }
     }
 
     pub(super) fn read(from: &mut Fields<'_>) -> Result<Members, Malformed> {
-        Ok(Members {
+        let mut members = Members {
             user: from.text()?.into(),
             is_private: from.u8()? != 0,
             likeness: Likeness::read(from)?,
-        })
+            new_rules: BTreeMap::new(),
+        };
+        while !from.is_empty() {
+            members.new_rules.insert(from.u64()?, from.u64()?);
+        }
+        Ok(members)
     }
 }
 
@@ -172,8 +233,9 @@ impl Queues {
     ) -> Result<(), ReaderRefusal> {
         let applicant = applicant.filter(|_| self.streams.is_budgeted);
         if let Some(reader) = stream.reader(key) {
-            let is_unlike = |(members, it): (&Members, Applicant<'_>)| {
-                members.likeness.shared_with(it.likeness) == Likeness::default()
+            let is_unlike = |(members, applicant): (&Members, Applicant<'_>)| {
+                !members.are_like(applicant.likeness)
+                    && !members.new_rules.contains_key(&applicant.likeness.user)
             };
             return match reader.members().zip(applicant).is_some_and(is_unlike) {
                 true => Err(ReaderRefusal::OtherRights),

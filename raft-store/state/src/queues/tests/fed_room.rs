@@ -209,6 +209,35 @@ fn a_group_takes_only_members_that_are_like_all_earlier_ones() {
 }
 
 #[test]
+fn a_group_adopts_new_rules_only_when_all_its_users_have_them() {
+    const OLD: u64 = 10;
+    const NEW: u64 = 20;
+    let mut replica = budgeted();
+    run(&mut replica, StreamRecord::Salted { salt: 5 });
+    let mut may_work = |user, whole| {
+        join(&mut replica, "g", "a", [user, 0, whole])?;
+        reload(&mut replica);
+        let group = ReaderKey::Group {
+            name: "g",
+            filter: "",
+        };
+        let group = replica.queues.stream(ID).unwrap().reader(group).unwrap();
+        Ok(group.members().unwrap().include(Likeness {
+            user,
+            roles: 0,
+            whole,
+        }))
+    };
+    assert_eq!([1, 2, 3].map(|user| may_work(user, OLD)), [Ok(true); 3]);
+    assert_eq!(may_work(1, NEW), Ok(false));
+    assert_eq!(may_work(4, NEW), Err(ReaderRefusal::OtherRights));
+    assert_eq!(may_work(1, OLD), Ok(true), "the change was undone");
+    assert_eq!([2, 3].map(|user| may_work(user, NEW)), [Ok(false); 2]);
+    assert_eq!([1, 2, 4].map(|user| may_work(user, NEW)), [Ok(true); 3]);
+    assert_eq!(may_work(5, OLD), Err(ReaderRefusal::OtherRights));
+}
+
+#[test]
 fn a_user_that_has_taken_all_groups_or_all_memory_for_them_leaves_room_for_another() {
     for name_bytes in [1, 60_000] {
         let mut replica = budgeted();
