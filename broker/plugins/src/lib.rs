@@ -22,6 +22,7 @@ pub use loader::{
     startup::Deployment,
 };
 
+pub use observers::web_hook::reserve_for_web_hook;
 use raftmq_config::Compatibility;
 use raftmq_plugin_api::{AnonymousClients, Host, Plugin};
 use std::sync::Arc;

@@ -63,6 +63,7 @@ impl Node {
         let mut lifecycle = Lifecycle::open(config, parts).await?;
         let engine = lifecycle.engine().clone();
         raftmq_plugins::passwords::limit_memory(&engine.budget);
+        raftmq_plugins::reserve_for_web_hook(&engine.budget);
         plugins.forget_overruled().map_err(StartError::Plugins)?;
         let journal = upgrade::load(&config.node.data_dir, engine.store.identity()).await?;
         let plugins = Arc::new(plugins);

@@ -25,6 +25,7 @@ mod settings;
 mod tests;
 
 use futures::future::BoxFuture;
+pub use outbox::reserve_for_web_hook;
 use parking_lot::Mutex;
 use raftmq_config::Compatibility;
 use raftmq_plugin_api::{Extensions, Host, Interest, Notice, NoticeListener, Plugin, Prepared};

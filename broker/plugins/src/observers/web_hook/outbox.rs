@@ -8,6 +8,7 @@ use super::rules::Target;
 use crate::loader::http_client;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use raftmq_mqtt::budget::{Account, Budget, Holding};
 use raftmq_plugin_api::InboxLimits;
 use raftmq_proto::v1::UnsentEvent;
 use raftmq_telemetry::log_limit::LogLimit;
@@ -16,15 +17,25 @@ use std::{
     collections::VecDeque,
     hash::{Hash, Hasher},
     sync::atomic::{AtomicU64, Ordering::Relaxed},
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
 /// Lanes of one URL.
 pub(super) const LANES: usize = 64;
-/// The space beyond the limits for the events of a node that has ended: about 250,000 ends of connections.
-const RESERVE_BYTES: usize = 64 << 20;
+/// The share of the memory budget for the events of nodes that have ended. It holds the end of each connection that a
+/// node with that budget admits.
+const RESERVE_PERCENT: u64 = 3;
 /// Minimum interval between log lines about dropped events.
 const LOSSES_LOGGED_EVERY: Duration = Duration::from_secs(10);
+
+/// The space beyond the limits of the queues, which all URLs share.
+static RESERVE: OnceLock<Arc<Account>> = OnceLock::new();
+
+/// Gives the webhook its reserve. Call it before the node has events.
+pub fn reserve_for_web_hook(budget: &Budget) {
+    RESERVE.get_or_init(|| Arc::new(Account::new(budget.total_bytes() / 100 * RESERVE_PERCENT)));
+}
 
 /// One URL's queue.
 pub(super) struct Outbox {
@@ -48,13 +59,13 @@ struct Lanes {
     bytes: usize,
     /// The parts of `events` and `bytes` that are in the reserve.
     reserve_events: usize,
-    reserve_bytes: usize,
+    reserve: Holding,
 }
 
 impl Lanes {
     fn fits_limits(&self, events: usize, bytes: usize) -> bool {
         self.events - self.reserve_events + events <= self.limits.entries_max
-            && self.bytes - self.reserve_bytes + bytes <= self.limits.bytes_max
+            && self.bytes - self.reserve.bytes() as usize + bytes <= self.limits.bytes_max
     }
 
     fn push(&mut self, lane: usize, event: Queued) -> Put {
@@ -117,7 +128,11 @@ impl Outbox {
                 events: 0,
                 bytes: 0,
                 reserve_events: 0,
-                reserve_bytes: 0,
+                reserve: RESERVE
+                    .get()
+                    .cloned()
+                    .unwrap_or_else(|| Arc::new(Account::new(0)))
+                    .holding(),
             }),
             sent: AtomicU64::new(0),
             retries: AtomicU64::new(0),
@@ -151,12 +166,11 @@ impl Outbox {
     /// Like `put`, but the event displaces no other while the reserve has space.
     pub fn put_in_reserve(&self, lane: usize, body: Bytes) -> Put {
         let mut lanes = self.lanes.lock();
-        if lanes.reserve_bytes + body.len() > RESERVE_BYTES {
+        if !lanes.reserve.try_grow(body.len() as u64) {
             drop(lanes);
             return self.put(lane, body);
         }
         lanes.reserve_events += 1;
-        lanes.reserve_bytes += body.len();
         let event = Queued {
             body,
             is_in_reserve: true,
@@ -168,7 +182,7 @@ impl Outbox {
     pub fn can_adopt(&self, events: &[UnsentEvent]) -> bool {
         let bytes: usize = events.iter().map(|event| event.body.len()).sum();
         let lanes = self.lanes.lock();
-        lanes.reserve_bytes + bytes <= RESERVE_BYTES || lanes.fits_limits(events.len(), bytes)
+        lanes.reserve.account().has_room_for(bytes as u64) || lanes.fits_limits(events.len(), bytes)
     }
 
     /// The events that are queued or in flight, lane by lane.
@@ -215,7 +229,9 @@ impl Outbox {
             lanes.bytes -= event.body.len();
             if event.is_in_reserve {
                 lanes.reserve_events -= 1;
-                lanes.reserve_bytes -= event.body.len();
+                lanes
+                    .reserve
+                    .set(lanes.reserve.bytes() - event.body.len() as u64);
             }
         }
         lanes.done[lane] += count as u64;
@@ -357,13 +373,13 @@ mod tests {
 
     #[test]
     fn the_reserve_is_bounded_and_takes_no_space_from_other_events() {
+        reserve_for_web_hook(&Budget::new(100_000));
+        let of_other_url = outbox(0, 0);
         let outbox = outbox(1, 10);
-        assert_eq!(
-            outbox.put_in_reserve(1, vec![0; RESERVE_BYTES].into()),
-            Put::Task
-        );
+        assert_eq!(outbox.put_in_reserve(1, vec![0; 3_000].into()), Put::Task);
         assert_eq!(outbox.put(1, "a".into()), Put::Nothing);
         assert_eq!(outbox.put_in_reserve(1, "b".into()), Put::Dropped);
+        assert_eq!(of_other_url.put_in_reserve(1, "b".into()), Put::Dropped);
         let unsent = outbox.unsent();
         assert!(!outbox.can_adopt(&unsent[1..]));
         outbox.done(1, 1, Outcome::Sent);
