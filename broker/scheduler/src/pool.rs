@@ -1,7 +1,7 @@
 //! The threads that run a few shards, and the sockets and timers that they share.
 
 use super::{
-    schedule::{Cores, Schedule, Step},
+    schedule::{Cores, Schedule, Step, WATCH_INTERVAL},
     spare_core::{ProcessorTimes, SpareCore},
     tasks::{Futures, Ready, Tasks},
 };
@@ -18,10 +18,6 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::runtime::{Builder, Handle, Runtime};
-
-/// A thread that stands by checks this often whether the others are stuck in a task, and cannot call for help. Each
-/// check is a wake-up.
-const WATCH_INTERVAL: Duration = Duration::from_millis(25);
 
 /// A few shards. Call [`Pool::work`] on one thread for each. Dropping the pool drops their tasks.
 pub struct Pool {
@@ -179,6 +175,9 @@ impl Pool {
                     self.poll(&mut yielded);
                     now = Instant::now();
                     schedule = self.shared.schedule.lock();
+                    if std::mem::take(&mut schedule.is_unwatched) {
+                        self.shared.help.notify_all();
+                    }
                     if let Some(need) = schedule.polled(now) {
                         let cores = MutexGuard::unlocked(&mut schedule, || self.cores(now));
                         schedule.adapt(need, cores, now);
@@ -236,6 +235,11 @@ impl Pool {
     /// Returns the time at which the pool needs this thread again.
     fn stand_by(&self, schedule: &mut MutexGuard<'_, Schedule<Ready>>) -> Instant {
         loop {
+            if schedule.is_idle(Instant::now()) {
+                schedule.is_unwatched = true;
+                self.shared.help.wait(schedule);
+                return Instant::now();
+            }
             let waited = self.shared.help.wait_for(schedule, WATCH_INTERVAL);
             let now = Instant::now();
             if !waited.timed_out() || schedule.needs_help(now) {

@@ -28,6 +28,9 @@ const HELP_TIME: Duration = Duration::from_secs(1);
 /// The number of tasks that a run may wake and also run before the sockets are polled. It keeps tasks that wake each
 /// other from starving the sockets. An estimate.
 const FOLLOW_UPS_MAX: usize = 256;
+/// A thread that stands by checks this often whether the others are stuck in a task, and cannot call for help. Each
+/// check is a wake-up.
+pub(super) const WATCH_INTERVAL: Duration = Duration::from_millis(25);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -68,6 +71,10 @@ pub(super) struct Schedule<T> {
     sleeper: Option<Waker>,
     poll_begun_at: Instant,
     polled_at: Instant,
+    /// When the poll began that ended at `polled_at`.
+    last_poll_begun_at: Instant,
+    /// The thread that stands by has stopped its checks until the poll ends.
+    pub is_unwatched: bool,
     pace: Load,
     /// Up to this time, every run gets help.
     helped_until: Instant,
@@ -119,6 +126,8 @@ impl<T> Schedule<T> {
             sleeper: None,
             poll_begun_at: now,
             polled_at: now,
+            last_poll_begun_at: now,
+            is_unwatched: false,
             pace: Load::CaughtUp(now),
             helped_until: now,
             spare_until: now,
@@ -187,6 +196,15 @@ impl<T> Schedule<T> {
         (is_late && !self.is_polling) || self.is_closed
     }
 
+    /// Whether the pool sleeps, and wakes less often than a thread that stands by would check it.
+    pub fn is_idle(&self, now: Instant) -> bool {
+        let slept = now.saturating_duration_since(self.poll_begun_at);
+        let slept_before = self
+            .polled_at
+            .saturating_duration_since(self.last_poll_begun_at);
+        self.sleeper.is_some() && slept.max(slept_before) >= WATCH_INTERVAL
+    }
+
     /// Fills the empty `tasks` with those that became ready during the run. Returns whether the run continues.
     pub fn follow_up(&mut self, shard: usize, tasks: &mut Vec<T>) -> bool {
         let queue = &mut self.shards[shard];
@@ -252,6 +270,7 @@ impl<T> Schedule<T> {
             Load::Probing(busy) => Load::Probing(busy + WAIT_MAX.min(now - self.polled_at)),
         };
         (self.is_polling, self.sleeper, self.polled_at) = (false, None, now);
+        self.last_poll_begun_at = self.poll_begun_at;
         // In its second run, a shard writes the messages of later shards.
         self.runs_left = 2 * self.shards.len();
         need.filter(|_| has_helper)

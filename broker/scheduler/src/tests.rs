@@ -68,6 +68,11 @@ fn receive<T>(results: &Receiver<T>) -> T {
 #[test]
 fn a_task_that_blocks_its_thread_does_not_stop_the_timers_of_the_other_shard() {
     let pool = Running::idle();
+    let begun = std::time::Instant::now();
+    while !pool.shards[0].pool.schedule.lock().is_unwatched {
+        assert!(begun.elapsed() < DEADLINE, "an idle pool is still watched");
+        std::thread::sleep(Duration::from_millis(1));
+    }
     let (unblock, unblocked) = channel();
     let blocked = result_of(&pool.shards[0], async move { receive(&unblocked) });
     pool.shards[1].spawn(async move {
