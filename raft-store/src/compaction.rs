@@ -19,6 +19,7 @@ use crate::storage::reserve::Reserve;
 use crate::table::SharedTable;
 use crate::types::RaftMetrics;
 use raftmq_mqtt::budget::Part;
+use raftmq_platform::clock::until_tick;
 
 const LOOK: Duration = Duration::from_millis(500);
 /// The interval while the disk is tight.
@@ -84,7 +85,7 @@ impl Compaction {
     pub(crate) async fn run(self) {
         let (mut pause, mut horizon, mut level) = (LOOK, 0, Level::default());
         loop {
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(until_tick(pause)).await;
             if self.failure.reason().is_some() {
                 return;
             }

@@ -27,7 +27,7 @@ use crate::table::{Outcome, SharedTable};
 use crate::time::Timekeeper;
 
 /// The longest interval between two checks for due work.
-const LOOK: Duration = Duration::from_millis(50);
+const LOOK: Duration = Duration::from_millis(100);
 /// The interval while `Tick`s work off a backlog. It is a few times as long as a slice, so messages get most of the time.
 const LOOK_IN_BACKLOG: Duration = Duration::from_millis(10);
 /// A leader that fails to give way spares a silent node for this multiple of [`Timing::patience`]. All clients wait meanwhile.
@@ -184,11 +184,12 @@ impl LeaderDuties {
 
     pub(crate) async fn run(self: Arc<Self>) {
         let mut metrics = self.leader.raft.server_metrics();
+        let look = self.timing.heartbeat.min(LOOK);
         let mut next = None;
         loop {
             let due = next.map_or(LOOK, |next: Moment| next.since(Moment::now()));
             tokio::select! {
-                () = tokio::time::sleep(due.min(until_tick(LOOK))) => {}
+                () = tokio::time::sleep(due.min(until_tick(look))) => {}
                 changed = metrics.changed() => if changed.is_err() { return },
             }
             next = self.run_due();

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use raftmq_mqtt::text::shell_word;
+use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1 as proto;
 
 use crate::network::pool::Purpose;
@@ -39,7 +40,7 @@ pub(crate) async fn run(link: LeaderLink, lives: LivesView) {
             );
             return link.local.set_removed();
         }
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(until_tick(INTERVAL)).await;
         // Without a leader, no node is declared down.
         up = match link.local.is_up() {
             true => lives.up().into_iter().map(|(node, _)| node).collect(),

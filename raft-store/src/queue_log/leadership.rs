@@ -18,6 +18,7 @@ use futures::stream::FuturesUnordered;
 use openraft::raft::AppendEntriesRequest;
 use openraft::{ChangeMembers, EntryPayload, ServerState};
 use prost::Message;
+use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1::{self as proto, Op, op::Kind};
 use tokio::time::timeout;
 
@@ -122,7 +123,7 @@ impl Leadership {
         let Some(Leader::Other(id, member)) = self.table.leader.current() else {
             link.merger.open();
             let _ = link.raft.trigger().heartbeat().await;
-            return HEARTBEAT;
+            return until_tick(HEARTBEAT);
         };
         let end = link.log_end().map_or(0, |end| end.index);
         let is_near = self

@@ -23,9 +23,14 @@ pub(crate) fn raft_config(timing: &Timing) -> Result<openraft::Config, OpenError
         install_snapshot_timeout: 600_000,
         ..openraft::Config::default()
     };
-    config
+    let config = config
         .validate()
-        .map_err(|error| OpenError::Config(error.to_string()))
+        .map_err(|error| OpenError::Config(error.to_string()))?;
+    Ok(openraft::Config {
+        // openraft wakes after 1.5 of these. With its timers off, that only lets a removed leader step down.
+        heartbeat_interval: 600,
+        ..config
+    })
 }
 
 /// Not validated, because openraft's rules concern its own timers, which are off.

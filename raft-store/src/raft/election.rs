@@ -207,6 +207,13 @@ impl Election {
     async fn tick(&self, wait: &mut Wait) -> Duration {
         let (since, silence) = self.silence(wait);
         let left = self.patience().saturating_sub(silence);
+        if self.leader.is_only_voter() && self.leader.leadership().is_some() {
+            return until_tick(self.timing.heartbeat);
+        }
+        // While a leader is heard, only its silence can make an election due.
+        if silence < self.timing.heartbeat * 2 && since > wait.since && !left.is_zero() {
+            return left.min(until_tick(self.timing.heartbeat));
+        }
         if !left.is_zero() || self.stands() {
             return left.min(until_tick(LOOK)).max(LOOK_MIN);
         }

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use raftmq_platform::clock;
+use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1::{ClockReport, ClockState, ClusterTime};
 use tokio::sync::watch::Sender;
 
@@ -148,7 +149,7 @@ impl Timekeeper {
         let mut written = Saved::default();
         let mut logged_offset_ms = self.keeper.lock().saved().offset_ms;
         loop {
-            let _ = tokio::time::timeout(LOOK, offsets.changed()).await;
+            let _ = tokio::time::timeout(until_tick(LOOK), offsets.changed()).await;
             let now = clocks();
             let Some(ahead_ms) = self.ahead_ms(now) else {
                 continue;

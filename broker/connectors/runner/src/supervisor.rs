@@ -20,6 +20,7 @@ use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered}
 use parking_lot::Mutex;
 use raftmq_connector_api::{Room, Target};
 use raftmq_engine::Engine;
+use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1;
 use raftmq_store::table::Table;
 use std::{
@@ -33,7 +34,7 @@ use tokio::{runtime::Handle, sync::watch, task::JoinHandle, time::Instant};
 /// How often the supervisor reads the claims.
 const TICK: Duration = Duration::from_millis(50);
 /// The same while the cluster has no connector.
-const IDLE_TICK: Duration = Duration::from_millis(250);
+const IDLE_TICK: Duration = Duration::from_millis(200);
 /// A node waits this long for each node that should claim a connector before it. That one may be stopping.
 const TURN: Duration = Duration::from_millis(300);
 /// A run keeps its connection this long without a lease, and begins no batch meanwhile. It ends before the other nodes
@@ -156,7 +157,7 @@ impl Supervisor {
             let pause = if self.tick(Instant::now()) {
                 TICK
             } else {
-                IDLE_TICK
+                until_tick(IDLE_TICK)
             };
             tokio::select! {
                 biased;

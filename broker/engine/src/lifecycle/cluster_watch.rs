@@ -6,7 +6,9 @@ use raftmq_proto::versions::{Spoken, WITH_PUBLISHER_EPOCHS};
 use std::{sync::Arc, time::Duration};
 
 /// Polling interval for the current leader.
-const LEADER_POLL: Duration = Duration::from_millis(100);
+const LEADER_POLL: Duration = Duration::from_millis(200);
+/// The pause between two attempts to raise the protocol version.
+const RAISE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Logs each change of leader, which operators look for first after a failure.
 pub(super) async fn tell_leader(engine: Arc<Engine>) {
@@ -32,7 +34,7 @@ pub(super) async fn raise_protocol(engine: Arc<Engine>) {
         while store.table().read().protocol_in_use() < version {
             // An error is the normal result while a member is older or down.
             if !store.leads() || store.use_protocol(version).await.is_err() {
-                tokio::time::sleep(LEADER_POLL).await;
+                tokio::time::sleep(RAISE_PAUSE).await;
             }
         }
     };

@@ -5,6 +5,7 @@ use prost::{
     Message,
     encoding::{WireType, encode_key, encode_varint},
 };
+use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1;
 use std::{
     io::{self, ErrorKind},
@@ -39,7 +40,7 @@ pub(super) fn beats() -> Interval {
 }
 
 fn beats_of(beat: Duration) -> Interval {
-    let mut beats = tokio::time::interval_at(Instant::now() + beat, beat);
+    let mut beats = tokio::time::interval_at(Instant::now() + until_tick(beat), beat);
     beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
     beats
 }

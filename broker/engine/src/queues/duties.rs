@@ -29,6 +29,8 @@ use tokio::{sync::Notify, task::JoinHandle};
 
 /// The longest pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(100);
+/// The same while neither log grows. The other periodic tasks wake the thread this often anyway.
+const IDLE_PAUSE: Duration = Duration::from_millis(200);
 
 /// The pause between two attempts to get the queues below their mark without a new message.
 const RELIEF_PAUSE: Duration = Duration::from_secs(1);
@@ -167,8 +169,15 @@ pub(super) async fn run(engine: Arc<Engine>) {
     let duties = &engine.queue_duties;
     // `None` while this node is not on duty.
     let mut on_duty: Option<Work> = None;
+    let mut revision = Revision::default();
     while !*engine.ended.borrow() {
-        let _ = tokio::time::timeout(until_tick(PAUSE), duties.wake.notified()).await;
+        let earlier = std::mem::replace(&mut revision, Revision::of(&engine));
+        let pause = if earlier == revision {
+            IDLE_PAUSE
+        } else {
+            PAUSE
+        };
+        let _ = tokio::time::timeout(until_tick(pause), duties.wake.notified()).await;
         let (mut hints, earlier) = (std::mem::take(&mut *duties.hints.lock()), on_duty.take());
         engine
             .streaming

@@ -6,6 +6,7 @@ use crate::shard::{
     sessions::SessionKey,
 };
 use raftmq_mqtt::{codec::ReasonCode, session::Window};
+use raftmq_platform::clock::until_tick;
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -25,14 +26,16 @@ const PAUSE_POLL: Duration = Duration::from_millis(5);
 pub(super) async fn run(shard: ShardRef) {
     let mut interval = tokio::time::interval(TICK);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // The shards of a pool share one wake-up.
+    interval.reset_after(until_tick(TICK));
     loop {
-        interval.tick().await;
         // An idle shard has no turn in which it would notice a revoked login.
         let is_stale = shard.lock().extensions.is_stale();
         if is_stale {
             drop(Shard::enter(&shard));
         }
         shard.lock().timer_tick();
+        interval.tick().await;
     }
 }
 
