@@ -6,6 +6,16 @@ const WRITES_MAX: usize = 32;
 const DELIVERIES_MAX: usize = 4096;
 /// Copying this many bytes costs as much as a delivery.
 pub const BYTES_OF_DELIVERY: usize = 256;
+/// Copying a payload of this size into a frame costs more than a visit of its own.
+pub const VISITING_PAYLOAD_BYTES: usize = 2 << 10;
+
+/// Whether a publication is the first that the sender delivers to this shard in its current turn.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PlaceInTurn {
+    First,
+    /// The shard's clock is as recent as the sender's.
+    Further,
+}
 
 /// The work that a thread may still do for other shards. One budget covers all visits that pass on one batch.
 pub(crate) struct Budget {

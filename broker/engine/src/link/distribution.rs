@@ -10,10 +10,10 @@ use super::{
 use crate::{
     ids::{ShardId, shard_of},
     router::{CacheOwner, Resolver, ShardSet, TopicCache},
-    visit_budget::Budget,
+    visit_budget::{Budget, PlaceInTurn, VISITING_PAYLOAD_BYTES},
 };
 use raftmq_mqtt::budget::Part;
-use raftmq_mqtt::publication::{FrameError, FrameSeries, Origin};
+use raftmq_mqtt::publication::{FrameError, FrameSeries, Origin, Publication};
 use raftmq_proto::{v1, versions::WITH_PUBLISHER_EPOCHS};
 use std::sync::{Arc, atomic::Ordering};
 
@@ -24,8 +24,35 @@ pub(super) struct Distribution {
     topics: TopicCache<ShardSet>,
     /// The frames for each shard. Empty between two calls.
     parts: Vec<Vec<u8>>,
+    /// For each shard: whether it has got large publications ahead of its part, without a copy.
+    places: Vec<PlaceInTurn>,
     /// The log index at which a life of this process began, once it has had one.
     up_at: Option<u64>,
+}
+
+/// The batches of one call of [`Distribution::distribute`].
+struct Run<'b> {
+    batches: &'b [v1::LinkBatch],
+    bytes: usize,
+    routed_at: u64,
+    budget: Budget,
+    is_intact: Option<bool>,
+}
+
+impl Run<'_> {
+    /// Whether all frames can be read. Otherwise the peer repeats them, so none may be delivered.
+    fn is_intact(&mut self) -> bool {
+        *self.is_intact.get_or_insert_with(|| {
+            self.batches.iter().all(|batch| {
+                let mut series = FrameSeries::default();
+                let mut rest = &batch.frames[..];
+                while let Ok((_, behind)) = series.parse(rest) {
+                    rest = behind;
+                }
+                rest.is_empty()
+            })
+        })
+    }
 }
 
 impl Distribution {
@@ -36,6 +63,7 @@ impl Distribution {
         Distribution {
             topics: TopicCache::new(table, host.budget.of(Part::Caches), owner),
             parts: vec![Vec::new(); host.links.inboxes.len()],
+            places: vec![PlaceInTurn::First; host.links.inboxes.len()],
             host,
             progress,
             up_at: None,
@@ -50,7 +78,13 @@ impl Distribution {
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
             return Ok(());
         };
-        let bytes = batches.iter().map(|batch| batch.frames.len()).sum();
+        let mut run = Run {
+            batches,
+            bytes: batches.iter().map(|batch| batch.frames.len()).sum(),
+            routed_at: self.routed_at(first),
+            budget: Budget::default(),
+            is_intact: None,
+        };
         for batch in batches {
             let timely;
             // An older node claims a session without waiting for the links, so even timely messages would seem late.
@@ -64,7 +98,14 @@ impl Distribution {
                 }
                 false => &batch.frames,
             };
-            self.sort(frames, bytes)?;
+            self.sort(frames, &mut run)?;
+        }
+        for (shard, place) in self.places.iter_mut().enumerate() {
+            if std::mem::replace(place, PlaceInTurn::First) == PlaceInTurn::Further
+                && self.parts[shard].is_empty()
+            {
+                self.host.links.inboxes[shard].flush(&mut run.budget);
+            }
         }
         let count = self.parts.iter().filter(|part| !part.is_empty()).count();
         if count == 0 {
@@ -72,10 +113,9 @@ impl Distribution {
             return Ok(());
         }
         let gate = BatchGate::new(&self.progress, first.seq..=last.seq, count);
-        let (routed_at, mut budget) = (self.routed_at(first), Budget::default());
         for (inbox, frames) in self.host.links.inboxes.iter().zip(&mut self.parts) {
             if !frames.is_empty() {
-                inbox.deliver(frames, routed_at, Some(&gate), &mut budget);
+                inbox.deliver(frames, run.routed_at, Some(&gate), &mut run.budget);
             }
         }
         Ok(())
@@ -121,15 +161,24 @@ impl Distribution {
         Ok(timely)
     }
 
-    /// Appends each frame to the parts of its shards. All frames have `total_bytes`.
-    fn sort(&mut self, mut rest: &[u8], total_bytes: usize) -> Result<(), FrameError> {
+    /// Appends each frame to the parts of its shards, or delivers a large one at once.
+    fn sort(&mut self, mut rest: &[u8], run: &mut Run<'_>) -> Result<(), FrameError> {
         let (node, shards) = (self.host.node_id.into(), self.parts.len());
         let resolver = Resolver { node, shards };
         let mut series = FrameSeries::default();
-        let mut append = |shard: ShardId, frame: &[u8]| {
+        let mut append = |shard: ShardId, frame: &[u8], publication: &Publication<'_>| {
             let part = &mut self.parts[shard.index()];
             if part.is_empty() {
-                part.reserve(frame.len().max(total_bytes / shards));
+                let inbox = &self.host.links.inboxes[shard.index()];
+                let place = &mut self.places[shard.index()];
+                if publication.payload.len() >= VISITING_PAYLOAD_BYTES
+                    && run.is_intact()
+                    && inbox.deliver_in_place(publication, run.routed_at, *place, &mut run.budget)
+                {
+                    *place = PlaceInTurn::Further;
+                    return;
+                }
+                part.reserve(frame.len().max(run.bytes / shards));
             }
             part.extend_from_slice(frame);
         };
@@ -138,7 +187,7 @@ impl Distribution {
             let frame = &rest[..rest.len() - behind.len()];
             rest = behind;
             if let Some(target) = publication.target {
-                append(shard_of(target.client_id, shards), frame);
+                append(shard_of(target.client_id, shards), frame, &publication);
                 continue;
             }
             let topic = publication.topic;
@@ -152,7 +201,7 @@ impl Distribution {
                 }
             };
             for shard in wanted.iter() {
-                append(shard, frame);
+                append(shard, frame, &publication);
             }
         }
         Ok(())

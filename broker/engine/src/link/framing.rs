@@ -1,6 +1,6 @@
 //! The messages of a link as bytes: protobuf behind a length. `link.proto` has the layout.
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use prost::{
     Message,
     encoding::{WireType, encode_key, encode_varint},
@@ -20,11 +20,13 @@ use tokio::{
 pub(super) const BATCH_BYTES_MAX: usize = 512 << 20;
 /// The limit of a hello or a reply.
 pub(super) const CONTROL_BYTES_MAX: usize = 64 << 10;
+/// Copying this many bytes costs more than a system call of their own.
+pub(super) const LARGE_BYTES: usize = 64 << 10;
 
 const LENGTH_BYTES: usize = 4;
 /// The number of the field `LinkBatch.frames`.
 const FRAMES: u32 = 2;
-/// The least free space for a read of batches.
+/// The size of a read of small batches.
 const READ_BYTES: usize = 256 << 10;
 /// The buffer is given up after a larger message.
 const KEPT_BYTES_MAX: usize = 2 << 20;
@@ -71,9 +73,11 @@ pub(super) fn put_head(batch: &v1::LinkBatch, out: &mut Vec<u8>) {
 pub(super) struct Incoming<R> {
     stream: R,
     buffer: BytesMut,
-    /// The limit of one message. The buffer grows with the bytes that arrive, not with an announced length.
+    /// The limit of one message. An announced length reserves at most [`KEPT_BYTES_MAX`].
     pub bytes_max: usize,
     beats: Interval,
+    /// The last read has filled its space, so more bytes may wait.
+    was_full: bool,
 }
 
 impl<R: AsyncRead + Unpin> Incoming<R> {
@@ -83,6 +87,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
             buffer: BytesMut::new(),
             bytes_max: CONTROL_BYTES_MAX,
             beats: beats(),
+            was_full: false,
         }
     }
 
@@ -118,18 +123,40 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
         Ok(Some(M::decode(message)?))
     }
 
+    /// Makes space for a read, and returns its size.
+    ///
+    /// The read of a large message ends with the length of the next one. Otherwise the buffer would soon have to copy
+    /// the beginning of that message to its front.
+    fn reserve(&mut self) -> usize {
+        let length = self
+            .buffer
+            .first_chunk()
+            .map_or(0, |length| u32::from_le_bytes(*length) as usize);
+        let space = if length >= LARGE_BYTES {
+            (length + 2 * LENGTH_BYTES - self.buffer.len()).min(KEPT_BYTES_MAX)
+        } else {
+            READ_BYTES.min(self.bytes_max)
+        };
+        self.buffer.reserve(space);
+        space
+    }
+
     async fn read(&mut self) -> io::Result<()> {
         // A connection that is always readable must not keep the thread from Raft's heartbeats.
-        if self.buffer.len() >= self.buffer.capacity().max(1) {
+        if self.was_full {
             tokio::task::yield_now().await;
         }
-        self.buffer.reserve(READ_BYTES.min(self.bytes_max));
+        let space = self.reserve();
+        let mut room = (&mut self.buffer).limit(space);
         for _ in 0..SILENT_BEATS_MAX {
             tokio::select! {
                 biased;
-                read = self.stream.read_buf(&mut self.buffer) => return match read? {
+                read = self.stream.read_buf(&mut room) => return match read? {
                     0 => Err(io::Error::new(ErrorKind::UnexpectedEof, "the peer closed the connection")),
-                    _ => Ok(()),
+                    bytes => {
+                        self.was_full = bytes == space;
+                        Ok(())
+                    }
                 },
                 _ = self.beats.tick() => {}
             }
@@ -180,6 +207,18 @@ mod tests {
         // Version 4 lacks field 4, and skips it.
         let of_version_6 = b"LINK\x0d\0\0\0\x08\x01\x18\xac\x02\x20\xc8\x01\x12\x03";
         assert_eq!(bytes, of_version_6);
+    }
+
+    #[tokio::test]
+    async fn the_read_of_a_large_batch_leaves_the_next_one_in_the_socket() {
+        let mut bytes = Vec::new();
+        (1..=3).for_each(|seq| put(&batch(seq, READ_BYTES), &mut bytes));
+        let mut incoming = Incoming::new(&bytes[..]);
+        incoming.bytes_max = BATCH_BYTES_MAX;
+        for seq in 1..=3 {
+            assert!(incoming.next::<v1::LinkBatch>().await.unwrap() == batch(seq, READ_BYTES));
+            assert!(incoming.buffer.len() <= LENGTH_BYTES);
+        }
     }
 
     #[tokio::test]

@@ -1,8 +1,13 @@
 //! What the links need from the rest of their node.
 
 use super::{BatchGate, Links};
-use crate::{cluster_port::ClusterPort, moves::Moves, visit_budget::Budget};
+use crate::{
+    cluster_port::ClusterPort,
+    moves::Moves,
+    visit_budget::{Budget, PlaceInTurn},
+};
 use futures::future::BoxFuture;
+use raftmq_mqtt::publication::Publication;
 use raftmq_proto::v1;
 use raftmq_store::Store;
 use std::sync::Arc;
@@ -18,6 +23,17 @@ pub(crate) trait Inbox: Send + Sync {
         gate: Option<&Arc<BatchGate>>,
         budget: &mut Budget,
     );
+    /// Delivers one publication from the caller's buffer, if the shard can be visited. [`Inbox::flush`] or
+    /// [`Inbox::deliver`] must then follow.
+    fn deliver_in_place(
+        &self,
+        publication: &Publication<'_>,
+        routed_at: u64,
+        place: PlaceInTurn,
+        budget: &mut Budget,
+    ) -> bool;
+    /// Makes the shard write to its subscribers.
+    fn flush(&self, budget: &mut Budget);
     /// Answers the shard's publishers after a link has confirmed `count` of their messages.
     fn confirm(&self, count: usize, budget: &mut Budget);
     /// Releases the publishers whose messages a link has dropped. The caller may hold the link's lock.

@@ -1,6 +1,6 @@
 //! The sending end of a link, as the shards see it.
 
-use super::{Inboxes, transmitter::Transmitter, vitals::Vitals};
+use super::{Inboxes, framing::LARGE_BYTES, transmitter::Transmitter, vitals::Vitals};
 use crate::{ids::ShardId, visit_budget::Budget};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -259,7 +259,11 @@ impl Link {
         let mut frames = first.frames;
         while frames.len() < BATCH_BYTES {
             let next = queues.waiting.front();
-            if next.is_none_or(|next| next.routed_at != routed_at || next.owned_at != owned_at) {
+            if next.is_none_or(|next| {
+                next.routed_at != routed_at
+                    || next.owned_at != owned_at
+                    || next.frames.len() >= LARGE_BYTES
+            }) {
                 break;
             }
             let Some(chunk) = queues.waiting.pop_front() else {

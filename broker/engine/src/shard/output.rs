@@ -6,13 +6,13 @@ pub(super) mod turn_budget;
 
 use super::{
     connection::state::Connection,
-    event_loop::{mailbox::Mailbox, visit::PlaceInTurn},
+    event_loop::mailbox::Mailbox,
     sessions::{SessionKey, Sessions},
 };
 use crate::{
     ids::ShardId,
     link::{Chunk, Inbox, Link, LinkList, Links},
-    visit_budget::Budget,
+    visit_budget::{Budget, PlaceInTurn, VISITING_PAYLOAD_BYTES},
 };
 use answers::Answers;
 use raftmq_mqtt::{codec::QoS, publication::Publication};
@@ -26,8 +26,6 @@ use turn_budget::TurnBudget;
 
 /// The most that a buffer of publications reserves in advance.
 const RESERVED_BYTES_MAX: usize = 1 << 20;
-/// Copying a payload of this size into a frame costs more than a visit of its own.
-const VISITING_PAYLOAD_BYTES: usize = 2 << 10;
 /// Copying a payload of this size costs more than a write of its own.
 pub(super) const LARGE_PAYLOAD_BYTES: usize = 64 << 10;
 /// The number of connections that may keep a large out-buffer between two writes.

@@ -4,9 +4,10 @@ use super::mailbox::{Mail, Mailbox};
 use crate::{
     link::{self, BatchGate},
     queues::{self, News},
-    visit_budget::{BYTES_OF_DELIVERY, Budget, take},
+    visit_budget::{BYTES_OF_DELIVERY, Budget, PlaceInTurn, take},
 };
 use futures::{FutureExt, future::BoxFuture};
+use raftmq_mqtt::publication::Publication;
 use raftmq_store::queues::Message;
 use std::sync::Arc;
 
@@ -38,6 +39,20 @@ impl link::Inbox for Mailbox {
         if let Some(gate) = gate {
             gate.taken();
         }
+    }
+
+    fn deliver_in_place(
+        &self,
+        publication: &Publication<'_>,
+        routed_at: u64,
+        place: PlaceInTurn,
+        budget: &mut Budget,
+    ) -> bool {
+        self.try_deliver(publication, routed_at, place, budget)
+    }
+
+    fn flush(&self, budget: &mut Budget) {
+        self.end_turn(budget);
     }
 
     fn confirm(&self, count: usize, budget: &mut Budget) {

@@ -14,7 +14,7 @@ use super::mailbox::{Mail, Mailbox};
 use crate::{
     scheduler::Tasks,
     shard::{Shard, ShardRef, Turn},
-    visit_budget::{Budget, take},
+    visit_budget::{Budget, PlaceInTurn, take},
 };
 use parking_lot::{Mutex, MutexGuard};
 use raftmq_mqtt::publication::Publication;
@@ -22,14 +22,6 @@ use std::{
     sync::{Arc, OnceLock, Weak},
     task::Waker,
 };
-
-/// Whether a publication is the first that the sender delivers to this shard in its current turn.
-#[derive(Clone, Copy)]
-pub(in crate::shard) enum PlaceInTurn {
-    First,
-    /// The shard's clock is as recent as the sender's.
-    Further,
-}
 
 /// The way into a shard for visitors.
 #[derive(Default)]

@@ -4,12 +4,8 @@ use super::rig::*;
 use crate::{
     link::Inbox,
     scheduler,
-    shard::{
-        Turn,
-        event_loop::{mailbox::Mail, visit::PlaceInTurn},
-        testing::publication,
-    },
-    visit_budget::Budget,
+    shard::{Turn, event_loop::mailbox::Mail, testing::publication},
+    visit_budget::{Budget, PlaceInTurn},
 };
 use raftmq_config::ByteCount;
 use raftmq_mqtt::{codec::QoS, publication::Publication};
