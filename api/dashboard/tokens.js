@@ -48,7 +48,7 @@ export function open(view) {
 /** @param {import("./accounts.js").Say} say */
 function askToAdd(say) {
   const form = h("form", { class: "stack" },
-    field("Name, for the audit trail", text("name", "", { required: true, placeholder: "provisioning" })),
+    field("Name, for the audit log", text("name", "", { required: true, placeholder: "provisioning" })),
     field("Scope", select("scope", "full", SCOPES)));
   const closing = token.get() === null && notice("warn", "The API is open now. With the first token, every request needs one, also those of Prometheus and ",
     h("code", {}, "raftmq ctl"), ". This tab stays logged in.");

@@ -336,7 +336,7 @@ settings! {
         /// longer, it counts instead.
         down_after: Duration = millis(1_500), 100 => 60 * SECOND;
         /// The time for which messages of independent publishers wait for each other, to share one write to the disks.
-        /// A longer time saves processor time and wear, and delays PUBACK and delivery. A publisher that is alone, or
+        /// A longer time saves CPU time and wear, and delays PUBACK and delivery. A publisher that is alone, or
         /// that sends again as soon as it has its PUBACK, does not wait. With 0, no publisher waits.
         commit_delay: Duration = millis(5), 0 => 200;
         /// Behaviour of a node without a lease. `pause`: it accepts no CONNECT and no SUBSCRIBE, acknowledges no QoS 1

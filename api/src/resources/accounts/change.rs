@@ -14,7 +14,7 @@ use crate::api::Api;
 use crate::time;
 use crate::{error::ApiError, http::caller::Caller};
 
-/// The audit trail has a fixed size, so one large change must not displace many others.
+/// The audit log has a fixed size, so one large change must not displace many others.
 pub(super) const ACTION_BYTES_MAX: usize = 500;
 
 /// A caller that may change accounts. Any other is refused before its body is read.
@@ -54,7 +54,7 @@ impl Manager {
     }
 }
 
-/// Notes the change of another `kind` of object, such as a stream, in the log and in the audit trail.
+/// Notes the change of another `kind` of object, such as a stream, in the log and in the audit log.
 pub(in crate::resources) async fn note_change(
     api: &Api,
     caller: Caller,
@@ -84,7 +84,7 @@ pub(in crate::resources) async fn note(api: &Api, caller: Caller, deed: &str, ac
         audit: Some(entry),
     };
     if let Err(error) = api.replicated().directory().change(only_entry).await {
-        tracing::warn!(%error, "the audit trail may lack that an administrator {deed}");
+        tracing::warn!(%error, "the audit log may lack that an administrator {deed}");
     }
 }
 
@@ -97,7 +97,7 @@ pub(super) fn checked(kind: Kind, version: u64) -> Result<AccountChange, String>
     check(&change).map(|()| change)
 }
 
-/// The fields that a request has given, for the audit trail. Secrets hide themselves.
+/// The fields that a request has given, for the audit log. Secrets hide themselves.
 pub(in crate::resources) fn described(action: String, body: &impl Serialize) -> String {
     let Ok(Value::Object(fields)) = serde_json::to_value(body) else {
         return action;

@@ -57,7 +57,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct NewToken {
-    /// The audit trail shows it for each change that the token makes.
+    /// The audit log shows it for each change that the token makes.
     #[schemars(length(min = 1))]
     name: String,
     #[serde(default)]
@@ -123,7 +123,7 @@ async fn create(manager: Manager, JsonBody(new): JsonBody<NewToken>) -> Result<R
     let (api, name) = (&manager.api, &new.name);
     if RESERVED_NAMES.contains(&name.as_str()) {
         return Err(invalid(format!(
-            "the audit trail uses the name {name:?} for other callers"
+            "the audit log uses the name {name:?} for other callers"
         )));
     }
     let is_first = ApiToken::count(&api.replicated().directory().read()?) == 0;

@@ -141,7 +141,7 @@ async fn import(
     Err(ApiError::new(code, format!("The import failed: {why}.")))
 }
 
-/// Adds the import to the audit trail, if it has added accounts.
+/// Adds the import to the audit log, if it has added accounts.
 async fn record_accounts(api: &Api, caller: &Caller, count: u64) -> Result<(), ApiError> {
     if count == 0 {
         return Ok(());
@@ -159,7 +159,7 @@ async fn record_accounts(api: &Api, caller: &Caller, count: u64) -> Result<(), A
         .directory()
         .change(ChangeAccounts { changes, audit });
     recording.await.map_err(|error| {
-        let message = format!("The backup is imported, but the audit trail may lack it: {error}.");
+        let message = format!("The backup is imported, but the audit log may lack it: {error}.");
         ApiError::new(Code::ChangeRefused, message)
     })
 }

@@ -14,8 +14,8 @@ Loads an MQTT broker with many clients and prints the figures as JSON
 Usage: mqload <SCENARIO> [OPTIONS]
 
 Scenarios:
-  clients  Connect clients and subscribe: rates, processor time and memory for each
-  flow     Publish as fast as messages arrive: deliveries per second, processor time for each
+  clients  Connect clients and subscribe: rates, CPU time and memory for each
+  flow     Publish as fast as messages arrive: deliveries per second, CPU time for each
   latency  Publish at a fixed rate: percentiles of the time from publisher to subscriber, and to PUBACK
 
 With --grow, flow reads one size after the other from the lines of its standard input. It grows to each, and prints a line of figures:

@@ -122,8 +122,8 @@ fn one_node(report: &Report) -> String {
         "## One node\n\n    scripts/bench --only one-node\n\n\
          `1 → 500` means 1 publisher and 500 subscribers. Payloads have 64 bytes, unless a row names a size. The factors compare with\n\
          `wirelimit`, which is no broker: it only passes messages on, and shows what sockets and copies cost.\n\n\
-         ![Processor time for each delivery]({PLOT})\n\n\
-         Each group of bars has its own scale. Processor time of the broker for each delivery, µs:\n\n{}\n\
+         ![CPU time for each delivery]({PLOT})\n\n\
+         Each group of bars has its own scale. CPU time of the broker for each delivery, µs:\n\n{}\n\
          Deliveries per second. The load generator has one core, so it can be the limit:\n\n{}",
         comparison(report, Part::OneNode, "cpu_us_per_delivery", precise),
         comparison(report, Part::OneNode, "delivered_per_s", rounded),
@@ -179,7 +179,7 @@ fn clients(report: &Report) -> String {
     by_broker(report, Part::Clients, &CLIENT_COLUMNS, |scenario| {
         format!(
             "## Connections and subscriptions\n\n    scripts/bench --only clients\n\n\
-             {scenario}. Three nodes replicate each connection and subscription; their processor time and memory are\n\
+             {scenario}. Three nodes replicate each connection and subscription; their CPU time and memory are\n\
              added up.\n\n"
         )
     })
@@ -192,7 +192,7 @@ fn three_nodes(report: &Report) -> String {
     format!(
         "## Three nodes\n\n    scripts/bench --only three-nodes\n\n\
          Publishers are on node 1, subscribers on nodes 2 and 3. The factors compare with `wirelimit`, which is one process.\n\n\
-         Processor time of all three nodes for each delivery, µs:\n\n{}\n\
+         CPU time of all three nodes for each delivery, µs:\n\n{}\n\
          Deliveries per second:\n\n{}",
         comparison(report, Part::ThreeNodes, "cpu_us_per_delivery", precise),
         comparison(report, Part::ThreeNodes, "delivered_per_s", rounded),
@@ -211,7 +211,7 @@ fn persistent(report: &Report) -> String {
     }
     let mut text = String::from(
         "## Persistent sessions\n\n    scripts/bench --only persistent\n\n\
-         10 publishers send QoS 1 messages of 64 bytes to 10 persistent subscribers. The processor time is that of all nodes. PUBACK is\n\
+         10 publishers send QoS 1 messages of 64 bytes to 10 persistent subscribers. The CPU time is that of all nodes. PUBACK is\n\
          timed at 20 % of the full rate, and the SUBACK of another client at the full rate.\n\n\
          | | deliveries per second | CPU µs per delivery | PUBACK median, µs | PUBACK p99, µs | SUBACK p99, ms |\n\
          | --- | --- | --- | --- | --- | --- |\n",
@@ -321,7 +321,7 @@ pub(super) fn headlines(report: &Report) -> Option<String> {
          | QoS 1 deliveries per second to other sessions \
          | 3 nodes, 1 publisher, 500 subscribers, 64 bytes; not stored | {} |\n\
          | time from the kill of the leader to the next SUBACK | 3 nodes, median | {:.1} s |\n\
-         | processor time for a delivery | 1 node, full load, no persistent sessions \
+         | CPU time for a delivery | 1 node, full load, no persistent sessions \
          | {other} needs {low:.1} to {high:.1} times as much |\n\
          | memory for a connection | 1 node | {} bytes; {other}: {} |\n",
         report.machine.raftmq,

@@ -65,10 +65,10 @@ pub(super) fn processor_time(report: &Report) -> Option<String> {
 pub(super) fn document(brokers: &[&str], body: &str, height: usize) -> String {
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" width=\"{WIDTH}\" height=\"{height}\" role=\"img\">\n\
-         <title>Processor time for each delivery, in microseconds</title>\n\
+         <title>CPU time for each delivery, in microseconds</title>\n\
          <style>text {{ font: 12px system-ui, sans-serif; fill: #1f2328; dominant-baseline: central }} .title {{ font-weight: 600 }}\n\
          @media (prefers-color-scheme: dark) {{ text {{ fill: #e6edf3 }} }}</style>\n\
-         <text x=\"8\" y=\"16\" class=\"title\">Processor time of the broker for each delivery, µs (less is better)</text>\n\
+         <text x=\"8\" y=\"16\" class=\"title\">CPU time of the broker for each delivery, µs (less is better)</text>\n\
          {}{body}</svg>\n",
         legend(brokers)
     )

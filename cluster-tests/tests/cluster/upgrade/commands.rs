@@ -55,6 +55,8 @@ async fn help(command: &[String]) -> String {
     assert_eq!(ran.code, Some(0), "{command:?}: {}", ran.stderr);
     // Value names are only documentation, and these differ from the released version.
     let text = ran.stdout.replace("<KIND>", "<AS>");
+    // The released lists took one description for a name.
+    let text = text.replace("which the audit log", "which the audit trail");
     text.replace("<TARGET>", "<WHO>")
 }
 

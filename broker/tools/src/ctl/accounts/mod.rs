@@ -36,7 +36,7 @@ pub enum AccountOrder {
     /// Add, list and revoke tokens of the HTTP API
     #[command(subcommand, alias = "tokens")]
     Token(tokens::TokenCommand),
-    /// Require logins, import users, and read the audit trail
+    /// Require authentication, import users, and read the audit log
     #[command(subcommand)]
     Accounts(policy::AccountsCommand),
 }

@@ -18,16 +18,16 @@ const PERMISSIONS: [&str; 2] = ["allow", "deny"];
 /// The commands for all accounts.
 #[derive(Debug, PartialEq, Subcommand)]
 pub enum AccountsCommand {
-    /// Show whether logins are required, the defaults, and the number of users
+    /// Show whether authentication is required, the defaults, and the number of users
     Status,
-    /// List the connected clients that required logins would refuse
+    /// List the connected clients that required authentication would refuse
     Forecast,
     /// Require a login of every client, and disconnect those without one
     #[command(
         after_help = "It prints the forecast first, and asks at a terminal if a client would be refused."
     )]
     Require(Yes),
-    /// Stop requiring logins: the settings and plugins of each node decide again
+    /// Stop requiring authentication: the settings and plugins of each node decide again
     Unrequire,
     /// Change the defaults for requests that no rule matches, or the anonymous group
     Set(Set),

@@ -30,7 +30,7 @@ pub enum TokenCommand {
 /// A new token.
 #[derive(Debug, PartialEq, Args)]
 pub struct Add {
-    /// The name under which the audit trail records its changes
+    /// The name under which the audit log records its changes
     name: String,
     /// The requests that the token may make
     #[arg(long, default_value = "full")]

@@ -32,7 +32,7 @@ pub(in crate::suite) fn section(report: &Report) -> String {
     };
     let mut text = format!(
         "{}\n{DEVICES} devices publish messages of {PAYLOAD_BYTES} bytes, for {} s at each rate. Costs are for each message, unless a column names a time.\n\
-         Processor time and thread switches are those of all nodes together. Bytes and writes are those of one node.\n",
+         CPU time and thread switches are those of all nodes together. Bytes and writes are those of one node.\n",
         measured_on(report),
         first.median("length_s").unwrap_or_default(),
     );

@@ -28,7 +28,7 @@ const LABELS: [&str; 9] = [
     "measured: restart of all nodes, s",
     "memory of a node with half of the devices connected, GB",
     "`node.max_memory` with the default shares, GB",
-    "all devices connect again: processor time of a node, s",
+    "all devices connect again: CPU time of a node, s",
     "busy cores of a node",
     "**cores of a machine**",
     "**memory of a machine**, devices mostly offline, GB",
@@ -134,7 +134,7 @@ mod tests {
         for row in [
             "| devices | 1,000,000 |",
             "half of the devices connected, GB | 4.50 |",
-            "processor time of a node, s | 300 |",
+            "CPU time of a node, s | 300 |",
             "busy cores of a node | 0.65 |",
             "mostly offline, GB | 5 |",
             "always connected, GB | 13 |",

@@ -72,7 +72,7 @@ pub(super) const NODES: Curve = Curve {
     title: "Nodes",
     unit: "nodes",
     text: "10 → 10, with the publishers on node 1 and the subscribers on the others. In a cluster each message passes two nodes, whatever their\n\
-           number. The processor time is that of all nodes; `wirelimit` is always one process.",
+           number. The CPU time is that of all nodes; `wirelimit` is always one process.",
     arguments: "--publishers 10 --subscribers 10",
     sizes: &[1, 3, 5],
     quick_sizes: &[1, 3],

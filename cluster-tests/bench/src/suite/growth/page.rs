@@ -18,7 +18,7 @@ pub(in crate::suite) fn sections(report: &Report) -> String {
         "## Measured curves\n\n    scripts/bench --only growth\n\n\
          Messages have QoS 0 and, except in the curve of the payload, 64 bytes. The factors compare with `wirelimit`. The brokers keep running\n\
          between the rounds.\n\n\
-         ![Processor time for each delivery against connections, subscriptions, fan-out, payload and nodes]({GROWTH_PLOT})\n\
+         ![CPU time for each delivery against connections, subscriptions, fan-out, payload and nodes]({GROWTH_PLOT})\n\
          {curves}{}{}",
         clients(report),
         super::readers::section(report)
@@ -62,7 +62,7 @@ fn clients(report: &Report) -> String {
     let points = NODES.points(report, RAFTMQ, CPU);
     let clusters = points.iter().filter(|(nodes, _)| *nodes > 1);
     format!(
-        "\nClients with {SUBSCRIPTIONS_PER_CLIENT} subscriptions each connect to all nodes, in one round. Processor time and memory are those of all nodes.\n\
+        "\nClients with {SUBSCRIPTIONS_PER_CLIENT} subscriptions each connect to all nodes, in one round. CPU time and memory are those of all nodes.\n\
          The factors compare with [one node](benchmarks.md#connections-and-subscriptions):\n\n{}",
         grid(&headings, clusters.map(row))
     )

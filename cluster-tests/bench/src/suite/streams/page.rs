@@ -49,7 +49,7 @@ pub(in crate::suite) fn section(report: &Report) -> String {
     format!(
         "## Streams\n\n    scripts/bench --only streams\n\n\
          Three nodes of RaftMQ {} on one machine ({}, {} cores, {} GiB), measured on {}. The figures are medians of {} rounds.\n\
-         Processor time is that of all nodes, and factors compare with the first row.\n\n\
+         CPU time is that of all nodes, and factors compare with the first row.\n\n\
          ### Storing\n\n\
          One publisher on the leader's node sends messages of {} bytes, with up to {} unacknowledged. The persistent session also\n\
          receives them; the streams have no reader. JetStream has three replicas in files.\n\n{}\n{flushes}\n\
