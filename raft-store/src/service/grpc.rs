@@ -2,13 +2,16 @@
 
 use futures::{Stream, StreamExt, TryStreamExt};
 use raftmq_proto::v1 as proto;
+use raftmq_proto::v1::forward_reply::Result::CommittedIndex;
 use raftmq_proto::v1::raft_server::Raft as RaftRpc;
 use std::pin::Pin;
 use std::sync::Arc;
 use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::reply_batches::{Reply, batched};
 use super::{RaftService, unavailable};
+use crate::types::QUEUES_GROUP;
 
 #[tonic::async_trait]
 impl RaftRpc for RaftService {
@@ -73,9 +76,16 @@ impl RaftRpc for RaftService {
         let parts = Arc::clone(&self.parts);
         let replies = requests.into_inner().and_then(move |request| {
             let parts = Arc::clone(&parts);
-            async move { parts.forward(request).await }
+            let group = request.header.as_ref().map(|header| header.group_id);
+            async move { Ok((group, parts.forward(request).await?)) }
         });
-        Ok(Response::new(Box::pin(replies)))
+        let replies = replies.map(|answer| match answer {
+            Ok((Some(QUEUES_GROUP), reply)) if matches!(reply.result, Some(CommittedIndex(_))) => {
+                Reply::Unawaited(Ok(reply))
+            }
+            other => Reply::Awaited(other.map(|(_, reply)| reply)),
+        });
+        Ok(Response::new(Box::pin(batched(replies))))
     }
 
     type ProgressStream = Pin<Box<dyn Stream<Item = Result<proto::ProgressReport, Status>> + Send>>;

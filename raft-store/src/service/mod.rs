@@ -4,6 +4,7 @@
 
 pub(crate) mod admission;
 mod grpc;
+mod reply_batches;
 
 use std::sync::Arc;
 use std::time::Duration;
