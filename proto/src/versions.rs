@@ -133,7 +133,7 @@ pub const VERSIONS: [Version; 16] = [
                   a withdrawn right suspends subscriptions and wills, and the queues withhold its messages; \
                   nodes report their share of memory, and how far the clocks were set back; \
                   the table notes each login with an old password, and a rotation can be rolled back; \
-                  nodes report the history of clients; \
+                  nodes report the history of clients, and renew their leases over a stream; \
                   the names of removed users can be forgotten; \
                   the table writes presence events to streams; a stopping node hands over the events of its web hook; \
                   a node disconnects clients on request, and reports lost protections; \
@@ -172,6 +172,8 @@ pub const WITH_SINGLE_LETTERS: u32 = 15;
 pub const WITH_SALTS: u32 = 16;
 /// The version from which the nodes ping each other, and do not wait for a drained node.
 pub const WITH_STANDBY: u32 = 16;
+/// The version from which the requests for a lease share one stream.
+pub const WITH_LEASE_STREAM: u32 = 16;
 /// The version from which one command has more than [`EARLIER_CHANGES_MAX`] changes of accounts.
 pub const WITH_LARGE_CHANGES: u32 = 16;
 /// The most changes of accounts that an older node applies in one command.

@@ -127,6 +127,19 @@ impl RaftRpc for RaftService {
         self.parts.lease(request.into_inner()).map(Response::new)
     }
 
+    type LeasesStream = Pin<Box<dyn Stream<Item = Result<proto::LeaseReply, Status>> + Send>>;
+
+    async fn leases(
+        &self,
+        requests: Request<Streaming<proto::LeaseRequest>>,
+    ) -> Result<Response<Self::LeasesStream>, Status> {
+        let parts = Arc::clone(&self.parts);
+        let replies = requests
+            .into_inner()
+            .map(move |request| parts.lease(request?));
+        Ok(Response::new(Box::pin(replies)))
+    }
+
     async fn read_index(
         &self,
         request: Request<proto::ReadIndexRequest>,

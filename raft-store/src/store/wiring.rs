@@ -295,6 +295,7 @@ impl Parts {
 
     fn renewal(&self, leases: Arc<LeaderDuties>) -> Renewal {
         Renewal {
+            stream: Mutex::default(),
             local: Arc::clone(&self.local),
             leader: self.table.leader.clone(),
             leases,

@@ -3,14 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1 as proto;
+use raftmq_proto::versions::WITH_LEASE_STREAM;
+use tonic::{Status, Streaming};
 
 use crate::clock::{Moment, millis};
 use crate::commands::fence::Fence;
 use crate::commands::progress::Progress;
 use crate::config::Timing;
 use crate::liveness::leader_duties::LeaderDuties;
+use crate::network::exchanges::Exchanges;
 use crate::node::lease::Lease;
 use crate::node::local::LocalNode;
 use crate::queue_log::health::Health;
@@ -18,10 +22,13 @@ use crate::raft::abdication::QueueHealth;
 use crate::raft::leader::{Leader, LeaderLink};
 use crate::storage::failure::Failure;
 use crate::stream_copy::StreamCopy;
+use crate::types::Member;
 
 /// Initial backoff after a failed request; doubles with each further failure. Short, because a new leader refuses
 /// leases only for a few milliseconds.
 const RETRY: Duration = Duration::from_millis(10);
+
+type Stream = Exchanges<proto::LeaseRequest, Streaming<proto::LeaseReply>>;
 
 pub(crate) struct Renewal {
     pub(crate) local: Arc<LocalNode>,
@@ -34,6 +41,8 @@ pub(crate) struct Renewal {
     pub(crate) stream_copy: Arc<StreamCopy>,
     pub(crate) failure: Failure,
     pub(crate) timing: Timing,
+    /// With the leader's Raft id. Present only between two requests, so a late reply never counts for a later one.
+    pub(crate) stream: Mutex<Option<(u64, Stream)>>,
 }
 
 impl Renewal {
@@ -141,20 +150,38 @@ impl Renewal {
         self.timing.lease_renewal * 2
     }
 
+    async fn exchange(
+        &self,
+        id: u64,
+        member: &Member,
+        request: proto::LeaseRequest,
+    ) -> Result<proto::LeaseReply, Status> {
+        let open = self.stream.lock().take().filter(|(to, _)| *to == id);
+        let (reply, stream) = match open {
+            Some((_, mut stream)) => (stream.ask(request).await?, stream),
+            None => {
+                let (mut client, _) = self.leader.client(id, member)?;
+                if self.local.peer_versions.common(member.node_id) < Some(WITH_LEASE_STREAM) {
+                    return Ok(client.lease(request).await?.into_inner());
+                }
+                let mut stream = Exchanges::open(request, |all| client.leases(all)).await?;
+                (stream.reply().await?, stream)
+            }
+        };
+        *self.stream.lock() = Some((id, stream));
+        Ok(reply)
+    }
+
     async fn ask(
         &self,
         id: u64,
-        member: &crate::types::Member,
+        member: &Member,
         incarnation: u64,
         applied_index: u64,
         spare_bytes: i64,
     ) -> Result<Duration, String> {
-        let (mut client, header) = self
-            .leader
-            .client(id, member)
-            .map_err(|status| status.message().to_owned())?;
         let request = proto::LeaseRequest {
-            header: Some(header),
+            header: Some(self.local.header(id, &member.disk_id)),
             node_id: self.local.node_id,
             incarnation,
             applied_index,
@@ -168,11 +195,10 @@ impl Renewal {
             lease_ms: millis(self.timing.lease),
         };
         let asked_at = Moment::now();
-        let reply = client
-            .lease(request)
+        let reply = self
+            .exchange(id, member, request)
             .await
-            .map_err(|status| status.message().to_owned())?
-            .into_inner();
+            .map_err(|status| status.message().to_owned())?;
         if reply.lease_ms > 0 {
             self.lease
                 .cut(asked_at + Duration::from_millis(reply.lease_ms));
