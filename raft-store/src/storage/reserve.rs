@@ -9,6 +9,8 @@ pub use raftmq_platform::disk::free_bytes;
 /// A disk with this much space beyond the reserve is not measured again for `AMPLE_TIME`, in which no writer can fill it.
 const AMPLE_BYTES: u64 = 1 << 30;
 const AMPLE_TIME: Duration = Duration::from_millis(10);
+/// Each further `AMPLE_BYTES` add that time again, up to this many in all.
+const AMPLE_TIMES_MAX: u64 = 20;
 
 /// The disk of one data directory, and how much of it has to stay free.
 #[derive(Clone, Debug)]
@@ -63,8 +65,8 @@ impl Reserve {
             return Ok(());
         }
         let free = measure(self);
-        let is_ample = free.saturating_sub(self.bytes) >= AMPLE_BYTES;
-        self.ample_until = is_ample.then(|| now + AMPLE_TIME);
+        let times = (free.saturating_sub(self.bytes) / AMPLE_BYTES).min(AMPLE_TIMES_MAX);
+        self.ample_until = Some(now + AMPLE_TIME * times as u32);
         self.check_free(free)
     }
 
@@ -99,6 +101,8 @@ mod tests {
         assert!(passes(Duration::ZERO, 99 + AMPLE_BYTES) && !passes(Duration::ZERO, 99));
         assert!(passes(Duration::ZERO, 100 + AMPLE_BYTES) && passes(AMPLE_TIME / 2, 99));
         assert!(!passes(AMPLE_TIME, 99));
+        assert!(passes(AMPLE_TIME, 100 + 3 * AMPLE_BYTES) && passes(AMPLE_TIME * 3, 99));
+        assert!(!passes(AMPLE_TIME * 4, 99));
     }
 
     #[cfg(target_os = "linux")]
