@@ -24,6 +24,8 @@ const WAIT_SHARE: u32 = 10;
 pub(super) struct Unsent {
     path: PathBuf,
     wait: Duration,
+    /// The events that this start could not queue. They stay in the file.
+    refused: Vec<UnsentEvents>,
 }
 
 impl Unsent {
@@ -31,6 +33,7 @@ impl Unsent {
         Unsent {
             path: config.node.data_dir.join("unsent-events"),
             wait: config.node.stop_timeout / WAIT_SHARE,
+            refused: Vec::new(),
         }
     }
 
@@ -85,6 +88,7 @@ impl Unsent {
         if events == 0 {
             return;
         }
+        kept.splice(..0, self.refused.iter().cloned());
         match write(&self.path, &kept) {
             Ok(()) => tracing::info!(
                 events,
@@ -96,8 +100,8 @@ impl Unsent {
         }
     }
 
-    /// Queues the events of the file, and removes it. Call this before clients connect, to keep the order.
-    pub fn load(&self, engine: &Engine) {
+    /// Queues the events of the file, and removes them from it. Call this before clients connect, to keep the order.
+    pub fn load(&mut self, engine: &Engine) {
         match self.try_load(engine) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 tracing::warn!(path = ?self.path, %error, "rmqtt-web-hook: the events of the last stop cannot be read");
@@ -106,24 +110,33 @@ impl Unsent {
         }
     }
 
-    fn try_load(&self, engine: &Engine) -> io::Result<()> {
+    fn try_load(&mut self, engine: &Engine) -> io::Result<()> {
         let content = fs::read(&self.path)?;
-        fs::remove_file(&self.path)?;
         let mut rest = content
             .strip_prefix(HEAD)
             .ok_or(io::ErrorKind::InvalidData)?;
-        while !rest.is_empty() {
-            let piece =
-                UnsentEvents::decode_length_delimited(&mut rest).map_err(io::Error::other)?;
-            if let Err(why) = engine.extensions.current().adopt_events(&piece) {
-                let events = piece.events.len();
-                tracing::warn!(
-                    events,
-                    "rmqtt-web-hook: events of the last stop are lost, because {why}"
-                );
-            }
+        let mut damage = Ok(());
+        while !rest.is_empty() && damage.is_ok() {
+            let piece = UnsentEvents::decode_length_delimited(&mut rest);
+            damage = piece.map(|piece| self.queue(engine, piece));
         }
-        Ok(())
+        if self.refused.is_empty() {
+            fs::remove_file(&self.path)?;
+        } else {
+            write(&self.path, &self.refused)?;
+        }
+        damage.map_err(io::Error::other)
+    }
+
+    fn queue(&mut self, engine: &Engine, piece: UnsentEvents) {
+        if let Err(why) = engine.extensions.current().adopt_events(&piece) {
+            tracing::warn!(
+                events = piece.events.len(),
+                path = ?self.path,
+                "rmqtt-web-hook: events of an earlier stop wait for the next start, because {why}. To discard them, delete the file while the node is stopped"
+            );
+            self.refused.push(piece);
+        }
     }
 }
 

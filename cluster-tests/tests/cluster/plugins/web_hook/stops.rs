@@ -63,3 +63,16 @@ async fn the_events_of_a_stop_go_from_node_to_node_in_a_rolling_restart() {
     hooked.cluster.node_mut(2).sigterm_and_wait(START).await;
     all_events(&server).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_events_of_a_stop_outlast_a_start_with_a_mistyped_url() {
+    let (mut hooked, server) = after_a_stop(1).await;
+    hooked.write(OTHER_PORT, FILE);
+    hooked.cluster.node_mut(1).start();
+    hooked.cluster.all_ready().await;
+    let _with_further_events = hooked.cluster.connect(1, "later").open().await;
+    hooked.cluster.node_mut(1).sigterm_and_wait(START).await;
+    hooked.write(SERVER_PORT, FILE);
+    hooked.cluster.node_mut(1).start();
+    all_events(&server).await;
+}
