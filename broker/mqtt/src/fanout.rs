@@ -118,8 +118,9 @@ impl<'p, 's> Fanout<'p, 's> {
     /// Whether the packet respects the client's Maximum Packet Size [MQTT-3.1.2-24].
     #[inline(always)]
     pub fn fits(&self, wire: &Wire<'_>, delivery: Delivery<'_>) -> bool {
-        wire.max_packet_size >= crate::codec::PACKET_SIZE_MAX
-            || self.packet(delivery).encoded_len(wire.version) <= wire.max_packet_size as usize
+        wire.recipient.max_packet_size >= crate::codec::PACKET_SIZE_MAX
+            || self.packet(delivery).encoded_len(wire.version)
+                <= wire.recipient.max_packet_size as usize
     }
 
     /// For a message that does not [fit](Fanout::fits): calls `retry` with a copy that has fewer of the properties that
@@ -162,7 +163,7 @@ impl<'p, 's> Fanout<'p, 's> {
             has_packet_id: delivery.qos != QoS::AtMostOnce,
         };
         let is_own = !delivery.subscription_ids.is_empty() || wire.aliases.is_some();
-        if (form.version == Version::V5 && is_own) || wire.mount_bytes > 0 {
+        if (form.version == Version::V5 && is_own) || wire.recipient.mount_bytes > 0 {
             append_own(self.packet(delivery), packet_id, wire);
             return at;
         }
@@ -237,12 +238,12 @@ fn own_packet<'a>(
     wire: &mut Wire<'_>,
 ) -> OutgoingPublish<'a> {
     packet.packet_id = PacketId::new(packet_id);
-    let below_mount = packet.topic.get(usize::from(wire.mount_bytes)..);
+    let below_mount = packet.topic.get(usize::from(wire.recipient.mount_bytes)..);
     packet.topic = below_mount
         .filter(|topic| !topic.is_empty())
         .unwrap_or(packet.topic);
     if let Some(aliases) = wire.aliases.as_deref_mut() {
-        alias(&mut packet, aliases, wire.max_packet_size);
+        alias(&mut packet, aliases, wire.recipient.max_packet_size);
     }
     packet
 }

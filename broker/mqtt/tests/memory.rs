@@ -34,12 +34,14 @@ fn step() -> impl Strategy<Value = Step> {
 fn wire(out: &mut Vec<u8>) -> Wire<'_> {
     out.clear();
     Wire {
-        kind: raftmq_mqtt::user_properties::ClientKind::Ordinary,
         version: Version::V5,
         out,
         window: WINDOW,
-        mount_bytes: 0,
-        max_packet_size: PACKET_SIZE_MAX,
+        recipient: raftmq_mqtt::session::Recipient {
+            max_packet_size: PACKET_SIZE_MAX,
+            mount_bytes: 0,
+            kind: raftmq_mqtt::user_properties::ClientKind::Ordinary,
+        },
         congested_bytes: usize::MAX,
         aliases: None,
     }

@@ -27,7 +27,7 @@ pub use outbound::{Delivery, DropReason, Offer, Outbound, Pumped};
 pub use pending_delivery::{Acknowledged, InflightState, Waiting};
 pub use queue::{OutboundLimits, QueueDrop, QueuedQos0};
 pub use window::{Progress, Window};
-pub use wire::Wire;
+pub use wire::{Recipient, Wire};
 
 /// Both halves of a session.
 #[derive(Debug)]

@@ -53,12 +53,14 @@ impl Peer {
 
     fn split(&mut self) -> (&mut Session, Wire<'_>, &mut Scratch) {
         let wire = Wire {
-            kind: crate::user_properties::ClientKind::Ordinary,
-            mount_bytes: 0,
             version: Version::V4,
             out: &mut self.out,
             window: self.window,
-            max_packet_size: u32::MAX,
+            recipient: crate::session::Recipient {
+                max_packet_size: u32::MAX,
+                mount_bytes: 0,
+                kind: crate::user_properties::ClientKind::Ordinary,
+            },
             congested_bytes: 1 << 20,
             aliases: None,
         };
@@ -472,7 +474,7 @@ fn a_retransmission_too_large_for_the_new_connection_is_dropped_and_frees_its_id
     peer.offer(ExactlyOnce, b'b');
     peer.sent();
     let (session, mut wire, scratch) = peer.split();
-    wire.max_packet_size = 7;
+    wire.recipient.max_packet_size = 7;
     let mut dropped = 0;
     session.outbound.resume(&mut wire, 0, scratch, |pumped| {
         let too_large = DropReason::TooLarge;
@@ -510,12 +512,14 @@ fn a_message_in_flight_does_not_expire_and_its_exchange_continues() {
     let mut sent_at = |now_ms: u64| {
         let mut out = vec![];
         let mut wire = Wire {
-            kind: crate::user_properties::ClientKind::Ordinary,
-            mount_bytes: 0,
             version: Version::V5,
             out: &mut out,
             window: 1,
-            max_packet_size: u32::MAX,
+            recipient: crate::session::Recipient {
+                max_packet_size: u32::MAX,
+                mount_bytes: 0,
+                kind: crate::user_properties::ClientKind::Ordinary,
+            },
             congested_bytes: 1 << 20,
             aliases: None,
         };
@@ -598,7 +602,7 @@ fn the_head_of_a_publish_and_its_payload_are_the_whole_packet() {
     for (version, mount_bytes) in [(Version::V4, 0), (Version::V5, 0), (Version::V5, 1)] {
         let mut peer = Peer::with_window(1);
         let (session, mut wire, scratch) = peer.split();
-        (wire.version, wire.mount_bytes) = (version, mount_bytes);
+        (wire.version, wire.recipient.mount_bytes) = (version, mount_bytes);
         let publication = Publication {
             topic: "mt",
             ..publication(&[7; 200])
@@ -628,6 +632,7 @@ fn a_message_that_must_wait_or_be_dropped_gets_no_head() {
     assert!(has_head(&mut peer, AtMostOnce, |_| {}));
     assert!(!has_head(&mut peer, AtLeastOnce, |_| {}));
     assert!(!has_head(&mut peer, AtMostOnce, |wire| wire
+        .recipient
         .max_packet_size =
         8));
     assert!(!has_head(&mut peer, AtMostOnce, |wire| wire

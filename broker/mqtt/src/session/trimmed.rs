@@ -13,7 +13,7 @@ impl Outbound {
         message: &mut Fanout<'_, '_>,
         delivery: Delivery<'_>,
     ) -> Offer {
-        let offered = message.trimmed(wire.kind, |trimmed| {
+        let offered = message.trimmed(wire.recipient.kind, |trimmed| {
             self.offer(Some(wire), trimmed, delivery)
         });
         offered.unwrap_or(Offer::Dropped(DropReason::TooLarge))
@@ -28,8 +28,10 @@ pub(super) fn append_trimmed(
     delivery: Delivery<'_>,
     packet_id: u16,
 ) -> Option<usize> {
-    message.trimmed(wire.kind, |trimmed| match trimmed.fits(wire, delivery) {
-        true => Some(trimmed.append_to(wire, delivery, packet_id)),
-        false => append_trimmed(trimmed, wire, delivery, packet_id),
+    message.trimmed(wire.recipient.kind, |trimmed| {
+        match trimmed.fits(wire, delivery) {
+            true => Some(trimmed.append_to(wire, delivery, packet_id)),
+            false => append_trimmed(trimmed, wire, delivery, packet_id),
+        }
     })?
 }

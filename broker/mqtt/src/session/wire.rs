@@ -11,20 +11,27 @@ use crate::{
 pub struct Wire<'a> {
     /// The protocol version of the connection.
     pub version: Version,
-    /// Decides which properties give way to `max_packet_size`.
-    pub kind: ClientKind,
     /// Bytes to be sent.
     pub out: &'a mut Vec<u8>,
     /// Maximum number of QoS 1 and 2 deliveries in flight: the lower of the client's Receive Maximum and ours.
     pub window: u16,
-    /// The length of the prefix that is removed from each topic name: the client's mount point.
-    pub mount_bytes: u16,
-    /// The client's Maximum Packet Size, in bytes.
-    pub max_packet_size: u32,
+    /// How packets must be adapted to the client.
+    pub recipient: Recipient,
     /// The client counts as slow when at least this many bytes are unsent.
     pub congested_bytes: usize,
     /// Topic aliases towards the client; `None`: the client accepts none [MQTT-3.1.2-27].
     pub aliases: Option<&'a mut OutboundAliases>,
+}
+
+/// The fixed traits of a client. They fit into one word, because each delivery copies them into a [`Wire`].
+#[derive(Clone, Copy, Debug)]
+pub struct Recipient {
+    /// The client's Maximum Packet Size, in bytes.
+    pub max_packet_size: u32,
+    /// The length of the prefix that is removed from each topic name: the client's mount point.
+    pub mount_bytes: u16,
+    /// Decides which properties give way to `max_packet_size`.
+    pub kind: ClientKind,
 }
 
 impl Wire<'_> {
@@ -64,7 +71,7 @@ impl Wire<'_> {
         let _ = Ack::new(packet_id, reason).encode(
             ack_type,
             self.version,
-            self.max_packet_size,
+            self.recipient.max_packet_size,
             self.out,
         );
     }

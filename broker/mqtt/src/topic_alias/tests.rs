@@ -79,12 +79,14 @@ impl Reader {
         };
         let mut out = Vec::new();
         let mut wire = Wire {
-            kind: crate::user_properties::ClientKind::Ordinary,
-            mount_bytes: 0,
             version: Version::V5,
             out: &mut out,
             window: 1,
-            max_packet_size: self.max_packet_size,
+            recipient: crate::session::Recipient {
+                max_packet_size: self.max_packet_size,
+                mount_bytes: 0,
+                kind: crate::user_properties::ClientKind::Ordinary,
+            },
             congested_bytes: 1 << 20,
             aliases: Some(&mut self.outbound),
         };

@@ -67,12 +67,14 @@ impl Line {
 
     fn wire(&mut self) -> Wire<'_> {
         Wire {
-            kind: raftmq_mqtt::user_properties::ClientKind::Ordinary,
-            mount_bytes: 0,
             version: self.version,
             out: &mut self.out,
             window: self.window,
-            max_packet_size: self.max_packet_size,
+            recipient: raftmq_mqtt::session::Recipient {
+                max_packet_size: self.max_packet_size,
+                mount_bytes: 0,
+                kind: raftmq_mqtt::user_properties::ClientKind::Ordinary,
+            },
             congested_bytes: self.congested_bytes,
             aliases: None,
         }

@@ -22,7 +22,7 @@ use crate::{
 };
 use raftmq_mqtt::{
     codec::{PACKET_SIZE_MAX, ReasonCode},
-    session::Window,
+    session::{Recipient, Window},
     topic_alias::OutboundAliases,
     user_properties::ClientKind,
 };
@@ -118,7 +118,7 @@ impl Installer<'_> {
             connection.extras().authentication = authentication;
         }
         connection.begin_trace(&request.client_id, self.engine);
-        let written = acceptance.write(connection.max_packet_size, &mut connection.out);
+        let written = acceptance.write(connection.recipient.max_packet_size, &mut connection.out);
         let sessions = &mut *self.claimant.deliverer.sessions;
         sessions.connect(key, connection);
         if let Some(entry) = sessions.get_mut(key) {
@@ -181,19 +181,21 @@ impl Installer<'_> {
             rate: rate.map(|limits| Box::new(ClientRate::new(limits, self.clock.now))),
             waker: None,
             version: request.version,
-            kind: if request.is_bridge || listener.is_internal {
-                ClientKind::Bridge
-            } else {
-                ClientKind::Ordinary
-            },
             identity: Box::new(identity),
             window: Window::new(
                 request.receive_maximum,
                 settings.max_inflight,
                 request.keep_alive_seconds,
             ),
-            max_packet_size: request.maximum_packet_size.min(PACKET_SIZE_MAX),
-            mount_bytes: u16::try_from(mount_bytes).unwrap_or(u16::MAX),
+            recipient: Recipient {
+                max_packet_size: request.maximum_packet_size.min(PACKET_SIZE_MAX),
+                mount_bytes: u16::try_from(mount_bytes).unwrap_or(u16::MAX),
+                kind: if request.is_bridge || listener.is_internal {
+                    ClientKind::Bridge
+                } else {
+                    ClientKind::Ordinary
+                },
+            },
             congested_bytes: settings.out_buffer_bytes as u32,
             inbound_aliases: None,
             outbound_aliases: OutboundAliases::new(

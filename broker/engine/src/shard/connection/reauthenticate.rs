@@ -125,7 +125,7 @@ impl PacketHandler<'_> {
             authentication.again = again;
         }
         let auth = answer(method, reason_code, data);
-        let written = auth.encode(connection.max_packet_size, &mut connection.out);
+        let written = auth.encode(connection.recipient.max_packet_size, &mut connection.out);
         self.deliverer().mark_dirty(key);
         match written {
             Ok(()) => Next::More,

@@ -10,7 +10,7 @@ use crate::{
 };
 use raftmq_mqtt::{
     codec::{SubscriptionOptions, Version},
-    session::{Window, Wire},
+    session::{Recipient, Window, Wire},
     topic::SharedFilter,
     topic_alias::{InboundAliases, OutboundAliases},
     user_properties::ClientKind,
@@ -40,14 +40,12 @@ pub(crate) struct Connection {
     /// Wakes the task that reads from the socket.
     pub waker: Option<Waker>,
     pub version: Version,
-    pub kind: ClientKind,
     /// The identity that access rules apply to.
     pub identity: Box<ClientIdentity>,
     /// The most QoS 1 and 2 deliveries that may be in flight.
     pub window: Window,
-    /// The length of the listener's mount point and the role's topic prefix.
-    pub mount_bytes: u16,
-    pub max_packet_size: u32,
+    /// Its mount point is that of the listener, and the role's topic prefix.
+    pub recipient: Recipient,
     pub congested_bytes: u32,
     /// Topic aliases that the client has set. Allocated on first use.
     pub inbound_aliases: Option<Box<InboundAliases>>,
@@ -141,10 +139,8 @@ impl Connection {
     pub fn wire(&mut self) -> Wire<'_> {
         Wire {
             version: self.version,
-            kind: self.kind,
             window: self.window.size(),
-            mount_bytes: self.mount_bytes,
-            max_packet_size: self.max_packet_size,
+            recipient: self.recipient,
             congested_bytes: self.congested_bytes as usize,
             out: &mut self.out,
             aliases: self.outbound_aliases.as_deref_mut(),
@@ -218,7 +214,7 @@ impl Connection {
     /// The effective options of a subscription. A bridge older than MQTT 5 cannot request No Local and Retain As
     /// Published, so it gets both implicitly. A shared subscription never has No Local [MQTT-3.8.3-4].
     pub fn options_of(&self, filter: &str, asked: SubscriptionOptions) -> SubscriptionOptions {
-        if self.kind != ClientKind::Bridge || self.version == Version::V5 {
+        if self.recipient.kind != ClientKind::Bridge || self.version == Version::V5 {
             return asked;
         }
         SubscriptionOptions {

@@ -289,7 +289,7 @@ impl Disconnector<'_> {
         let is_sent =
             self.engine.settings.disconnect_at_stop || !should_reconnect(goodbye.reason_code);
         if connection.version == Version::V5 && is_sent {
-            let max_packet_size = connection.max_packet_size;
+            let max_packet_size = connection.recipient.max_packet_size;
             let _ = goodbye.encode(Version::V5, max_packet_size, &mut connection.out);
         }
         self.finish(connection, taken_over);

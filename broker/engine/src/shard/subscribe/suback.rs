@@ -99,7 +99,7 @@ impl Subscriptions<'_> {
         };
         let written = suback.encode(
             connection.version,
-            connection.max_packet_size,
+            connection.recipient.max_packet_size,
             &mut connection.out,
         );
         if written.is_err() {

@@ -111,7 +111,7 @@ impl Subscriptions<'_> {
             diagnostics: Diagnostics::default(),
             reason_codes: ReasonCodes::new(codes),
         };
-        let max_packet_size = connection.max_packet_size;
+        let max_packet_size = connection.recipient.max_packet_size;
         let written = unsuback.encode(version, max_packet_size, &mut connection.out);
         if written.is_err() {
             return self.cannot_acknowledge(key);
