@@ -87,6 +87,12 @@ async fn start(folder: &TempDir) -> Cluster {
         .set("RAFTMQ_PLUGINS_DIR", &folder.path().display().to_string())
         .set("RAFTMQ_PLUGINS_DEFAULT_STARTUPS", plugins)
         .set("RAFTMQ_LOG_FILTER", "trace")
+        // On a busy machine, tracing each frame makes a node too slow for the default timing.
+        .set("RAFTMQ_CLUSTER_HEARTBEAT", "1s")
+        .set("RAFTMQ_CLUSTER_ELECTION_MIN", "5s")
+        .set("RAFTMQ_CLUSTER_ELECTION_MAX", "6s")
+        .set("RAFTMQ_CLUSTER_LEASE", "20s")
+        .set("RAFTMQ_CLUSTER_AUTO_DRAIN", "false")
         .start()
         .await;
     cluster.links_up_by(&api(&cluster, 1)).await;
