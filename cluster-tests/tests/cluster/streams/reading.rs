@@ -371,3 +371,31 @@ async fn a_group_gets_back_exactly_the_jobs_that_a_member_has_not_acknowledged()
         second.expect_nothing().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_gap_before_messages_of_other_topics_is_told_on_a_later_connection() {
+    let (cluster, writer) = filled(3, 0).await;
+    let mut reader = RawReader::open(cluster.node(1), "away", &PERSISTENT).await;
+    reader.subscribe("$stream/s/a/b", 1, &[]).await;
+    reader.raw.send(&packet::DISCONNECT).await;
+    reader.raw.frames_until_closed(SOON).await;
+    publish_numbers(&writer, "a/b", 1..=5).await;
+    delete(&cluster, "s/messages").await;
+    publish_numbers(&writer, "a/other", 6..=7).await;
+    let _second = RawReader::open(cluster.node(1), "away", &PERSISTENT).await;
+    eventually("the position has passed all messages", START, async || {
+        let readers = cluster
+            .node(1)
+            .http()
+            .try_json("/api/v1/streams/s/readers")
+            .await?;
+        (readers["items"][0]["position"] == 8)
+            .then_some(())
+            .ok_or(readers.to_string())
+    })
+    .await;
+    let mut third = RawReader::open(cluster.node(2), "away", &PERSISTENT).await;
+    publish_numbers(&writer, "a/b", 8..=9).await;
+    assert_eq!(third.take().await.gap(), Some("5"));
+    assert_eq!(third.take().await.gap(), None);
+}

@@ -71,8 +71,9 @@ impl Task {
                 self.place_anew(stream).await?;
                 continue;
             };
-            if stored != from {
-                (from, at) = (stored, Position::at(stored));
+            if stored.next != from {
+                from = stored.next;
+                at = stored;
             }
             // A position before a gap lets the next connection tell of it.
             let has_passed_any = |at: &Position| at.next > from && at.next - from != at.gap;
@@ -97,16 +98,24 @@ impl Task {
                 continue;
             }
             let (filter, passed) = (&*self.source.filter, from..at.next);
-            let applied = self.turn(|it| it.stage_feed(self, stream, filter, passed, &feed))?;
+            let applied = self.turn(|feeder| {
+                let applied = feeder.stage_feed(self, stream, filter, passed, &feed)?;
+                feeder.stage_gap(self, stream, &at);
+                Some(applied)
+            })?;
             applied.await?;
             (from, fed_at) = (at.next, Instant::now());
         }
     }
 
-    fn stored_position(&self, stream: StreamId) -> Option<u64> {
+    fn stored_position(&self, stream: StreamId) -> Option<Position> {
         let queues = self.engine.store.queues().read();
         let key = self.source.key(self.client.claim.session);
-        Some(queues.stream(stream)?.reader(key)?.next())
+        let reader = queues.stream(stream)?.reader(key)?;
+        Some(Position {
+            gap: reader.pending_gap(),
+            ..Position::at(reader.next())
+        })
     }
 
     /// Waits for room in the queue, and selects the next deliveries. The caller holds `Signals::feeding`.
@@ -222,6 +231,19 @@ impl Feeder<'_> {
         let entry = self.deliverer.sessions.get_mut(task.client.key)?;
         entry.stream_readers.as_mut()?.fed_in = self.deliverer.records.position();
         Some(applied)
+    }
+
+    /// Keeps a gap that no delivery has told of for the next connection.
+    fn stage_gap(&mut self, task: &Task, stream: StreamId, at: &Position) {
+        if at.gap > 0 && task.engine.store.queues().read().are_streams_salted() {
+            drop(self.stage(StreamRecord::GapPassed {
+                claim: task.client.claim,
+                stream,
+                filter: &task.source.filter,
+                next: at.next,
+                gap: at.gap,
+            }));
+        }
     }
 
     /// The queue has room when the connection has sent all fed deliveries, and few bytes of them are left.

@@ -285,7 +285,23 @@ impl Queues {
                     effects,
                 )?;
             }
-            StreamRecord::Taken { claim, .. } if self.is_replaced(claim) => {}
+            StreamRecord::Taken { claim, .. } | StreamRecord::GapPassed { claim, .. }
+                if self.is_replaced(claim) => {}
+            StreamRecord::GapPassed {
+                claim: Claim { session, .. },
+                stream,
+                filter,
+                next,
+                gap,
+            } => {
+                let key = ReaderKey::Session { session, filter };
+                self.streams.change(stream, |stream| {
+                    stream.reader(key).filter(|reader| reader.next() == next)?;
+                    stream
+                        .readers
+                        .change(key, |reader| reader.pending_gap = gap)
+                });
+            }
             StreamRecord::Taken {
                 stream,
                 reader,

@@ -107,6 +107,7 @@ pub struct Reader {
     pub(super) start: Box<str>,
     next: u64,
     missed: u64,
+    pub(super) pending_gap: u64,
     /// Ascending, disjoint, and below `next`.
     spans: Vec<Span>,
     /// 0: no limit.
@@ -132,6 +133,7 @@ impl Reader {
             start: start.into(),
             next,
             missed: 0,
+            pending_gap: 0,
             spans: Vec::new(),
             deliveries_max: 0,
             dead_letters: Box::default(),
@@ -177,6 +179,11 @@ impl Reader {
     /// The number of dropped messages that the reader has skipped. See also [`Reader::missed_in`].
     pub fn missed(&self) -> u64 {
         self.missed
+    }
+
+    /// The dropped messages before the position of a session, which its next delivery must tell of.
+    pub fn pending_gap(&self) -> u64 {
+        self.pending_gap
     }
 
     /// [`Reader::missed`], and the dropped messages that the reader has yet to skip.
@@ -238,6 +245,7 @@ impl Reader {
     /// Ends all bookings.
     pub(super) fn move_to(&mut self, next: u64) {
         (self.next, self.spans) = (next, Vec::new());
+        self.pending_gap = 0;
         self.keep_dead_letters(0..next);
     }
 
@@ -246,6 +254,9 @@ impl Reader {
         let dropped = next.min(stream_first).saturating_sub(self.next);
         let undelivered = (next - self.next).saturating_sub(delivered);
         self.missed = self.missed.saturating_add(dropped.min(undelivered));
+        if delivered > 0 {
+            self.pending_gap = 0;
+        }
         self.next = next;
         if let Some(letters) = &mut self.bridge_letters {
             self.missed = self

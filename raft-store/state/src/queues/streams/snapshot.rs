@@ -25,6 +25,8 @@ const SALT: u8 = 10;
 const STREAM_SALTS: u8 = 11;
 /// Follows the reader of a bridge.
 const BRIDGE_LETTERS: u8 = 12;
+/// Follows the reader of a session.
+const PENDING_GAP: u8 = 13;
 
 impl Streams {
     /// Passes each item to `write`.
@@ -75,6 +77,12 @@ impl Streams {
                     item(BRIDGE_LETTERS, &|out| {
                         reader.key().append_to(out);
                         letters.append_to(out);
+                    })?;
+                }
+                if reader.pending_gap > 0 {
+                    item(PENDING_GAP, &|out| {
+                        reader.key().append_to(out);
+                        put_u64(out, reader.pending_gap);
                     })?;
                 }
                 if let Some(members) = reader.members() {
@@ -129,6 +137,15 @@ impl Streams {
                 let read = stream.readers.change(key, |group| group.read_limit(from));
                 read.ok_or(Malformed)??;
                 self.readers_bytes = self.readers_bytes - before + stream.readers_bytes();
+            }
+            PENDING_GAP => {
+                let stream = self.all.values_mut().next_back().ok_or(Malformed)?;
+                let key = ReaderKey::read(from)?;
+                let gap = from.u64()?;
+                stream
+                    .readers
+                    .change(key, |reader| reader.pending_gap = gap)
+                    .ok_or(Malformed)?;
             }
             BUDGETED => self.is_budgeted = true,
             SALT => self.salt = from.u64()?,

@@ -288,3 +288,37 @@ fn salts_and_the_dead_letters_of_a_bridge_outlast_a_snapshot() {
     let reader = stream.reader(key(claim)).unwrap();
     assert_eq!(Vec::from_iter(reader.dead_letters_from(stream, 0)), [2]);
 }
+
+#[test]
+fn a_passed_gap_outlasts_a_snapshot_and_ends_with_a_delivery() {
+    let mut replica = budgeted();
+    let claim = Claim {
+        session: SessionId(1),
+        epoch: 1,
+    };
+    let ReaderKey::Session { filter, .. } = key(claim) else {
+        unreachable!()
+    };
+    let pending = |replica: &Replica| {
+        let reader = replica.queues.stream(ID).unwrap().reader(key(claim));
+        reader.unwrap().pending_gap()
+    };
+    read(&mut replica, claim, 1..3, 1);
+    run(&mut replica, StreamRecord::Salted { salt: 5 });
+    for (next, expected) in [(2, 0), (3, 7)] {
+        run(
+            &mut replica,
+            StreamRecord::GapPassed {
+                claim,
+                stream: ID,
+                filter,
+                next,
+                gap: 7,
+            },
+        );
+        reload(&mut replica);
+        assert_eq!(pending(&replica), expected);
+    }
+    read(&mut replica, claim, 3..4, 1);
+    assert_eq!(pending(&replica), 0);
+}
