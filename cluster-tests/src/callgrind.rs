@@ -4,7 +4,7 @@
 //! duration: it is counted while the nodes idle, and subtracted. Of a single node only the shard's thread and its
 //! visitors are counted. In a cluster all threads are, because the links have no threads of their own.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -38,6 +38,28 @@ const SETTINGS: [(&str, &str); 6] = [
     ("RAFTMQ_CLUSTER_LEASE", "60s"),
 ];
 
+/// Events, each with the starts of the names of the functions whose calls count it.
+pub const COUNTED_CALLS: [(&str, &[&str]); 5] = [
+    ("writes to peers", &["writev"]),
+    (
+        "HTTP/2 frames read",
+        &["h2::codec::framed_read::decode_frame"],
+    ),
+    ("task polls", &["tokio::runtime::task::raw::poll"]),
+    (
+        "timers",
+        &["tokio::runtime::time::<impl tokio::runtime::time::handle::Handle>::reregister"],
+    ),
+    (
+        "allocations",
+        &[
+            "mi_malloc_aligned",
+            "mi_zalloc_aligned",
+            "mi_realloc_aligned",
+        ],
+    ),
+];
+
 /// The cost of the message path.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Cost {
@@ -45,6 +67,8 @@ pub struct Cost {
     pub instructions: u64,
     /// System calls, excluding clock reads.
     pub system_calls: u64,
+    /// In the order of [`COUNTED_CALLS`].
+    pub calls: [u64; COUNTED_CALLS.len()],
 }
 
 /// A node's id, and callgrind's number of one of its threads.
@@ -62,7 +86,7 @@ impl Interval {
     /// The cost of some threads beyond that of idling for the same time.
     fn beyond(&self, idle: &Self, threads: &[Thread]) -> Cost {
         let times = self.length.div_duration_f64(idle.length);
-        let beyond = |count: fn(&Cost) -> u64| {
+        let beyond = |count: &dyn Fn(&Cost) -> u64| {
             let sum = |interval: &Self| -> u64 {
                 let costs = threads
                     .iter()
@@ -72,8 +96,9 @@ impl Interval {
             sum(self).saturating_sub((sum(idle) as f64 * times) as u64)
         };
         Cost {
-            instructions: beyond(|cost| cost.instructions),
-            system_calls: beyond(|cost| cost.system_calls),
+            instructions: beyond(&|cost| cost.instructions),
+            system_calls: beyond(&|cost| cost.system_calls),
+            calls: std::array::from_fn(|at| beyond(&|cost| cost.calls[at])),
         }
     }
 }
@@ -113,7 +138,13 @@ impl CountedNodes {
             .fold(Setup::nodes(nodes), |setup, (name, value)| {
                 setup.set(name, value)
             });
-        let mut cluster = setup.build();
+        // From version 16 on, nodes ping a slow peer at a varying rate, which cannot be subtracted.
+        let mut cluster = match nodes {
+            1 => setup.build(),
+            _ => setup
+                .set("RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION", "15")
+                .build(),
+        };
         for id in 1..=nodes {
             cluster.node_mut(id).set_program(program);
         }
@@ -149,6 +180,11 @@ impl CountedNodes {
             dumped_at: Instant::now(),
             idle: None,
         }
+    }
+
+    /// The id of the leader.
+    pub async fn leader(&self) -> u64 {
+        self.cluster.roles().await.leader
     }
 
     /// The node for publishers.
@@ -204,6 +240,23 @@ impl CountedNodes {
             let has_output = busy.shards.iter().any(|(node, _)| node == id);
             assert!(has_output, "no thread of node {id} ran {SHARD:?}");
         }
+        let threads = busy.costs.keys().filter(|thread| is_counted(&busy, thread));
+        let threads: Vec<Thread> = threads.cloned().collect();
+        busy.beyond(self.idle().await, &threads)
+    }
+
+    /// Like [`CountedNodes::end_for_all_threads`], with one cost for each counted node.
+    pub async fn end_by_node(&mut self) -> Vec<Cost> {
+        let busy = self.dump().await;
+        let mut costs = Vec::new();
+        for id in self.counted.clone() {
+            let threads = busy.costs.keys().filter(|(node, _)| *node == id);
+            costs.push(busy.beyond(self.idle().await, &Vec::from_iter(threads.cloned())));
+        }
+        costs
+    }
+
+    async fn idle(&mut self) -> &Interval {
         let idle = match self.idle.take() {
             Some(idle) => idle,
             // Not earlier: while valgrind still translates code, timers miss their ticks.
@@ -212,9 +265,7 @@ impl CountedNodes {
                 self.dump().await
             }
         };
-        let threads = busy.costs.keys().filter(|thread| is_counted(&busy, thread));
-        let threads: Vec<Thread> = threads.cloned().collect();
-        busy.beyond(self.idle.insert(idle), &threads)
+        self.idle.insert(idle)
     }
 
     /// Reads the counts of all nodes, which start again at 0.
@@ -293,19 +344,29 @@ fn take_profiles(folder: &Path) -> Vec<(String, String)> {
 /// Sums up a thread's profile. Its format is described in valgrind's manual, "Callgrind Format Specification".
 fn cost(profile: &str) -> Cost {
     let mut total = Cost::default();
+    let mut names = HashMap::new();
+    let mut callee = "";
     // Valgrind hides the kernel's shared page, so that reading the clock becomes a system call.
-    let (mut clock, mut reads_clock, mut is_of_callee) = (HashSet::new(), false, false);
+    let mut reads_clock = false;
+    let mut is_of_callee = false;
     for line in profile.lines() {
         if let Some((kind @ ("fn" | "cfn"), function)) = line.split_once('=') {
             let (id, name) = function.split_once(' ').unwrap_or((function, ""));
-            if name.contains("clock_gettime") {
-                clock.insert(id);
+            let name = *names.entry(id).or_insert(name);
+            match kind {
+                "fn" => reads_clock = name.contains("clock_gettime"),
+                _ => callee = name,
             }
-            if kind == "fn" {
-                reads_clock = clock.contains(id);
-            }
-        } else if line.starts_with("calls=") {
+        } else if let Some((calls, _)) = line
+            .strip_prefix("calls=")
+            .and_then(|rest| rest.split_once(' '))
+        {
             is_of_callee = true;
+            for (sum, (_, starts)) in total.calls.iter_mut().zip(COUNTED_CALLS) {
+                if starts.iter().any(|start| callee.starts_with(start)) {
+                    *sum += calls.parse().unwrap_or(0);
+                }
+            }
         } else if line.starts_with(|char: char| char.is_ascii_digit() || "+-*".contains(char))
             && !std::mem::take(&mut is_of_callee)
         {
@@ -332,6 +393,7 @@ mod tests {
             let cost = Cost {
                 instructions,
                 system_calls,
+                ..Cost::default()
             };
             Interval {
                 costs: [(shard.clone(), cost), (other.clone(), cost)].into(),
@@ -348,11 +410,13 @@ mod tests {
     fn each_instruction_counts_once_and_clock_reads_are_not_system_calls() {
         let profile = "events: Ir sysCount sysTime\n\
             fn=(1) write\n10 5 1 7\n+2 3\ncfn=(2) clock_gettime@@GLIBC_2.17\ncalls=1 0\n* 40 1 9\n\
+            cfn=(3) writev\ncalls=2 0\n* 9\ncfn=(3)\ncalls=1 0\n* 9\n\
             fn=(2)\n20 40 1 9\n\
             totals: 48 2 16\n";
         let expected = Cost {
             instructions: 48,
             system_calls: 1,
+            calls: [3, 0, 0, 0, 0],
         };
         assert_eq!(cost(profile), expected);
     }

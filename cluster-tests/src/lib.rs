@@ -56,7 +56,7 @@ pub use address::Loopback;
 pub use binary::{raftmq_binary, release_binary};
 pub use browser::{Browser, Page};
 pub use bulk_sessions::Crowd;
-pub use callgrind::{Cost, CountedNodes};
+pub use callgrind::{COUNTED_CALLS, Cost, CountedNodes};
 pub use client::{
     Acknowledged, Client, Closed, Connect, Filter, Message, Over, Refused, Version, Will,
 };

@@ -178,6 +178,7 @@ async fn check(start: impl AsyncFnOnce(&Path) -> CountedNodes, scenarios: &[Scen
 
 mod long {
     mod accounts;
+    mod commit;
     mod streams;
 
     use super::*;
@@ -215,6 +216,20 @@ mod long {
             Scenario {
                 name: "across-nodes-qos-1",
                 qos: 1,
+                ..across
+            },
+            Scenario {
+                name: "across-nodes-4-kib",
+                payload_bytes: 4 << 10,
+                burst: 4,
+                ..across
+            },
+            Scenario {
+                name: "across-nodes-256-kib",
+                publishers: 2,
+                subscribers: 2,
+                payload_bytes: 256 << 10,
+                burst: 1,
                 ..across
             },
         ];

@@ -46,20 +46,37 @@ pub fn compare(
     deliveries: usize,
     margins_percent: [f64; 2],
 ) -> Vec<String> {
-    let of_each = |count: u64| count as f64 / deliveries as f64;
-    let counts = [cost.instructions, cost.system_calls].map(of_each);
-    let now = [("instructions", counts[0]), ("system calls", counts[1])];
+    let counts = [
+        ("instructions", cost.instructions),
+        ("system calls", cost.system_calls),
+    ];
+    compare_counts(scenario, &counts, deliveries, &margins_percent)
+}
+
+/// Like [`compare`], for any counts.
+pub fn compare_counts(
+    scenario: &str,
+    counts: &[(&str, u64)],
+    deliveries: usize,
+    margins_percent: &[f64],
+) -> Vec<String> {
+    let of_each = counts
+        .iter()
+        .map(|(name, count)| (name, *count as f64 / deliveries as f64));
+    let now = Vec::from_iter(of_each);
     let file = file_of(scenario);
     println!("{scenario}, for each of {deliveries} deliveries: {now:?}");
     if writes_anew() {
-        let lines = now.map(|(name, count)| format!("{name}: {count:.4}\n"));
-        let text = format!("{}compiler: {}\n", lines.concat(), compiler());
+        let lines = now
+            .iter()
+            .map(|(name, count)| format!("{name}: {count:.4}\n"));
+        let text = format!("{}compiler: {}\n", String::from_iter(lines), compiler());
         std::fs::write(file, text).expect("the file is written");
         return Vec::new();
     }
     let text = std::fs::read_to_string(&file).expect("the file of this scenario");
     let mut worse = Vec::new();
-    for ((name, count), worse_max_percent) in now.into_iter().zip(margins_percent) {
+    for ((name, count), &worse_max_percent) in now.into_iter().zip(margins_percent) {
         let allowed: f64 = value(&text, name).parse().expect("a number");
         let percent = (count / allowed - 1.0) * 100.0;
         println!("{name}: {percent:+.2} %");
