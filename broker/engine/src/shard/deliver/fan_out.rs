@@ -87,6 +87,12 @@ impl DeliveryCounts {
     }
 }
 
+/// A session without a read filter may read all messages but these.
+#[inline(always)]
+fn is_restricted(publication: &Publication<'_>) -> bool {
+    publication.origin == Origin::System || publication.topic.starts_with('$')
+}
+
 impl Deliverer<'_> {
     /// Delivers to this shard's subscribers; `from` is the publisher's session, for No Local.
     /// [MQTT-4.5.0-1], [MQTT-4.6.0-5], [MQTT-4.6.0-6], 3.1.1 [MQTT-3.1.2-5]
@@ -118,9 +124,23 @@ impl Deliverer<'_> {
         let bytes = copy_bytes * own.len() + publication.publisher.len();
         self.output.turn.charge_delivered(bytes);
         match self.memory.spend(bytes) {
-            true => self.deliver_each::<true>(publication, own, from, epoch_max),
+            true if publication.retain || is_restricted(publication) => {
+                self.deliver_any(publication, own, from, epoch_max)
+            }
+            true => self.deliver_each::<true, true>(publication, own, from, epoch_max),
             false => self.deliver_weighed(publication, own, from, epoch_max, bytes),
         }
+    }
+
+    #[inline(never)]
+    fn deliver_any(
+        &mut self,
+        publication: &Publication<'_>,
+        own: &[OwnSubscriber],
+        from: Option<SessionKey>,
+        epoch_max: u64,
+    ) {
+        self.deliver_each::<true, false>(publication, own, from, epoch_max);
     }
 
     /// Weighs the shard first, because its credit does not cover the `bytes` of all copies.
@@ -135,14 +155,14 @@ impl Deliverer<'_> {
         bytes: usize,
     ) {
         match self.weigh_for(bytes) {
-            true => self.deliver_each::<true>(publication, own, from, epoch_max),
-            false => self.deliver_each::<false>(publication, own, from, epoch_max),
+            true => self.deliver_any(publication, own, from, epoch_max),
+            false => self.deliver_each::<false, false>(publication, own, from, epoch_max),
         }
     }
 
-    /// `HAS_ROOM` is a constant, so that the usual loop has no check of the memory.
+    /// The constants take checks out of the usual loop. `IS_PLAIN`: the message is neither retained nor restricted.
     #[inline(always)]
-    fn deliver_each<const HAS_ROOM: bool>(
+    fn deliver_each<const HAS_ROOM: bool, const IS_PLAIN: bool>(
         &mut self,
         publication: &Publication<'_>,
         own: &[OwnSubscriber],
@@ -157,9 +177,8 @@ impl Deliverer<'_> {
         if !is_read_later {
             message.keep_no_sent_copies();
         }
-        // Without a filter, a session may read all other messages.
-        let is_restricted =
-            publication.origin == Origin::System || publication.topic.starts_with('$');
+        let is_restricted = !IS_PLAIN && is_restricted(publication);
+        let is_retained = !IS_PLAIN && publication.retain;
         for subscriber in own {
             let key = subscriber.key();
             let is_own = from == Some(key);
@@ -187,7 +206,7 @@ impl Deliverer<'_> {
                     .count_denied(entry, denied, self.counters, self.clock);
                 continue;
             }
-            if publication.retain {
+            if is_retained {
                 remember_live(entry, || message.stored());
                 if publication.payload.is_empty() {
                     copy_deletion(
@@ -223,7 +242,7 @@ impl Deliverer<'_> {
                     &mut counts.delivered,
                 )
             };
-            if publication.retain && matches!(offered, Enqueued::Dropped(_)) {
+            if is_retained && matches!(offered, Enqueued::Dropped(_)) {
                 note_missed(entry, publication.topic);
             }
             if reporting.offline && !matches!(offered, Enqueued::Dropped(_) | Enqueued::Proposed) {
