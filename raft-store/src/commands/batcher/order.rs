@@ -1,9 +1,24 @@
-//! Decides which commands must not overtake a large command.
+//! Decides which commands may overtake others.
 //!
 //! The commands of one client must be applied in order: for example two retained messages on one topic, or SUBSCRIBE
 //! and UNSUBSCRIBE. Concurrent commands of different clients are unordered.
 
+use std::collections::VecDeque;
+
 use raftmq_proto::v1::{Op, op::Kind};
+
+use super::queue::Queued;
+
+/// Lets the leader declare a silent node down ahead of its own backlog. Until then, the fence holds all answers on all nodes.
+pub(super) fn put_node_down_first(waiting: &mut VecDeque<Queued>) {
+    let is_node_down = |op: &Op| matches!(op.kind, Some(Kind::NodeDown(_)));
+    let at = waiting
+        .iter()
+        .position(|queued| queued.only_in_term != 0 && queued.ops.iter().any(is_node_down));
+    if let Some(urgent) = at.and_then(|at| waiting.remove(at)) {
+        waiting.push_front(urgent);
+    }
+}
 
 /// The client on whose behalf `op` is proposed; `None` for internal and administrative commands.
 pub fn client_of(op: &Op) -> Option<&str> {
@@ -46,4 +61,33 @@ pub fn client_of(op: &Op) -> Option<&str> {
         | Kind::Restore(_) => return None,
     };
     (!client_id.is_empty()).then_some(client_id)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use raftmq_proto::v1::NodeDown;
+
+    use super::*;
+    use crate::commands::batcher::ProposalQueue;
+    use crate::config::Limits;
+
+    #[test]
+    fn only_the_leaders_node_down_overtakes() {
+        let (queue, mut taker) = ProposalQueue::new(&Limits::default(), Duration::from_secs(1));
+        let down = Some(Kind::NodeDown(NodeDown::default()));
+        // A stopping node proposes its own NodeDown without a term, behind its last commands.
+        for (kind, term) in [(None, 1), (down.clone(), 0), (down, 2)] {
+            drop(queue.propose_in_term(Op { kind }, 1, term));
+        }
+        let mut waiting = std::iter::from_fn(|| taker.try_take()).collect();
+        put_node_down_first(&mut waiting);
+        assert!(
+            waiting
+                .iter()
+                .map(|queued| queued.only_in_term)
+                .eq([2, 1, 0])
+        );
+    }
 }

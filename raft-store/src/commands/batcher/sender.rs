@@ -9,6 +9,7 @@ use raftmq_proto::v1::Op;
 use super::encoding::{self, BatchId};
 use super::in_flight::{InFlight, Waiting};
 use super::linger;
+use super::order;
 use super::pace::{Load, PART_BYTES, Pace};
 use super::parts::LargeCommands;
 use super::queue::{Queued, Taker};
@@ -124,6 +125,9 @@ impl Sender {
         for released in self.large.release().into_iter().rev() {
             self.waiting.push_front(released);
         }
+        self.waiting
+            .extend(std::iter::from_fn(|| self.queue.try_take()));
+        order::put_node_down_first(&mut self.waiting);
         let mut batch = Batch::default();
         let now = Instant::now();
         while let Some(queued) = self.waiting.pop_front().or_else(|| self.queue.try_take()) {
