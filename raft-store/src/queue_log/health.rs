@@ -336,7 +336,7 @@ impl QueueHealth for Health {
         let now = Moment::now();
         let batch = *self.uncommitted_since.lock();
         let is_old = |at: Moment| now.since(at) > self.stall;
-        let contact = self.group.quorum_contact().max(self.group.leader_seen.at());
+        let contact = self.group.contact_in_any_role();
         batch.is_some_and(is_old) || contact.is_none_or(is_old)
     }
 

@@ -111,6 +111,18 @@ impl Group {
     pub(crate) fn quorum_contact(&self) -> Option<Moment> {
         self.last_contact(&self.leader.leadership()?.voters)
     }
+
+    /// When this node last heard a leader, or reached a majority as the leader. A deposed leader keeps that time, because it
+    /// hears its successor only after the election.
+    pub(crate) fn contact_in_any_role(&self) -> Option<Moment> {
+        let as_leader = self.quorum_contact().or_else(|| {
+            let stored = self.leader.membership();
+            let voters = stored.membership().get_joint_config();
+            let own = self.leader.local.raft_id;
+            self.contact.last_as_leader(own, voters, Moment::now())
+        });
+        as_leader.max(self.leader_seen.at())
+    }
 }
 
 /// The groups, by id.

@@ -66,6 +66,18 @@ impl QuorumContact {
         self.state.lock().last(own, term, configs, now)
     }
 
+    /// Like [`QuorumContact::last`], for the latest term in which a peer acknowledged this node.
+    pub(crate) fn last_as_leader(
+        &self,
+        own: u64,
+        configs: &[BTreeSet<u64>],
+        now: Moment,
+    ) -> Option<Moment> {
+        let state = self.state.lock();
+        let term = state.acks.values().map(|(term, _)| *term).max()?;
+        state.last(own, term, configs, now)
+    }
+
     /// Like [`QuorumContact::last`], for granting a lease. The result does not advance while this node may vote, or has
     /// voted, for another node in `term` or later.
     pub(crate) fn rely(
@@ -162,6 +174,16 @@ mod tests {
         contact.acknowledged(2, 4, at(50));
         let voters = [BTreeSet::from([1, 2, 3])];
         assert_eq!(contact.last(1, 5, &voters, at(90)), None);
+    }
+
+    #[test]
+    fn a_former_leader_knows_the_contact_of_its_last_term() {
+        let contact = QuorumContact::default();
+        let voters = [BTreeSet::from([1, 2, 3])];
+        assert_eq!(contact.last_as_leader(1, &voters, at(90)), None);
+        contact.acknowledged(2, 2, at(30));
+        contact.acknowledged(3, 4, at(50));
+        assert_eq!(contact.last_as_leader(1, &voters, at(90)), Some(at(50)));
     }
 
     #[test]

@@ -192,14 +192,15 @@ async fn any_node_can_drain_any_node_and_all_report_it() {
     cluster.links_up().await;
     for asked in cluster.ids() {
         for node in cluster.ids() {
-            let forecast = drain(&cluster, asked, node, "dry_run=true").await;
-            assert_eq!(forecast["possible"], true, "{forecast}");
-            assert_eq!(
-                forecast["taken_by"].as_array().map(Vec::len),
-                Some(2),
-                "{forecast}"
-            );
-            assert_eq!(forecast["quorum"]["safe_to_stop"], true, "{forecast}");
+            // The previous drain may have begun an election, which can outlast a lease on a busy machine.
+            eventually("two nodes that can take over", START, async || {
+                let forecast = drain(&cluster, asked, node, "dry_run=true").await;
+                let is_safe = forecast["possible"] == true
+                    && forecast["taken_by"].as_array().map(Vec::len) == Some(2)
+                    && forecast["quorum"]["safe_to_stop"] == true;
+                is_safe.then_some(()).ok_or(forecast.to_string())
+            })
+            .await;
             drain(&cluster, asked, node, "").await;
             for told in cluster.ids() {
                 let http = cluster.node(told).http();
@@ -222,6 +223,25 @@ async fn any_node_can_drain_any_node_and_all_report_it() {
         assert_eq!(http.delete(&path).await.status, 404, "{path}");
         assert_eq!(http.get(&path).await.status, 404, "{path}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_hands_over_reports_no_stalled_queues() {
+    /// A real stall takes 3 s.
+    const WATCHED: Duration = Duration::from_millis(1500);
+    let cluster = Cluster::start(3).await;
+    let leader = cluster.roles().await.leader;
+    let http = cluster.node(leader).http();
+    let end = Instant::now() + WATCHED;
+    drain(&cluster, leader, leader, "").await;
+    loop {
+        let readiness = http.get("/ready").await.body;
+        if Instant::now() > end {
+            break;
+        }
+        assert!(!readiness.contains("commit nothing"), "{readiness}");
+    }
+    becomes(&cluster, leader, leader, "drained").await;
 }
 
 /// The Server Reference among the properties after a reason code.
