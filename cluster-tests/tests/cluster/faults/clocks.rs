@@ -32,11 +32,7 @@ impl Clocks {
     }
 
     pub(super) fn build(ahead_seconds: &[i64]) -> Option<(Clocks, Cluster)> {
-        let mut show = std::process::Command::new(needed_program("faketime")?);
-        let shown = show
-            .args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"])
-            .output();
-        let library = String::from_utf8(shown.expect("faketime runs").stdout).expect("a path");
+        let library = libfaketime()?;
         let clocks = Clocks(tempfile::tempdir().expect("a folder"));
         let mut cluster = Setup::nodes(ahead_seconds.len() as u64)
             .set("LD_PRELOAD", library.trim())
@@ -61,6 +57,22 @@ impl Clocks {
         let new = self.0.path().join("new");
         std::fs::write(&new, format!("{ahead_seconds:+}\n")).expect("a file");
         std::fs::rename(new, self.file(node)).expect("a file");
+    }
+}
+
+/// The path of the library, which only its program knows.
+fn libfaketime() -> Option<String> {
+    let mut show = std::process::Command::new(needed_program("faketime")?);
+    show.args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]);
+    loop {
+        let shown = show.output().expect("faketime runs");
+        // A killed node leaves a semaphore with its process id, and faketime cannot run with that id again.
+        if String::from_utf8_lossy(&shown.stderr).contains("File exists") {
+            continue;
+        }
+        let path = String::from_utf8_lossy(&shown.stdout);
+        assert!(path.contains("libfaketime"), "{shown:?}");
+        return Some(path.into_owned());
     }
 }
 
