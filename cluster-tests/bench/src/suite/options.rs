@@ -263,7 +263,12 @@ impl Options {
         let fills_pages = options.has_default_parts()
             || matches!(
                 options.parts[..],
-                [Part::Growth | Part::Streams | Part::Fleet | Part::Everyday | Part::Distance]
+                [Part::Growth
+                    | Part::Streams
+                    | Part::Fleet
+                    | Part::Everyday
+                    | Part::Distance
+                    | Part::Replicated]
             );
         if options.writes_docs && (is_quick || !fills_pages) {
             return Err(format!("--write-docs {INCOMPLETE}"));
@@ -329,5 +334,6 @@ mod tests {
         );
         assert!(read("--write-docs --only growth").is_ok());
         assert!(read("--write-docs --only streams").is_ok());
+        assert!(read("--write-docs --only replicated").is_ok());
     }
 }

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::report::Report;
-use super::{Failure, distance, everyday, fleet, growth, markdown, plot, streams};
+use super::{Failure, distance, everyday, fleet, growth, markdown, plot, replicated, streams};
 
 /// The names of the plots, beside the pages that show them.
 pub(super) const PLOT: &str = "benchmarks.svg";
 pub(super) const GROWTH_PLOT: &str = "scaling.svg";
 
 /// Why a run cannot be written into the documentation.
-pub(super) const INCOMPLETE: &str = "needs a whole run, or --only with one of growth, streams, fleet, everyday and distance, without --quick";
+pub(super) const INCOMPLETE: &str = "needs a whole run, or --only with one of growth, streams, fleet, everyday, distance and replicated, without --quick";
 
 const BEGIN: &str = "<!-- scripts/bench writes the text from here -->\n";
 const BEGIN_OF_STREAMS: &str = "<!-- scripts/bench --only streams writes the text from here -->\n";
@@ -20,6 +20,8 @@ const BEGIN_OF_EVERYDAY: &str =
     "<!-- scripts/bench --only everyday writes the text from here -->\n";
 const BEGIN_OF_DISTANCE: &str =
     "<!-- scripts/bench --only distance writes the text from here -->\n";
+const BEGIN_OF_REPLICATED: &str =
+    "<!-- scripts/bench --only replicated writes the text from here -->\n";
 const END: &str = "<!-- to here -->";
 
 /// Writes the pages whose figures the report has: `docs/benchmarks.md` with the README, `docs/scaling.md` and `docs/sites.md`.
@@ -56,6 +58,11 @@ pub(super) fn write(report: &Report, repository: &Path) -> Result<(), Failure> {
             "docs/sites.md",
             BEGIN_OF_DISTANCE,
             distance::section(report),
+        ),
+        (
+            "docs/benchmarks.md",
+            BEGIN_OF_REPLICATED,
+            replicated::section(report),
         ),
     ];
     pages.extend(
@@ -161,6 +168,7 @@ mod tests {
         for (name, begin) in [
             ("docs/scaling.md", BEGIN_OF_EVERYDAY),
             ("docs/sites.md", BEGIN_OF_DISTANCE),
+            ("docs/benchmarks.md", BEGIN_OF_REPLICATED),
         ] {
             let page = std::fs::read_to_string(repository.join(name)).expect(name);
             assert!(replaced(&page, begin, "").is_some(), "{name}");

@@ -167,7 +167,7 @@ pub(super) fn section(report: &Report) -> String {
         of_load.map(move |found| row(report, found, load))
     });
     format!(
-        "## Replicated messages\n\n{}\n\n{}",
+        "## Replicated messages\n\n    scripts/bench --only replicated\n\n{}\n\n{}",
         measured_on(report),
         grid(&headings, rows)
     )
