@@ -53,7 +53,7 @@ const VIEWS = new Map([
   ["users", { title: "Users", open: users.open }],
   ["groups", { title: "Groups", open: groups.open }],
   ["roles", { title: "Roles", open: roles.open }],
-  ["policy", { title: "Login policy", open: policy.open }],
+  ["policy", { title: "Authentication", open: policy.open }],
   ["tokens", { title: "API tokens", open: tokens.open }],
   ["audit", { title: "Audit trail", open: audit.open }],
 ]);

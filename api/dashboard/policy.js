@@ -59,7 +59,7 @@ export function open(view) {
     const result = said && h("p", { class: "said notice idle", role: "status" }, said);
     try {
       const policy = /** @type {Policy} */ ((await ask("/accounts")).body);
-      const outlook = [h("h2", {}, "If logins were required now"), list.element];
+      const outlook = [h("h2", {}, "If authentication were required now"), list.element];
       const isOpen = !policy.require_login && !policy.require_login_by_setting;
       show(place, result, requirement(policy, load), isOpen && outlook, defaults(policy, load));
       if (isOpen) list.search({});
@@ -68,7 +68,7 @@ export function open(view) {
     }
     place.removeAttribute("aria-busy");
   };
-  show(view, heading("Login policy", "These settings hold for every node and listener that checks logins."), place);
+  show(view, heading("Authentication", "These settings hold for every node and listener that authenticates clients."), place);
   load();
 }
 
@@ -78,18 +78,18 @@ export function open(view) {
  */
 function requirement({ require_login: isRequired, require_login_by_setting: isSet, counts }, say) {
   const [state, effect] = isRequired || isSet
-    ? [badge("ok", "Logins are required"), "A client needs a user of the cluster, a login plugin or a certificate."]
-    : [badge("warn", "Logins are not required"), "The cluster's users need their passwords. Each node's own settings decide about all other clients."];
+    ? [badge("ok", "Authentication is required"), "A client needs a user of the cluster, an authentication plugin or a certificate."]
+    : [badge("warn", "Authentication is not required"), "The cluster's users need their passwords. Each node's own settings decide about all other clients."];
   const act = isRequired
     ? adminButton("Stop requiring…", () => askToOpen(say), { class: "danger", "data-action": "unrequire" })
-    : adminButton("Require logins…", () => askToRequire(say), { class: "primary", "data-action": "require" });
+    : adminButton("Require authentication…", () => askToRequire(say), { class: "primary", "data-action": "require" });
   const size = `${plural(counts.users, "user")}, ${plural(counts.groups, "group")}, ${plural(counts.roles, "role")}`;
   return h("div", { class: "panel setting" }, h("div", {}, state, h("p", {}, effect), h("p", { class: "muted" }, size)), isSet ? h("code", {}, "mqtt.require_login") : act);
 }
 
 /** @param {Say} say */
 async function askToRequire(say) {
-  const title = "Require logins?";
+  const title = "Require authentication?";
   let found;
   try {
     found = await forecast();
@@ -98,14 +98,14 @@ async function askToRequire(say) {
     return;
   }
   const loss = found.total
-    ? notice("warn", `${plural(found.total, "connected client")} without a login will be disconnected at once.`)
+    ? notice("warn", `${plural(found.total, "unauthenticated client")} will be disconnected at once.`)
     : h("p", {}, "No connected client is affected.");
   confirm({
     title,
     content: [missing(found.unreachable, UNCOUNTED), loss, h("p", {}, "The forecast does not know the clients that are offline now.")],
-    verb: "Require logins",
+    verb: "Require authentication",
     act: () => change({ require_login: true }),
-    done: () => say("Every node now requires a login."),
+    done: () => say("Every node now requires authentication."),
     isHarmless: !found.total && !found.unreachable.length,
   });
 }
@@ -113,11 +113,11 @@ async function askToRequire(say) {
 /** @param {Say} say */
 function askToOpen(say) {
   confirm({
-    title: "Stop requiring logins?",
-    content: notice("warn", "A node without a login plugin will admit clients with any unknown user name, also the names of removed users."),
-    verb: "Stop requiring logins",
+    title: "Stop requiring authentication?",
+    content: notice("warn", "A node without an authentication plugin will admit clients with any unknown user name, also the names of removed users."),
+    verb: "Stop requiring authentication",
     act: () => change({ require_login: false }),
-    done: () => say("Logins are no longer required."),
+    done: () => say("Authentication is no longer required."),
   });
 }
 

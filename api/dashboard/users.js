@@ -31,7 +31,7 @@ const COLUMNS = [
   { title: "State", kind: "fixed", phone: "side", cell: state },
   { title: "Roles", cell: (user) => chips(user.roles) },
   { title: "Groups", phone: "hidden", cell: (user) => chips(user.groups) },
-  { title: "Login", kind: "fixed", phone: "hidden", only: "wide", cell: login },
+  { title: "Authentication", kind: "fixed", phone: "hidden", only: "wide", cell: login },
   { title: "Connections", kind: "number", cell: (user) => count(user.connections) },
 ];
 
@@ -42,7 +42,7 @@ const COLUMNS = [
 export function open(view, parameters) {
   return openList(view, parameters, {
     noun: "user",
-    sentence: "The logins of MQTT clients. A change holds on every node at once.",
+    sentence: "The credentials of MQTT clients. A change holds on every node at once.",
     filters: [["role", "Role is"], ["group", "Group is"]],
     columns: COLUMNS,
     add: (say) => editUser(null, say),
@@ -70,7 +70,7 @@ function details(user, say) {
   showDetails("User", user, {
     pairs: [
       ["State", state(user)],
-      ["Login", login(user)],
+      ["Authentication", login(user)],
       ["Client identifier", user.client_id ? named(user.client_id) : "Any"],
       ["Roles", chips(user.roles, Infinity)],
       ["Groups", chips(user.groups, Infinity)],

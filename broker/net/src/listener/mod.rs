@@ -68,7 +68,7 @@ pub struct Listener {
     pub certificate_use: CertificateUse,
     /// The rules for client identifiers.
     pub client_ids: ClientIdRules,
-    /// Whether login plugins check the clients.
+    /// Whether authentication plugins check the clients.
     pub checks_logins: bool,
     /// Rate-limits log lines about connections without a PROXY protocol header.
     pub headerless: LogLimit,

@@ -130,9 +130,9 @@ async fn a_device_gets_a_role_a_group_and_a_password_and_loses_them() {
     confirm(&page, "were saved").await;
     assert_eq!(http.json(ACCOUNTS).await["defaults"]["subscribe"], "allow");
     page.click("[data-action=require]", SOON).await;
-    page.wait_for_text("dialog", "1 connected client without", SOON)
+    page.wait_for_text("dialog", "1 unauthenticated client", SOON)
         .await;
-    confirm(&page, "now requires a login").await;
+    confirm(&page, "now requires authentication").await;
     stranger.wait_closed(SOON).await;
 
     view(&page, "audit").await;
