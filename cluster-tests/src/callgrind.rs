@@ -43,7 +43,7 @@ pub const COUNTED_CALLS: [(&str, &[&str]); 5] = [
     ("writes to peers", &["writev"]),
     (
         "HTTP/2 frames read",
-        &["h2::codec::framed_read::decode_frame"],
+        &["h2::codec::framed_read::FrameDecoder::decode"],
     ),
     ("task polls", &["tokio::runtime::task::raw::poll"]),
     (
