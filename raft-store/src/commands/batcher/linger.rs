@@ -18,7 +18,7 @@ const WAIT_MIN: Duration = Duration::from_millis(1);
 const WAIT_MAX: Duration = Duration::from_millis(2);
 
 /// How long to wait after a batch of `ops` commands whose commit took `commit`. Only for a node with peers: the commits
-/// of a single node are so cheap that the wait costs it a quarter of its rate.
+/// of a single node are so cheap that the wait would lower its rate.
 pub(super) fn limit(ops: usize, commit: Duration) -> Option<Duration> {
     BATCH_OPS
         .contains(&ops)
