@@ -2,7 +2,7 @@
 //!
 //! Unlike times, these counts are repeatable on a busy machine. The exception is the work of timers, which grows with the
 //! duration: it is counted while the nodes idle, and subtracted. Of a single node only the shard's thread and its
-//! visitors are counted. In a cluster all threads are, because the links have no threads of their own.
+//! visitors are counted. In a cluster all threads but the doctor's are, because the links have no threads of their own.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -18,8 +18,9 @@ const SLOW_START: Duration = Duration::from_secs(150);
 
 /// A function that runs in each turn of a shard, and that is too large to be inlined.
 const SHARD: &str = "::end_turn";
-/// The doctor's periodic round. It costs as much as 600 deliveries, and falls into a count or not.
-const DOCTOR: &str = "raftmq_api::cluster::doctor";
+/// The name of the threads that share the doctor's periodic round. It costs as much as 600 deliveries, and falls into a
+/// count or not.
+const QUERY_THREADS: &str = "questions";
 
 /// How long the cost of idling is counted: a multiple of the intervals of the timers.
 const IDLE: Duration = Duration::from_secs(2);
@@ -72,7 +73,7 @@ pub struct Cost {
 }
 
 /// A node's id, and callgrind's number of one of its threads.
-type Thread = (u64, String);
+type Thread = (u64, u32);
 
 /// The counts between two dumps.
 struct Interval {
@@ -108,6 +109,8 @@ pub struct CountedNodes {
     cluster: Cluster,
     /// The ids of the nodes under callgrind.
     counted: Vec<u64>,
+    /// The threads that are never counted.
+    query_threads: Vec<Thread>,
     dumped_at: Instant,
     /// The counts without traffic.
     idle: Option<Interval>,
@@ -174,9 +177,15 @@ impl CountedNodes {
             })
             .await;
         }
+        let mut query_threads = Vec::new();
+        for &id in &counted {
+            let numbers = threads_named(cluster.node(id), QUERY_THREADS).await;
+            query_threads.extend(numbers.into_iter().map(|number| (id, number)));
+        }
         Self {
             cluster,
             counted,
+            query_threads,
             dumped_at: Instant::now(),
             idle: None,
         }
@@ -241,7 +250,7 @@ impl CountedNodes {
             assert!(has_output, "no thread of node {id} ran {SHARD:?}");
         }
         let threads = busy.costs.keys().filter(|thread| is_counted(&busy, thread));
-        let threads: Vec<Thread> = threads.cloned().collect();
+        let threads: Vec<Thread> = threads.copied().collect();
         busy.beyond(self.idle().await, &threads)
     }
 
@@ -251,9 +260,14 @@ impl CountedNodes {
         let mut costs = Vec::new();
         for id in self.counted.clone() {
             let threads = busy.costs.keys().filter(|(node, _)| *node == id);
-            costs.push(busy.beyond(self.idle().await, &Vec::from_iter(threads.cloned())));
+            costs.push(busy.beyond(self.idle().await, &Vec::from_iter(threads.copied())));
         }
         costs
+    }
+
+    /// Makes the next count measure the cost of idling again.
+    pub fn forget_idle_cost(&mut self) {
+        self.idle = None;
     }
 
     async fn idle(&mut self) -> &Interval {
@@ -276,8 +290,8 @@ impl CountedNodes {
         for &id in &self.counted {
             for (number, profile) in take_profiles(&folder(self.cluster.node(id))) {
                 if profile.contains(SHARD) {
-                    shards.push((id, number.clone()));
-                } else if profile.contains(DOCTOR) {
+                    shards.push((id, number));
+                } else if self.query_threads.contains(&(id, number)) {
                     continue;
                 }
                 costs.insert((id, number), cost(&profile));
@@ -292,21 +306,41 @@ impl CountedNodes {
 
     /// Has callgrind in all counted nodes execute a command.
     async fn command(&self, words: &[&str]) {
-        let mut commands = tokio::task::JoinSet::new();
-        for node in self.counted.iter().map(|&id| self.cluster.node(id)) {
-            let mut command = Command::new("vgdb");
-            command
-                .arg(prefix(node))
-                .arg(format!("--pid={}", node.pid()));
-            // The process polls for commands, so vgdb needs no ptrace permission.
-            command.args(["--wait=60", "--max-invoke-ms=0"]).args(words);
-            commands.spawn_blocking(move || command.output());
-        }
-        for output in commands.join_all().await {
-            let output = output.expect("vgdb runs");
-            assert!(output.status.success(), "vgdb: {output:?}");
-        }
+        let nodes = self.counted.iter().map(|&id| self.cluster.node(id));
+        let commands: tokio::task::JoinSet<_> = nodes.map(|node| vgdb(node, words)).collect();
+        commands.join_all().await;
     }
+}
+
+/// Has valgrind in a node execute a command, and returns its output.
+fn vgdb(node: &Node, words: &[&str]) -> impl Future<Output = String> + use<> {
+    let mut command = Command::new("vgdb");
+    command
+        .arg(prefix(node))
+        .arg(format!("--pid={}", node.pid()));
+    // The process polls for commands, so vgdb needs no ptrace permission.
+    command.args(["--wait=60", "--max-invoke-ms=0"]).args(words);
+    let running = tokio::task::spawn_blocking(move || command.output());
+    async {
+        let output = running.await.expect("no panic").expect("vgdb runs");
+        assert!(output.status.success(), "vgdb: {output:?}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+}
+
+/// Callgrind's numbers of a node's threads with this name.
+async fn threads_named(node: &Node, name: &str) -> Vec<u32> {
+    let status = vgdb(node, &["v.info", "scheduler"]).await;
+    // A thread's line is like "Thread 9: status = VgTs_WaitSys syscall 202 (lwpid 4711)".
+    let number_if_named = |line: &str| {
+        let (number, rest) = line.strip_prefix("Thread ")?.split_once(':')?;
+        let task = rest.split_once("(lwpid ")?.1.strip_suffix(')')?;
+        let found = std::fs::read_to_string(format!("/proc/{task}/comm")).ok()?;
+        number.parse().ok().filter(|_| found.trim_end() == name)
+    };
+    let numbers: Vec<u32> = status.lines().filter_map(number_if_named).collect();
+    assert!(!numbers.is_empty(), "no thread {name:?}: {status}");
+    numbers
 }
 
 /// The folder for valgrind's files.
@@ -319,7 +353,7 @@ fn prefix(node: &Node) -> String {
 }
 
 /// Reads and deletes the files of a dump, `counts.<dump>-<thread>`. Returns the number and the profile of each thread.
-fn take_profiles(folder: &Path) -> Vec<(String, String)> {
+fn take_profiles(folder: &Path) -> Vec<(u32, String)> {
     let mut profiles = Vec::new();
     for file in std::fs::read_dir(folder).expect("the folder of the counts") {
         let file = file.expect("a file");
@@ -334,7 +368,8 @@ fn take_profiles(folder: &Path) -> Vec<(String, String)> {
                 let copy = Path::new(&kept).join(format!("{node}-{name}"));
                 std::fs::write(copy, &profile).expect("RAFTMQ_KEEP_PROFILES names a folder");
             }
-            profiles.push((thread.into(), String::from_utf8_lossy(&profile).into()));
+            let thread = thread.parse().expect("a thread's number");
+            profiles.push((thread, String::from_utf8_lossy(&profile).into()));
             std::fs::remove_file(file.path()).expect("the file is deleted");
         }
     }
@@ -388,7 +423,7 @@ mod tests {
 
     #[test]
     fn the_work_of_timers_is_subtracted_in_proportion_to_the_time() {
-        let (shard, other) = ((1, "06".to_owned()), (1, "02".to_owned()));
+        let (shard, other) = ((1, 6), (1, 2));
         let interval = |seconds, instructions, system_calls| {
             let cost = Cost {
                 instructions,
@@ -396,7 +431,7 @@ mod tests {
                 ..Cost::default()
             };
             Interval {
-                costs: [(shard.clone(), cost), (other.clone(), cost)].into(),
+                costs: [(shard, cost), (other, cost)].into(),
                 shards: Vec::new(),
                 length: Duration::from_secs(seconds),
             }

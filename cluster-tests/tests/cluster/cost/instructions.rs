@@ -16,7 +16,7 @@ mod traffic;
 
 use std::path::{Path, PathBuf};
 
-use raftmq_cluster_tests::{CountedNodes, needed_program, raftmq_binary, release_binary};
+use raftmq_cluster_tests::{Cost, CountedNodes, needed_program, raftmq_binary, release_binary};
 
 use traffic::{Scenario, Traffic};
 
@@ -73,6 +73,7 @@ const PAIRS: Scenario = Scenario {
     burst: 16,
     is_persistent: false,
     rounds: 40,
+    samples: 1,
     worse_max_percent: [2.0, 5.0],
 };
 
@@ -159,9 +160,7 @@ async fn check(start: impl AsyncFnOnce(&Path) -> CountedNodes, scenarios: &[Scen
     let mut worse = Vec::new();
     for (scenario, traffic) in scenarios.iter().zip(&mut all) {
         traffic.play(&nodes, WARM_UP).await;
-        nodes.begin().await;
-        let deliveries = traffic.play(&nodes, scenario.rounds).await;
-        let cost = nodes.end().await;
+        let (cost, deliveries) = median_cost(&mut nodes, traffic, scenario).await;
         worse.extend(recorded::compare(
             scenario.name,
             cost,
@@ -174,6 +173,33 @@ async fn check(start: impl AsyncFnOnce(&Path) -> CountedNodes, scenarios: &[Scen
         "{}\nRAFTMQ_WRITE_COST=1 writes the files anew.",
         worse.join("\n")
     );
+}
+
+/// The median cost of a scenario's samples, and the deliveries of one sample.
+async fn median_cost(
+    nodes: &mut CountedNodes,
+    traffic: &mut Traffic,
+    scenario: &Scenario,
+) -> (Cost, usize) {
+    let (mut costs, mut deliveries) = (Vec::new(), 0);
+    for _ in 0..scenario.samples {
+        if scenario.samples > 1 {
+            // Otherwise all samples would share the error of one estimate.
+            nodes.forget_idle_cost();
+        }
+        nodes.begin().await;
+        deliveries = traffic.play(nodes, scenario.rounds).await;
+        costs.push(nodes.end().await);
+    }
+    let mut median_by = |count: fn(&Cost) -> u64| {
+        costs.sort_by_key(count);
+        costs[costs.len() / 2]
+    };
+    let cost = Cost {
+        system_calls: median_by(|cost| cost.system_calls).system_calls,
+        ..median_by(|cost| cost.instructions)
+    };
+    (cost, deliveries)
 }
 
 mod long {
@@ -208,6 +234,7 @@ mod long {
             name: "across-nodes-qos-0",
             rounds: 30,
             // The threads of the links do not run in lock step, and the work of their timers is an estimate.
+            samples: 5,
             worse_max_percent: [10.0, 20.0],
             ..PAIRS
         };

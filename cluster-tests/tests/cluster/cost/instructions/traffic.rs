@@ -26,6 +26,8 @@ pub struct Scenario {
     pub is_persistent: bool,
     /// Counted rounds. In a round, each publisher sends one burst.
     pub rounds: usize,
+    /// How often the rounds are counted. The median is the result.
+    pub samples: usize,
     /// The allowed increase of instructions and of system calls.
     pub worse_max_percent: [f64; 2],
 }
