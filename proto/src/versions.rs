@@ -22,7 +22,7 @@ pub struct Version {
 }
 
 /// All versions, the latest last.
-pub const VERSIONS: [Version; 16] = [
+pub const VERSIONS: [Version; 17] = [
     Version {
         number: 1,
         since: "0.1.0",
@@ -139,8 +139,15 @@ pub const VERSIONS: [Version; 16] = [
                   a node disconnects clients on request, and reports lost protections; \
                   streams have salts for the ids of their messages, and bridges have dead letters",
     },
+    Version {
+        number: 17,
+        since: "0.5.0",
+        changes: "data that is kept for a correction gives way to live data",
+    },
 ];
 
+/// The version from which data that is kept for a correction gives way to live data, and a denial costs no job.
+pub const WITH_LIVE_FIRST: u32 = 17;
 /// The version from which the table has the fingerprints of the plugins' files.
 pub const WITH_FINGERPRINTS: u32 = 16;
 /// The version from which a withdrawn right suspends instead of deleting.
@@ -330,7 +337,7 @@ impl Spoken {
     /// The versions that this program speaks.
     pub const OWN: Self = Self {
         oldest: 4,
-        newest: 16,
+        newest: 17,
     };
     /// The versions of a node that announces none.
     pub const FIRST: Self = Self {
