@@ -1,4 +1,4 @@
-//! One node of a cluster: builds the parts, wires them, and takes them down in order. No logic of
+//! One node of a cluster: `start` builds and wires the parts, and `stop` takes them down in order. No logic of
 //! the parts is here.
 
 mod accounts;

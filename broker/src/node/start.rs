@@ -1,4 +1,7 @@
-//! Starts a node. All ports are opened right after the checks, so that a port in use is the first error reported.
+//! Starts a node: checks the settings, opens the ports and the store, starts the shards that serve MQTT, and then the
+//! connectors, the server for other nodes and the HTTP API.
+//!
+//! All ports are opened right after the checks, so that a port in use is the first error reported.
 
 use super::{
     Addresses, Node,
@@ -65,6 +68,7 @@ impl Node {
         raftmq_plugins::passwords::limit_memory(&engine.budget);
         raftmq_plugins::reserve_for_web_hook(&engine.budget);
         plugins.forget_overruled().map_err(StartError::Plugins)?;
+        // Queued messages that version 0.1.0 left on this node. `upgrade::run` imports them.
         let journal = upgrade::load(&config.node.data_dir, engine.store.identity()).await?;
         let plugins = Arc::new(plugins);
         for listener in &engine.listeners[1..] {
@@ -78,6 +82,7 @@ impl Node {
         let started = lifecycle.start(config, ports.listen_sockets, ports.quic);
         started.map_err(StartError::Thread)?;
         let (connectors, supervisor) = NodeConnectors::start(&engine);
+        // The task for the connectors that RMQTT's plugin files define.
         let of_files = bridges.keep(connectors.cluster.clone());
         let http = Http {
             listener: ports.http,
@@ -230,6 +235,7 @@ fn shard_count(config: &Config) -> usize {
     }
 }
 
+/// Spawns the server for other nodes, the HTTP API and the periodic tasks that feed it.
 fn servers(
     loaded: &Loaded,
     lifecycle: &Lifecycle,

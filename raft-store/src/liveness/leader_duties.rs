@@ -1,4 +1,9 @@
 //! The leader's duties for the table: granting leases, declaring silent nodes down, and proposing `Tick`.
+//!
+//! A node serves clients only while it holds a lease, which it renews through `grant`. When a node stays silent beyond
+//! its lease, `run_due` proposes `NodeDown`, and the others stop waiting for it. Leases belong to a *life*: the time from
+//! a node's `NodeUp` until it is declared down or restarts. The table has no clock, so the command `Tick` brings it the
+//! time when something is due, such as the expiry of a session.
 
 use std::sync::Arc;
 use std::time::Duration;

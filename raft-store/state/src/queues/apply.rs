@@ -1,4 +1,8 @@
-//! The effect of each record.
+//! Applies committed records to the queues of persistent sessions. Every node runs this, and gets the same result.
+//!
+//! In the usual order, `Claimed` gives a queue to a connection, `Published` appends a message to the queues of its
+//! subscribers, and `Done` removes the deliveries that a client has acknowledged. A connection's records carry its
+//! claim, so they change nothing after another connection has taken the session over.
 
 use rustc_hash::FxHashSet;
 
@@ -76,6 +80,7 @@ impl Queues {
                 targets,
             } => {
                 if self.admit(source)? && !targets.is_empty() {
+                    // Memory that was freed since the last message can end a shortage.
                     self.ease();
                     let slot = self.messages.insert_from(proposal, frame, at_ms);
                     if let Source::Holder { epoch_max } = source {
@@ -86,6 +91,7 @@ impl Queues {
                         self.distribute(slot, targets, Overflow::Orphan, effects)?;
                     }
                     self.messages.release(slot);
+                    // If memory is short, the largest queues drop messages. An import makes none drop.
                     match source {
                         Source::Carried { log, .. } if log != TABLE_LOG => self.keep_all(),
                         _ => self.relieve(at_ms, effects),
@@ -159,6 +165,7 @@ impl Queues {
         Ok(())
     }
 
+    /// Fills in the limits that the claim of an older node lacks, and notes whether any queue refuses messages.
     fn completed<'o>(&mut self, mut owner: Owner<'o>) -> Owner<'o> {
         if let Some(room) = self.room() {
             owner.limits = room.complete(owner.limits);
@@ -210,6 +217,7 @@ impl Queues {
         })
     }
 
+    /// Whether a message that is copied from another log is new. `place` is its position in that log.
     fn admit_place(&mut self, log: u64, place: u64) -> bool {
         let last = self.carried.entry(log).or_default();
         let is_new = place > *last;

@@ -1,4 +1,7 @@
-//! Commands, one function each.
+//! Applies the commands of a committed log entry to the table. Every node runs this, and gets the same result.
+//!
+//! `Run::op` dispatches each command. This file has those that claim, release and end a session; `subscriptions` has
+//! SUBSCRIBE. A *life* is the time from a node's `NodeUp` until it is declared down or restarts.
 
 mod accounts;
 mod bans;
@@ -182,6 +185,7 @@ impl Run<'_> {
         }
     }
 
+    /// Makes the proposing node the owner of a session, for a CONNECT.
     /// [MQTT-3.1.2-4], [MQTT-3.1.2-5], [MQTT-3.1.2-6], [MQTT-3.1.2-7], [MQTT-3.1.3-9]
     fn claim(&mut self, epoch: Epoch, op: &v1::ClaimSession) -> Outcome {
         if self.is_banned(op) {

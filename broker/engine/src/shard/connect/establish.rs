@@ -324,7 +324,8 @@ async fn win_session(
         }
     };
     let claimed = queue_claim::claim_queue(shard, key, request, &won, &listener.settings).await;
-    // The end of a life ends its claims, and nothing would close this connection later. No await may follow this check.
+    // A node that is declared down loses its claims, and returns with a new life. Nothing would close a connection of the
+    // old life later, so no await may follow this check.
     let claimed = claimed.and_then(|()| match engine.life() == life {
         true => Ok(()),
         false => Err(Refusal::try_again(

@@ -125,6 +125,7 @@ impl Publishing<'_> {
         }
         let publisher = self.persistent_publisher(&reply_to);
         let urgency = self.deliverer.records.urgency();
+        // The commit can wait for more messages if nobody needs it at once: see `cluster.commit_delay`.
         let may_wait =
             urgency != Urgency::Awaited && client.is_some_and(|key| self.is_patient(key));
         let open = self.acknowledger().defer(reply_to);
@@ -185,6 +186,7 @@ impl Publishing<'_> {
             })
     }
 
+    /// Puts a QoS 2 message of a persistent session into one record for all its subscribers, persistent or not.
     fn propose_for_everybody(
         &mut self,
         publisher: PersistentPublisher,

@@ -1,4 +1,9 @@
 //! Routes publications that originate in this shard: from its clients, from the HTTP API, or after a delay.
+//!
+//! The route of a topic names its destinations: subscribers on this shard, *lanes* (other shards, and links to other
+//! nodes), share groups, replicated queues, and *captors* (the streams that store the topic). To *stage* a message is
+//! to buffer it for a destination until the shard's turn ends. A destination that must confirm the message adds a
+//! *condition* to the publisher's acknowledgement, which is sent when all conditions are met.
 
 use super::{
     Publishing,
@@ -42,6 +47,7 @@ impl Publishing<'_> {
         from: Option<SessionKey>,
         reply_to: ReplyTo,
     ) {
+        // The cache lends the route until `give_back`. A pledge makes new subscribers wait for a retained message.
         let (mut lent, pledge) = route.into_parts();
         if lent.route.lacks_subscribers(publication.qos) {
             lent = (self.routes.complete(publication.topic, &mut self.deliverer)).into();
