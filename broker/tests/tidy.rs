@@ -26,8 +26,12 @@ use tree::{
     code_lines, dependencies, is_test, manifest, members, read, report, sources_in, without_tests,
 };
 
-/// Dependencies of code that `build.rs` writes.
-const USED_BY_GENERATED_CODE: [(&str, &str); 3] = [
+/// Dependencies that a crate needs although none of its sources names them.
+const UNNAMED_DEPENDENCIES: [(&str, &str); 5] = [
+    // The manifest only sets their features.
+    ("broker", "idna"),
+    ("broker", "num-traits"),
+    // `build.rs` writes the code that uses them.
     ("proto", "bytes"),
     ("proto", "prost"),
     ("proto", "tonic-prost"),
@@ -127,8 +131,8 @@ fn every_dependency_is_used() {
             .map(|file| read(&file))
             .collect();
         for dependency in dependencies(folder, &tree::ALL_TABLES) {
-            let is_generated = USED_BY_GENERATED_CODE.contains(&(folder.as_str(), &dependency));
-            if !is_generated && !names_crate(&text, &dependency.replace('-', "_")) {
+            let is_excepted = UNNAMED_DEPENDENCIES.contains(&(folder.as_str(), &dependency));
+            if !is_excepted && !names_crate(&text, &dependency.replace('-', "_")) {
                 faults.push(format!("{folder}: {dependency}"));
             }
         }

@@ -1,7 +1,9 @@
 //! Keeps the plain commands of Cargo useful: `cargo run` finds the program, and `cargo test` runs the tests of the
-//! whole product, but no long one.
+//! whole product, but no long one, with the crates that `cargo run` has compiled.
 
+use std::collections::BTreeSet;
 use std::path::Path;
+use std::process::Command;
 
 use crate::all_sources;
 use crate::crate_order::{package, reached_from};
@@ -31,6 +33,36 @@ fn the_default_members_have_one_program() {
     }
     programs.retain(|path| root().join(path).exists());
     assert_eq!(programs, ["broker/src/main.rs"]);
+}
+
+/// Each crate that the default members reach by these kinds of dependencies, with its features.
+fn crates_with_features(edges: &str) -> BTreeSet<String> {
+    let output = Command::new(env!("CARGO"))
+        .args(["tree", "--locked", "--color=never", "--prefix=none"])
+        .args(["--format={p} [{f}]", "--edges", edges])
+        // Without a target, the tree merges the copy of a crate for build scripts with that for the program.
+        .arg("--target=host-tuple")
+        .current_dir(root())
+        .output()
+        .expect("cargo runs");
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stdout)
+        .lines()
+        .map(|line| line.trim_end_matches(" (*)").to_owned())
+        .collect()
+}
+
+/// With one more feature, Cargo compiles a crate again, and all crates that depend on it.
+#[test]
+fn the_tests_add_no_feature_to_a_crate_of_the_program() {
+    // Macros and build scripts have their own copies of crates, which could hide a change in the program's copy.
+    for edges in ["normal,no-proc-macro", "normal,build"] {
+        let for_program = crates_with_features(edges);
+        let for_tests = crates_with_features(&format!("{edges},dev"));
+        let changed = Vec::from_iter(for_program.difference(&for_tests).cloned());
+        let rule = "a dev-dependency adds a feature; avoid that, or set it in broker/Cargo.toml if it changes no behaviour";
+        report(rule, &changed);
+    }
 }
 
 /// The line numbers of tests that lack [`LONG`] in a module `long`, or have it elsewhere, where nothing would run them.
