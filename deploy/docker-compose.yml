@@ -59,7 +59,7 @@ services:
       context: ..
       dockerfile: deploy/Dockerfile
       args:
-        CARGO_PROFILE: ${CARGO_PROFILE:-dist}
+        CARGO_PROFILE: ${CARGO_PROFILE:-release}
     hostname: raftmq1
     command: ["run", "--id", "1"]
     ports: ["127.0.0.1:${NODE1_HTTP_PORT:-6061}:6060"]

@@ -3,7 +3,7 @@
 # Every check prints the expected and the actual value; the last line is "N passed, N failed".
 # The status is 0 only when nothing failed. Containers, volumes and network are always removed.
 #
-# Environment: RAFTMQ_BIN (a finished program for the image; without it, the Dockerfile builds one), CARGO_PROFILE (dist,
+# Environment: RAFTMQ_BIN (a finished program for the image; without it, the Dockerfile builds one), CARGO_PROFILE (release,
 # or unoptimized for a shorter build), START_SECONDS_MAX (120: how long containers may take to become healthy), KEEP=1
 # (leave everything running for inspection).
 set -euo pipefail
@@ -123,7 +123,7 @@ build_image() {
     fi
     say "base images"
     "$here/base-images.sh" "${bases[@]}"
-    say "image of ${RAFTMQ_BIN:-the profile ${CARGO_PROFILE:-dist}}"
+    say "image of ${RAFTMQ_BIN:-the profile ${CARGO_PROFILE:-release}}"
     "${build[@]}" >"$scratch/build.log" 2>&1 || { tail -n 40 "$scratch/build.log"; exit 1; }
 }
 
