@@ -2,7 +2,8 @@
 #
 #   docker build -f deploy/Dockerfile -t raftmq .
 
-FROM rust:1-bookworm AS rust
+# The compiler and the system of a release. The hosted tests run in this image, too (.ci/in-container).
+FROM rust:1.95-bookworm AS rust
 WORKDIR /src
 
 # What the dependencies need to be compiled, and nothing else: manifests, the lock file, and an empty

@@ -1,17 +1,17 @@
 #!/usr/bin/env bash
 # Writes the plain manifests for Kubernetes from the Helm chart, so that the two cannot differ:
 #
-#   scripts/release/manifests.sh DIR
+#   scripts/release/manifests.sh DIR [CHART]
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-readonly root out=${1:?the directory for the manifests is missing}
+readonly root out=${1:?the directory for the manifests is missing} chart=${2:-$root/deploy/helm/raftmq}
 . "$root/scripts/tools.sh"
 
 # The manifests belong to no namespace and are not managed by Helm.
 render() { # <description> <option of helm>...
     printf '# %s\n# scripts/release/manifests.sh writes this file from the Helm chart. docs/kubernetes.md explains it.\n' "$1"
-    helm template raftmq "$root/deploy/helm/raftmq" --kube-version 1.28.0 --set cluster.peersFile=false "${@:2}" |
+    helm template raftmq "$chart" --kube-version 1.28.0 --set cluster.peersFile=false "${@:2}" |
         grep -vE '^(# Source:|$|  namespace:| *(app.kubernetes.io/managed-by|helm.sh/chart|checksum/config):)'
 }
 
