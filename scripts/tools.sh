@@ -3,6 +3,7 @@
 
 # The only list of packages. Each line has a tool, the way to install it, and its packages.
 #   apt: Debian packages    rustup: components of the Rust toolchain    cargo: crates with programs    conda: conda-forge
+# A crate has a version, because its newest release may need a newer compiler than ours.
 tool_list='
 ca-certificates apt   ca-certificates
 cc             apt     gcc libc6-dev
@@ -40,8 +41,8 @@ unshare        apt     util-linux
 valgrind       apt     valgrind
 cargo-clippy   rustup  clippy
 cargo-fmt      rustup  rustfmt
-cargo-deny     cargo   cargo-deny
-cargo-nextest  cargo   cargo-nextest
+cargo-deny     cargo   cargo-deny@0.19.0
+cargo-nextest  cargo   cargo-nextest@0.9.143
 actionlint     conda   actionlint
 compose-2      conda   docker-compose=2
 helm           conda   kubernetes-helm
@@ -163,6 +164,8 @@ install_debian_packages() { # <package>...
     local package new=()
     for package; do dpkg -s "$package" >/dev/null 2>&1 || new+=("$package"); done
     as_root apt-get update -qq || true
+    # Since Debian 13, docker.io has only the daemon.
+    if [[ " $* " == *' docker.io '* ]] && [ -n "$(apt-cache madison docker-cli)" ]; then set -- "$@" docker-cli; fi
     if ! apt_install "$@"; then
         # Install one by one, so that a package missing from this release does not block the others.
         for package; do apt_install "$package" || true; done
@@ -183,9 +186,9 @@ install_prebuilt() { # <package of conda-forge>
 }
 
 # conda-forge has these programs ready to run. Without a client for it, cargo compiles them, which takes minutes.
-install_crates() { # <crate>...
+install_crates() { # <crate@version>...
     local crate
-    for crate; do install_prebuilt "$crate" || cargo install --locked "$crate" || true; done
+    for crate; do install_prebuilt "${crate%@*}" || cargo install --locked "$crate" || true; done
 }
 
 # Installs as many of the tools as possible. On a terminal it lists the packages and asks first, unless it has consent.
