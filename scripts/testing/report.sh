@@ -4,8 +4,8 @@
 readonly slowest_count=30
 
 # A result is "passed", or begins with "FAILED" or "left out".
-record_step() { # <name> <seconds> <result>
-    printf '%s\t%s\t%s\n' "$2" "$1" "$3" >>"$scratch/steps"
+record_step() { # <name> <seconds> <seconds of CPU time> <result>
+    printf '%s\t%s\t%s\t%s\n' "$2" "$1" "$4" "$3" >>"$scratch/steps"
 }
 
 # A test that lacks a prerequisite prints "LEFT OUT: reason" and returns. nextest takes that for a pass.
@@ -25,8 +25,13 @@ record_tests() { # <JUnit report of nextest>
          END { finish() }' "$1" >>"$scratch/tests"
 }
 
+# Only the records of steps have a fourth field, the CPU time.
 print_times() { # <title>, with the records as input
-    awk -F '\t' -v title="$1" 'NR == 1 {printf "\n%s:\n", title} {printf "%7.0f s  %s%s\n", $1, $2, $3 == "passed" ? "" : ": " $3}'
+    awk -F '\t' -v title="$1" '
+        NR == 1 {printf "\n%s:\n", title}
+        NF == 4 {cpu = sprintf("%6d s CPU  ", $4); total += $4}
+        {printf "%7.0f s  %s%s%s\n", $1, cpu, $2, $3 == "passed" ? "" : ": " $3}
+        END {if (cpu != "") printf "%17d s CPU  all steps\n", total}'
 }
 
 # Counts the records whose result begins with the text.

@@ -17,19 +17,28 @@ step() { # <lane> <name> <command> <tool that it needs>...
     needs+=("${*:4}")
 }
 
+# Prints the CPU time of a shell's ended commands, with all processes that they have waited for. Lanes that run side by side
+# have a shell each, so they do not count each other. Containers and orphans, such as the shared clusters, are missing.
+cpu_seconds() { # <process id>
+    # After the name in parentheses, the fields 14 and 15 are cutime and cstime of proc(5).
+    awk -v ticks="$(getconf CLK_TCK)" '{sub(/.*\) /, ""); printf "%.0f", ($14 + $15) / ticks}' "/proc/$1/stat" || printf 0
+}
+
 run_step() { # <name> <command> <tool>...
-    local name=$1 started=$SECONDS result=passed lacking command tool reasons=
+    local name=$1 shell=$BASHPID started=$SECONDS result=passed cpu_before cpu_used lacking command tool reasons=
     read -r -a command <<<"$2"
     mapfile -t lacking < <(missing "${@:3}")
     if [ "${#lacking[@]}" != 0 ]; then
         for tool in "${lacking[@]}"; do reasons+=", $(why_missing "$tool")"; done
-        record_step "$name" 0 "left out: ${reasons#, }"
+        record_step "$name" 0 0 "left out: ${reasons#, }"
         return
     fi
     printf '\n==> %s\n' "$name"
+    cpu_before=$(cpu_seconds "$shell")
     with_progress "$name" "${command[@]}" || result="FAILED ($?)"
-    printf '==> %s: %s, %d s\n' "$name" "$result" "$((SECONDS - started))"
-    record_step "$name" "$((SECONDS - started))" "$result"
+    cpu_used=$(($(cpu_seconds "$shell") - cpu_before))
+    printf '==> %s: %s, %d s, %d s CPU\n' "$name" "$result" "$((SECONDS - started))" "$cpu_used"
+    record_step "$name" "$((SECONDS - started))" "$cpu_used" "$result"
 }
 
 run_lane() { # <lane>

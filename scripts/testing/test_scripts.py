@@ -1,4 +1,4 @@
-"""Tests the installation and the progress lines of scripts/test, with temporary files and stand-ins for sudo and apt."""
+"""Tests the installation, the progress lines and the report of scripts/test, with temporary files and stand-ins for sudo and apt."""
 
 import os
 import pty
@@ -104,6 +104,20 @@ class Consent(Machine):
         self.assertEqual((self.calls("sudo"), len(self.calls("apt-get install"))), ([], 1))
 
 
+class Packages(Machine):
+    def test_the_client_of_docker_is_installed_where_it_is_a_package_of_its_own(self) -> None:
+        for versions, ending in (("", " docker.io"), ("26.1", " docker.io docker-cli")):
+            self.stand_in("apt-cache", f"echo {versions}")
+            self.succeeds(". scripts/tools.sh; policy_file=$FOLDER/policy; sudo_consent=yes; install_debian_packages docker.io")
+            self.assertRegex(self.calls("apt-get install")[-1], f"{ending}$")
+
+    def test_without_conda_cargo_compiles_a_fixed_version(self) -> None:
+        self.stand_in("micromamba", "false")
+        self.succeeds(". scripts/tools.sh; install_tools cargo-deny")
+        self.assertRegex(self.calls("micromamba")[0], " cargo-deny$")
+        self.assertRegex(self.calls("cargo install")[0], r"--locked cargo-deny@\d")
+
+
 class Policy(Machine):
     def test_it_forbids_services_during_the_installation_only(self) -> None:
         self.succeeds(INSTALL.format("yes"))
@@ -155,6 +169,20 @@ class Progress(Machine):
         )
         self.assertIn("==> hidden: FAILED (7)", output)
         self.assertIn("==> shown: passed", output)
+
+
+class Report(Machine):
+    def test_a_step_has_its_own_cpu_time_and_not_that_of_an_earlier_step_or_of_the_other_lane(self) -> None:
+        self.stand_in("compute", """python3 -c 'import time\nwhile time.process_time() < 2: pass'; touch "$FOLDER/done"; exit 3""")
+        self.stand_in("idle", 'until [ -e "$FOLDER/done" ]; do sleep 1; done')
+        status, output = self.run_script(
+            STEPS + "step files busy compute; step files later true; step build beside idle; step build absent true no-such-tool; "
+            "progress_seconds=30; run_side_by_side files build; report no"
+        )
+        self.assertEqual(status, 1, output)
+        for line in (r"[2-9] s CPU  busy: FAILED \(3\)", "[01] s CPU  later", "[01] s CPU  beside", "0 s CPU  absent: left out"):
+            self.assertRegex(output, rf"\d s +{line}")
+        self.assertRegex(output, "[2-9] s CPU  all steps")
 
 
 if __name__ == "__main__":
