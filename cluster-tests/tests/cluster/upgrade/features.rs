@@ -65,6 +65,8 @@ async fn the_data_directories_open_without_loss() {
 
             cluster.kill_all();
             let _of_the_outage = target.take_log();
+            // A release can have left its dead letter for a retry.
+            target.reject(&[&expected.dead]);
             target.answer(200);
             cluster.start_all();
             cluster.all_ready().await;
@@ -136,6 +138,7 @@ impl Expected {
         let has_all = |taken: &[Value]| payloads(taken).last() == self.unsent.last();
         let taken = target.taken_when("the unsent", START, has_all).await;
         assert_eq!(first_copies(payloads(&taken)), self.unsent);
+        target.reject(&[]);
         act_on_connector(&self.http(cluster, last), "dead-letters/resend").await;
         let has_letter = |taken: &[Value]| payloads(taken).contains(&self.dead);
         target
