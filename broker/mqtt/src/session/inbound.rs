@@ -214,22 +214,15 @@ impl Inbound {
         *self = self.successor();
     }
 
-    /// The number of unacknowledged publishes that count against the broker's Receive Maximum.
-    pub fn unacknowledged(&self) -> usize {
-        let qos_1 = self
-            .lists()
-            .acks
-            .iter()
-            .filter(|ack| ack.qos == QoS::AtLeastOnce);
-        qos_1.count() + self.lists().received.len()
-    }
-
-    /// Whether this publish exceeds the broker's Receive Maximum [MQTT-3.3.4-7]. A known QoS 2 publish is not counted
-    /// twice, because a reconnecting client may retransmit a full window.
+    /// Whether this publish exceeds the broker's Receive Maximum [MQTT-3.3.4-7]. A known publish is not counted twice,
+    /// because a reconnecting client may retransmit a full window.
+    ///
+    /// Only QoS 2 counts. Common libraries ignore the limit, and reach it with QoS 1 only because PUBACK waits for other
+    /// nodes. The caller pauses such a publisher by [`Inbound::deferred`].
     pub fn exceeds(&self, qos: QoS, packet_id: u16, receive_maximum: u16) -> bool {
-        self.lists().acks.len() + self.lists().received.len() >= usize::from(receive_maximum)
-            && self.unacknowledged() >= usize::from(receive_maximum)
-            && (qos != QoS::ExactlyOnce || self.find(packet_id).is_err())
+        qos == QoS::ExactlyOnce
+            && self.unreleased() >= usize::from(receive_maximum)
+            && self.find(packet_id).is_err()
     }
 
     /// Number of deferred acknowledgements.

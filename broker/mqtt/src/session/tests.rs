@@ -436,12 +436,12 @@ fn a_retransmission_does_not_exceed_the_receive_maximum() {
     accept(&mut peer, ExactlyOnce, 1);
     peer.session.inbound.defer(ExactlyOnce, 1);
     peer.session.inbound.defer(AtLeastOnce, 2);
-    assert!(peer.session.inbound.exceeds(AtLeastOnce, 3, 2));
+    assert!(peer.session.inbound.exceeds(ExactlyOnce, 3, 1));
     peer.session.inbound.connection_lost();
     peer.session.inbound.restore_qos2([1]);
-    assert!(!peer.session.inbound.exceeds(ExactlyOnce, 1, 2));
-    assert!(!peer.session.inbound.exceeds(AtLeastOnce, 2, 2));
-    assert!(peer.session.inbound.exceeds(AtLeastOnce, 2, 1));
+    assert!(!peer.session.inbound.exceeds(ExactlyOnce, 1, 1));
+    assert!(!peer.session.inbound.exceeds(ExactlyOnce, 2, 2));
+    assert!(peer.session.inbound.exceeds(ExactlyOnce, 2, 1));
 }
 
 /// [MQTT-3.3.4-9], [MQTT-4.4.0-1], [MQTT-4.9.0-1]

@@ -12,8 +12,9 @@ fn one_more_publish_than_the_receive_maximum_exceeds_it() {
     peer.session.inbound.defer(AtLeastOnce, 1);
     assert_eq!(accept(&mut peer, ExactlyOnce, 2), Acceptance::Route);
     peer.session.inbound.defer(ExactlyOnce, 2);
-    assert!(!exceeds(&peer, AtLeastOnce, 3, 3));
-    assert!(exceeds(&peer, AtLeastOnce, 3, 2));
+    assert!(!exceeds(&peer, ExactlyOnce, 3, 2));
+    assert!(exceeds(&peer, ExactlyOnce, 3, 1));
+    assert!(!exceeds(&peer, AtLeastOnce, 3, 1), "only with QoS 2");
 }
 
 /// [MQTT-4.4.0-1]
@@ -43,7 +44,6 @@ fn a_resumed_client_may_retransmit_unacknowledged_qos_1_publishes() {
     peer.session.inbound.connection_lost();
     assert!(!exceeds(&peer, AtLeastOnce, 1, 1));
     peer.session.inbound.defer(AtLeastOnce, 1);
-    assert!(exceeds(&peer, AtLeastOnce, 2, 1));
     complete(&mut peer, late);
     assert_eq!(peer.sent(), [], "nobody waits for the first one");
 }
