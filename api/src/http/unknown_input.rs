@@ -25,17 +25,26 @@ const NAME_CHARS_MAX: usize = 64;
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-').remove(b'.');
 /// A body of an endpoint that takes none is examined up to this size.
 const STRAY_BODY_BYTES_MAX: usize = 4096;
-/// Parameters that tools add to every request, and that select nothing.
-const HARMLESS: [&str; 8] = [
+/// Parameters that tools and habits add to a request, and that select nothing.
+const HARMLESS: [&str; 15] = [
     "_",
     "_consistency",
     "_total",
+    "cascade",
+    "confirm",
+    "force",
     "format",
     "nocache",
     "pretty",
+    "reason",
+    "recursive",
     "request_id",
+    "timeout",
     "trace_id",
+    "yes",
 ];
+/// Parameters of a list that select nothing, unless `_limit` takes only the first rows.
+const OF_ORDER: [&str; 2] = ["_order", "_sort"];
 
 /// The unknown input that an endpoint refuses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,11 +93,16 @@ pub(crate) async fn check(
 ) -> Result<Response, ApiError> {
     let ignored = Ignored::default();
     let query = request.uri().query().unwrap_or_default();
+    let has_limit = query
+        .split('&')
+        .any(|pair| pair.starts_with("_limit=") && pair != "_limit=0");
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         let name = percent_decode_str(name).decode_utf8_lossy();
         if !known.parameters.names().contains(&&*name) {
-            known.check_parameter(&name, value)?;
+            if has_limit || !OF_ORDER.contains(&&*name) {
+                known.check_parameter(&name, value)?;
+            }
             ignored.add(&name);
         }
     }

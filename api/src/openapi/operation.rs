@@ -249,8 +249,13 @@ impl Operation {
 
     /// Deletes many things at once. So it is [strict](Self::strict), and its handler must obey `dry_run`.
     pub(crate) fn bulk_deletion(self) -> Self {
+        self.strict().with_dry_run()
+    }
+
+    /// The handler must obey `dry_run`.
+    pub(crate) fn with_dry_run(self) -> Self {
         let dry_run = query::boolean("dry_run", "true: only count, and delete nothing.");
-        self.strict().query([dry_run.default(false)])
+        self.query([dry_run.default(false)])
     }
 
     /// Adds pagination: `_limit`, a cursor to the next page, and the total number of rows.

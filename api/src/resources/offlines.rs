@@ -32,6 +32,20 @@ const ENDED_AT_ONCE: usize = 128;
 /// a date without its hyphens.
 const PLAUSIBLE_SECONDS: Range<u64> = 100_000_000..100_000_000_000;
 
+/// Beside one of these, an empty `_like_` is the unused field of a form. Alone, it is more likely an unset variable.
+const CONDITIONS: [&str; 10] = [
+    "clientid",
+    "username",
+    "ip_address",
+    "listener",
+    "_like_clientid",
+    "_like_username",
+    "_gte_created_at",
+    "_lte_created_at",
+    "_gte_connected_at",
+    "_lte_connected_at",
+];
+
 const END_DETAIL: &str = "A client that comes back in between keeps its session, and so does a bridge of this cluster \
     unless the query names it. The length of a queue is no condition, because a message can arrive at any moment.";
 
@@ -108,8 +122,11 @@ fn check_conditions(parameters: &Parameters) -> Result<(), ApiError> {
     if parameters.boolean("connected")? == Some(true) {
         return refuse("this request ends only offline sessions, so 'connected' cannot be true");
     }
+    let has_condition = CONDITIONS
+        .iter()
+        .any(|name| parameters.text(name).is_some_and(|value| !value.is_empty()));
     for name in ["_like_clientid", "_like_username"] {
-        if parameters.text(name).is_some_and(|part| part.is_empty()) {
+        if !has_condition && parameters.text(name).is_some_and(|part| part.is_empty()) {
             return refuse(&format!("'{name}' is empty, and would match every session"));
         }
     }

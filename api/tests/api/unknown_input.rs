@@ -20,7 +20,10 @@ async fn no_deletion_overlooks_a_dry_run_and_no_bulk_deletion_a_condition() {
         ];
         if !parameters.any(|parameter| parameter["name"] == "dry_run") {
             inputs.push(("dry_run=true", ""));
-        } else if operation["operationId"] != "delete_cluster_node" {
+        } else if !matches!(
+            operation["operationId"].as_str(),
+            Some("delete_cluster_node" | "delete_connector")
+        ) {
             bulk_deletions += 1;
             inputs.extend([
                 ("older_than=1h", ""),
@@ -36,7 +39,7 @@ async fn no_deletion_overlooks_a_dry_run_and_no_bulk_deletion_a_condition() {
             assert!(is_refused, "{path}?{query} {body}: {}", reply.body);
         }
     }
-    assert_eq!(bulk_deletions, 9);
+    assert_eq!(bulk_deletions, 8);
 }
 
 #[tokio::test]
@@ -50,6 +53,23 @@ async fn a_bulk_deletion_accepts_input_that_selects_nothing() {
             Some("_,pretty"),
             "{body}"
         );
+    }
+}
+
+#[tokio::test]
+async fn a_deletion_refuses_only_input_that_could_narrow_it() {
+    let world = Setup::default().start().await;
+    for (request, is_refused) in [
+        ("clients/offlines?_like_clientid=t-&_like_username=", false),
+        ("clients/offlines?_like_clientid=&_like_username=", true),
+        ("clients/offlines?_like_clientid=t-&_sort=clientid", false),
+        ("clients/offlines?_sort=created_at&_limit=5", true),
+        ("connectors/p?force=true&any=1", false),
+        ("streams/s?force=true", false),
+    ] {
+        let url = format!("{}/api/v1/{request}", world.base);
+        let reply = world.send(world.http.delete(url)).await;
+        assert_eq!(reply.status == 400, is_refused, "{request}: {}", reply.body);
     }
 }
 

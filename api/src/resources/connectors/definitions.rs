@@ -62,7 +62,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .fails([Code::ConnectorExists]);
     let summary = "Remove a connector with its unsent messages and dead letters";
     let removing = Operation::text("delete_connector", summary, Text::OK_OR_FORECAST)
-        .bulk_deletion()
+        .with_dry_run()
         .fails(FAILURES);
     endpoints
         .get("/connectors", list, listing)
