@@ -40,6 +40,7 @@ mod tests {
     fn a_trusted_proxy_names_the_client() {
         assert_eq!(seen("10.0.0.1", &["198.51.100.7"]), "198.51.100.7");
         assert_eq!(seen("::ffff:10.0.0.1", &["2001:db8::1"]), "2001:db8::1");
+        assert_eq!(seen("::1", &["[2001:db8::1]"]), "2001:db8::1");
         assert_eq!(seen("::1", &["198.51.100.7:4711"]), "198.51.100.7");
         assert_eq!(seen("10.0.0.1", &[]), "10.0.0.1");
     }

@@ -33,6 +33,12 @@ pub fn behind_proxies<'v>(
 
 fn address(entry: &[u8]) -> Option<SocketAddr> {
     let text = std::str::from_utf8(entry).ok()?.trim();
-    let without_port = text.parse().map(|ip: IpAddr| SocketAddr::new(ip, 0));
+    let in_brackets = text
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'));
+    let without_port = in_brackets
+        .unwrap_or(text)
+        .parse()
+        .map(|ip: IpAddr| SocketAddr::new(ip, 0));
     without_port.or_else(|_| text.parse()).ok()
 }
