@@ -154,6 +154,8 @@ listener_settings! {
     max_packet_size: Option<ByteCount> = None, 20 => MAX_PACKET_SIZE;
     /// Replaces `mqtt.max_inflight` for this listener.
     max_inflight: Option<u16> = None, 1 => 65_535;
+    /// Replaces `mqtt.min_inflight` for this listener.
+    min_inflight: Option<u16> = None, 1 => 65_535;
     /// Replaces `mqtt.max_qos` for this listener.
     max_qos: Option<u8> = None, 0 => 2;
     /// Replaces `mqtt.topic_alias_max` for this listener.

@@ -114,6 +114,10 @@ settings! {
         /// acknowledgement, even if this setting is larger. A client without a Receive Maximum is first sent 20 messages
         /// ahead, and more as fast as it acknowledges them.
         max_inflight: u16 = 1_000, 1 => 65_535;
+        /// The smallest number of QoS 1 and 2 messages that the node sends ahead to a client without a Receive Maximum. The
+        /// value of `max_inflight`, or more, fixes that window. If the setting is not given, it is 20, and 10 for a moment
+        /// after a session is resumed.
+        min_inflight: Option<u16> = None, 1 => 65_535;
         /// Messages that can wait for one session, in addition to those in flight. With `auto`, a queue grows while all
         /// queues together have room, and the HTTP API shows a limit of 1,000. A full queue drops and counts messages:
         /// QoS 0 first, then as `queue_drop` says. During a burst, a persistent session whose client keeps up can hold

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::settings::{Config, Setting};
 
 /// Excludes secrets and machine-specific settings (addresses, directories, buffer sizes).
-const KEYS: [&str; 46] = [
+const KEYS: [&str; 47] = [
     "node.compatibility",
     "mqtt.max_packet_size",
     "mqtt.max_payload_size",
@@ -15,6 +15,7 @@ const KEYS: [&str; 46] = [
     "mqtt.refuse_long_keep_alive",
     "mqtt.keep_alive_multiplier",
     "mqtt.max_inflight",
+    "mqtt.min_inflight",
     "mqtt.max_queued_messages",
     "mqtt.max_queued_bytes",
     "mqtt.queue_drop",

@@ -30,6 +30,8 @@ pub struct EngineSettings {
     pub connect_timeout: Duration,
     /// See `mqtt.max_inflight`.
     pub max_inflight: u16,
+    /// See `mqtt.min_inflight`.
+    pub min_inflight: Option<u16>,
     /// Whether `mqtt.queue_drop` is `refuse`.
     pub refuses_when_full: bool,
     /// See `mqtt.max_queued_messages`.
@@ -112,6 +114,7 @@ impl EngineSettings {
             mount_point: String::new(),
             refuse_long_keep_alive: mqtt.refuse_long_keep_alive,
             max_inflight: mqtt.max_inflight,
+            min_inflight: mqtt.min_inflight,
             outbound_limits: outbound_limits(mqtt),
             refuses_when_full: mqtt.queue_drop == QueueDrop::Refuse,
             durability: mqtt.sessions,
@@ -157,6 +160,7 @@ impl EngineSettings {
             u32::try_from(size.get()).unwrap_or(u32::MAX)
         });
         self.max_inflight = listener.max_inflight.unwrap_or(self.max_inflight);
+        self.min_inflight = listener.min_inflight.or(self.min_inflight);
         self.max_qos = listener
             .max_qos
             .and_then(QoS::from_number)

@@ -2,7 +2,7 @@
 
 use super::{
     Wire,
-    outbound::{Delivery, DropReason, Pumped},
+    outbound::{Delivery, DropReason, Outbound, Pumped},
     pending_delivery::{InflightState, Waiting},
     trimmed::append_trimmed,
 };
@@ -71,6 +71,26 @@ impl Inflight {
             wire.pubrel(id, ReasonCode::Success);
         }
         is_kept
+    }
+}
+
+impl Outbound {
+    /// The number of deliveries directly before this one that wait for the same kind of acknowledgement.
+    pub fn overtaken_by(&self, packet_id: u16) -> usize {
+        let Some(at) = self.find(packet_id) else {
+            return 0;
+        };
+        let awaited = self.inflight[at].state.unacknowledged_qos();
+        let earlier = self.inflight.range(..at).rev();
+        earlier
+            .take_while(|delivery| delivery.state.unacknowledged_qos() == awaited)
+            .count()
+    }
+
+    /// Whether the newest delivery in flight has its PUBREC.
+    pub fn is_newest_received(&self) -> bool {
+        let newest = self.inflight.back();
+        newest.is_some_and(|delivery| matches!(delivery.state, InflightState::Released))
     }
 }
 

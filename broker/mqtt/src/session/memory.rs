@@ -34,6 +34,7 @@ impl Outbound {
     }
 
     /// Gives the queue the places that the window does not use, so that a small window drops no message of a burst.
+    #[inline(always)]
     pub fn follow_window(&mut self, window: &Window) {
         self.queue.window_places = window.max() - window.size();
     }

@@ -26,7 +26,7 @@ pub use inbound::{Acceptance, AckTicket, Inbound};
 pub use outbound::{Delivery, DropReason, Offer, Outbound, Pumped};
 pub use pending_delivery::{Acknowledged, InflightState, Waiting};
 pub use queue::{OutboundLimits, QueueDrop, QueuedQos0};
-pub use window::{Progress, Window};
+pub use window::{Answer, Flight, Progress, Window, WindowLimits};
 pub use wire::{Recipient, Wire};
 
 /// Both halves of a session.

@@ -462,7 +462,7 @@ impl Outbound {
 
     /// Acknowledgements usually arrive in order, so guess the index before searching.
     #[inline]
-    fn find(&self, packet_id: u16) -> Option<usize> {
+    pub(super) fn find(&self, packet_id: u16) -> Option<usize> {
         let front = self.inflight.front()?.packet_id;
         let guess = usize::from(distance(front, packet_id));
         if self

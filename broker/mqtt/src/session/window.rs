@@ -1,23 +1,47 @@
 //! The number of QoS 1 and 2 deliveries that a connection may have in flight.
 //!
-//! Many clients handle their packets in order, so PINGRESP and SUBACK wait behind all messages in flight. A client
-//! without a Receive Maximum therefore gets only the messages that it completes within a *horizon* of a few seconds.
-//! The rate is measured in *rounds*. A round begins when over half of the window is in use, and ends after as many
-//! completions as there were deliveries in flight.
+//! Many clients handle their packets in order, so PINGRESP and SUBACK wait behind the messages that they have not read yet.
+//! The rule for a client without a Receive Maximum is therefore: **the window has the messages that the client holds at
+//! once, and a few seconds of work beyond them.**
 //!
-//! A client that acknowledges in batches may wait for more messages than the window has. So a full window doubles
-//! when the client stays silent, and keeps that size until the client proves to be slow and steady.
+//! The node measures both in *rounds*. A round begins when over half of the window is in use, and ends after as many
+//! completions as there were deliveries in flight. A client that waits for a larger batch never ends its round, so
+//! silence widens a full window.
 
-/// The first and smallest size. It is mosquitto's fixed window, which clients are known to bear.
-const SIZE_MIN: u16 = 20;
-/// The most that one round multiplies its deliveries by. Two rounds reach the default of `mqtt.max_inflight`.
+#[cfg(test)]
+mod tests;
+
+/// The smallest size, unless the operator sets one. It is mosquitto's fixed window, which clients are known to bear.
+const DEFAULT_MIN: u16 = 20;
+/// The size while a resumed session subscribes again. Paho for Java stops reading when this many messages wait for its
+/// application, which may itself wait for SUBACK.
+const RESUMING_SIZE: u16 = 10;
+/// A shorter wait costs a client little, and can be the network's round trip.
+const MOMENT_MS: u32 = 500;
+/// The most that a round multiplies its deliveries by, unless it was a batch. Two rounds reach the default of
+/// `mqtt.max_inflight`.
 const GROWTH_MAX: u32 = 8;
+/// The window has room for this many of the client's latencies, so that it grows while it limits the rate.
+const LATENCIES: u32 = 3;
 /// A longer keep alive counts as this one, because a client also waits for SUBACK.
 const KEEP_ALIVE_SECONDS_MAX: u16 = 60;
 /// Stands in for the keep alive of a client that has none.
 const NO_KEEP_ALIVE_SECONDS: u16 = 20;
-/// After this time without a round, the measured rate is out of date, and the window halves.
-const IDLE_SECONDS: u8 = 10;
+/// After this time without a round, the measured rate is out of date.
+const IDLE_MS: u32 = 10_000;
+
+/// The bounds that the operator and the client give a window.
+#[derive(Clone, Copy, Debug)]
+pub struct WindowLimits {
+    /// See `mqtt.min_inflight`.
+    pub min_inflight: Option<u16>,
+    /// See `mqtt.max_inflight`.
+    pub max_inflight: u16,
+    /// 65,535 is the same as none (§3.1.2.11.3). Any other number gives a fixed window.
+    pub receive_maximum: u16,
+    /// 0: none.
+    pub keep_alive_seconds: u16,
+}
 
 /// The meaning of an acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,65 +52,120 @@ pub enum Progress {
     Completed,
 }
 
-/// The client's answers so far, which tell how to read its silence.
+/// One acknowledgement of the client.
+#[derive(Clone, Copy, Debug)]
+pub struct Answer {
+    /// Its meaning.
+    pub progress: Progress,
+    /// The earlier deliveries that still wait for the same kind of acknowledgement. The client holds them all.
+    pub overtaken: usize,
+    /// The deliveries in flight after it.
+    pub in_flight: usize,
+}
+
+/// The state of a connection at a tick.
+#[derive(Clone, Copy, Debug)]
+pub struct Flight {
+    /// The deliveries in flight.
+    pub deliveries: usize,
+    /// The newest of them has its PUBREC.
+    pub is_received: bool,
+    /// A SUBSCRIBE or UNSUBSCRIBE waits for its answer.
+    pub has_request: bool,
+}
+
+/// The way in which the client has answered so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Answers {
-    None,
-    /// Only PUBREC, also since the window last doubled.
-    Receiving,
-    /// Only PUBREC, and none since the window doubled. The client does not read at present.
-    Busy,
-    /// The window was large enough for the client to complete a delivery.
-    Completing,
+enum Manner {
+    /// It has completed no delivery.
+    Silent,
+    /// It has kept up.
+    Prompt,
+    /// Its answers were spread over a round. If they later come all at once, its library or the network has held them back.
+    Gradual,
+    /// It has held many messages at once.
+    Parallel,
+}
+
+/// Times the first answer after nothing was in flight. That message has waited behind no other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stopwatch {
+    Ready,
+    Running,
+    Stopped,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Round {
     began_ms: u32,
-    answered_ms: u32,
-    longest_pause_ms: u16,
+    /// The time before the first answer; 0: there was none yet.
+    wait_ms: u16,
+    /// The longest time without an answer.
+    pause_ms: u16,
     deliveries: u16,
     /// The completions up to the end; 0: there is no round.
     left: u16,
+    /// The most deliveries that the client was seen to hold at once.
+    held: u16,
     has_qos_2: bool,
+    /// The window has one more place. PUBREC for that message shows that the client reads while it holds the others.
+    is_probing: bool,
 }
 
 /// The window of one connection. Call [`Window::sent`] after sending, [`Window::acknowledged`] for each
 /// acknowledgement, and [`Window::tick`] every second. Times are milliseconds of a clock that may wrap.
 #[derive(Debug)]
 pub struct Window {
+    /// Below `min` only just after a session was resumed.
     size: u16,
+    min: u16,
     max: u16,
-    /// The size that the client seems to need for a batch. It equals `max` if the window is fixed.
-    floor: u16,
-    is_fixed: bool,
+    /// The latest result of the stopwatch.
+    latency_ms: u16,
+    /// The start of the stopwatch, or else the latest answer in a round.
+    waiting_since_ms: u32,
     keep_alive_seconds: u8,
     /// The ticks since a round began or made progress.
     quiet_ticks: u8,
-    answers: Answers,
+    manner: Manner,
+    stopwatch: Stopwatch,
     round: Round,
 }
 
 impl Window {
-    /// A Receive Maximum of 65,535 is the same as none (§3.1.2.11.3). Any other gives a fixed window.
-    pub fn new(receive_maximum: u16, max_inflight: u16, keep_alive_seconds: u16) -> Window {
-        let max = receive_maximum.min(max_inflight);
-        let is_fixed = receive_maximum < u16::MAX || max <= SIZE_MIN;
-        let size = if is_fixed { max } else { SIZE_MIN };
-        let keep_alive_seconds = match keep_alive_seconds {
+    /// The window for a new session.
+    pub fn new(limits: WindowLimits) -> Window {
+        let max = limits.receive_maximum.min(limits.max_inflight);
+        let min = match limits.receive_maximum {
+            u16::MAX => limits.min_inflight.unwrap_or(DEFAULT_MIN).min(max),
+            _ => max,
+        };
+        let keep_alive_seconds = match limits.keep_alive_seconds {
             0 => NO_KEEP_ALIVE_SECONDS,
             seconds => seconds.min(KEEP_ALIVE_SECONDS_MAX),
         };
         Window {
-            size,
+            size: min,
+            min,
             max,
-            floor: size,
-            is_fixed,
+            latency_ms: 0,
+            waiting_since_ms: 0,
             keep_alive_seconds: keep_alive_seconds as u8,
             quiet_ticks: 0,
-            answers: Answers::None,
+            manner: Manner::Silent,
+            stopwatch: Stopwatch::Ready,
             round: Round::default(),
         }
+    }
+
+    /// The window for a resumed session, whose backlog would stand ahead of the first SUBACK.
+    pub fn resuming(limits: WindowLimits, now_ms: u32) -> Window {
+        let mut window = Window::new(limits);
+        if limits.min_inflight.is_none() && limits.receive_maximum == u16::MAX {
+            window.size = window.min.min(RESUMING_SIZE);
+            window.round.began_ms = now_ms;
+        }
+        window
     }
 
     /// The most deliveries in flight at present.
@@ -103,228 +182,198 @@ impl Window {
     /// Notes the number of deliveries in flight.
     #[inline(always)]
     pub fn sent(&mut self, in_flight: usize, now_ms: u32) {
-        if in_flight > usize::from(self.size / 2) && self.round.left == 0 && !self.is_fixed {
-            let deliveries = in_flight.min(self.size.into()) as u16;
-            self.quiet_ticks = 0;
-            self.round = Round {
-                began_ms: now_ms,
-                answered_ms: now_ms,
-                deliveries,
-                left: deliveries,
-                ..Round::default()
+        if in_flight == 0 || self.min == self.max {
+            return;
+        }
+        if self.stopwatch == Stopwatch::Ready {
+            self.waiting_since_ms = now_ms;
+            // Some libraries answer all messages of a read together, so a larger flight would feign a latency.
+            self.stopwatch = match in_flight <= self.min.into() {
+                true => Stopwatch::Running,
+                false => Stopwatch::Stopped,
             };
         }
+        if in_flight > usize::from(self.size.max(self.min) / 2) && self.round.left == 0 {
+            self.begin_round(in_flight.min(self.size.into()) as u16, now_ms);
+        }
     }
 
-    /// Notes an acknowledgement. Returns whether the size may have changed.
-    #[inline(always)]
-    pub fn acknowledged(&mut self, progress: Progress, now_ms: u32) -> bool {
-        self.answers = match (progress, self.answers) {
-            (Progress::Completed, _) | (_, Answers::Completing) => Answers::Completing,
-            (Progress::Received, _) => Answers::Receiving,
-        };
-        self.round.left > 0 && self.continue_round(progress, now_ms)
-    }
-
-    fn continue_round(&mut self, progress: Progress, now_ms: u32) -> bool {
-        let round = &mut self.round;
-        let pause_ms = u16::try_from(now_ms.wrapping_sub(round.answered_ms)).unwrap_or(u16::MAX);
-        round.longest_pause_ms = round.longest_pause_ms.max(pause_ms);
-        round.answered_ms = now_ms;
+    fn begin_round(&mut self, deliveries: u16, began_ms: u32) {
+        if self.size < self.min {
+            return;
+        }
         self.quiet_ticks = 0;
-        match progress {
-            Progress::Received => round.has_qos_2 = true,
-            Progress::Completed => round.left -= 1,
-        }
-        let has_ended = round.left == 0;
-        if has_ended {
-            self.resize();
-        }
-        has_ended
+        self.round = Round {
+            began_ms,
+            deliveries,
+            left: deliveries,
+            ..Round::default()
+        };
     }
 
-    fn resize(&mut self) {
-        let round = self.round;
-        let took_ms = round.answered_ms.wrapping_sub(round.began_ms).max(1);
-        let pause_ms = u32::from(round.longest_pause_ms);
-        let is_steady = pause_ms < took_ms / 8;
-        if is_steady && took_ms > self.horizon_ms() {
-            self.floor = SIZE_MIN;
+    /// Notes an acknowledgement.
+    #[inline(always)]
+    pub fn acknowledged(&mut self, answer: Answer, now_ms: u32) {
+        if self.manner == Manner::Silent && answer.progress == Progress::Completed {
+            self.manner = Manner::Prompt;
+            self.size = self.size.max(self.min);
         }
-        // One pause before all answers is a long line or a client's timer, and a larger window does not prolong it. But
-        // with QoS 2, a client that is merely slow answers in this way, too.
-        let horizon_ms = match pause_ms > took_ms / 4 * 3 && !round.has_qos_2 {
-            true => self.long_horizon_ms(),
-            false => self.horizon_ms(),
+        if self.stopwatch == Stopwatch::Running {
+            self.latency_ms = saturated(now_ms.wrapping_sub(self.waiting_since_ms));
+        }
+        self.stopwatch = match answer.in_flight {
+            0 => Stopwatch::Ready,
+            _ => Stopwatch::Stopped,
         };
-        let deliveries = u32::from(round.deliveries);
-        let size = (deliveries * horizon_ms / took_ms).min(deliveries * GROWTH_MAX);
-        self.size = size.clamp(self.floor.into(), self.max.into()) as u16;
+        if self.round.left > 0 {
+            self.continue_round(answer, now_ms);
+        }
     }
 
-    /// Doubles the full window of a silent client, and halves an unused one. Returns whether the size has changed.
-    pub fn tick(&mut self, in_flight: usize) -> bool {
-        let before = self.size;
-        // The first tick can follow an answer at once, so it counts no time.
-        let quiet_seconds = self.quiet_ticks;
-        self.quiet_ticks = quiet_seconds.saturating_add(1);
-        let patience_ms = match self.answers {
-            Answers::None | Answers::Receiving => self.horizon_ms(),
-            Answers::Busy | Answers::Completing => self.long_horizon_ms(),
-        };
+    fn continue_round(&mut self, answer: Answer, now_ms: u32) {
+        let mut held = answer.overtaken;
+        if std::mem::take(&mut self.round.is_probing) {
+            self.size -= 1;
+            if answer.progress == Progress::Received {
+                held = answer.in_flight;
+            }
+        }
+        self.time_answer(answer, now_ms);
+        if held > self.round.held.into() {
+            self.round.held = held as u16;
+            self.grow_to(held as u32 * GROWTH_MAX);
+            if held >= usize::from(self.min / 2) {
+                self.manner = Manner::Parallel;
+            }
+        }
+        match answer.progress {
+            Progress::Received => self.round.has_qos_2 = true,
+            Progress::Completed => self.round.left -= 1,
+        }
         if self.round.left == 0 {
-            if quiet_seconds >= IDLE_SECONDS {
-                self.size = self.floor.max(self.size / 2);
-            }
-        } else if in_flight >= self.size.into() && u32::from(quiet_seconds) * 1_000 >= patience_ms {
-            self.size = self.size.saturating_mul(2).min(self.max);
-            self.floor = self.size;
-            self.quiet_ticks = 1;
-            if self.answers == Answers::Receiving {
-                self.answers = Answers::Busy;
-            }
+            self.end_round(now_ms.wrapping_sub(self.round.began_ms).max(1));
         }
-        self.size != before
     }
 
-    /// The longest time for one message at which the smallest window fits into the keep alive, but a second if possible.
+    fn time_answer(&mut self, answer: Answer, now_ms: u32) {
+        let age_ms = now_ms.wrapping_sub(self.round.began_ms);
+        let pause_ms = now_ms.wrapping_sub(self.waiting_since_ms).min(age_ms);
+        self.waiting_since_ms = now_ms;
+        self.quiet_ticks = 0;
+        // The round began amid the answers to the previous batch, so it starts again with this one.
+        if is_mostly(pause_ms, age_ms) && !self.round.has_qos_2 {
+            let deliveries = (answer.in_flight + 1).min(self.round.deliveries.into());
+            let began_ms = now_ms.wrapping_sub(saturated(pause_ms).into());
+            self.begin_round(deliveries as u16, began_ms);
+        }
+        let round = &mut self.round;
+        round.pause_ms = round.pause_ms.max(saturated(pause_ms));
+        if round.wait_ms == 0 {
+            round.wait_ms = saturated(pause_ms).max(1);
+        }
+    }
+
+    /// Applies the rule: the client's rate, times its latencies and a few seconds.
+    fn end_round(&mut self, took_ms: u32) {
+        let round = self.round;
+        let deliveries = u32::from(round.deliveries);
+        let pause_ms = u32::from(round.pause_ms);
+        let wait_ms = u32::from(round.wait_ms);
+        let horizon_ms = self.horizon_ms();
+        let size_for = |work_ms: u32| deliveries.saturating_mul(horizon_ms) / work_ms.max(1);
+        // The wait before a batch is a timer or a long line, and a larger batch does not prolong it.
+        if is_mostly(wait_ms, took_ms) && self.manner != Manner::Gradual {
+            let answers_ms = took_ms.saturating_sub(wait_ms);
+            if answers_ms < MOMENT_MS {
+                self.manner = Manner::Parallel;
+            }
+            return self.grow_to(size_for(answers_ms));
+        }
+        let is_spread = pause_ms < took_ms / 2 || round.has_qos_2;
+        if is_spread && took_ms >= MOMENT_MS && self.manner != Manner::Parallel {
+            self.manner = Manner::Gradual;
+        }
+        // A window in use shrinks only to save the connection of a client that works steadily, and too slowly.
+        if pause_ms < took_ms / 8 && took_ms > horizon_ms.max(self.safe_delay_ms()) {
+            self.size = self.min;
+            self.grow_to(u32::from(round.held) * GROWTH_MAX);
+        }
+        self.grow_to(size_for(took_ms).min(deliveries * GROWTH_MAX));
+    }
+
+    /// Widens the full window of a silent client, and narrows an unused one.
+    pub fn tick(&mut self, flight: Flight, now_ms: u32) {
+        // The first tick can follow an answer at once, so it counts no time.
+        let quiet_ms = u32::from(self.quiet_ticks) * 1_000;
+        self.quiet_ticks = self.quiet_ticks.saturating_add(1);
+        if self.size < self.min {
+            if !flight.has_request && now_ms.wrapping_sub(self.round.began_ms) >= MOMENT_MS {
+                self.size = self.min;
+            }
+        } else if self.round.left == 0 {
+            // A parallel client would pay for a narrow window with a whole batch, any other with a round trip.
+            if flight.deliveries > usize::from(self.size / 8) || self.manner == Manner::Parallel {
+                self.quiet_ticks = 0;
+            } else if quiet_ms >= IDLE_MS {
+                self.size = self.min.max(self.size / 2);
+            }
+        } else if flight.deliveries >= self.size.into() && self.size < self.max {
+            if quiet_ms >= self.patience_ms() {
+                self.grow_to(u32::from(self.size) * 2);
+                self.quiet_ticks = 1;
+            } else if quiet_ms > 0 && flight.is_received && !self.round.is_probing {
+                self.round.is_probing = true;
+                self.size += 1;
+            }
+        }
+        debug_assert!(self.size <= self.max);
+    }
+
+    fn grow_to(&mut self, size: u32) {
+        self.size = saturated(size).clamp(self.size, self.max);
+    }
+
+    /// The time for which the window has work.
     fn horizon_ms(&self) -> u32 {
+        // With QoS 2, a client that is merely slow pauses between all PUBRECs and all PUBCOMPs.
+        let latency_ms = match self.round.has_qos_2 {
+            true => self.latency_ms,
+            false => self.latency_ms.max(self.round.pause_ms),
+        };
+        (self.read_ahead_ms() + LATENCIES * u32::from(latency_ms))
+            .min(self.safe_delay_ms())
+            // No window makes an answer come sooner than the latency.
+            .max(u32::from(self.latency_ms) * 5 / 4)
+    }
+
+    /// The silence after which a full window doubles. A client that has worked with this window is more likely stalled.
+    fn patience_ms(&self) -> u32 {
+        match self.manner {
+            Manner::Silent if !self.round.has_qos_2 => self.read_ahead_ms(),
+            Manner::Gradual => self.safe_delay_ms() * 3 / 2,
+            _ => self.safe_delay_ms(),
+        }
+    }
+
+    /// The longest time for one message at which the default window fits into the keep alive, but a second if possible.
+    fn read_ahead_ms(&self) -> u32 {
         let keep_alive_ms = u32::from(self.keep_alive_seconds) * 1_000;
-        (keep_alive_ms / u32::from(SIZE_MIN))
+        (keep_alive_ms / u32::from(DEFAULT_MIN))
             .max(1_000)
-            .min(self.long_horizon_ms())
+            .min(self.safe_delay_ms())
     }
 
     /// A delay of PINGRESP that is still safe.
-    fn long_horizon_ms(&self) -> u32 {
+    fn safe_delay_ms(&self) -> u32 {
         u32::from(self.keep_alive_seconds) * 1_000 / 3
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::collections::VecDeque;
+/// Whether a pause is longer than a moment, and takes over three quarters of a span.
+fn is_mostly(pause_ms: u32, span_ms: u32) -> bool {
+    pause_ms >= MOMENT_MS && pause_ms > span_ms / 4 * 3
+}
 
-    /// A connection with an endless backlog, in steps of a millisecond.
-    struct Backlog {
-        window: Window,
-        /// The times at which the deliveries in flight were sent.
-        in_flight: VecDeque<u32>,
-        now_ms: u32,
-    }
-
-    impl Backlog {
-        fn new(receive_maximum: u16) -> Backlog {
-            Backlog {
-                window: Window::new(receive_maximum, 1_000, 60),
-                in_flight: VecDeque::new(),
-                now_ms: 0,
-            }
-        }
-
-        /// `client` returns the number of deliveries that it completes now. Returns their sum.
-        fn run(&mut self, seconds: u32, client: impl Fn(&Backlog) -> usize) -> usize {
-            let mut completed = 0;
-            for _ in 0..seconds * 1_000 {
-                let size = self.in_flight.len().max(self.window.size().into());
-                self.in_flight.resize(size, self.now_ms);
-                self.window.sent(size, self.now_ms);
-                self.now_ms += 1;
-                for _ in 0..client(self) {
-                    self.in_flight.pop_front();
-                    self.window.acknowledged(Progress::Completed, self.now_ms);
-                    completed += 1;
-                }
-                if self.now_ms.is_multiple_of(1_000) {
-                    self.window.tick(self.in_flight.len());
-                }
-            }
-            completed
-        }
-    }
-
-    fn worker(message_ms: u32) -> impl Fn(&Backlog) -> usize {
-        move |backlog| backlog.now_ms.is_multiple_of(message_ms).into()
-    }
-
-    fn distant(round_trip_ms: u32) -> impl Fn(&Backlog) -> usize {
-        move |backlog| {
-            backlog
-                .in_flight
-                .partition_point(|sent_ms| sent_ms + round_trip_ms <= backlog.now_ms)
-        }
-    }
-
-    #[test]
-    fn a_worker_gets_the_messages_of_three_seconds_and_at_least_twenty() {
-        for (message_ms, expected) in [(2_900, 20), (250, 20), (10, 300), (1, 1_000)] {
-            let mut backlog = Backlog::new(u16::MAX);
-            backlog.run(120, worker(message_ms));
-            assert_eq!(backlog.window.size(), expected, "{message_ms} ms");
-        }
-    }
-
-    #[test]
-    fn a_fast_client_loses_under_two_round_trips() {
-        for round_trip_ms in [1, 80, 1_200] {
-            let [adaptive, fixed] = [u16::MAX, 1_000]
-                .map(|maximum| Backlog::new(maximum).run(5, distant(round_trip_ms)));
-            assert!(adaptive + 2_000 > fixed, "{adaptive} of {fixed}");
-        }
-    }
-
-    #[test]
-    fn a_client_that_waits_for_a_whole_batch_gets_it_and_never_waits_again() {
-        for batch in [21, 100, 1_000] {
-            let client = |backlog: &Backlog| match backlog.in_flight.len() >= batch {
-                true => batch * worker(2_000)(backlog),
-                false => 0,
-            };
-            let mut backlog = Backlog::new(u16::MAX);
-            assert!(backlog.run(20, client) > 0, "{batch}");
-            assert_eq!(backlog.run(60, client), 30 * batch);
-        }
-    }
-
-    #[test]
-    fn a_client_that_acknowledges_by_a_timer_reaches_the_largest_window() {
-        for period_ms in [500, 3_000, 10_000] {
-            let mut backlog = Backlog::new(u16::MAX);
-            backlog.run(60, |backlog| {
-                backlog.in_flight.len() * worker(period_ms)(backlog)
-            });
-            assert_eq!(backlog.window.size(), 1_000, "{period_ms} ms");
-        }
-    }
-
-    #[test]
-    fn the_window_shrinks_when_the_client_turns_out_slow_or_is_idle() {
-        let mut backlog = Backlog::new(u16::MAX);
-        backlog.run(8, |_| 0);
-        assert_eq!(backlog.window.size(), 80);
-        backlog.run(30, worker(250));
-        assert_eq!(backlog.window.size(), 20);
-        backlog.run(1, distant(1));
-        assert_eq!(backlog.window.size(), 1_000);
-        for _ in 0..20 {
-            backlog.window.tick(0);
-        }
-        assert_eq!(backlog.window.size(), 20);
-    }
-
-    #[test]
-    fn a_client_that_is_busy_between_pubrec_and_pubcomp_gets_more_only_once() {
-        let mut backlog = Backlog::new(u16::MAX);
-        backlog.window.acknowledged(Progress::Received, 0);
-        backlog.run(20, |_| 0);
-        assert_eq!(backlog.window.size(), 40);
-    }
-
-    #[test]
-    fn a_receive_maximum_is_the_window() {
-        let mut backlog = Backlog::new(500);
-        backlog.run(200, worker(250));
-        assert_eq!(backlog.window.size(), 500);
-    }
+fn saturated(number: u32) -> u16 {
+    u16::try_from(number).unwrap_or(u16::MAX)
 }

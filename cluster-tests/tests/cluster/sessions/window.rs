@@ -79,6 +79,19 @@ async fn a_client_that_acknowledges_in_batches_gets_a_burst_beyond_its_queue_lim
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn min_inflight_gives_the_whole_window_at_once() {
+    let setup = Setup::nodes(1).set("RAFTMQ_MQTT_MIN_INFLIGHT", "1000");
+    let cluster = setup.start().await;
+    let connect = packet::connect(4, "batches", true, 60);
+    let mut client = subscriber(cluster.node(1).mqtt(), &connect, 4, 1).await;
+    publish(&cluster, 1, 600).await;
+    client.send(&packet::subscribe(4, 2, "other", 0)).await;
+    for _ in 0..600 {
+        assert_eq!(next(&mut client).await.kind(), kind::PUBLISH);
+    }
+}
+
 mod long {
     use std::time::{Duration, Instant};
 

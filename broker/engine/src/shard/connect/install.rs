@@ -22,7 +22,7 @@ use crate::{
 };
 use raftmq_mqtt::{
     codec::{PACKET_SIZE_MAX, ReasonCode},
-    session::{Recipient, Window},
+    session::{Recipient, Window, WindowLimits},
     topic_alias::OutboundAliases,
     user_properties::ClientKind,
 };
@@ -123,7 +123,12 @@ impl Installer<'_> {
         sessions.connect(key, connection);
         if let Some(entry) = sessions.get_mut(key) {
             entry.last_login = Some(login);
-            entry.update_window(|_, _| true);
+            entry.update_window(|window, _| {
+                if won.session_present {
+                    let limits = window_limits(request, &listener);
+                    *window = Window::resuming(limits, self.clock.wrapping_ms());
+                }
+            });
             role_limits::apply(entry, self.engine, self.clock.now);
             // The caller suspends the denied parts, after CONNACK.
             entry.begin_review(
@@ -133,6 +138,7 @@ impl Installer<'_> {
                 self.claimant.deliverer.records,
             );
         }
+        self.claimant.deliverer.hand_on_denied_jobs(key);
         self.claimant.deliverer.reporter().report_connected(
             key,
             request.version,
@@ -182,11 +188,7 @@ impl Installer<'_> {
             waker: None,
             version: request.version,
             identity: Box::new(identity),
-            window: Window::new(
-                request.receive_maximum,
-                settings.max_inflight,
-                request.keep_alive_seconds,
-            ),
+            window: Window::new(window_limits(request, &listener)),
             recipient: Recipient {
                 max_packet_size: request.maximum_packet_size.min(PACKET_SIZE_MAX),
                 mount_bytes: u16::try_from(mount_bytes).unwrap_or(u16::MAX),
@@ -220,6 +222,7 @@ impl Installer<'_> {
             has_waiting_answers: false,
             blocked: false,
             stalled_ticks: 0,
+            silent_patrols: 0,
             awaits_room: false,
             has_yielded: false,
             is_deferred: false,
@@ -233,3 +236,12 @@ impl Installer<'_> {
 
 /// A connection's transport, and the listener that accepted it.
 type Endpoint = (Arc<Transport>, Arc<Listener>);
+
+fn window_limits(request: &ConnectRequest, listener: &Listener) -> WindowLimits {
+    WindowLimits {
+        min_inflight: listener.settings.min_inflight,
+        max_inflight: listener.settings.max_inflight,
+        receive_maximum: request.receive_maximum,
+        keep_alive_seconds: request.keep_alive_seconds,
+    }
+}

@@ -10,7 +10,7 @@ use crate::{
 };
 use raftmq_mqtt::{
     codec::{AckType, ReasonCode},
-    session::{Acknowledged, Progress},
+    session::{Acknowledged, Answer, Progress},
 };
 
 /// The delivery with this packet identifier awaits another kind of acknowledgement.
@@ -25,13 +25,16 @@ impl Deliverer<'_> {
         let Some(entry) = self.sessions.get_mut(key) else {
             return Ok(());
         };
-        charge_search(entry, packet_id, &mut self.output.turn);
+        let overtaken = count_overtaken(entry, packet_id, &mut self.output.turn);
         let Some(acked) = entry.puback(packet_id, self.records) else {
             return check_order(entry, AckType::PubAck, packet_id);
         };
-        entry.update_window(|window, _| {
-            window.acknowledged(Progress::Completed, self.clock.wrapping_ms())
-        });
+        note_answer(
+            entry,
+            Progress::Completed,
+            overtaken,
+            self.clock.wrapping_ms(),
+        );
         let queued = entry.session.outbound.queue_len();
         self.acked(key, packet_id, acked);
         self.window_opened(key, queued);
@@ -47,7 +50,7 @@ impl Deliverer<'_> {
         let Some(entry) = self.sessions.get_mut(key) else {
             return Ok(());
         };
-        charge_search(entry, packet_id, &mut self.output.turn);
+        let overtaken = count_overtaken(entry, packet_id, &mut self.output.turn);
         check_order(entry, AckType::PubRec, packet_id)?;
         let queued = entry.session.outbound.queue_len();
         if let Some(acked) = entry.pubrec(key, packet_id, reason, self.records) {
@@ -55,8 +58,7 @@ impl Deliverer<'_> {
                 true => Progress::Completed,
                 false => Progress::Received,
             };
-            entry
-                .update_window(|window, _| window.acknowledged(progress, self.clock.wrapping_ms()));
+            note_answer(entry, progress, overtaken, self.clock.wrapping_ms());
             self.acked(key, packet_id, acked);
         }
         self.mark_dirty(key);
@@ -72,15 +74,18 @@ impl Deliverer<'_> {
         let Some(entry) = self.sessions.get_mut(key) else {
             return Ok(());
         };
-        charge_search(entry, packet_id, &mut self.output.turn);
+        let overtaken = count_overtaken(entry, packet_id, &mut self.output.turn);
         let before = entry.session.outbound.inflight_len();
         entry.pubcomp(packet_id, self.records);
         if entry.session.outbound.inflight_len() == before {
             return check_order(entry, AckType::PubComp, packet_id);
         }
-        entry.update_window(|window, _| {
-            window.acknowledged(Progress::Completed, self.clock.wrapping_ms())
-        });
+        note_answer(
+            entry,
+            Progress::Completed,
+            overtaken,
+            self.clock.wrapping_ms(),
+        );
         let queued = entry.session.outbound.queue_len();
         self.window_opened(key, queued);
         Ok(())
@@ -103,13 +108,27 @@ impl Deliverer<'_> {
     }
 }
 
-/// Any identifier but the oldest may need a search of the window.
+/// The number of deliveries that an acknowledgement overtakes. Any identifier but the oldest needs a search of the window.
 #[inline(always)]
-fn charge_search(entry: &SessionEntry, packet_id: u16, turn: &mut TurnBudget) {
+fn count_overtaken(entry: &SessionEntry, packet_id: u16, turn: &mut TurnBudget) -> usize {
     let outbound = &entry.session.outbound;
-    if outbound.packet_ids_in_flight().next() != Some(packet_id) {
-        turn.charge(PACKET_COST + outbound.inflight_len());
+    if outbound.packet_ids_in_flight().next() == Some(packet_id) {
+        return 0;
     }
+    turn.charge(PACKET_COST + outbound.inflight_len());
+    outbound.overtaken_by(packet_id)
+}
+
+#[inline(always)]
+fn note_answer(entry: &mut SessionEntry, progress: Progress, overtaken: usize, now_ms: u32) {
+    entry.update_window(|window, outbound| {
+        let answer = Answer {
+            progress,
+            overtaken,
+            in_flight: outbound.inflight_len(),
+        };
+        window.acknowledged(answer, now_ms);
+    });
 }
 
 #[inline(always)]

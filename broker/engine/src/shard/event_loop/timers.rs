@@ -3,9 +3,9 @@
 use crate::shard::{
     Shard, ShardRef,
     connection::{back_pressure::is_any_mailbox_full, reauthenticate::Authentication, role_limits},
-    sessions::SessionKey,
+    sessions::{SessionEntry, SessionKey},
 };
-use raftmq_mqtt::{codec::ReasonCode, session::Window};
+use raftmq_mqtt::{codec::ReasonCode, session::Flight};
 use raftmq_platform::clock::until_tick;
 use std::{
     sync::Arc,
@@ -46,6 +46,25 @@ pub(super) async fn resumer(shard: ShardRef) {
         tokio::time::sleep(PAUSE_POLL).await;
         shard.lock().resume_paused();
     }
+}
+
+/// Returns whether the size of the connection's window has changed.
+fn tick_window(entry: &mut SessionEntry, now_ms: u32) -> bool {
+    // The silence of a client means nothing while the node does not read from it or write to it.
+    let served = entry.connection.as_deref().filter(|connection| {
+        !connection.paused && !connection.blocked && !connection.is_withheld()
+    });
+    let Some(has_request) = served.map(|connection| connection.requests > 0) else {
+        return false;
+    };
+    entry.update_window(|window, outbound| {
+        let flight = Flight {
+            deliveries: outbound.inflight_len(),
+            is_received: outbound.is_newest_received(),
+            has_request,
+        };
+        window.tick(flight, now_ms);
+    })
 }
 
 /// The work of one timer tick.
@@ -174,11 +193,7 @@ impl Shard {
             };
             entry.session.free_idle_memory();
             role_limits::apply(entry, &self.engine, self.clock.now);
-            // The silence of a client means nothing while the node does not read from it or write to it.
-            let is_served = entry.connection.as_ref().is_some_and(|connection| {
-                !connection.paused && !connection.blocked && !connection.is_withheld()
-            });
-            let has_new_window = is_served && entry.update_window(Window::tick);
+            let has_new_window = tick_window(entry, now_ms);
             let is_under_review = entry.reviewed_rights().is_some();
             let Some(connection) = entry.connection.as_deref_mut() else {
                 continue;

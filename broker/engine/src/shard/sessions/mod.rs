@@ -14,7 +14,7 @@ use super::{
 use crate::ids::publisher_key;
 use memory::Weight;
 use ownership::{ClaimInFlight, Ownership};
-use raftmq_mqtt::session::{OutboundLimits, Session, Window};
+use raftmq_mqtt::session::{Outbound, OutboundLimits, Session, Window};
 use raftmq_store::table::SessionId;
 use rustc_hash::FxHashMap;
 use std::{cell::OnceCell, sync::Arc};
@@ -89,19 +89,17 @@ impl SessionEntry {
         self.session.outbound.queue_len() + cursor.map_or(0, |cursor| cursor.unread)
     }
 
-    /// Calls `update` with the connection's window and the number of deliveries in flight. Both return whether the size
-    /// may have changed.
+    /// Calls `update` with the connection's window and its deliveries. Returns whether the size has changed.
     #[inline(always)]
-    pub fn update_window(&mut self, update: impl FnOnce(&mut Window, usize) -> bool) -> bool {
+    pub fn update_window(&mut self, update: impl FnOnce(&mut Window, &Outbound)) -> bool {
         let Some(connection) = self.connection.as_deref_mut() else {
             return false;
         };
         let outbound = &mut self.session.outbound;
-        let has_changed = update(&mut connection.window, outbound.inflight_len());
-        if has_changed {
-            outbound.follow_window(&connection.window);
-        }
-        has_changed
+        let before = connection.window.size();
+        update(&mut connection.window, outbound);
+        outbound.follow_window(&connection.window);
+        connection.window.size() != before
     }
 
     /// Whether messages wait that the connection may be able to take.
