@@ -80,6 +80,15 @@ pub fn hidden(text: &str) -> Cow<'_, str> {
     }
 }
 
+/// The start of the text, within this size. A cut token could not be recognised later, so a longer text is [`hidden`] first.
+pub fn cut(text: &str, bytes_max: usize) -> Cow<'_, str> {
+    if text.len() <= bytes_max {
+        return Cow::Borrowed(text);
+    }
+    let shown = hidden(text);
+    Cow::Owned(shown[..shown.floor_char_boundary(bytes_max)].to_owned())
+}
+
 /// Whether `wanted` is the name, or its [`hidden`] form.
 pub fn is_named(name: &str, wanted: &str) -> bool {
     name == wanted || wanted.contains(PREFIX) && hidden(name) == wanted
@@ -124,6 +133,16 @@ mod tests {
     use super::*;
 
     const TOKEN: &str = "eyJhbGciOiJIUzI1NiJ9.e30.secret";
+
+    #[test]
+    fn a_token_is_hidden_before_it_is_cut() {
+        let name = format!("eyJhbGciOiJIUzI1NiJ9.{}.c2lnbmF0dXJl", "e30".repeat(30));
+        for bytes_max in 40..name.len() {
+            assert_eq!(cut(&name, bytes_max), hidden(&name));
+        }
+        assert_eq!(cut(&name, name.len()), name);
+        assert_eq!(cut("küche", 2), "k");
+    }
 
     #[test]
     fn a_token_has_one_stand_in_wherever_it_stands() {

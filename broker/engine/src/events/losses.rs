@@ -5,7 +5,7 @@
 //! has its own counters and lines, so a frequent harmless loss cannot hide a grave one.
 
 use parking_lot::Mutex;
-use raftmq_mqtt::text::{Keep, shortened};
+use raftmq_plugin_api::token_name;
 use raftmq_telemetry::counters::{Gravity, LossReason};
 use rustc_hash::{FxHashMap, FxHasher};
 use std::{
@@ -26,7 +26,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(60);
 const ROUTINE_LINE_INTERVAL: Duration = Duration::from_secs(3_600);
 const LINES_MAX: usize = 10;
 /// Longer client identifiers are cut, because they can have 64 KiB.
-const CLIENT_ID_CHARS_MAX: usize = 256;
+const CLIENT_ID_BYTES_MAX: usize = 256;
 
 /// Messages that one client lost for one reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ impl LossTally {
         if let Some(loss) = self.losses.get_mut(&key) {
             loss.messages += messages;
         } else if self.losses.len() < TALLY_MAX || client_id.is_empty() {
-            let client_id = shortened(client_id, Keep::Chars(CLIENT_ID_CHARS_MAX), "").into();
+            let client_id = token_name::cut(client_id, CLIENT_ID_BYTES_MAX).into();
             let loss = Loss {
                 client_id,
                 reason,

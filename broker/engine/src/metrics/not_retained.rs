@@ -1,6 +1,6 @@
 //! Counts and logs messages that could not be retained, because MQTT 3.1.1 cannot report this to the publisher.
 
-use raftmq_mqtt::text::{Keep, shortened};
+use raftmq_plugin_api::token_name;
 use raftmq_telemetry::log_limit::LogLimit;
 use std::{
     fmt::Display,
@@ -8,8 +8,8 @@ use std::{
     time::Instant,
 };
 
-/// Characters of a topic that the log shows.
-const TOPIC_CHARS_MAX: usize = 200;
+/// Bytes of a topic that the log shows.
+const TOPIC_BYTES_MAX: usize = 200;
 
 /// Counts the messages that this node could not retain since its start. Shared by all threads.
 pub struct NotRetainedLog {
@@ -38,7 +38,7 @@ impl NotRetainedLog {
         let Some(left_out) = self.lines.admit(Instant::now()) else {
             return;
         };
-        let topic = shortened(topic, Keep::Chars(TOPIC_CHARS_MAX), "");
+        let topic = &*token_name::cut(topic, TOPIC_BYTES_MAX);
         tracing::warn!(topic, payload_bytes, %why, left_out, "a message was not retained");
     }
 }

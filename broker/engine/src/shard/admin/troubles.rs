@@ -13,6 +13,7 @@ use raftmq_store::table::Table;
 use raftmq_telemetry::clock::steady_ms;
 use sha2::{Digest, Sha256};
 use std::{
+    borrow::Cow,
     cmp::Reverse,
     collections::{BTreeMap, HashMap},
     sync::Arc,
@@ -135,7 +136,7 @@ impl Case {
 
     fn takeovers(&self) -> TakeoverCount {
         TakeoverCount {
-            client_id: cut(&self.client_id).to_owned(),
+            client_id: cut(&self.client_id).into_owned(),
             count: self.recent.into(),
             ip_address: self.entry.address.map(|ip| ip.to_string()),
             noticed: self.entry.noticed.min(self.recent).into(),
@@ -153,9 +154,9 @@ fn summary(mut cases: Vec<&Case>, is_serious: bool) -> ClientTrouble {
         .iter()
         .map(|case| cut(&case.client_id))
         .filter(|name| !name.is_empty());
-    let hash = |name: &str| {
+    let hash = |name: Cow<'_, str>| {
         u32::from_be_bytes(
-            Sha256::digest(name)
+            Sha256::digest(name.as_bytes())
                 .first_chunk()
                 .copied()
                 .unwrap_or_default(),
@@ -165,7 +166,7 @@ fn summary(mut cases: Vec<&Case>, is_serious: bool) -> ClientTrouble {
         latest,
         count,
         is_serious,
-        client_ids: names.clone().take(NAMED_MAX).map(str::to_owned).collect(),
+        client_ids: names.clone().take(NAMED_MAX).map(Cow::into_owned).collect(),
         client_hashes: names.map(hash).collect(),
     }
 }

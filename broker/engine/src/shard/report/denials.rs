@@ -141,7 +141,7 @@ impl Weights {
 impl Denial {
     fn shown(&self, client_id: &str, action: Action) -> ClientDenial {
         ClientDenial {
-            client_id: cut(client_id).to_owned(),
+            client_id: cut(client_id).into_owned(),
             action: action.name().to_owned(),
             count: self.count,
             topic: self.topic.clone(),
@@ -194,9 +194,9 @@ impl Denials {
         denial.count += denied.count;
         denial.at_ms = now_ms;
         denial.is_of_stream = denied.is_of_stream;
-        cut(denied.topic).clone_into(&mut denial.topic);
+        cut(denied.topic).as_ref().clone_into(&mut denial.topic);
         if let Some(rule) = denied.rule {
-            cut(rule).clone_into(&mut denial.rule);
+            cut(rule).as_ref().clone_into(&mut denial.rule);
         }
     }
 
@@ -229,7 +229,7 @@ impl Denials {
 
     pub fn events(&self, client_id: &str) -> impl Iterator<Item = ClientEvent> {
         self.each().map(move |(denial, action)| ClientEvent {
-            client_id: cut(client_id).to_owned(),
+            client_id: cut(client_id).into_owned(),
             kind: [Kind::PublishDenied, Kind::ReceiveDenied][action as usize].into(),
             count: denial.count,
             first_at_ms: on_calendar(denial.first_ms),

@@ -21,16 +21,8 @@ const BRIEF_MS: u64 = 60_000;
 /// The overhead of one allocation, with the counts of an `Arc`.
 const ALLOCATION_BYTES: usize = 24;
 
-pub(in crate::shard) fn cut(text: &str) -> &str {
-    if text.len() <= TEXT_BYTES_MAX {
-        return text;
-    }
-    let start = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
-    // A name can be a JWT. The API may not recognise a cut one, so no part of its signature stays.
-    match start.rsplit_once('.') {
-        Some((unsigned, _)) if start.contains("eyJ") => unsigned,
-        _ => start,
-    }
+pub(in crate::shard) fn cut(text: &str) -> Cow<'_, str> {
+    raftmq_plugin_api::token_name::cut(text, TEXT_BYTES_MAX)
 }
 
 /// Records compete for memory within their class.
@@ -150,7 +142,7 @@ impl Entry {
 
     pub fn shown(&self, client_id: &str) -> ClientEvent {
         ClientEvent {
-            client_id: cut(client_id).to_owned(),
+            client_id: cut(client_id).into_owned(),
             kind: self.kind.into(),
             count: self.count.into(),
             first_at_ms: on_calendar(self.first_ms),

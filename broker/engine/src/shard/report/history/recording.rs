@@ -37,7 +37,7 @@ impl Entry {
             username: client.username.map(|name| cut(name).into()),
             address: Some(client.address.ip()),
             password_tag: Some(keyed_hash(password) as u16),
-            ..Entry::new(Kind::Refused, cut(client.reason).to_owned(), now_ms)
+            ..Entry::new(Kind::Refused, cut(client.reason).into_owned(), now_ms)
         }
     }
 }
@@ -93,7 +93,7 @@ impl Reporter<'_> {
             _ => Kind::Disconnected,
         };
         let now_ms = self.clock.steady_ms();
-        let mut entry = Entry::new(kind, cut(reason).to_owned(), now_ms).on(connection);
+        let mut entry = Entry::new(kind, cut(reason).into_owned(), now_ms).on(connection);
         entry.code = code;
         self.reports.history.change(&session.client_id, |record| {
             record.add(entry);
