@@ -18,7 +18,7 @@ use crate::wait::{eventually, within};
 /// The port of the first broker behind the plain proxy.
 const PLAIN_PORT: u16 = 25_100;
 
-/// A process with its output in a file. Killed when dropped.
+/// A process with its output in a file, and an input that stays open. Killed when dropped.
 struct Logged {
     child: Child,
     folder: TempDir,
@@ -29,7 +29,7 @@ impl Logged {
         let folder = tempfile::tempdir().expect("a folder");
         let log = File::create(folder.path().join("log")).expect("a file");
         command
-            .stdin(Stdio::null())
+            .stdin(Stdio::piped())
             .stderr(log.try_clone().expect("a handle"))
             .stdout(log);
         Self {
@@ -63,7 +63,8 @@ impl Drop for Logged {
     }
 }
 
-/// A mock cluster. It creates each topic that a client names, with 4 partitions, and keeps 5 MiB of each.
+/// A mock cluster. It creates each topic that a client names, with 4 partitions, and keeps 5 MiB of each. Newer
+/// versions let a client decline that, but the old protocol of the proxy has no field for it.
 pub struct MockKafka {
     process: Logged,
     kcat: PathBuf,
@@ -114,14 +115,15 @@ impl MockKafka {
     /// When they do not start, and as [`leave_out`](crate::leave_out).
     pub async fn start(brokers: u32) -> Option<Self> {
         let kcat = needed_program("kcat")?;
-        // The mock replaces the address, and lives as long as its client.
+        // The mock replaces the address, and lives as long as its client. A producer waits for its input, whereas a
+        // consumer of newer versions ends at once, because its topic does not exist.
         let mock = format!("test.mock.num.brokers={brokers}");
         let process = Logged::start(Command::new(&kcat).args([
             "-b",
             "127.0.0.1:1",
             "-X",
             &mock,
-            "-C",
+            "-P",
             "-t",
             "host",
         ]));
@@ -186,6 +188,7 @@ impl MockKafka {
         let mut command = tokio::process::Command::new(&self.kcat);
         command
             .args(["-q", "-b", &self.brokers])
+            .args(["-X", "allow.auto.create.topics=true"])
             .args(arguments)
             .kill_on_drop(true);
         command

@@ -1,7 +1,7 @@
 """A proxy before librdkafka's mock cluster, with a port for each broker. It adds parts of Kafka that the mock lacks.
 
 - The refusal of a newer version of ApiVersions, in the format of version 0. The mock's own has another format.
-- ListOffsets only up to version 3. From version 4 on, the mock's answers have a field of the wrong size.
+- The same versions of the protocol with each release of librdkafka.
 - TLS and client certificates, by OpenSSL.
 - SASL PLAIN and SCRAM. kcat logs in, too, which checks this side of the exchange.
 - A record batch above a size, or with the text POISON, is refused as a whole.
@@ -10,7 +10,7 @@
   closes the first broker's connections at each Fetch, "ahead" adds 3 to the offsets of groups, and "event-hubs" has
   the rules of Azure Event Hubs for compression and the size of a request.
 
-It prints a line when it listens, and one for each record batch. It knows only the versions of the mock.
+It prints a line when it listens, and one for each record batch.
 """
 
 import argparse
@@ -28,12 +28,15 @@ import sys
 import threading
 from collections.abc import Generator
 
-PRODUCE, FETCH, LIST_OFFSETS, METADATA, OFFSET_FETCH, FIND_COORDINATOR = 0, 1, 2, 3, 9, 10
+PRODUCE, FETCH, LIST_OFFSETS, METADATA, OFFSET_COMMIT, OFFSET_FETCH, FIND_COORDINATOR = 0, 1, 2, 3, 8, 9, 10
 SASL_HANDSHAKE, API_VERSIONS, SASL_AUTHENTICATE = 17, 18, 36
 MESSAGE_TOO_LARGE, UNSUPPORTED_VERSION, SASL_AUTHENTICATION_FAILED, INVALID_RECORD = 10, 35, 58, 87
 UNSUPPORTED_FOR_MESSAGE_FORMAT = 43
 EVENT_HUBS_REQUEST_BYTES = 1_046_528
 API_VERSIONS_MAX = 2
+# The newest formats that this proxy can read and change, which are those of librdkafka 2.0.2. ListOffsets is lower:
+# from version 4 on, the mock's answers have a field of the wrong size.
+VERSIONS_MAX = {PRODUCE: 7, FETCH: 11, LIST_OFFSETS: 3, METADATA: 2, OFFSET_COMMIT: 7, OFFSET_FETCH: 5, FIND_COORDINATOR: 2}
 SCRAM_ITERATIONS = 4096
 
 # Receives the client's messages, yields the server's, and returns the last one, or None for a wrong password.
@@ -165,8 +168,11 @@ class Session:
 
     def offered(self, versions: bytes) -> bytes:
         count = int.from_bytes(versions[2:6], "big")
-        versions = versions.replace(struct.pack(">3h", LIST_OFFSETS, 0, 5), struct.pack(">3h", LIST_OFFSETS, 0, 3))
-        return struct.pack(">hi6h", 0, count + 2, SASL_HANDSHAKE, 0, 1, SASL_AUTHENTICATE, 0, 1) + versions[6:]
+        end = 6 + count * struct.calcsize(">3h")
+        answer = struct.pack(">hi6h", 0, count + 2, SASL_HANDSHAKE, 0, 1, SASL_AUTHENTICATE, 0, 1)
+        for key, oldest, newest in struct.iter_unpack(">3h", versions[6:end]):
+            answer += struct.pack(">3h", key, oldest, min(newest, VERSIONS_MAX.get(key, newest)))
+        return answer + versions[end:]
 
     def handshake(self, mechanism: bytes) -> bytes:
         user, password = self.options.login.encode().split(b":", 1)
