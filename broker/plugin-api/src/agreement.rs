@@ -4,6 +4,7 @@
 //! part that can cost data into [`Extensions::fingerprints`](super::Extensions::fingerprints), and asks
 //! [`Host::agreement`](super::Host::agreement) before it deletes, skips or sets a limit of the cluster.
 
+use crate::AccessRules;
 use sha2::{Digest, Sha256};
 
 /// A hash of settings. The cluster state stores it, so the settings must not contain secrets.
@@ -23,6 +24,14 @@ impl Fingerprint {
     }
 }
 
+/// The access rules, in the form in which nodes with different files exchange them.
+pub struct RuleText {
+    /// This node's rules, without passwords.
+    pub text: String,
+    /// Reads the text of another node. The result allows at least what that node allows.
+    pub parse: fn(&str) -> Option<AccessRules>,
+}
+
 /// The latest report of another node about one part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileReport {
@@ -39,11 +48,11 @@ pub enum FileReport {
 /// How this node's version of a part relates to those of the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Agreement {
-    /// A majority has the same. Only this permits a step that cannot be undone.
+    /// A majority has the same, or a member is too old to report. Only this permits a step that cannot be undone.
     Majority,
     /// A majority has another version. The node should leave the work to them.
     Minority,
-    /// No version has a majority, or a member is too old to report.
+    /// No version has a majority, or this node cannot know yet.
     Split,
     /// The reports that are on their way will decide.
     Pending,

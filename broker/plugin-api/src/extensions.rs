@@ -27,6 +27,8 @@ pub struct Extensions {
     pub accounts: Vec<Arc<dyn Accounts>>,
     /// Access rules; `None` if `rmqtt-acl` is not loaded.
     pub access: Option<AccessRules>,
+    /// The same rules for the other nodes.
+    pub rule_text: Option<crate::RuleText>,
     /// Checks that can refuse a PUBLISH or SUBSCRIBE, whatever the access rules allow.
     pub guards: Vec<Arc<dyn TopicGuard>>,
     /// Topic rewrite rules.

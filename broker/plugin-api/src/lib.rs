@@ -193,11 +193,11 @@ mod topic_guard;
 pub use access::{
     Access, AccessRequest, AccessRules, Action, Judgement, Options, PasswordMark, Permission,
     Principal, ReadFilter, Rule, RuleIndex, RulesOf, Share, Subject, TopicPattern, Unmatched,
-    Verdict,
+    Verdict, most_general_name,
 };
 pub use access_digest::AccessDigest;
 pub use accounts::{Accounts, LoginStamp};
-pub use agreement::{Agreement, FileReport, Fingerprint};
+pub use agreement::{Agreement, FileReport, Fingerprint, RuleText};
 pub use authentication::{
     AUTHENTICATION_TIME_MAX, AnonymousClients, Authenticator, Credentials, Decision, Denial, Grant,
     LoginError, LoginKind, Logins, PasswordChecker, admits_undecided, decide, note_on_anonymous,

@@ -18,7 +18,7 @@ mod tests;
 
 pub use index::RuleIndex;
 pub use judgement::{Judgement, RulesOf};
-pub use read_filter::ReadFilter;
+pub use read_filter::{ReadFilter, most_general_name};
 pub use request::{Access, AccessRequest, Options, Share};
 
 use super::placeholder::{self, Placed, Wildcards};

@@ -229,7 +229,7 @@ const ANY_LEVEL: &str = "\0";
 
 /// A topic name with this number of levels. If all filters match some such name, they match this one, and any other
 /// filter that matches this one matches them all.
-fn most_general_name(filters: [&str; 3], levels: usize) -> String {
+pub fn most_general_name(filters: [&str; 3], levels: usize) -> String {
     let mut filters = filters.map(|filter| filter.split('/'));
     let name = (0..levels).map(|_| {
         let here = filters.each_mut().map(|levels| levels.next());

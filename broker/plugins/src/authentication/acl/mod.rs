@@ -22,6 +22,7 @@
 //! | `disconnect_if_pub_rejected` left out | false | true |
 //! | the plugin | can be unloaded | is always active |
 
+mod exchange;
 mod rule;
 #[cfg(test)]
 mod tests;
@@ -277,8 +278,9 @@ impl Prepared for PreparedRules {
 
     fn extend(&self, extensions: &mut Extensions) {
         extensions.access = Some(self.rules.clone());
-        let denies_unmatched = self.rules.unmatched == Unmatched::Denied;
-        let fingerprint = Fingerprint::of(&format!("{} {denies_unmatched}", self.config["rules"]));
+        let rule_text = exchange::text_of(&self.config["rules"], self.rules.unmatched);
+        let fingerprint = Fingerprint::of(&rule_text.text);
+        extensions.rule_text = Some(rule_text);
         extensions
             .fingerprints
             .insert(Fingerprint::ACCESS_RULES.into(), fingerprint);

@@ -413,3 +413,40 @@ fn within_denies_only_the_subscriptions_that_it_covers() {
         [Verdict::Denied, Verdict::NoMatch]
     );
 }
+
+#[test]
+fn another_node_gets_the_rules_without_passwords_and_assumes_that_a_client_has_them() {
+    let file = r#"rules = [
+        ["deny", { protocol = 5 }, "subscribe", [{ eq = "a b" }]],
+        ["allow", { user = "ann", password = "secret" }, "subscribe", ["own"]],
+        ["allow", { user = "root", password = "secret", superuser = true }, "connect"],
+        ["deny", "all", "subscribe", ["own"]],
+    ]"#;
+    let mut extensions = Extensions::default();
+    OWN.prepare(file)
+        .expect("a good file")
+        .extend(&mut extensions);
+    let sent = extensions.rule_text.expect("a text");
+    assert!(!sent.text.contains("secret"));
+    let rules = (sent.parse)(&sent.text).expect("rules");
+    for (user, filter, expected) in [
+        ("ann", "a b", Verdict::Denied),
+        ("ann", "own", Verdict::Allowed),
+        ("bob", "own", Verdict::Denied),
+        ("root", "a b", Verdict::Allowed),
+    ] {
+        let who = Principal {
+            client_id: "c",
+            user_name: Some(user),
+            password: None,
+            ip: [127, 0, 0, 1].into(),
+            listener: "tcp",
+            protocol_version: Some(5),
+        };
+        assert_eq!(
+            rules.verdict(&who, Access::Subscribe(filter)),
+            expected,
+            "{user} {filter}"
+        );
+    }
+}
