@@ -30,9 +30,25 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
         };
         missing(name, &states, severity)
             .or_else(|| access::of_plugin(evidence, name))
-            .or_else(|| other_settings(name, &states))
+            .or_else(|| {
+                by_version(evidence, &states).find_map(|alike| other_settings(name, &alike))
+            })
     };
     names.into_iter().filter_map(of_name).collect()
+}
+
+/// A hash includes the defaults, so a version with a new setting has another hash for the same file.
+fn by_version(evidence: &Evidence, states: &States) -> impl Iterator<Item = States> {
+    let mut groups = BTreeMap::<&str, States>::new();
+    for (node, answer) in answered(&evidence.nodes) {
+        if let Some(state) = states.get(&node.id) {
+            groups
+                .entry(&answer.version)
+                .or_default()
+                .insert(node.id, *state);
+        }
+    }
+    groups.into_values()
 }
 
 fn missing(name: &str, states: &States, severity: Severity) -> Option<Finding> {
@@ -120,6 +136,15 @@ mod tests {
             findings[0].evidence["hashes"][1],
             json!({"node_id": 2, "hash": "0000000000000008"})
         );
+    }
+
+    #[test]
+    fn the_hash_of_another_version_is_no_difference() {
+        let evidence = healthy_with(2, |node| {
+            node.version = "0.0.1".into();
+            node.plugins.insert("rmqtt-retainer".into(), 8);
+        });
+        assert_eq!(findings(&evidence), []);
     }
 
     #[test]
