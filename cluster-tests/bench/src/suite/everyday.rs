@@ -7,7 +7,7 @@ mod page;
 
 use serde_json::json;
 
-pub(super) use page::section;
+pub(super) use page::{section, summary};
 
 use super::broker::{Broker, NATS, Running, WIRE_LIMIT};
 use super::flow::Protocol;

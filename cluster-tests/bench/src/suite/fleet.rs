@@ -10,6 +10,7 @@ mod options;
 mod page;
 mod sizing;
 mod storm;
+mod summary;
 mod watch;
 
 use std::process::Stdio;
@@ -21,6 +22,7 @@ use tokio::process::{Child, Command};
 
 pub(super) use options::Options;
 pub(super) use page::section;
+pub(super) use summary::summary;
 
 use super::Failure;
 use super::report::Part;

@@ -11,7 +11,7 @@ mod readers;
 
 use rustix::process::{Resource, getrlimit};
 
-pub(super) use page::sections;
+pub(super) use page::{sections, summary};
 pub(super) use plot::curves as plot;
 
 use super::broker::Broker;

@@ -58,11 +58,11 @@ pub(super) fn results(report: &Report) -> String {
 pub(super) fn sections(report: &Report) -> String {
     let texts: [fn(&Report) -> String; 7] = [
         machine,
+        persistent,
         one_node,
+        three_nodes,
         latency,
         clients,
-        three_nodes,
-        persistent,
         failover,
     ];
     let texts = texts.iter().map(|text| text(report));
@@ -98,7 +98,7 @@ pub(super) fn measured_on(report: &Report) -> String {
     )
 }
 
-pub(super) fn machine(report: &Report) -> String {
+fn machine(report: &Report) -> String {
     let machine = &report.machine;
     format!(
         "## Machine\n\n\
@@ -258,7 +258,7 @@ fn failover(report: &Report) -> String {
     };
     let kills = figure(LEADER_KILLED, "first_suback_ms").map_or(0, |figure| figure.rounds.len());
     format!(
-        "## Answers of three nodes\n\n    scripts/bench --only failover\n\n\
+        "## Response times and failover\n\n    scripts/bench --only failover\n\n\
          At rest, ms:\n\n\
          | | median | p99 |\n| --- | --- | --- |\n\
          | CONNECT to CONNACK | {} | {} |\n| SUBSCRIBE to SUBACK | {} | {} |\n\n\
@@ -314,7 +314,7 @@ pub(super) fn headlines(report: &Report) -> Option<String> {
     let bytes = |broker| report.median(Part::Clients, clients, broker, "bytes_per_connection");
     Some(format!(
         "Measured with version {} on one machine with {} cores, which ran all nodes and the load generator.\n\
-         [Benchmarks](docs/benchmarks.md) has all figures, and `scripts/bench` measures them on your machine.\n\n\
+         [Performance](docs/benchmarks.md) has all figures, and `scripts/bench` measures them on your machine.\n\n\
          | figure | conditions | result |\n| --- | --- | --- |\n\
          | QoS 1 deliveries per second to persistent sessions \
          | 3 nodes, 10 publishers, 10 subscribers, 64 bytes; replicated on disk | {} to {} |\n\

@@ -83,8 +83,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "write-docs",
         "",
-        "Write the results into docs/benchmarks.md and README.md, those of growth, fleet and everyday into \
-         docs/scaling.md, and those of distance into docs/sites.md",
+        "Write the results into docs/benchmarks.md and README.md, and those of distance into docs/sites.md",
     ),
     flag(
         "devices",

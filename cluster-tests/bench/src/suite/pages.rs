@@ -1,9 +1,12 @@
 //! Writes the results into the documentation.
+//!
+//! Several parts measure the same thing, each with a slightly different result. So the documentation gets a summary of
+//! each optional part, without the figures that another part gives. A run's `results.md` has them all.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::report::Report;
+use super::report::{Part, Report};
 use super::{Failure, distance, everyday, fleet, growth, markdown, plot, replicated, streams};
 
 /// The names of the plots, beside the pages that show them.
@@ -13,63 +16,49 @@ pub(super) const GROWTH_PLOT: &str = "scaling.svg";
 /// Why a run cannot be written into the documentation.
 pub(super) const INCOMPLETE: &str = "needs a whole run, or --only with one of growth, streams, fleet, everyday, distance and replicated, without --quick";
 
+const PERFORMANCE: &str = "docs/benchmarks.md";
 const BEGIN: &str = "<!-- scripts/bench writes the text from here -->\n";
-const BEGIN_OF_STREAMS: &str = "<!-- scripts/bench --only streams writes the text from here -->\n";
-const BEGIN_OF_FLEETS: &str = "<!-- scripts/bench --only fleet writes the text from here -->\n";
-const BEGIN_OF_EVERYDAY: &str =
-    "<!-- scripts/bench --only everyday writes the text from here -->\n";
-const BEGIN_OF_DISTANCE: &str =
-    "<!-- scripts/bench --only distance writes the text from here -->\n";
-const BEGIN_OF_REPLICATED: &str =
-    "<!-- scripts/bench --only replicated writes the text from here -->\n";
 const END: &str = "<!-- to here -->";
 
-/// Writes the pages whose figures the report has: `docs/benchmarks.md` with the README, `docs/scaling.md` and `docs/sites.md`.
+/// Makes the text of one part.
+type Text = fn(&Report) -> String;
+
+/// The page and the text of each part that the default run leaves out.
+const OPTIONAL_PARTS: [(Part, &str, Text); 6] = [
+    (Part::Growth, PERFORMANCE, growth::summary),
+    (Part::Streams, PERFORMANCE, streams::summary),
+    (Part::Fleet, PERFORMANCE, fleet::summary),
+    (Part::Everyday, PERFORMANCE, everyday::summary),
+    (Part::Replicated, PERFORMANCE, replicated::summary),
+    (Part::Distance, "docs/sites.md", distance::section),
+];
+
+fn begin_of(part: Part) -> String {
+    format!(
+        "<!-- scripts/bench --only {} writes the text from here -->\n",
+        part.name()
+    )
+}
+
+/// Writes the pages whose figures the report has: `docs/benchmarks.md`, the README and `docs/sites.md`.
 pub(super) fn write(report: &Report, repository: &Path) -> Result<(), Failure> {
-    let (mut pages, mut plots) = (Vec::new(), Vec::new());
+    let mut pages = Vec::new();
+    let mut plots = Vec::new();
     if report.is_whole {
         let missing = "the documentation needs figures of mosquitto, which is not installed";
-        pages.push(("docs/benchmarks.md", BEGIN, markdown::sections(report)));
-        pages.push((
-            "README.md",
-            BEGIN,
-            markdown::headlines(report).ok_or(missing)?,
-        ));
+        let headlines = markdown::headlines(report).ok_or(missing)?;
+        pages.push((PERFORMANCE, BEGIN.to_owned(), markdown::sections(report)));
+        pages.push(("README.md", BEGIN.to_owned(), headlines));
         plots.push((PLOT, plot::processor_time(report).ok_or(missing)?));
     }
-    if let Some(plot) = growth::plot(report).filter(|_| !report.is_quick) {
-        let sections = [markdown::machine(report), growth::sections(report)];
-        pages.push(("docs/scaling.md", BEGIN, sections.join("\n")));
-        plots.push((GROWTH_PLOT, plot));
+    if !report.is_quick {
+        plots.extend(growth::plot(report).map(|plot| (GROWTH_PLOT, plot)));
+        for (part, page, text) in OPTIONAL_PARTS {
+            if report.of(part).next().is_some() {
+                pages.push((page, begin_of(part), text(report)));
+            }
+        }
     }
-    let sections = [
-        (
-            "docs/benchmarks.md",
-            BEGIN_OF_STREAMS,
-            streams::section(report),
-        ),
-        ("docs/scaling.md", BEGIN_OF_FLEETS, fleet::section(report)),
-        (
-            "docs/scaling.md",
-            BEGIN_OF_EVERYDAY,
-            everyday::section(report),
-        ),
-        (
-            "docs/sites.md",
-            BEGIN_OF_DISTANCE,
-            distance::section(report),
-        ),
-        (
-            "docs/benchmarks.md",
-            BEGIN_OF_REPLICATED,
-            replicated::section(report),
-        ),
-    ];
-    pages.extend(
-        sections
-            .into_iter()
-            .filter(|(_, _, text)| !text.is_empty() && !report.is_quick),
-    );
     if pages.is_empty() {
         return Err(format!("the documentation {INCOMPLETE}").into());
     }
@@ -137,11 +126,13 @@ mod tests {
     }
 
     #[test]
-    fn growth_needs_and_writes_only_its_own_page() {
+    fn growth_needs_and_writes_only_its_own_section() {
         let folder = tempfile::tempdir().expect("a folder");
         let docs = folder.path().join("docs");
         std::fs::create_dir(&docs).expect("a folder");
-        std::fs::write(docs.join("scaling.md"), format!("{BEGIN}{END}")).expect("a page");
+        let others = format!("{BEGIN}kept{END}");
+        let page = format!("{others}{}{END}", begin_of(Part::Growth));
+        std::fs::write(docs.join("benchmarks.md"), page).expect("a page");
         let quick = Report {
             is_quick: true,
             ..grown()
@@ -149,7 +140,8 @@ mod tests {
         assert!(write(&quick, folder.path()).is_err());
         write(&grown(), folder.path()).expect("written");
         let read = |name| std::fs::read_to_string(docs.join(name)).expect(name);
-        assert!(read("scaling.md").contains("### Connections"));
+        assert!(read("benchmarks.md").starts_with(&others));
+        assert!(read("benchmarks.md").contains("| 10,100 connections | 80 |"));
         assert!(read("scaling.svg").starts_with("<svg "));
         assert!(!docs.join(PLOT).exists());
     }
@@ -165,21 +157,11 @@ mod tests {
     #[test]
     fn the_pages_of_this_repository_have_the_marks() {
         let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        for (name, begin) in [
-            ("docs/scaling.md", BEGIN_OF_EVERYDAY),
-            ("docs/sites.md", BEGIN_OF_DISTANCE),
-            ("docs/benchmarks.md", BEGIN_OF_REPLICATED),
-        ] {
+        let optional = OPTIONAL_PARTS.map(|(part, name, _)| (name, begin_of(part)));
+        let default = [PERFORMANCE, "README.md"].map(|name| (name, BEGIN.to_owned()));
+        for (name, begin) in optional.into_iter().chain(default) {
             let page = std::fs::read_to_string(repository.join(name)).expect(name);
-            assert!(replaced(&page, begin, "").is_some(), "{name}");
-        }
-        for name in ["docs/benchmarks.md", "docs/scaling.md", "README.md"] {
-            let page = std::fs::read_to_string(repository.join(name)).expect(name);
-            assert!(replaced(&page, BEGIN, "").is_some(), "{name}");
-            let has_streams = replaced(&page, BEGIN_OF_STREAMS, "").is_some();
-            assert_eq!(has_streams, name == "docs/benchmarks.md", "{name}");
-            let has_fleets = replaced(&page, BEGIN_OF_FLEETS, "").is_some();
-            assert_eq!(has_fleets, name == "docs/scaling.md", "{name}");
+            assert!(replaced(&page, &begin, "").is_some(), "{name}: {begin}");
         }
     }
 }

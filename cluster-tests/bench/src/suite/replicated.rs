@@ -173,12 +173,30 @@ pub(super) fn section(report: &Report) -> String {
     )
 }
 
+/// For the documentation: only the factors, because the parts `persistent` and `everyday` give the times.
+pub(super) fn summary(report: &Report) -> String {
+    let rows = report.of(Part::Replicated).filter_map(|found| {
+        let factor = found.median(CPU)? / floor_us(report, found)?;
+        let (_, rate) = LOADS.into_iter().find(|load| load.0 == found.scenario)?;
+        let cell = match is_overloaded(rate, found.median(RATE)?) {
+            true => "overloaded".into(),
+            false => precise(factor),
+        };
+        Some(vec![found.scenario.clone(), cell])
+    });
+    let headings = ["publishers → subscribers", "CPU time of RaftMQ ÷ floor"];
+    format!("{}\n\n{}", measured_on(report), grid(&headings, rows))
+}
+
+/// `None` for other brokers than RaftMQ, whose commits are not counted.
+fn floor_us(report: &Report, found: &Measurement) -> Option<f64> {
+    let wire_us = report.median(Part::Replicated, &found.scenario, WIRE_LIMIT, CPU)?;
+    Some(wire_us + found.median(BARE_SHARE)?)
+}
+
 fn row(report: &Report, found: &Measurement, (scenario, rate): Load) -> Vec<String> {
     let cell = |value: Option<f64>, format: Format| value.map_or("–".into(), format);
-    let wire_us = report.median(Part::Replicated, scenario, WIRE_LIMIT, CPU);
-    let floor_us = wire_us
-        .zip(found.median(BARE_SHARE))
-        .map(|(wire, commits)| wire + commits);
+    let floor_us = floor_us(report, found);
     let cost = match found.median(CPU).zip(found.median(RATE)) {
         Some((cpu_us, delivered)) if !is_overloaded(rate, delivered) => {
             with_factor(cpu_us, floor_us, precise)
@@ -212,6 +230,7 @@ mod tests {
             [(RATE, 500.0), (CPU, 800.0), (BARE_SHARE, 300.0)],
         );
         report.add(key("slow"), [(RATE, 400.0), (CPU, 900.0)]);
+        assert!(summary(&report).ends_with("--- |\n| 500 → 1, 500 a second | 2.00 |\n"));
         let table = section(&report);
         assert!(table.contains("| 400 | 800 (2.00 ×) |"), "{table}");
         assert!(

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-pub(super) use page::section;
+pub(super) use page::{section, summary};
 
 use super::broker::{Broker, Running};
 use super::client::Client;

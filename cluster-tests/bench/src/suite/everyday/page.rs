@@ -25,30 +25,53 @@ const QUIET: &[Column] = &[
     ("process bytes a second", "process_bytes_per_s", rounded),
 ];
 
+/// The figures that explain a cost, but do not help to choose a machine.
+const DETAILS: [&str; 6] = [
+    "switches",
+    "switches_per_s",
+    "process_bytes",
+    "process_bytes_per_s",
+    "disk_bytes",
+    "disk_writes",
+];
+
+/// For the documentation: RaftMQ alone, without the details.
+pub(in crate::suite) fn summary(report: &Report) -> String {
+    let mut own = report.clone();
+    own.measurements.retain(|row| row.broker == OWN);
+    tables(&own, &DETAILS)
+}
+
 /// The tables of the part `everyday`; empty if it was not measured.
 pub(in crate::suite) fn section(report: &Report) -> String {
+    tables(report, &[])
+}
+
+fn tables(report: &Report, omitted: &[&str]) -> String {
     let Some(first) = report.of(Part::Everyday).next() else {
         return String::new();
     };
     let mut text = format!(
         "{}\n{DEVICES} devices publish messages of {PAYLOAD_BYTES} bytes, for {} s at each rate. Costs are for each message, unless a column names a time.\n\
-         CPU time and thread switches are those of all nodes together. Bytes and writes are those of one node.\n",
+         Figures of the CPU are those of all nodes together, and figures of the disk those of one node.\n",
         measured_on(report),
         first.median("length_s").unwrap_or_default(),
     );
     if report.brokers(Part::Everyday).contains(&BASELINE) {
         text += "The factors compare with the baseline.\n";
     }
-    text + &Load::ALL.map(|load| table(report, load)).concat()
+    text + &Load::ALL.map(|load| table(report, load, omitted)).concat()
 }
 
-fn table(report: &Report, load: Load) -> String {
+fn table(report: &Report, load: Load, omitted: &[&str]) -> String {
     let (title, columns) = match load {
         Load::Subscriber => ("To a persistent subscriber", MESSAGES),
         Load::Stream => ("Into a stream", MESSAGES),
         Load::Connector => ("Through a connector", MESSAGES),
         Load::Quiet => ("Each node of a quiet cluster", QUIET),
     };
+    let mut columns = columns.to_vec();
+    columns.retain(|(_, name, _)| !omitted.contains(name));
     let place = |row: &Measurement| {
         ["nodes", "rate_per_s"].map(|name| row.median(name).unwrap_or_default() as u64)
     };
@@ -103,5 +126,10 @@ mod tests {
             "{text}"
         );
         assert_eq!(text.matches("###").count(), 1, "{text}");
+        let text = summary(&report);
+        assert!(
+            text.ends_with("| RaftMQ | 100 | – | – | – | – |\n"),
+            "{text}"
+        );
     }
 }

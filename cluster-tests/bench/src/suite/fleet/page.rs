@@ -7,7 +7,7 @@ use crate::suite::numbers::{exact, precise, rounded};
 use crate::suite::report::{Part, Report};
 
 /// The name and the label of each figure, in the order of the page.
-const ROWS: &[(&str, &str)] = &[
+pub(super) const ROWS: &[(&str, &str)] = &[
     ("quiet_1_mb", "a single node: resident memory, MB"),
     ("quiet_3_mb", "one of three nodes: resident memory, MB"),
     ("create_1_us", "a new device subscribes and leaves: CPU µs"),
@@ -107,6 +107,15 @@ pub(in crate::suite) fn section(report: &Report) -> String {
     if tables.is_empty() {
         return String::new();
     }
+    let mut text = introduction(report);
+    for title in tables {
+        text += &table(report, title, &[]);
+    }
+    text
+}
+
+/// The machines for a fleet, and the text above the measured tables.
+pub(super) fn introduction(report: &Report) -> String {
     let machine = &report.machine;
     let mut text = sizing::section(report);
     let _ = write!(
@@ -123,9 +132,6 @@ pub(in crate::suite) fn section(report: &Report) -> String {
         machine.memory_gib,
         machine.kernel
     );
-    for title in tables {
-        text += &table(report, title);
-    }
     text
 }
 
@@ -151,7 +157,8 @@ pub(super) fn tables(report: &Report) -> Vec<&str> {
     titles
 }
 
-fn table(report: &Report, title: &str) -> String {
+/// The table with this title, without the figures that `omitted` names.
+pub(super) fn table(report: &Report, title: &str, omitted: &[&str]) -> String {
     let median = |broker: &str, name: &str| report.median(Part::Fleet, title, broker, name);
     let mut brokers = report.brokers(Part::Fleet);
     brokers.retain(|broker| median(broker, DEVICES).is_some());
@@ -169,7 +176,7 @@ fn table(report: &Report, title: &str) -> String {
             .iter()
             .map(|broker| cell(report, title, broker, name))
             .collect();
-        if cells.iter().all(Option::is_none) {
+        if omitted.contains(name) || cells.iter().all(Option::is_none) {
             continue;
         }
         if let Some(baseline) = baseline {
@@ -198,7 +205,7 @@ pub(super) fn row(report: &Report, title: &str, broker: &str, name: &str) -> Opt
 /// A slower flush is named beside a wait.
 const SLOW_FLUSH_MS: f64 = 20.0;
 
-fn cell(report: &Report, title: &str, broker: &str, name: &str) -> Option<String> {
+pub(super) fn cell(report: &Report, title: &str, broker: &str, name: &str) -> Option<String> {
     let median = |name: &str| report.median(Part::Fleet, title, broker, name);
     let value = median(name)?;
     if let Some(work) = name.strip_suffix("_wait_ms") {

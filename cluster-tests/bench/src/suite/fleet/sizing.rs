@@ -47,7 +47,7 @@ pub(super) fn section(report: &Report) -> String {
     let mut text = format!(
         "## Machines for a fleet\n\n\
          The table is for each of three nodes. Its first two rows are measured, and the others are calculated from the \
-         tables below.\n\n| devices | {} |\n| --- |{}\n",
+         same run.\n\n| devices | {} |\n| --- |{}\n",
         sizes.join(" | "),
         " --- |".repeat(sizes.len())
     );

@@ -3,7 +3,7 @@
 use super::SUBSCRIPTIONS_PER_CLIENT;
 use super::curves::{CONNECTIONS, CPU, CURVES, Curve, MEMORY, NODES, RAFTMQ, SUBSCRIPTIONS};
 use crate::suite::broker::WIRE_LIMIT;
-use crate::suite::markdown::{CLIENT_COLUMNS, compared, grid};
+use crate::suite::markdown::{CLIENT_COLUMNS, compared, grid, measured_on};
 use crate::suite::numbers::{precise, rounded};
 use crate::suite::pages::GROWTH_PLOT;
 use crate::suite::report::{Part, Report};
@@ -22,6 +22,22 @@ pub(in crate::suite) fn sections(report: &Report) -> String {
          {curves}{}{}",
         clients(report),
         super::readers::section(report)
+    )
+}
+
+/// For the documentation: the plot, and the memory at the largest sizes.
+pub(in crate::suite) fn summary(report: &Report) -> String {
+    let rows = [&CONNECTIONS, &SUBSCRIPTIONS]
+        .into_iter()
+        .filter_map(|curve| {
+            let (size, bytes) = *curve.points(report, RAFTMQ, MEMORY).last()?;
+            let label = format!("{} {}", rounded(size as f64), curve.unit);
+            Some(vec![label, rounded(bytes / 1e6)])
+        });
+    format!(
+        "{}\n\n![CPU time for each delivery as the load grows]({GROWTH_PLOT})\n\n{}",
+        measured_on(report),
+        grid(&["one node with", "resident memory, MB"], rows)
     )
 }
 
@@ -63,7 +79,7 @@ fn clients(report: &Report) -> String {
     let clusters = points.iter().filter(|(nodes, _)| *nodes > 1);
     format!(
         "\nClients with {SUBSCRIPTIONS_PER_CLIENT} subscriptions each connect to all nodes, in one round. CPU time and memory are those of all nodes.\n\
-         The factors compare with [one node](benchmarks.md#connections-and-subscriptions):\n\n{}",
+         The factors compare with one node:\n\n{}",
         grid(&headings, clusters.map(row))
     )
 }

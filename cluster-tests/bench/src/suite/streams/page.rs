@@ -7,7 +7,7 @@ use super::{
     SESSION, SMALL, SMALL_REPLAY, STORING, STREAM, WITH_STREAM,
 };
 use crate::suite::broker::NATS;
-use crate::suite::markdown::Column;
+use crate::suite::markdown::{Column, measured_on};
 use crate::suite::numbers::{precise, rounded, with_factor};
 use crate::suite::report::{Part, Report};
 
@@ -25,11 +25,9 @@ const NODE: &[Column] = &[
     ("memory after the start, MB", "started_bytes", megabytes),
 ];
 
-/// The source of nats-server 2.9.10 has these intervals in `stream.go` and `jetstream_cluster.go`.
 const FLUSHES: &str = "\
 The brokers do not promise the same. RaftMQ acknowledges a message when a majority of the nodes has flushed its Raft log to disk, and
-flushes the stream's files before a snapshot replaces that log. nats-server 2.9.10 acknowledges when a majority has written the message
-to the operating system. A timer flushes its stream every 2 minutes, and its Raft log every 5.
+flushes the stream's files before a snapshot replaces that log. By default, nats-server acknowledges before it flushes.
 ";
 
 /// The section of the part `streams`; empty if it was not measured.
@@ -80,6 +78,28 @@ pub(in crate::suite) fn section(report: &Report) -> String {
         super::REST.as_secs(),
         table(report, LARGE_STREAM, &[NO_STREAM, WITH_STREAM], NODE),
         table(report, OTHER_TOPICS, &[NO_STREAM, WITH_STREAM], RATES),
+    )
+}
+
+/// For the documentation: storing, replay, and the cost of a large stream.
+pub(in crate::suite) fn summary(report: &Report) -> String {
+    let large = |name| {
+        let bytes = report.median(Part::Streams, LARGE_STREAM, WITH_STREAM, name);
+        bytes.map_or("–".into(), megabytes)
+    };
+    format!(
+        "{}\n\nOne publisher on the leader stores messages of {} bytes, with up to {} unacknowledged:\n\n{}\n\
+         One subscriber reads them with QoS 1 from the page cache:\n\n{}\n\
+         A stream of {} MB, in messages of {} KiB, was stored at {} MB per second. Then a follower was killed and started:\n\n{}",
+        measured_on(report),
+        SMALL.payload_bytes,
+        rounded(SMALL.window as f64),
+        table(report, STORING, &[STREAM], RATES),
+        table(report, READING, &[REPLAY], RATES),
+        large("stream_bytes"),
+        LARGE.payload_bytes >> 10,
+        large("fill_bytes_per_s"),
+        table(report, LARGE_STREAM, &[WITH_STREAM], NODE),
     )
 }
 
