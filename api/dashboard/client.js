@@ -10,7 +10,7 @@ import { examine } from "./findings.js";
 import { count, plural, shortened } from "./format.js";
 import { byCursor, List } from "./list.js";
 import { causeOf, LOST, lostRecently } from "./losses.js";
-import { askToEmpty, queueList } from "./queue.js";
+import { askToEmpty, queueList, suspendedParts } from "./queue.js";
 import { askToSubscribe } from "./subscribe.js";
 import { subscriptionTable } from "./subscriptions.js";
 import { span, time } from "./time.js";
@@ -207,6 +207,7 @@ function factsOf(row) {
     row.connected ? ["Messages", `${count(row.messages_in)} in and ${count(row.messages_out)} out on this connection`] : null,
     ["Subscriptions", count(row.subscriptions_cnt)],
     ["Queue", known(count(row.mqueue_len) + (row.mqueue_grows ? ", limited by memory alone" : ` of ${count(row.max_mqueue)}`))],
+    row.suspended ? ["Suspended by access rules", suspendedParts(row.suspended)] : null,
     ["In flight", known(`${count(row.inflight)} of ${count(row.max_inflight)}`)],
     ["Lost recently", lostRecently(row) ? badge("bad", plural(lostRecently(row), "message")) : row.node_answers ? "none reported" : unknownAt(row)],
     row.discarded_recently ? ["Discarded recently", `${plural(row.discarded_recently, "message")}, as intended`] : null,
@@ -258,7 +259,8 @@ function askToDisconnect({ clientid, expiry_interval: expiry, last_will: will },
  * @param {(text: string) => void} done
  */
 function askToEnd(row, done) {
-  const { clientid, connected, mqueue_len: queue, mqueue_known: isKnown, node_id: node } = row;
+  const { clientid, connected, mqueue_known: isKnown, node_id: node } = row;
+  const queue = row.mqueue_len + (row.suspended?.withheld_messages ?? 0);
   const id = shortened(clientid);
   const lost = isKnown ? `${plural(queue, "message")} ${queue === 1 ? "is" : "are"} lost` : "an unknown number of messages is lost";
   const first = connected ? `${id} is disconnected, and its session with all subscriptions ends.` : `${id} is offline. This ends its session with all subscriptions.`;

@@ -88,7 +88,7 @@ function clientTable(rows, form) {
     { title: "Subscriptions", kind: "number", phone: "hidden", sort: "-subscriptions_cnt", cell: (row) => count(row.subscriptions_cnt) },
     traffic("In", "messages_in"),
     traffic("Out", "messages_out"),
-    { title: "Queue", kind: "number", sort: "-mqueue_len", cell: (row) => (row.mqueue_known ? count(row.mqueue_len) : "unknown") },
+    { title: "Queue", kind: "number", sort: "-mqueue_len", cell: (row) => (row.mqueue_known ? count(row.mqueue_len) + withheldOf(row) : "unknown") },
     { title: "Lost recently", kind: "number", cell: (row) => (lostRecently(row) ? badge("bad", count(lostRecently(row))) : "–") },
     { title: "In flight", kind: "number", phone: "hidden", only: "widest", sort: "-inflight", cell: (row) => (row.mqueue_known ? count(row.inflight) : "unknown") },
     { title: "Since", kind: "fixed", phone: "hidden", only: "widest", cell: (row) => time(row.connected ? row.connected_at_ms : row.disconnected_at_ms) },
@@ -100,4 +100,9 @@ function clientTable(rows, form) {
 export function stateBadge(row) {
   if (!row.node_answers) return badge("idle", "Unknown");
   return row.connected ? badge("ok", "Connected") : badge("idle", "Offline");
+}
+
+/** @param {any} row */
+function withheldOf({ suspended }) {
+  return suspended?.withheld_messages ? ` + ${count(suspended.withheld_messages)} withheld` : "";
 }

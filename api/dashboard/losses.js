@@ -22,6 +22,7 @@ const LOSSES = {
   slow_reader: "the client reads too slowly",
   too_large: "the message is larger than the client accepts",
   expired: "the message expired in the queue",
+  evicted: "access rules withheld the message, and live messages needed its memory",
   no_room: "the queues are short of memory, and this one is among the largest",
   node_down: "the node of a subscriber was down",
   not_bridged: "a bridge could not pass the message on",
@@ -40,7 +41,7 @@ const LOSSES = {
 export const causeOf = (reason) => LOSSES[reason] ?? reason.replaceAll("_", " ");
 
 /** The reasons for which a subscriber misses messages that it expects: `Gravity::Grave` in the broker. */
-const GRAVE = ["no_room", "not_bridged", "not_stored", "queue_full", "session_expired", "set_aside", "too_large"];
+const GRAVE = ["evicted", "no_room", "not_bridged", "not_stored", "queue_full", "session_expired", "set_aside", "too_large"];
 
 /**
  * The time of the last unwanted loss among the samples, or `undefined`.

@@ -30,6 +30,15 @@ export function queueList(id) {
   });
 }
 
+/**
+ * The parts of a session that access rules deny, and their deadline.
+ * @param {{ subscriptions: number, withheld_messages: number, until_ms: number | null }} parts
+ */
+export function suspendedParts(parts) {
+  const deadline = parts.until_ms ? `, kept until ${time(parts.until_ms)}` : "";
+  return `${plural(parts.subscriptions, "subscription")} and ${plural(parts.withheld_messages, "withheld message")}${deadline}`;
+}
+
 /** @param {Queued[]} rows */
 function queueTable(rows) {
   /** @type {import("./table.js").Column<Queued>[]} */
@@ -51,10 +60,11 @@ export async function askToEmpty(id, done) {
   const title = "Empty this queue?";
   try {
     const { body } = await ask(`/client/queue${query({ clientid: id, limit: 1 })}`);
+    const all = body.count + (body.withheld ?? 0);
     confirm({
       title,
-      content: [notice("warn", `${id} loses ${plural(body.count, "queued message")} (${bytes(body.bytes)}).`), h("p", {}, "Its session and subscriptions stay.")],
-      verb: `Delete ${plural(body.count, "message")}`,
+      content: [notice("warn", `${id} loses ${plural(all, "queued message")} (${bytes(body.bytes)}).`), h("p", {}, "Its session and subscriptions stay.")],
+      verb: `Delete ${plural(all, "message")}`,
       act: () => ask(`/client/queue${query({ clientid: id })}`, { method: "DELETE" }),
       done: (answer) => done(`Deleted ${plural(answer.body.count, "queued message")} of ${id}.`),
     });

@@ -9,6 +9,7 @@ import { byCursor, List } from "./list.js";
 import { clientLink } from "./losses.js";
 import { field, input, keepInAddress, select, valuesOf } from "./search.js";
 import { table } from "./table.js";
+import { time } from "./time.js";
 
 /** @typedef {import("./dom.js").Child} Child */
 
@@ -86,6 +87,7 @@ async function explained(asked) {
     subscribers.length + groups.length ? null : notice("idle", "No client subscribes to this topic."),
     subscribers.length ? [h("h2", {}, plural(subscribers.length, "subscriber")), outcomeTable("Subscribers", subscribers, false)] : null,
     ...groups.map(shareGroup),
+    body.suspended ? suspendedSubscriptions(body.suspended) : null,
     body.near_filters ? nearFilters(body.near_filters) : null,
     formerSubscribers(body.former_subscribers),
     body.near_filters_incomplete ? notice("idle", "The search for filters that nearly match ran out of time.") : null,
@@ -107,6 +109,18 @@ function nearFilters(rows) {
     { title: "Why it does not match", phone: "bare", isProse: true, cell: (row) => row.why },
   ];
   return [h("h2", {}, "Filters that nearly match"), table({ label: "Near filters", columns, rows })];
+}
+
+/** @param {{ clientid: string, filter: string, until_ms: number, withheld_messages: number }[]} rows */
+function suspendedSubscriptions(rows) {
+  /** @type {import("./table.js").Column<typeof rows[number]>[]} */
+  const columns = [
+    { title: "Client", phone: "lead", cell: (row) => clientLink(row.clientid) },
+    { title: "Filter", cell: (row) => h("code", {}, row.filter) },
+    { title: "Withheld messages", kind: "number", cell: (row) => count(row.withheld_messages) },
+    { title: "Kept until", kind: "fixed", cell: (row) => time(row.until_ms) },
+  ];
+  return [h("h2", {}, "Suspended by access rules"), table({ label: "Suspended subscriptions", columns, rows })];
 }
 
 /** @param {any} group */

@@ -9,11 +9,12 @@ import { List } from "./list.js";
 import { live, streamOf } from "./live.js";
 import { pathOf } from "./stream_forms.js";
 import { table } from "./table.js";
-import { span } from "./time.js";
+import { span, time } from "./time.js";
 
 /**
  * @typedef {{ kind: "session" | "group", name: string, filter: string, position: number, lag: number,
- *   lag_seconds: number, missed: number, in_flight: number, connected: boolean, at_risk: boolean, dead_letters: number }} Reader
+ *   lag_seconds: number, missed: number, in_flight: number, connected: boolean, at_risk: boolean, dead_letters: number,
+ *   suspended_until_ms?: number }} Reader
  */
 
 const PAGE_ROWS = 20;
@@ -22,7 +23,8 @@ const PAGE_ROWS = 20;
  * @param {Reader} reader
  * @param {string} stream
  */
-function stateOf({ kind, name, connected, at_risk: isAtRisk }, stream) {
+function stateOf({ kind, name, connected, at_risk: isAtRisk, suspended_until_ms: until }, stream) {
+  if (until) return badge("warn", `Suspended until ${time(until)}`);
   const stalls = live.stalls.filter((stall) => stall.name === name && (stall.kind === "stream_group") === (kind === "group"));
   if (stalls.some((stall) => stall.kind === "session" || streamOf(stall) === stream)) return badge("bad", "Stuck");
   if (isAtRisk) return badge("bad", connected ? "At risk" : "Offline, at risk");

@@ -142,7 +142,8 @@ pub const VERSIONS: [Version; 17] = [
     Version {
         number: 17,
         since: "0.5.0",
-        changes: "data that is kept for a correction gives way to live data",
+        changes: "data that is kept for a correction gives way to live data; nodes with different access rules report them; \
+                  denied and unsent jobs go to other members",
     },
 ];
 

@@ -26,6 +26,10 @@ pub struct QueuePiece {
     pub count: u64,
     /// The memory of the whole queue.
     pub bytes: u64,
+    /// The messages that wait beside the queue for a withdrawn right.
+    pub withheld: u64,
+    /// When the first of them ends, in Unix milliseconds.
+    pub withheld_until_ms: Option<u64>,
     /// In the order of the queue.
     pub found: Vec<KnownQueued>,
     /// Whether further messages follow.

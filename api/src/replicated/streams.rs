@@ -235,6 +235,8 @@ pub struct KnownReader {
     pub in_flight: u64,
     /// Whether the client, or a member of the group, is connected.
     pub is_connected: bool,
+    /// When its suspended subscription ends, in Unix milliseconds; `None`: it is not suspended.
+    pub suspended_until_ms: Option<u64>,
     /// A group's limit on the deliveries of one job; 0: none.
     pub deliveries_max: u32,
     /// The jobs that have reached it.

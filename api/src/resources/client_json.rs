@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use raftmq_api_types::{ClientJson, DenialJson, WillJson};
+use raftmq_api_types::{ClientJson, DenialJson, SuspendedJson, WillJson};
 
 use crate::node::{ClientRow, WillRow, shown_username, split_address};
 use crate::time;
@@ -79,6 +79,11 @@ impl<'a> From<&'a ShownClient> for ClientJson<'a> {
             session_present: row.session_present,
             subscriptions_cnt: row.subscriptions,
             superuser: row.superuser,
+            suspended: row.suspended.map(|parts| SuspendedJson {
+                subscriptions: parts.subscriptions,
+                withheld_messages: parts.withheld_messages,
+                until_ms: parts.until_ms,
+            }),
             username: shown_username(&row.username),
         }
     }

@@ -163,6 +163,7 @@ fn complete(row: &mut ClientRow, live: &ClientRow) {
         queue_max: _,
         extra_attributes: _,
         will: _,
+        suspended: _,
         listener: _,
         queue_is_replicated: _,
         queue_bytes: _,

@@ -31,6 +31,7 @@ pub(super) fn tell_memory(exposition: &mut Exposition, node: &Labels, memory: &M
 
 pub(super) fn tell_backlog(exposition: &mut Exposition, node: &Labels, backlog: &Backlog) {
     let value = |mark: &Option<QueueMark>| mark.as_ref().map_or(0.0, |mark| mark.value as f64);
+    let suspended = backlog.suspended.unwrap_or_default();
     for (name, help, value) in [
         (
             "raftmq_queues_longest_messages",
@@ -56,6 +57,16 @@ pub(super) fn tell_backlog(exposition: &mut Exposition, node: &Labels, backlog: 
             "raftmq_queues_expiring_messages",
             "Messages of offline sessions that are in the last quarter of their expiry interval.",
             backlog.expiring_messages as f64,
+        ),
+        (
+            "raftmq_queues_withheld_messages",
+            "Queued messages that access rules deny, and that are kept for a correction.",
+            suspended.withheld_messages as f64,
+        ),
+        (
+            "raftmq_queues_suspended_subscriptions",
+            "Subscriptions that access rules deny, and that are kept for a correction.",
+            suspended.subscriptions as f64,
         ),
     ] {
         exposition.gauge(name, help, node.clone(), value);

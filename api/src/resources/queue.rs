@@ -20,8 +20,8 @@ use crate::reply;
 
 const READ_DETAIL: &str = "The oldest message comes first, and none is removed. A page of large messages ends \
     before its limit.";
-const PURGE_DETAIL: &str =
-    "The session and its subscriptions stay. So do QoS 2 messages that the client may have seen.";
+const PURGE_DETAIL: &str = "Withheld messages are deleted, too. The session and its subscriptions stay. So do \
+    QoS 2 messages that the client may have seen.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let reading = Operation::json::<QueuePage>(
@@ -99,6 +99,8 @@ async fn read(
     Ok(reply::json(&QueuePage {
         count: piece.count,
         bytes: piece.bytes,
+        withheld: Some(piece.withheld).filter(|count| *count > 0),
+        withheld_until_ms: piece.withheld_until_ms,
         items: piece.found.into_iter().map(queued_message).collect(),
         has_more: piece.has_more,
     }))

@@ -159,6 +159,7 @@ impl StreamsView for Streams {
             missed: 0,
             in_flight: 1,
             is_connected: true,
+            suspended_until_ms: None,
         };
         (1..=stream.readers).take(count).map(group).collect()
     }

@@ -357,6 +357,10 @@ impl ReplicatedView for View {
         0
     }
 
+    fn can_suspend(&self) -> bool {
+        true
+    }
+
     fn count_suspensions(&self, _after: Accounts) -> BoxFuture<'_, u64> {
         Box::pin(async { 0 })
     }
@@ -461,6 +465,8 @@ impl ReplicatedView for View {
         Ok(QueuePiece {
             count: 1,
             bytes: 128,
+            withheld: 0,
+            withheld_until_ms: None,
             found: vec![message],
             has_more: false,
         })

@@ -32,6 +32,9 @@ pub struct AccountImportReport<'a> {
     /// Only with `count_suspensions`: the subscriptions that the roles allow now, and would deny afterwards.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub suspended_subscriptions: Option<u64>,
+    /// Only with `count_suspensions`. `false` below protocol 16: those subscriptions and their messages end at once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub can_suspend: Option<bool>,
     /// The denials of the given roles that can never apply.
     pub warnings: Vec<String>,
     /// The names that the cluster had already.

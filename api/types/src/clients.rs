@@ -67,7 +67,22 @@ pub struct ClientJson<'a> {
     pub session_present: bool,
     pub subscriptions_cnt: u64,
     pub superuser: bool,
+    /// Absent: none. `subscriptions_cnt` and `mqueue_len` do not include these parts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub suspended: Option<SuspendedJson>,
     pub username: &'a str,
+}
+
+/// The parts of a session that access rules deny, and that are kept for a correction.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+#[schemars(rename = "SuspendedParts")]
+pub struct SuspendedJson {
+    pub subscriptions: u64,
+    pub withheld_messages: u64,
+    /// When the first part is deleted, in Unix milliseconds; null: there is no time limit.
+    pub until_ms: Option<u64>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]

@@ -31,6 +31,19 @@ impl Acl<'_> {
     }
 }
 
+/// A subscription that access rules deny at present.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct SuspendedSubscriber<'a> {
+    pub clientid: &'a str,
+    pub filter: &'a str,
+    /// When the subscription ends, in Unix milliseconds.
+    pub until_ms: u64,
+    /// Those of the whole session.
+    pub withheld_messages: u64,
+}
+
 /// A filter that nearly matches a topic.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -91,6 +104,9 @@ pub struct Explanation<'a> {
     pub former_subscribers: Vec<crate::PastEvent>,
     pub subscribers: Vec<SubscriberFate<'a>>,
     pub share_groups: Vec<GroupFate<'a>>,
+    /// Up to 20 suspended subscriptions that match the topic; absent if there is none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub suspended: Vec<SuspendedSubscriber<'a>>,
     /// The streams whose filters match the topic; absent if there is none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub streams: Vec<StreamFate<'a>>,

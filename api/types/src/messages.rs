@@ -9,8 +9,14 @@ use serde::{Deserialize, Serialize};
 pub struct QueuePage {
     /// All messages of the queue, also those in flight.
     pub count: u64,
-    /// Their memory.
+    /// Their memory, and that of the withheld messages.
     pub bytes: u64,
+    /// Further messages, which access rules deny at present. Absent: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub withheld: Option<u64>,
+    /// When the first of them is deleted, in Unix milliseconds. Absent: there is no time limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub withheld_until_ms: Option<u64>,
     pub items: Vec<QueuedMessage>,
     pub has_more: bool,
 }

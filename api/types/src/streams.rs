@@ -120,6 +120,9 @@ pub struct StreamReader {
     pub in_flight: u64,
     /// Whether the client, or a member of the group, is connected.
     pub connected: bool,
+    /// Present while access rules deny its subscription: when that ends, in Unix milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub suspended_until_ms: Option<u64>,
     /// Whether its unread messages have reached 80 % of the limit for the size or for the age.
     pub at_risk: bool,
     /// A group's limit on the deliveries of one job; 0: none.

@@ -4,14 +4,18 @@
 //! superuser, the first matching rule of a role, a default of "deny". A default of "allow" leaves it to the plugins' rules.
 
 mod forecast;
+mod members;
 mod news;
+mod other_rules;
 mod receivers;
 
 use crate::{
     control_topics::{CONTROL_TOPIC, RESPONSE_TOPIC, is_control},
     engine::Engine,
 };
+pub(crate) use members::{Admission, MemberRules};
 pub(crate) use news::{AccountChanges, AccountNews};
+pub(crate) use other_rules::{OtherRules, ParsedRules, RuleReport};
 pub(crate) use receivers::{has_restricted_roles, permitted};
 
 use raftmq_mqtt::topic;
@@ -156,19 +160,6 @@ impl Account {
         Account::on_listeners(&engine.listeners, table, session)
     }
 
-    /// Whether the roles of a session's latest client deny it this topic name.
-    pub(crate) fn withholds(
-        listeners: &[Arc<Listener>],
-        table: &Table,
-        client_id: &str,
-        name: &str,
-    ) -> bool {
-        let account = table
-            .session(client_id)
-            .and_then(|it| Account::on_listeners(listeners, table, it));
-        account.is_some_and(|account| account.denies(Request::Receive(name)))
-    }
-
     fn on_listeners(
         listeners: &[Arc<Listener>],
         table: &Table,
@@ -202,16 +193,7 @@ impl Account {
         (client_id, filter): (&str, &str),
         name: Option<&str>,
     ) -> bool {
-        let session = table.session(client_id);
-        let Some(account) = session.and_then(|it| Account::of_session(engine, table, it)) else {
-            return true;
-        };
-        // The rules do not restrict automatic subscriptions.
-        let has_lost_subscription = account.denies(Request::Subscribe(filter))
-            && engine.extensions.current().auto_subscriptions.is_empty();
-        let is_withheld = account.permissions.restricts_receiving()
-            && name.is_some_and(|name| account.denies(Request::Receive(name)));
-        !has_lost_subscription && !is_withheld
+        MemberRules::new(engine, table).is_routed_to(table, client_id, filter, name)
     }
 
     /// The listener's mount point, followed by the role's topic prefix.

@@ -5,8 +5,14 @@
 
 use crate::engine::Engine;
 use raftmq_plugin_api::{Agreement, Extensions, FileReport, Fingerprint};
-use raftmq_proto::{v1, versions::WITH_FINGERPRINTS};
+use raftmq_proto::{
+    v1,
+    versions::{WITH_FINGERPRINTS, WITH_LIVE_FIRST},
+};
 use raftmq_store::table::{NodeId, Table};
+
+/// The longest text of access rules in a report: about 15,000 rules. Each other node parses it while a shard waits.
+const RULE_TEXT_BYTES_MAX: usize = 1 << 20;
 
 /// The fingerprints of this node's files, in the form of the table.
 pub(crate) fn fingerprints(extensions: &Extensions) -> Vec<v1::Fingerprint> {
@@ -15,6 +21,7 @@ pub(crate) fn fingerprints(extensions: &Extensions) -> Vec<v1::Fingerprint> {
         .map(|(part, hash)| v1::Fingerprint {
             part: part.clone(),
             hash: hash.0,
+            text: String::new(),
         })
         .collect()
 }
@@ -24,32 +31,17 @@ impl Engine {
     pub fn agreement(&self, part: &str, own: Option<Fingerprint>) -> Agreement {
         let table = self.store.table().read();
         if table.protocol_in_use() < WITH_FINGERPRINTS {
-            return Agreement::Split;
+            // Nobody reports, so each node trusts its own files. But a table that is behind can show an old protocol.
+            return match self.lease.is_held() {
+                true => Agreement::Majority,
+                false => Agreement::Split,
+            };
         }
         // No node reports while none has such a file.
         if own.is_none() && !table.has_fingerprints() {
             return Agreement::Majority;
         }
         Agreement::of(own, self.reports_of_others(&table, part))
-    }
-
-    /// Whether this node's access rules may do more than withhold. A node without rules votes against them.
-    ///
-    /// While a member is too old to report, each node trusts its own rules, as that member does.
-    pub(crate) fn are_rules_agreed(&self, table: &Table, extensions: &Extensions) -> bool {
-        let own = extensions
-            .fingerprints
-            .get(Fingerprint::ACCESS_RULES)
-            .copied();
-        if own.is_none() || table.protocol_in_use() < WITH_FINGERPRINTS {
-            return true;
-        }
-        let others = self.reports_of_others(table, Fingerprint::ACCESS_RULES);
-        let others = others.map(|report| match report {
-            FileReport::Lacks => FileReport::Absent,
-            report => report,
-        });
-        Agreement::of(own, others) == Agreement::Majority
     }
 
     fn reports_of_others(&self, table: &Table, part: &str) -> impl Iterator<Item = FileReport> {
@@ -64,23 +56,48 @@ impl Engine {
         })
     }
 
+    /// The text of this node's access rules, if a node with other rules needs it.
+    fn due_rule_text<'e>(&self, table: &Table, extensions: &'e Extensions) -> Option<&'e str> {
+        let text = &*extensions.rule_text.as_ref()?.text;
+        let own = extensions.fingerprints.get(Fingerprint::ACCESS_RULES)?;
+        let mut others = self.reports_of_others(table, Fingerprint::ACCESS_RULES);
+        let is_due = table.protocol_in_use() >= WITH_LIVE_FIRST
+            && text.len() <= RULE_TEXT_BYTES_MAX
+            && others.any(|report| matches!(report, FileReport::Has(hash) if hash != *own));
+        is_due.then_some(text)
+    }
+
     /// The command that brings this node's report up to date, if it needs one. Locks the table.
     pub(crate) fn due_fingerprints(&self, extensions: &Extensions) -> Option<v1::Op> {
         let table = self.store.table().read();
+        if table.protocol_in_use() < WITH_FINGERPRINTS {
+            return None;
+        }
+        let rules = self.due_rule_text(&table, extensions).unwrap_or_default();
+        let text_of = |part: &str| match part == Fingerprint::ACCESS_RULES {
+            true => rules,
+            false => "",
+        };
         let own = extensions
             .fingerprints
             .iter()
-            .map(|(part, hash)| (part, hash.0));
+            .map(|(part, hash)| (part, hash.0, text_of(part).len()));
         let is_current = match table.fingerprints_of(NodeId(self.node_id)) {
-            Some(all) => own.eq(all.iter().map(|known| (&known.part, known.hash))),
+            Some(all) => own.eq(all
+                .iter()
+                .map(|known| (&known.part, known.hash, known.text.len()))),
             None => extensions.fingerprints.is_empty() && !table.has_fingerprints(),
         };
-        if is_current || table.protocol_in_use() < WITH_FINGERPRINTS {
+        if is_current {
             return None;
+        }
+        let mut all = fingerprints(extensions);
+        for fingerprint in &mut all {
+            fingerprint.text = text_of(&fingerprint.part).to_owned();
         }
         let report = v1::Fingerprints {
             node_id: self.node_id,
-            all: fingerprints(extensions),
+            all,
         };
         Some(v1::Op {
             kind: Some(v1::op::Kind::Fingerprints(report)),

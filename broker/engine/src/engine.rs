@@ -79,6 +79,8 @@ pub struct Engine {
     pub not_retained: NotRetainedLog,
     /// The connections that messages have ended.
     pub(crate) strikes: Arc<crate::strikes::Strikes>,
+    /// The access rules of the nodes whose files differ.
+    pub(crate) parsed_rules: crate::account::ParsedRules,
     /// The extensions of the loaded plugins.
     pub extensions: Arc<ExtensionsCell>,
 }

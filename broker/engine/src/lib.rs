@@ -58,6 +58,7 @@ pub use queues::{
     backlog::{BacklogScan, PIECES_PER_SECOND},
     carry_all, count_offline, purge,
     rest::Revision,
+    suspended_parts,
 };
 pub use router::{DryRun, Explained, ExplainedGroup, Explanation, explain};
 pub use shard::connect::stream_login::{StreamLogin, StreamRights};

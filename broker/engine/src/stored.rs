@@ -34,3 +34,9 @@ pub(crate) fn publication_in(message: &Message) -> Option<Publication<'_>> {
 pub(crate) fn log_damaged(error: &raftmq_mqtt::publication::FrameError) {
     tracing::error!(%error, "a queued message is damaged, and is lost: a bug in raftmq");
 }
+
+/// Whether a message in a session's memory is a job of a share group.
+pub(crate) fn is_shared(message: &raftmq_mqtt::publication::Stored) -> bool {
+    let target = message.publication().target;
+    target.is_some_and(|target| !target.group.is_empty())
+}

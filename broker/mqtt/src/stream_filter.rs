@@ -5,7 +5,7 @@ mod id;
 mod stamps;
 mod time;
 
-pub use id::message_id;
+pub use id::{Salt, is_id_from, is_id_salted, message_id};
 pub use stamps::{BridgeStamp, Stamps};
 pub use time::write_rfc3339;
 

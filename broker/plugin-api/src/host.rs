@@ -127,6 +127,8 @@ pub struct KnownStream {
     /// If the reader stops now: the seconds until the stream drops unread messages or refuses new ones, at the recent
     /// rate. `None` without a lag.
     pub full_in_seconds: Option<u64>,
+    /// The seconds until the stream drops the reader's oldest dead letter, at the recent rate. `None` without a letter.
+    pub letters_end_in_seconds: Option<u64>,
 }
 
 /// A retained message.

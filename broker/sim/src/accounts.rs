@@ -205,6 +205,17 @@ impl Administrator {
 
     /// Replaces the rules of the first user, which all ordinary clients have.
     pub fn setting_rules(cluster: &mut Cluster, rules: Vec<v1::RoleRule>) -> Administrator {
+        Self::setting_role(
+            cluster,
+            v1::Role {
+                rules,
+                ..v1::Role::default()
+            },
+        )
+    }
+
+    /// Replaces the whole role of that user.
+    pub fn setting_role(cluster: &mut Cluster, role: v1::Role) -> Administrator {
         let editions = &mut cluster.history.accounts;
         let edition = Edition {
             begun_at_ms: now_ms(),
@@ -213,8 +224,7 @@ impl Administrator {
         };
         let role = v1::Role {
             name: USERS[0].into(),
-            rules,
-            ..v1::Role::default()
+            ..role
         };
         let mut administrator = Administrator::default();
         administrator.begin(edition, vec![Kind::PutRole(role)], editions);

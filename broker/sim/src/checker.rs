@@ -130,7 +130,10 @@ impl<'a> Checker<'a> {
                 .due(reader, from, since_ms)
                 .filter(|item| !received.contains(item))
             {
-                self.report("G3", reader, "lacks", item);
+                // Exception: withheld messages give way to live ones.
+                if self.history.evicted_publisher != Some(from) {
+                    self.report("G3", reader, "lacks", item);
+                }
             }
             for (connection, number) in self.record(from).connections.iter().zip(0..) {
                 let Connection {

@@ -36,6 +36,8 @@ pub enum Work {
     ReadSmall,
     /// The same, as a member of the share group.
     Share,
+    /// A member that logs in as this one of the [`USERS`](crate::accounts::USERS), and sends no Receive Maximum.
+    ShareAs(usize),
     /// A member that often ends its session, and leaves its messages to the others.
     ShareBriefly,
     /// Subscribes as this one of the [`USERS`](crate::accounts::USERS), or without a name. Its rights change.
@@ -73,7 +75,10 @@ impl Role {
     }
 
     pub fn shares(&self) -> bool {
-        matches!(self.work, Work::Share | Work::ShareBriefly)
+        matches!(
+            self.work,
+            Work::Share | Work::ShareAs(_) | Work::ShareBriefly
+        )
     }
 
     pub fn reads_stream(&self) -> bool {
@@ -88,6 +93,7 @@ impl Role {
     pub fn user(&self) -> Option<usize> {
         match self.work {
             Work::ReadAs(user) => user,
+            Work::ShareAs(user) => Some(user),
             _ => Some(0),
         }
     }
@@ -215,8 +221,8 @@ impl Fleet {
         fleet
     }
 
-    /// Two publishers, followed by two readers that must get all their messages.
-    pub fn of_persistent_pairs(nodes: usize, dice: &mut StdRng) -> Fleet {
+    /// Two publishers, followed by two readers with this work that must get all their messages.
+    pub fn of_persistent_pairs(nodes: usize, readers: [Work; 2], dice: &mut StdRng) -> Fleet {
         let mut fleet = Fleet {
             clients: Vec::new(),
             is_calm: false,
@@ -225,8 +231,8 @@ impl Fleet {
         for (name, qos, work) in [
             ("meter", ExactlyOnce, Work::Publish),
             ("pump", AtLeastOnce, Work::Publish),
-            ("archive", ExactlyOnce, Work::Read),
-            ("backend", AtLeastOnce, Work::Read),
+            ("archive", ExactlyOnce, readers[0]),
+            ("backend", AtLeastOnce, readers[1]),
         ] {
             fleet.add(role(name, Session::Persistent, qos, work), dice);
         }

@@ -30,6 +30,14 @@ pub enum Item {
 }
 
 impl Item {
+    /// Equal for all items of one topic.
+    pub fn topic(self) -> Item {
+        match self {
+            Item::Message(from, _) => Item::Message(from, 0),
+            Item::Will(from, _) => Item::Will(from, 0),
+        }
+    }
+
     /// `None` for a damaged message.
     pub fn of(topic: &[u8], payload: &[u8]) -> Option<Item> {
         let (from, number) = numbers_of(payload)?;
@@ -217,6 +225,10 @@ pub struct ConnectorHistory {
     pub refused: BTreeSet<u64>,
     /// The sequence numbers of the messages that have failed alone, and so may arrive late.
     pub retried: BTreeSet<u64>,
+    /// The target has no transactions, so an overtaken letter waits for the operator.
+    pub is_plain: bool,
+    /// The copies that such a target has confirmed, in the order of their sending. Empty after an operator's `resend`.
+    pub confirmed: Vec<Row>,
     pub letters: Vec<Letter>,
     pub progress: Progress,
     /// The sequence number of the latest rewind.
@@ -249,6 +261,8 @@ pub struct History {
     pub has_lacked_space: bool,
     /// Any queue may have dropped messages.
     pub has_little_room: bool,
+    /// The publisher whose messages were withheld while live ones needed their memory.
+    pub evicted_publisher: Option<ClientIndex>,
     /// The time of the latest delivery.
     pub delivered_at_ms: u64,
     /// For each node, the time of sending the latest message that it has acknowledged.

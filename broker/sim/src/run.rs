@@ -93,7 +93,11 @@ pub fn run(seed: u64) -> Report {
     }
     tracing::info!("{:?}, {:?}", cluster.setup, cluster.network.distance());
     let fleet = match has_mistakes {
-        true => Fleet::of_persistent_pairs(cluster.setup.nodes, &mut cluster.dice),
+        true => Fleet::of_persistent_pairs(
+            cluster.setup.nodes,
+            mistakes::work_of_readers(seed),
+            &mut cluster.dice,
+        ),
         false => Fleet::new(cluster.setup.nodes, &mut cluster.dice),
     };
     let mut run = Run {

@@ -35,6 +35,16 @@ fn a_corrected_mistake_costs_no_message() {
 }
 
 #[test]
+fn a_member_that_hangs_or_is_denied_costs_no_job() {
+    simulated(&["1000000008..1000000010"]);
+}
+
+#[test]
+fn withheld_messages_cost_no_live_one() {
+    simulated(&["1000000006..1000000008"]);
+}
+
+#[test]
 fn the_guarantees_hold_beside_a_limping_node() {
     simulated(&["2000000000..2000000012"]);
 }

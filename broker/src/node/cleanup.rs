@@ -50,6 +50,8 @@ pub(super) fn queue_after(
     let mut piece = QueuePiece {
         count: all as u64,
         bytes: queue.bytes(),
+        withheld: queue.withheld_count() as u64,
+        withheld_until_ms: queue.withheld_until_ms().map(on_calendar),
         found: Vec::with_capacity(taken.len()),
         has_more: taken.len() < behind,
     };
@@ -86,7 +88,8 @@ pub(super) fn purgeable(engine: &Engine, client_id: &str) -> Result<u64, Cleanup
     let queue = session
         .and_then(|session| queues.queue(session))
         .ok_or(CleanupError::NoQueue)?;
-    Ok(queue.removable(1..=queue.last_number()).count() as u64)
+    let removable = queue.removable(1..=queue.last_number()).count();
+    Ok((removable + queue.withheld_count()) as u64)
 }
 
 pub(super) async fn purge_queue(engine: &Engine, client_id: &str) -> Result<u64, CleanupError> {

@@ -49,6 +49,7 @@ pub(super) fn from_table(session: &Session, engine: &Engine, now_ms: u64) -> Cli
         queue_bytes: 0,
         queue_grows: settings.outbound_limits.grows,
         traffic: None,
+        suspended: None,
     }
 }
 

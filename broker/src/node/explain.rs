@@ -1,7 +1,9 @@
 //! A dry run of a publication at this node: the router's decisions, and how this node's sessions would handle the
 //! message.
 
-use super::{dry_run, explain_access, local::LocalNode, member_status::link_states, queue_view};
+use super::{
+    dry_run, explain_access, local::LocalNode, member_status::link_states, queue_view, suspensions,
+};
 use futures::future::join_all;
 use raftmq_api::{
     NodeError,
@@ -63,6 +65,7 @@ impl LocalNode {
         self.judge_readers(&mut streams, &topic).await;
         let mut reply = ExplainReply {
             addressee: question.addressee.clone(),
+            suspended: suspensions::of_topic(engine, &topic, &streams),
             stranded: self.stranded(&explanation, &extensions),
             streams,
             queues_refuse: explanation.needs_queues && engine.are_queues_full(),

@@ -44,6 +44,7 @@ mod start;
 mod start_error;
 mod stop;
 mod streams;
+mod suspensions;
 mod unread;
 mod vitals;
 mod watching;

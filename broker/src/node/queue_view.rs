@@ -1,7 +1,7 @@
 //! This node's replica of the queues, as the HTTP API reads it.
 
 use raftmq_api::node::{ClientRow, LiveSubscriber, QueuesState};
-use raftmq_engine::Engine;
+use raftmq_engine::{Engine, suspended_parts};
 use raftmq_store::{
     queues::{DropPolicy, Growth, Queue, Queues},
     table::{Session, Table},
@@ -38,8 +38,9 @@ pub(super) fn state(engine: &Engine) -> QueuesState {
     }
 }
 
-/// Fills in the counts of a persistent session.
-pub(super) fn complete_row(row: &mut ClientRow, queue: Option<&Queue>) {
+/// Fills in the counts of a persistent session, and the suspended parts of any session.
+pub(super) fn complete_row(row: &mut ClientRow, table: &Table, queue: Option<&Queue>) {
+    row.suspended = suspended_parts(table, &row.client_id, queue);
     if let Some(queue) = queue {
         let counts = queue.counts();
         (row.inflight, row.queue) = (counts.in_flight, counts.waiting);
@@ -103,7 +104,11 @@ pub(super) async fn unimported_sessions(engine: &Engine, node_id: u64) -> u64 {
     }
 }
 
-fn queue_of<'q>(queues: &'q Queues, table: &Table, client_id: &str) -> Option<&'q Queue> {
+pub(super) fn queue_of<'q>(
+    queues: &'q Queues,
+    table: &Table,
+    client_id: &str,
+) -> Option<&'q Queue> {
     if !table.has_persistent_sessions() {
         return None;
     }

@@ -104,7 +104,7 @@ impl ReplicatedView for TableView {
         let session = table.session(client_id)?;
         let now_ms = raftmq_telemetry::clock::steady_ms();
         let mut row = client_row::from_table(session, &self.engine, now_ms);
-        queue_view::complete_row(&mut row, queues.queue(session.id));
+        queue_view::complete_row(&mut row, &table, queues.queue(session.id));
         Some(KnownSession {
             row,
             local_address: session.attributes().local_address,
@@ -239,6 +239,12 @@ impl ReplicatedView for TableView {
             .table()
             .read()
             .offline_with_old_password(user)
+    }
+
+    fn can_suspend(&self) -> bool {
+        self.engine
+            .store
+            .uses_protocol(raftmq_proto::versions::WITH_SUSPENSION)
     }
 
     fn count_suspensions(&self, after: Accounts) -> BoxFuture<'_, u64> {

@@ -1,6 +1,6 @@
 //! The streams of this node, as the HTTP API reads and changes them.
 
-use super::retained;
+use super::{retained, suspensions};
 use futures::future::BoxFuture;
 use raftmq_api::{
     node::PublishProperties,
@@ -224,6 +224,7 @@ fn described(queues: &Queues, state: &Stream, reader: &Reader) -> Option<KnownRe
         missed: reader.missed_in(state),
         in_flight,
         is_connected,
+        suspended_until_ms: None,
         deliveries_max: reader.deliveries_max(),
         dead_letters: reader.dead_letter_count(state),
     })
@@ -291,6 +292,7 @@ impl StreamsView for NodeStreams {
                 group.is_connected = is_connected(&group.name, &group.filter);
             }
         }
+        suspensions::mark_readers(&self.0, stream, &mut found);
         found
     }
 

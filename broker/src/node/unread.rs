@@ -29,6 +29,9 @@ pub(super) fn of(engine: &Engine, name: &str, client_id: &str) -> Option<Unread>
     let position = reader.map_or(state.first(), |(_, it)| it.position());
     let queue = session.and_then(|it| queues.queue(it));
     let backlog = Backlog::behind(state, position);
+    let letter = reader.and_then(|(_, reader)| reader.dead_letters_from(state, 0).next());
+    let letters_end_in_ms =
+        letter.and_then(|oldest| full_in_ms(state, &Backlog::behind(state, oldest)));
     Some(Unread {
         stream,
         position,
@@ -37,6 +40,7 @@ pub(super) fn of(engine: &Engine, name: &str, client_id: &str) -> Option<Unread>
             filters: definition.filters.clone(),
             lag: backlog.messages,
             full_in_seconds: full_in_ms(state, &backlog).map(|ms| ms / 1_000),
+            letters_end_in_seconds: letters_end_in_ms.map(|ms| ms / 1_000),
         },
     })
 }

@@ -455,6 +455,7 @@ async fn import(
         report.passwords.clear();
         if let Some(after) = plan.after.filter(|_| body.count_suspensions) {
             report.suspended_subscriptions = Some(api.replicated().count_suspensions(after).await);
+            report.can_suspend = Some(api.replicated().can_suspend());
         }
     } else {
         let importing = manager.change(|accounts| {

@@ -16,7 +16,7 @@ use std::net::IpAddr;
 
 use axum::extract::State;
 use axum::response::Response;
-use raftmq_api_types::{Acl, Code, Explanation, GroupFate, SubscriberFate};
+use raftmq_api_types::{Acl, Code, Explanation, GroupFate, SubscriberFate, SuspendedSubscriber};
 
 use self::group::Picking;
 use self::verdict::{Choice, Publication, Subscriber, Verdict};
@@ -234,6 +234,12 @@ fn explanation<'a>(
         .map(|subscriber| scene.row(subscriber, Choice::Everybody))
         .collect();
     let share_groups: Vec<_> = view.groups.iter().map(|group| scene.group(group)).collect();
+    let suspended = view.suspended.iter().map(|found| SuspendedSubscriber {
+        clientid: &found.client_id,
+        filter: &found.filter,
+        until_ms: found.until_ms,
+        withheld_messages: found.withheld_messages,
+    });
     let outcomes_by_node = outcomes::by_node(&subscribers, &share_groups);
     Explanation {
         topic: &asked.question.topic,
@@ -257,6 +263,7 @@ fn explanation<'a>(
         near_filters: Vec::new(),
         near_filters_incomplete: false,
         former_subscribers: super::client_history::former_subscribers(answers),
+        suspended: suspended.collect(),
         truncated: view.more,
         nodes: asked
             .wants_all_nodes

@@ -159,6 +159,7 @@ async fn list(
             missed: reader.missed,
             in_flight: reader.in_flight,
             connected: reader.is_connected,
+            suspended_until_ms: reader.suspended_until_ms,
             max_deliveries: reader.deliveries_max,
             dead_letters: reader.dead_letters,
             at_risk: reader.backlog.is_at_risk(stream.limits(), now_ms),

@@ -1,9 +1,10 @@
 //! The messages that leave and enter the broker.
 
+use crate::retry::TopicPlace;
 use bytes::Bytes;
 use raftmq_mqtt::codec::{PayloadFormat, Property, PublishProperties, QoS};
 use raftmq_mqtt::publication::{Origin, Publication};
-use raftmq_mqtt::stream_filter::{message_id, write_rfc3339};
+use raftmq_mqtt::stream_filter::{Salt, message_id, write_rfc3339};
 
 /// A message for a sink. It is the same on every node and in every attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,8 +13,8 @@ pub struct Message<'a> {
     pub origin: &'a str,
     /// The number in the stream, from 1.
     pub sequence: u64,
-    /// Makes the id differ from those in copies of the stream; 0 for a message from before protocol version 16.
-    pub salt: u64,
+    /// Makes the id differ from those in copies of the stream.
+    pub salt: Salt,
     /// When the broker received the message, in Unix milliseconds.
     pub at_ms: u64,
     /// The user name of the publisher; empty: none.
@@ -28,7 +29,7 @@ impl<'a> Message<'a> {
         Self {
             origin: "sample",
             sequence: 1,
-            salt: 0,
+            salt: Salt::Absent,
             at_ms: 0,
             user: "",
             publication: Publication {
@@ -54,6 +55,11 @@ impl<'a> Message<'a> {
             self.publication.topic,
             self.publication.payload,
         )
+    }
+
+    /// Its place in the order of its topic.
+    pub fn place(&self) -> TopicPlace {
+        TopicPlace::of(self.publication.topic, self.sequence)
     }
 
     /// When the broker received the message, such as `2026-12-24T18:00:00.000Z`.

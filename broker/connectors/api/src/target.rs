@@ -73,7 +73,7 @@ pub struct Setting {
 pub const RETRY_SETTING: Setting = Setting {
     name: "retry_dead_letters",
     is_secret: false,
-    help: "false: a refused message stays a dead letter until you resend it; default: true",
+    help: "true: retry a dead letter even behind newer values; false: never; default: while it replaces no newer value",
 };
 
 /// The question that a [rehearsal](Sink::rehearse) answers.
@@ -84,6 +84,9 @@ pub enum Rehearsal {
     Probe,
     /// Whether the target would take a dead letter now.
     Retry,
+    /// The same for a letter that later messages may have overtaken. It is [`Failure::Unfit`] if it would change stored
+    /// values, other than those that [`Sink::omit_replaced`] protects.
+    LateRetry,
 }
 
 /// All that a target needs for a connection.
@@ -173,6 +176,12 @@ pub trait Sink: Send {
     ) -> BoxFuture<'a, Result<(), Failure>> {
         let why = "the target has no transactions".to_owned();
         Box::pin(async { Err(Failure::Misconfigured(why)) })
+    }
+
+    /// Whether a refusal with this reason says that the target has the message's key already. A retry would repeat the
+    /// message once the first copy is deleted. The argument is a text, because stored dead letters have nothing else.
+    fn is_duplicate(&self, _reason: &str) -> bool {
+        false
     }
 
     /// Whether a message replaces the values of earlier ones, in a target with transactions.

@@ -69,7 +69,7 @@ pub(crate) fn failure(
         _ => "",
     };
     match status.as_u16() {
-        300..=399 | 401 | 405 | 407 | 415 => Failure::Denied(reason + remedy),
+        300..=399 | 401 | 405 | 407 => Failure::Denied(reason + remedy),
         _ => Failure::Misconfigured(reason + remedy),
     }
 }
@@ -94,7 +94,7 @@ mod tests {
                 raftmq_connector_api::retry::Answer::Later
             );
         }
-        for status in [403, 404] {
+        for status in [403, 404, 415] {
             assert!(matches!(of(status, ""), Failure::Misconfigured(_)));
         }
         for status in [408, 500, 502] {

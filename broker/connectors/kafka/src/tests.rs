@@ -41,7 +41,7 @@ fn message<'a>(topic: &'a str, properties: &'a [u8]) -> Message<'a> {
     };
     Message {
         origin: "o",
-        salt: 0,
+        salt: Default::default(),
         sequence: 7,
         at_ms: 1_000,
         user: "",

@@ -7,12 +7,13 @@
 //! subscriptions of that session, and sends its messages.
 
 use super::settings::Entry;
+use raftmq_connector_api::retry::RetryPolicy;
 use raftmq_mqtt::text::shell_word;
 use raftmq_mqtt::{
     codec::{Publish, QoS},
     stream_filter::{
         BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY, GAP_PROPERTY, Start, StreamFilter,
-        UPSTREAM_PROPERTIES,
+        UPSTREAM_PROPERTIES, is_id_salted,
     },
     topic,
     user_properties::append_pair,
@@ -44,7 +45,7 @@ pub(super) enum Supply {
 /// The settings that only a bridge with a stream has.
 #[derive(Hash)]
 pub(super) struct StreamOptions {
-    pub retries_letters: bool,
+    pub retry_policy: RetryPolicy,
     /// The users whose messages keep the id and the time that an earlier bridge gave them.
     pub trusted_users: Vec<String>,
 }
@@ -76,7 +77,12 @@ impl Stored {
 }
 
 /// Appends the id and the time of a message of the stream.
-pub(super) fn append_identity(publish: &Publish<'_>, trusted_users: &[String], out: &mut Vec<u8>) {
+pub(super) fn append_identity(
+    publish: &Publish<'_>,
+    cluster: &str,
+    trusted_users: &[String],
+    out: &mut Vec<u8>,
+) {
     let pairs = publish.properties.user_properties();
     let value_of = |wanted: &str| {
         pairs
@@ -87,11 +93,7 @@ pub(super) fn append_identity(publish: &Publish<'_>, trusted_users: &[String], o
     let names = [BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY];
     let [user, upstream @ ..] = UPSTREAM_PROPERTIES;
     // Only a node that salts its ids has removed a publisher's own properties with these names.
-    let is_salted = || {
-        value_of(BRIDGED_ID_PROPERTY)
-            .and_then(|id| id.rsplit('-').nth(1))
-            .is_some_and(|hash| hash.len() == 16)
-    };
+    let is_salted = || value_of(BRIDGED_ID_PROPERTY).is_some_and(|id| is_id_salted(id, cluster));
     let is_trusted = !trusted_users.is_empty()
         && value_of(user).is_some_and(|user| trusted_users.iter().any(|trusted| trusted == user))
         && is_salted();
@@ -166,6 +168,13 @@ impl Entry {
         match &self.supply {
             Supply::Stream { former, .. } => Some(former),
             _ => None,
+        }
+    }
+
+    pub fn retry_policy(&self) -> RetryPolicy {
+        match &self.supply {
+            Supply::Stream { options, .. } => options.retry_policy,
+            _ => RetryPolicy::Never,
         }
     }
 

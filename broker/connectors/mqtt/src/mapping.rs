@@ -167,7 +167,12 @@ impl Entry {
             self.reads_stream().then(|| Stored::of(publish)),
         );
         if let Supply::Stream { options, .. } = &self.supply {
-            from_stream::append_identity(publish, &options.trusted_users, &mut properties);
+            from_stream::append_identity(
+                publish,
+                &ends.own,
+                &options.trusted_users,
+                &mut properties,
+            );
         }
         Ok(Message {
             topic,

@@ -1,6 +1,7 @@
 //! A message that the relay has received and not yet acknowledged to its source.
 
 use super::{from_stream::Stored, mapping::Message};
+use raftmq_connector_api::retry::TopicPlace;
 use raftmq_mqtt::codec::{PacketId, QoS};
 use raftmq_mqtt::text::{Keep, shortened};
 use std::time::Instant;
@@ -27,6 +28,23 @@ pub(super) struct Pending {
     /// The connections that have ended while it was in flight.
     pub interruptions: u32,
     pub retain_test: RetainTest,
+    /// Whether the target has acknowledged it. It can wait again afterwards, to restore the order of its topic.
+    pub has_arrived: bool,
+    /// Whether it was last sent as a probe.
+    pub was_probe: bool,
+    /// Whether the open letters of its topic have failed while it waited, so that it may overtake them.
+    pub may_overtake: bool,
+    /// Set for a dead letter of a round, which is sent only while it is open.
+    pub occasion: Option<Occasion>,
+}
+
+/// The reason for a round of open letters.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Occasion {
+    /// The next message of their topic waits.
+    NextMessage,
+    /// Their delay has passed.
+    Schedule,
 }
 
 /// 0x97 (Quota exceeded) for a retained message can mean "later", or that the target cannot retain it. A copy without
@@ -69,6 +87,10 @@ impl Pending {
             has_failed: false,
             interruptions: 0,
             retain_test: RetainTest::Untested,
+            has_arrived: false,
+            was_probe: false,
+            may_overtake: false,
+            occasion: None,
         }
     }
 
@@ -84,6 +106,12 @@ impl Pending {
     /// Its number in the entry's stream.
     pub fn sequence(&self) -> Option<u64> {
         Some(self.message.as_ref()?.stored?.sequence)
+    }
+
+    /// Its place among the stream's messages for the same topic of the target.
+    pub fn topic_place(&self) -> Option<TopicPlace> {
+        let sequence = self.sequence()?;
+        Some(TopicPlace::of(self.topic(), sequence))
     }
 
     pub fn topic(&self) -> &str {

@@ -1,5 +1,6 @@
 //! A relay against targets that throttle, forget, close and flap, in simulated time.
 
+mod order;
 mod outages;
 mod source;
 
@@ -65,6 +66,12 @@ struct Run {
     source: Arc<Source>,
     /// The run also waits until only this many dead letters are left.
     letters_max: usize,
+    /// The second in which each message is published.
+    second_of: fn(usize) -> u64,
+    /// An earlier run has finished the messages below this number.
+    first: usize,
+    seconds_max: u64,
+    prepare: fn(&mut Source),
 }
 
 fn entry(direction: Direction, keys: &str) -> Arc<Entry> {
@@ -109,25 +116,32 @@ impl Run {
             topic_of: |number| number.to_string(),
             source: Arc::default(),
             letters_max: usize::MAX,
+            second_of: |_| 0,
+            first: 0,
+            seconds_max: 600,
+            prepare: |_| {},
         }
     }
 
-    /// Forwards messages of these sizes, until all are done or ten minutes have passed.
+    /// Forwards messages of these sizes, until all are done or the time is up.
     fn forward(mut self, sizes: &[usize], mut target: impl FnMut(&Seen) -> Answer) -> Run {
         let start = Instant::now();
         let topic_of = |number| {
             self.retained_topic
                 .map_or_else(|| (self.topic_of)(number), str::to_owned)
         };
-        self.source = Arc::new(Source::new(sizes, topic_of, self.retained_topic.is_some()));
+        let mut source = Source::new(sizes, topic_of, self.retained_topic.is_some());
+        (self.prepare)(&mut source);
+        self.source = Arc::new(source);
         let source = self.source.clone();
-        let mut unsent = source.packets.iter();
-        let mut work = BacklogWork::new(source.clone(), self.tally.clone(), start);
+        let mut unsent = source.packets[self.first..].iter();
+        let mut published = 0;
+        let mut work = BacklogWork::new(source.clone(), self.tally.clone(), &mut self.relay, start);
         let (mut opened_at, mut reconnect_at) = (None, Duration::ZERO);
         while (unsent.len() > 0
             || self.relay.pending() > 0
             || source.skipped().len() > self.letters_max)
-            && self.time.as_secs() < 600
+            && self.time.as_secs() < self.seconds_max
         {
             // A long wait needs no fine steps.
             let wait = self
@@ -140,7 +154,12 @@ impl Run {
                 self.connect(now);
                 opened_at = Some(self.time);
             }
+            published += (published..sizes.len())
+                .take_while(|number| (self.second_of)(*number) <= self.time.as_secs())
+                .count();
+            *source.published.lock() = published;
             while self.relay.wants_more()
+                && sizes.len() - unsent.len() < published
                 && let Some(bytes) = unsent.next()
             {
                 each_packet(Version::V5, bytes, |packet| {
@@ -246,7 +265,9 @@ fn an_unacknowledged_message_is_repeated_and_does_not_replace_a_newer_retained_o
     let run = run.forward(&[1; 500], |seen| {
         unless(seen.number == 2 && seen.time.as_secs() < 1, Answer::Ignore)
     });
-    run.assert_all_arrived_but(500, &[]);
+    // The newest message of the window comes again behind the repeated one.
+    assert_eq!(run.numbers()[98..102], [99, 100, 101, 2]);
+    assert_eq!(run.numbers()[102..], Vec::from_iter(101..500));
     assert!(run.accepted.contains(&(2, false)) && run.accepted.ends_with(&[(499, true)]));
     assert_eq!((run.connections, run.time.as_secs()), (2, 10));
 }

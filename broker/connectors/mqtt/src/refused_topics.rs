@@ -12,7 +12,8 @@ const TOPICS_MAX: usize = 16_384;
 const FAILING_MESSAGES: u32 = 8;
 /// A topic counts as forbidden after this many dead letters in a row.
 const FORBIDDING_LETTERS: u32 = 3;
-/// After a forbidden topic has ended a connection, its messages fail for this time without being sent.
+/// After a forbidden topic has ended a connection, its messages fail for this time without being sent. That
+/// is a guess, so it applies only where dead letters keep the messages.
 const BLOCKED_FOR: Duration = Duration::from_secs(60);
 
 /// The history of one topic since the target has last accepted one of its messages.
@@ -22,7 +23,7 @@ struct Record {
     accepted: u64,
     failures: u32,
     letters: u32,
-    /// When a message last ended a connection, and its size.
+    /// When a message last ended a connection, and the size of the smallest such message.
     closed: Option<(Instant, usize)>,
 }
 
@@ -32,6 +33,7 @@ pub(super) struct Failure {
     pub at: Instant,
     topic: u64,
     bytes: usize,
+    is_of_round: bool,
 }
 
 impl Failure {
@@ -40,6 +42,7 @@ impl Failure {
             at,
             topic: fingerprint(message.topic()),
             bytes: message.bytes,
+            is_of_round: message.occasion.is_some(),
         }
     }
 }
@@ -79,8 +82,14 @@ impl RefusedTopics {
         record.failures = record.failures.saturating_add(1);
     }
 
+    /// A round begins with the oldest letters, which prove nothing about later messages.
     pub fn closed_at(&mut self, failure: Failure) {
-        self.0.entry(failure.topic).or_default().closed = Some((failure.at, failure.bytes));
+        if failure.is_of_round {
+            return;
+        }
+        let closed = &mut self.0.entry(failure.topic).or_default().closed;
+        let smallest = closed.map_or(failure.bytes, |(_, bytes)| bytes.min(failure.bytes));
+        *closed = Some((failure.at, smallest));
     }
 
     /// The message has become a dead letter, or is one and has failed again. The latter has the number 0.
@@ -101,10 +110,10 @@ impl RefusedTopics {
             .is_some_and(|record| record.letters >= FORBIDDING_LETTERS)
     }
 
-    /// Whether the message would probably end the connection. The size may be the cause, so a much smaller one is sent.
+    /// Whether the message would probably end the connection. The size may be the cause, so a smaller one is sent.
     pub fn is_blocked(&self, message: &Pending, now: Instant) -> bool {
         let closed = self.known(message).and_then(|record| record.closed);
-        closed.is_some_and(|(at, bytes)| now - at < BLOCKED_FOR && 2 * message.bytes >= bytes)
+        closed.is_some_and(|(at, bytes)| now - at < BLOCKED_FOR && message.bytes >= bytes)
             && self.is_forbidden(message)
     }
 }

@@ -328,7 +328,7 @@ impl<E: Written> Bridge<E> {
 
     fn stream_options(&self) -> StreamOptions {
         StreamOptions {
-            retries_letters: self.retry_dead_letters.unwrap_or(true),
+            retry_policy: self.retry_dead_letters.into(),
             trusted_users: self.keep_ids_from.clone().unwrap_or_default(),
         }
     }
@@ -457,7 +457,7 @@ impl<E: Written> Bridge<E> {
         shown["concurrent_client_limit"] = self.concurrent_client_limit.into();
         if let Some(stream) = &self.stream {
             shown["stream"] = stream.clone().into();
-            shown["retry_dead_letters"] = self.stream_options().retries_letters.into();
+            shown["retry_dead_letters"] = self.retry_dead_letters.unwrap_or(true).into();
             shown["keep_ids_from"] = self.stream_options().trusted_users.into();
         }
         if let Some(interval) = &self.expiry_interval {

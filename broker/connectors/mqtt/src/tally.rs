@@ -44,6 +44,8 @@ pub(super) struct StreamState {
     /// The age of the oldest message that is not sent yet.
     pub age_seconds: u64,
     pub full_in_seconds: Option<u64>,
+    /// When the stream will drop the oldest dead letter.
+    pub letters_end_in_seconds: Option<u64>,
 }
 
 /// One entry's state and counters since its task started.
@@ -74,6 +76,8 @@ pub(super) struct Tally {
     letters: AtomicU64,
     /// Whether the position holds at a message that has failed.
     is_held: AtomicBool,
+    /// Whether the cluster is too old to store dead letters, so that no message can be skipped.
+    pub lacks_letters: AtomicBool,
     /// The message that has told of the last gap. The node repeats it after a new local connection.
     last_gap: Mutex<Stored>,
     stream: Mutex<Option<StreamState>>,
@@ -286,6 +290,7 @@ impl Tally {
         let held = "; the position holds until the other broker accepts a new message";
         match entry.stream().filter(|_| entry.reads_stream()) {
             _ if !self.is_held.load(Relaxed) => String::new(),
+            Some(_) if self.lacks_letters.load(Relaxed) => held.to_owned(),
             Some(stream) => format!(
                 "{held}, or you skip this one with 'raftmq ctl stream skip {stream} --bridge {}'",
                 shell_word(&entry.bridge),
@@ -302,9 +307,18 @@ impl Tally {
         let count = Some(self.letters.load(Relaxed)).filter(|count| *count > 0)?;
         let bridge = &entry.bridge;
         let stream = entry.stream()?;
+        let seconds = self
+            .stream
+            .lock()
+            .as_ref()
+            .and_then(|state| state.letters_end_in_seconds);
+        let deadline = seconds.map_or_else(String::new, |seconds| {
+            let minutes = seconds.div_ceil(60);
+            format!("; at the recent rate, the stream drops the oldest in {minutes} min")
+        });
         Some(format!(
             "bridge {bridge} has dead letters: {count}; 'raftmq ctl stream dead-letters {stream} --bridge {bridge}' \
-             shows them, then use 'resend' or 'discard'",
+             shows them, then use 'resend' or 'discard'{deadline}",
             stream = shell_word(&stream),
             bridge = shell_word(&bridge)
         ))

@@ -41,8 +41,16 @@ const COLUMNS: &str = "
 const KEYS: &str = "
     SELECT array(SELECT attname::text FROM pg_attribute
             WHERE attrelid = indrelid AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]) ORDER BY attnum),
-        indisprimary, indpred IS NULL AND indexprs IS NULL AND indimmediate
+        indisprimary, indpred IS NULL AND indexprs IS NULL AND indimmediate,
+        (SELECT relname::text FROM pg_class WHERE oid = indexrelid),
+        EXISTS (SELECT FROM pg_attribute WHERE attrelid = indrelid AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])
+            AND pg_get_serial_sequence(indrelid::regclass::text, attname) IS NOT NULL)
     FROM pg_index WHERE indrelid = $1 AND indisunique AND indisvalid ORDER BY indisprimary DESC, indexrelid";
+
+/// Only the difference between two results in one transaction has a meaning.
+const CHANGED_ROWS: &str = "
+    SELECT sum(pg_stat_get_xact_tuples_updated(oid) + pg_stat_get_xact_tuples_deleted(oid))::int8
+    FROM pg_class WHERE relkind = 'r'";
 
 /// A unique key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +60,9 @@ pub(crate) struct Key {
     pub is_primary: bool,
     /// Whether `ON CONFLICT` can name it by its columns.
     pub is_plain: bool,
+    pub name: String,
+    /// Whether one of its columns is `serial`, or an identity.
+    pub has_sequence: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,6 +124,8 @@ impl Table {
                 columns: row.try_get(0)?,
                 is_primary: row.try_get(1)?,
                 is_plain: row.try_get(2)?,
+                name: row.try_get(3)?,
+                has_sequence: row.try_get(4)?,
             })
         };
         Ok(Some(Self {
@@ -143,6 +156,14 @@ impl Table {
         let named = |name: &str| self.columns.iter().find(|column| column.name == name);
         named(name).or_else(|| named(&name.to_ascii_lowercase()))
     }
+}
+
+/// A count that grows with each row that the open transaction updates or deletes, in any table.
+pub(crate) async fn changed_rows(client: &Client) -> Result<i64, Failure> {
+    let found = client.query_typed_one(CHANGED_ROWS, &[]).await;
+    found
+        .and_then(|row| row.try_get(0))
+        .map_err(|error| cannot("count the changed rows", &error))
 }
 
 async fn shape_of(client: &Client, name: &TableName) -> Result<String, Error> {

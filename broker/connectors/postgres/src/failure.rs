@@ -76,6 +76,12 @@ pub(crate) fn of_rows(error: &Error) -> Failure {
     }
 }
 
+/// Whether a reason of [`of_rows`] is that of a unique key or an exclusion constraint. [`describe`] puts the code last,
+/// behind all that a publisher can choose.
+pub(crate) fn is_duplicate(reason: &str) -> bool {
+    reason.ends_with("(SQLSTATE 23505)") || reason.ends_with("(SQLSTATE 23P01)")
+}
+
 fn is_temporary(error: &Error) -> bool {
     if let Some(code) = error.code() {
         // The connection, a time limit, a deadlock, resources, a lock, a shutdown, the server's disk.

@@ -100,6 +100,15 @@ impl Plan {
         Ok(plan)
     }
 
+    /// Whether the key of this name gets its values from a sequence, and not from the messages.
+    pub fn is_serial_key(&self, name: &str) -> bool {
+        self.table
+            .keys
+            .iter()
+            .any(|key| key.name == name && key.has_sequence)
+            && self.filled_keys().all(|key| key.name != name)
+    }
+
     /// The keys that recognise a row which comes again. One with a column such as `id serial` does not.
     pub fn filled_keys(&self) -> impl Iterator<Item = &Key> {
         let is_filled = |name: &String| self.columns.iter().any(|it| it.name == *name);

@@ -3,9 +3,9 @@
 use futures::future::BoxFuture;
 use raftmq_connector_api::{Batch, Failure, Message, Opened, Rehearsal, Setup, Sink};
 
-use crate::catalog::Table;
+use crate::catalog::{Table, changed_rows};
 use crate::connection::Connection;
-use crate::failure::of_rows;
+use crate::failure::{is_duplicate, of_rows};
 use crate::options::{OnConflict, Options};
 use crate::plan::Plan;
 use crate::position::{Claim, Positions, check_epoch};
@@ -87,12 +87,12 @@ impl Sink for TableSink {
         question: Rehearsal,
     ) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(async move {
-            if question == Rehearsal::Retry {
+            if question != Rehearsal::Probe {
                 // An operator may have changed the table for the letter.
                 self.renew_plan().await?;
             }
             let way = match (question, self.options.on_conflict) {
-                (Rehearsal::Retry, way) => way,
+                (Rehearsal::Retry | Rehearsal::LateRetry, way) => way,
                 // After a rewind there may be no new message.
                 (Rehearsal::Probe, way) if message.sequence < self.claim.reached => {
                     way.for_repeats()
@@ -102,8 +102,14 @@ impl Sink for TableSink {
                 (Rehearsal::Probe, way) => way,
             };
             self.connection.begin().await?;
-            let rehearsed =
-                transfer::rehearse(&self.connection.client, &self.plan, &message, way).await;
+            let rehearsed = if question == Rehearsal::LateRetry
+                && self.plan.table.may_fill_columns
+                && !self.replaces_values()
+            {
+                self.rehearse_pure_insert(&message).await
+            } else {
+                transfer::rehearse(&self.connection.client, &self.plan, &message, way).await
+            };
             if rehearsed
                 .as_ref()
                 .is_err_and(|failure| !failure.is_of_message())
@@ -112,10 +118,14 @@ impl Sink for TableSink {
             }
             self.connection.roll_back().await?;
             let reason = "the message has no row".to_owned();
-            (rehearsed? || question == Rehearsal::Retry)
+            (rehearsed? || question != Rehearsal::Probe)
                 .then_some(())
                 .ok_or(Failure::Unfit { index: 0, reason })
         })
+    }
+
+    fn is_duplicate(&self, reason: &str) -> bool {
+        is_duplicate(reason)
     }
 
     fn replaces_values(&self) -> bool {
@@ -158,6 +168,19 @@ impl Sink for TableSink {
 }
 
 impl TableSink {
+    /// Like [`transfer::rehearse`], but fails if a trigger or rule changes stored rows, such as a table of latest values.
+    async fn rehearse_pure_insert(&self, message: &Message<'_>) -> Result<bool, Failure> {
+        let client = &self.connection.client;
+        let before = changed_rows(client).await?;
+        let has_row =
+            transfer::rehearse(client, &self.plan, message, self.options.on_conflict).await?;
+        if changed_rows(client).await? != before {
+            let reason = "a trigger or rule may replace a newer value".to_owned();
+            return Err(Failure::Unfit { index: 0, reason });
+        }
+        Ok(has_row)
+    }
+
     async fn commit(&mut self, batch: Batch<'_>) -> Result<(), Failure> {
         let client = &self.connection.client;
         self.connection.begin().await?;

@@ -45,7 +45,13 @@ pub(crate) async fn send(
         insert(client, plan, messages, on_conflict).await
     };
     sent.map_err(|refusal| match refusal {
-        Refusal::Server(error) => of_rows(&error),
+        Refusal::Server(error) => match error.as_db_error().and_then(|error| error.constraint()) {
+            // Such a message is no duplicate, and with this ending it does not count as one.
+            Some(key) if plan.is_serial_key(key) => {
+                of_rows(&error).with_text(|text| text + "; advance the key's sequence with setval")
+            }
+            _ => of_rows(&error),
+        },
         Refusal::Message(index, reason) => Failure::Unfit {
             index: first + index,
             reason,

@@ -3,7 +3,7 @@
 //! The entry's frame is the message. Its place for a user name has the other fields, as JSON.
 
 use raftmq_connector_api::Message;
-use raftmq_mqtt::publication::Publication;
+use raftmq_mqtt::{publication::Publication, stream_filter::Salt};
 use raftmq_store::{
     StoredEntry,
     streams::{Entry, StreamId},
@@ -32,7 +32,7 @@ pub struct DeadLetter<'a> {
     /// The number of rewinds before the letter.
     pub generation: u64,
     /// See [`Message::salt`].
-    pub salt: u64,
+    pub salt: Salt,
     /// `None`: only an operator sends it again.
     pub refusal: Option<Refusal>,
     /// The message. The topic of an inbound one need not be valid.
@@ -60,6 +60,7 @@ struct Label<'a> {
     is_resent: bool,
     generation: u64,
     salt: u64,
+    is_salt_folded: bool,
     refusal: Option<Refusal>,
 }
 
@@ -86,7 +87,11 @@ impl<'a> DeadLetter<'a> {
             source_id: label.source_id,
             is_resent: label.is_resent,
             generation: label.generation,
-            salt: label.salt,
+            salt: match label.salt {
+                0 => Salt::Absent,
+                number if label.is_salt_folded => Salt::Folded(number),
+                number => Salt::Separate(number),
+            },
             refusal: label.refusal,
             publication,
         })
@@ -114,7 +119,8 @@ impl<'a> DeadLetter<'a> {
             source_id: cut(&self.source_id, TEXT_BYTES_MAX).into(),
             is_resent: self.is_resent,
             generation: self.generation,
-            salt: self.salt,
+            salt: self.salt.number(),
+            is_salt_folded: matches!(self.salt, Salt::Folded(_)),
             refusal: self.refusal,
         };
         let publication = Publication {
@@ -149,7 +155,7 @@ mod tests {
             source_id: "s".into(),
             is_resent: true,
             generation: 2,
-            salt: u64::MAX,
+            salt: Salt::Folded(u64::MAX),
             refusal: Some(Refusal {
                 number: 3,
                 at_ms: 4,

@@ -30,7 +30,7 @@ impl Run {
     pub fn fingerprint_of(&self, entry: &StoredEntry) -> u32 {
         let salts = self.engine.salts(self.connector.stream.unwrap_or_default());
         // The low bits differ also between two messages that have only another time.
-        salts.of(entry.sequence, entry.written_ms) as u32 & (u32::MAX >> 1)
+        salts.of(entry.sequence, entry.written_ms).number() as u32 & (u32::MAX >> 1)
     }
 
     /// Whether the target's position follows a message, a dead letter or a rewind that this cluster never had. `own_next`

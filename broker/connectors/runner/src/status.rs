@@ -14,7 +14,7 @@ pub enum State {
     Retrying,
     /// The target refuses the login or lacks a table or topic, or a secret is missing. The runner keeps trying.
     Misconfigured,
-    /// The target refuses the only waiting message, the dead letters have reached their limit, or no node has
+    /// The target refuses the few waiting messages, the dead letters have reached their limit, or no node has
     /// the next message intact. The runner keeps trying.
     Held,
 }

@@ -3,6 +3,7 @@
 use super::Account;
 use crate::{engine::Engine, router::Addressee};
 use raftmq_plugin_api::Extensions;
+use raftmq_proto::v1::ClientAttributes;
 use raftmq_store::table::{Table, accounts::Request};
 
 /// Whether the roles of a subscriber with a queue deny some deliveries.
@@ -22,11 +23,11 @@ pub(crate) fn permitted(
 ) -> Vec<Addressee> {
     let rules = extensions.access.as_ref();
     let table = engine.store.table().read();
-    let rules = rules
-        .filter(|rules| rules.restricts_reading() && engine.are_rules_agreed(&table, extensions));
+    let rules = rules.filter(|rules| rules.restricts_reading());
     if rules.is_none() && !has_restricted_roles(&table, &subscribers) {
         return subscribers;
     }
+    let others = engine.other_rules(&table, extensions);
     subscribers.retain(|subscriber| {
         let session = table.session(&subscriber.client_id);
         session
@@ -37,15 +38,32 @@ pub(crate) fn permitted(
                 {
                     return is_allowed;
                 }
-                let Some(rules) = rules else {
+                if rules.is_none() {
                     return true;
-                };
+                }
                 let client = session.attributes();
-                // A re-authentication can make a superuser, which the table does not learn.
-                let may_be_promoted =
-                    client.protocol_version == 5 && !extensions.methods.is_empty();
-                may_be_promoted || !rules.withholds(&session.client_id, &client, topic)
+                let denies =
+                    |rules: &Extensions| withholds(rules, &session.client_id, &client, topic);
+                may_be_promoted(extensions, &client)
+                    || !denies(extensions)
+                    || !others.confirm(denies)
             })
     });
     subscribers
+}
+
+/// Whether the table's attributes of a client prove that these rules deny it the topic.
+pub(super) fn withholds(
+    rules: &Extensions,
+    client_id: &str,
+    client: &ClientAttributes,
+    topic: &str,
+) -> bool {
+    let access = rules.access.as_ref();
+    access.is_some_and(|access| access.withholds(client_id, client, topic))
+}
+
+/// A re-authentication can make a superuser, which the table does not learn.
+pub(super) fn may_be_promoted(extensions: &Extensions, client: &ClientAttributes) -> bool {
+    client.protocol_version == 5 && !extensions.methods.is_empty()
 }

@@ -151,6 +151,7 @@ impl Lifecycle {
             ended: ended_seen,
             not_retained: NotRetainedLog::default(),
             strikes: Arc::default(),
+            parsed_rules: Default::default(),
             queue_duties,
             extensions,
         });

@@ -1,11 +1,15 @@
-//! Finds the longest, oldest and fullest queues of persistent sessions, and those that will expire with messages.
+//! Finds the longest, oldest and fullest queues of persistent sessions, and those that will expire with messages. Sums up
+//! the suspended parts of all sessions.
 //!
 //! A round visits all sessions, a bounded number in each second. So the message path keeps no index for these figures,
 //! and a million sessions make them older, not more expensive. During a [`Rest`] no round runs, and only the times advance.
 
-use super::rest::{Rest, Revision};
+use super::{
+    rest::{Rest, Revision},
+    suspended_parts,
+};
 use raftmq_net::connect_request::is_reserved;
-use raftmq_proto::v1::{Backlog, QueueMark};
+use raftmq_proto::v1::{Backlog, QueueMark, SuspendedParts};
 use raftmq_store::{
     queues::{Growth, Queue, Queues},
     table::{Session, Table},
@@ -58,10 +62,14 @@ impl BacklogScan {
                 ..BacklogScan::default()
             };
         }
-        if table.has_persistent_sessions() {
+        if table.has_persistent_sessions() || table.suspension_count() > 0 {
             let piece = table.sessions_from(after.as_deref()).take(PIECE_SESSIONS);
             for (session, count) in piece.zip(1..) {
-                if let Some(queue) = queues.queue(session.id) {
+                let queue = queues.queue(session.id);
+                if let Some(parts) = suspended_parts(table, &session.client_id, queue) {
+                    self.add_suspended(&session.client_id, parts);
+                }
+                if let Some(queue) = queue {
                     self.visit(session, queue, queues, now_ms);
                 }
                 self.after = (count == PIECE_SESSIONS).then(|| session.client_id.to_string());
@@ -89,6 +97,20 @@ impl BacklogScan {
     /// The session of a bridge never expires, so it always counts.
     pub fn waiting(&self) -> Vec<Arc<str>> {
         self.waiting.clone()
+    }
+
+    fn add_suspended(&mut self, client_id: &str, parts: SuspendedParts) {
+        let found = &mut self.so_far;
+        let sum = found.suspended.get_or_insert_default();
+        let ends_first = parts.until_ms.unwrap_or(u64::MAX) < sum.until_ms.unwrap_or(u64::MAX);
+        if ends_first || found.suspended_sessions == 0 {
+            sum.until_ms = parts.until_ms;
+            client_id.clone_into(&mut found.first_suspended_client_id);
+        }
+        found.suspended_sessions += 1;
+        sum.subscriptions += parts.subscriptions;
+        sum.stream_readers += parts.stream_readers;
+        sum.withheld_messages += parts.withheld_messages;
     }
 
     fn visit(&mut self, session: &Session, queue: &Queue, queues: &Queues, now_ms: u64) {

@@ -1,7 +1,6 @@
 //! Searches a queue for messages that access rules deny. A search takes turns with the other tasks of its shard.
 
 use crate::{engine::Engine, scheduler, stored::publication_in};
-use raftmq_plugin_api::Extensions;
 use raftmq_store::{
     RecordsLost, Urgency,
     queues::{Claim, Delivery, Queue, Queues, Record, Records, SessionId, Stage, Withheld},
@@ -61,19 +60,20 @@ pub(crate) async fn has_denied(
 /// majority has confirmed its denial, so that its grace time can begin.
 pub(crate) fn needs_reinstating(
     engine: &Engine,
-    extensions: &Extensions,
     session: SessionId,
     is_denied: impl Fn(&str) -> bool,
+    is_confirmed: impl Fn(&str) -> bool,
 ) -> bool {
     let queues = engine.store.queues().read();
-    let is_agreed = engine.are_rules_agreed(&engine.store.table().read(), extensions);
     let mut all = queues.queue(session).into_iter().flat_map(Queue::withheld);
-    let mut last_topic = None;
+    let mut last = None;
     all.any(|withheld| {
-        let topic = topic_of(&queues, &withheld.delivery);
-        let is_new = std::mem::replace(&mut last_topic, topic) != topic;
-        (is_agreed && withheld.until_ms == Withheld::INDEFINITELY)
-            || (is_new && topic.is_some_and(|topic| !is_denied(topic)))
+        let Some(topic) = topic_of(&queues, &withheld.delivery) else {
+            return false;
+        };
+        let is_in_doubt = withheld.until_ms == Withheld::INDEFINITELY;
+        let is_new = last.replace((topic, is_in_doubt)) != Some((topic, is_in_doubt));
+        is_new && (!is_denied(topic) || (is_in_doubt && is_confirmed(topic)))
     })
 }
 

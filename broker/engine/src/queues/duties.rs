@@ -4,17 +4,20 @@
 use super::{
     chosen_ends::ChosenEnds,
     ends::Suspects,
-    forwarding, limits,
+    forwarding,
+    heirs::ordinary_places,
+    limits,
     quotas::QuotaReview,
     rest::Revision,
     stale::{Rules, StaleSearch},
     stream_leavers::{Holders, ReaderReview},
     stream_limits::{self, Freeing},
+    withheld_jobs::WithheldJobs,
 };
-use crate::engine::Engine;
+use crate::{account::MemberRules, engine::Engine};
 use parking_lot::Mutex;
 use raftmq_platform::clock::until_tick;
-use raftmq_proto::v1;
+use raftmq_proto::{v1, versions::WITH_LIVE_FIRST};
 use raftmq_store::{
     RecordsLost, Urgency,
     queues::{Queues, Record, Records, Room, SessionId},
@@ -35,9 +38,6 @@ const IDLE_PAUSE: Duration = Duration::from_millis(200);
 /// The pause between two attempts to get the queues below their mark without a new message.
 const RELIEF_PAUSE: Duration = Duration::from_secs(1);
 
-/// The jobs that an ordinary member gets from other queues in a second, if its own queue can grow.
-const GROWING_PLACES: usize = 8_192;
-
 /// The open work of a node while it leads.
 #[derive(Default)]
 struct Work {
@@ -45,6 +45,7 @@ struct Work {
     /// The proposal of the latest ends. The next ones wait for it, or many slices would meet in one log entry.
     ending: Option<JoinHandle<()>>,
     search: StaleSearch,
+    withheld_jobs: WithheldJobs,
     quotas: QuotaReview,
     room_set_at: Option<Instant>,
     freeing: Freeing,
@@ -81,7 +82,10 @@ impl Work {
         let has_paused = self
             .room_set_at
             .is_none_or(|at| at.elapsed() >= RELIEF_PAUSE);
-        if queues.room() != Some(room) || (has_paused && queues.is_beyond_mark()) {
+        if queues.room() != Some(room)
+            || queues.must_evict()
+            || (has_paused && queues.is_beyond_mark())
+        {
             self.room_set_at = Some(Instant::now());
             records.push(&Record::Room {
                 room,
@@ -92,13 +96,9 @@ impl Work {
 }
 
 fn search_rules(engine: &Engine, room: Room) -> Rules {
-    let limits = engine.settings.outbound_limits;
     Rules {
         pins: room.pins,
-        ordinary_places: match limits.grows {
-            true => GROWING_PLACES,
-            false => (limits.queue_messages_max as usize / 2).max(1),
-        },
+        ordinary_places: ordinary_places(engine),
     }
 }
 
@@ -212,6 +212,9 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
         {
             engine.queue_duties.wake();
         }
+        if !queues.is_live_first() && table.protocol_in_use() >= WITH_LIVE_FIRST {
+            records.push(&Record::LiveFirst);
+        }
         if let Some(room) = room {
             work.set_room(room, &queues, &mut records);
         }
@@ -220,18 +223,29 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
         }
         work.tend_streams(engine, (&queues, &table), &mut records);
         let uncaptured = forwarding::carry(&queues, &table, &mut records);
-        let unwanted = forwarding::reassign(&queues, &table, &engine.listeners, &mut records);
+        let members = MemberRules::new(engine, &table);
+        let unwanted = forwarding::reassign(&queues, &table, &members, &mut records);
         // After the orphans, because they would be dropped if a move took their places.
         if let Some(rules) = room.map(|room| search_rules(engine, room))
             && work.search.round(
                 (&queues, &table),
                 revision,
-                &engine.listeners,
+                &members,
                 rules,
                 steady_ms(),
                 &mut records,
             )
         {
+            engine.queue_duties.wake();
+        }
+        if work.withheld_jobs.round(
+            (&queues, &table),
+            revision,
+            &members,
+            ordinary_places(engine),
+            steady_ms(),
+            &mut records,
+        ) {
             engine.queue_duties.wake();
         }
         (unwanted, uncaptured)

@@ -7,12 +7,12 @@ use super::{
     heirs::{Fitness, Heirs},
 };
 use crate::{
+    account::MemberRules,
     engine::Engine,
     ids::{publisher_key, topic_key},
     stored::{publication_in, publication_of},
 };
 use raftmq_mqtt::publication::{Origin, Publication};
-use raftmq_net::listener::Listener;
 use raftmq_plugin_api::token_name;
 use raftmq_proto::{v1, versions::WITH_SLICES};
 use raftmq_store::{
@@ -21,7 +21,6 @@ use raftmq_store::{
     table::{Outgoing, OutgoingKind, Table},
 };
 use raftmq_telemetry::clock::steady_ms;
-use std::sync::Arc;
 
 /// A round carries no further message when its records have this size.
 const ROUND_BYTES: usize = 1 << 20;
@@ -165,7 +164,7 @@ pub(super) fn forget_carried(engine: &Engine) {
 pub(super) fn reassign(
     queues: &Queues,
     table: &Table,
-    listeners: &[Arc<Listener>],
+    members: &MemberRules<'_>,
     records: &mut Records,
 ) -> Vec<Message> {
     let (mut unwanted, mut targets) = (Vec::new(), Vec::new());
@@ -173,7 +172,7 @@ pub(super) fn reassign(
         p.expiry
             .is_none_or(|expiry| expiry.remaining_seconds(steady_ms()).is_some())
     };
-    let mut heirs = Heirs::new(queues, table, listeners, steady_ms(), usize::MAX);
+    let mut heirs = Heirs::new(queues, table, members, steady_ms(), usize::MAX);
     for orphan in queues.orphans().take(ROUND_ORPHANS) {
         let message = queues.message(orphan);
         targets.clear();
@@ -181,7 +180,7 @@ pub(super) fn reassign(
             && let Some(member) = heirs.take(
                 orphan.options().group,
                 publication.topic,
-                Fitness::Full,
+                Fitness::Denied,
                 orphan.number,
             )
         {
@@ -248,7 +247,12 @@ mod tests {
             targets: &targets,
         });
         let mut records = Records::default();
-        let unwanted = reassign(&cluster.queues, &cluster.table, &[], &mut records);
+        let unwanted = reassign(
+            &cluster.queues,
+            &cluster.table,
+            &MemberRules::default(),
+            &mut records,
+        );
         // Two leaders may propose the same records.
         cluster.apply(&records);
         cluster.apply(&records);
@@ -379,7 +383,12 @@ mod tests {
         });
         offer(&mut cluster, SessionId(1), 200);
         let mut records = Records::default();
-        reassign(&cluster.queues, &cluster.table, &[], &mut records);
+        reassign(
+            &cluster.queues,
+            &cluster.table,
+            &MemberRules::default(),
+            &mut records,
+        );
         cluster.apply(&records);
         assert_eq!(
             [connected, offline].map(|claim| queued(&cluster, claim).len()),
@@ -399,7 +408,7 @@ mod tests {
                 reassign(
                     &cluster.queues,
                     &cluster.table,
-                    &[],
+                    &MemberRules::default(),
                     &mut Records::default(),
                 );
                 start.elapsed()

@@ -2,20 +2,35 @@
 //! has.
 
 use crate::{
-    account::Account,
+    account::{Admission, MemberRules},
+    engine::Engine,
     router::{GroupMember, Recipient},
+    stored::publication_in,
 };
-use raftmq_net::listener::Listener;
 use raftmq_store::{
-    queues::{Queues, SessionId},
+    queues::{Delivery, Queues, SessionId},
     table::{ShareMember, Table},
 };
 use rustc_hash::FxHashMap;
-use std::{borrow::Cow, sync::Arc};
+use std::borrow::Cow;
+
+/// The jobs that an ordinary member gets from other queues in a second, if its own queue can grow.
+const GROWING_PLACES: usize = 8_192;
+/// An ordinary member gets no further job in a pass after a sum of this size, because its node keeps them in buffers.
+pub(crate) const ORDINARY_PASS_BYTES: usize = 4 << 20;
+
+/// The most jobs that an ordinary member gets in one pass.
+pub(crate) fn ordinary_places(engine: &Engine) -> usize {
+    let limits = engine.settings.outbound_limits;
+    match limits.grows {
+        true => GROWING_PLACES,
+        false => (limits.queue_messages_max as usize / 2).max(1),
+    }
+}
 
 /// How well a member can take a job, the best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Fitness {
+pub(crate) enum Fitness {
     /// Connected, and without a backlog as far as the leader knows.
     Idle = 0,
     /// Connected, with room.
@@ -24,16 +39,20 @@ pub(super) enum Fitness {
     Absent = 2,
     /// Its policy decides the fate of the job.
     Full = 3,
+    /// It may not read the job, which can only wait in its queue.
+    Denied = 4,
 }
 
 /// The members of the groups that a round has asked for.
-pub(super) struct Heirs<'s> {
+pub(crate) struct Heirs<'s> {
     queues: &'s Queues,
     table: &'s Table,
-    listeners: &'s [Arc<Listener>],
+    rules: &'s MemberRules<'s>,
+    /// A member with a worse admission counts as denied.
+    pub admission_max: Admission,
     now_ms: u64,
-    /// The members of each group by [`Fitness`]. If the roles of a member deny some topics, each topic has an entry.
-    groups: FxHashMap<Box<str>, [Vec<GroupMember>; 4]>,
+    /// The members of each group by [`Fitness`]. If a member is denied some topics, each topic has an entry.
+    groups: FxHashMap<Box<str>, [Vec<GroupMember>; 5]>,
     /// The jobs that each member can still take, from all its groups.
     pub places: FxHashMap<SessionId, usize>,
     /// The first value of `places` for a member whose queue only its own node knows.
@@ -44,14 +63,15 @@ impl<'s> Heirs<'s> {
     pub fn new(
         queues: &'s Queues,
         table: &'s Table,
-        listeners: &'s [Arc<Listener>],
+        rules: &'s MemberRules<'s>,
         now_ms: u64,
         ordinary_places: usize,
     ) -> Heirs<'s> {
         Heirs {
             queues,
             table,
-            listeners,
+            rules,
+            admission_max: Admission::Unknown,
             now_ms,
             groups: FxHashMap::default(),
             places: FxHashMap::default(),
@@ -85,13 +105,43 @@ impl<'s> Heirs<'s> {
                 .places
                 .entry(ranks[rank][at].recipient.session)
                 .or_default();
-            if *places > 0 || rank == Fitness::Full as usize {
+            if *places > 0 || rank >= Fitness::Full as usize {
                 *places = places.saturating_sub(1);
                 return Some(ranks[rank][at].clone());
             }
             let full = ranks[rank].swap_remove(at);
             ranks[Fitness::Full as usize].push(full);
         }
+    }
+
+    /// Appends the move of a job of the session `from` to another member. Returns whether it has found one.
+    pub fn append_move(
+        &mut self,
+        from: SessionId,
+        job: &Delivery,
+        worst: Fitness,
+        moves: &mut Vec<u8>,
+    ) -> bool {
+        let message = self.queues.message(job);
+        let Some(publication) = publication_in(message) else {
+            return false;
+        };
+        let group = job.options().group;
+        let turns = job.number..job.number + 2;
+        let mut chosen = turns.map_while(|turn| self.take(group, publication.topic, worst, turn));
+        let Some(heir) = chosen.find(|heir| heir.recipient.session != from) else {
+            return false;
+        };
+        moves.extend(job.number.to_le_bytes());
+        heir.append_target(group, &publication, moves);
+        if !heir.is_queued() {
+            // A large job uses up several places.
+            let further =
+                message.frame.len().saturating_mul(self.ordinary_places) / ORDINARY_PASS_BYTES;
+            let places = self.places.entry(heir.recipient.session).or_default();
+            *places = places.saturating_sub(further);
+        }
+        true
     }
 
     /// Returns the key of the members that may get this topic.
@@ -104,7 +154,7 @@ impl<'s> Heirs<'s> {
             return of_topic.into();
         }
         let mut depends_on_topic = false;
-        let (mut ranks, table) = (<[Vec<GroupMember>; 4]>::default(), self.table);
+        let (mut ranks, table) = (<[Vec<GroupMember>; 5]>::default(), self.table);
         table.for_each_share_member(topic, |share, member| {
             let filter = group
                 .strip_prefix(&**share)
@@ -112,13 +162,17 @@ impl<'s> Heirs<'s> {
             if filter != Some(&**member.filter) {
                 return;
             }
-            let is_restricted = Account::restricts_session(table, member.client_id);
-            depends_on_topic |= is_restricted;
-            if !(is_restricted
-                && Account::withholds(self.listeners, table, member.client_id, topic))
-                && let Some((fitness, member)) = self.judge(member)
-            {
-                ranks[fitness as usize].push(member);
+            depends_on_topic = depends_on_topic
+                || self
+                    .rules
+                    .depend_on_topic(table, member.client_id, member.filter);
+            let is_admitted = self.rules.admit(table, share, &member, topic) <= self.admission_max;
+            match self.judge(member) {
+                Some((fitness, member)) if is_admitted => ranks[fitness as usize].push(member),
+                Some((_, member)) if member.is_queued() => {
+                    ranks[Fitness::Denied as usize].push(member)
+                }
+                _ => {}
             }
         });
         let key = match depends_on_topic {

@@ -5,12 +5,14 @@
 //! | `observer` | passes the effects of applied records to the shards |
 //! | `purge` | empties a queue for an operator |
 //! | `denied` | finds and removes the messages that access rules deny |
+//! | `suspended` | counts the suspended subscriptions and withheld messages of a session |
 //! | `gauges` | counts the messages of offline sessions |
 //! | `duties` | the task that makes the queues follow the table, on the node that leads their group |
 //! | `broadcasts` | the task that names the receivers of broadcasts, on the same node |
 //! | `limits` | the settings that records carry |
 //! | `quotas` | gives each queue the limit of its user |
 //! | `stale` | finds expired messages, and jobs that wait for an absent member of a share group |
+//! | `withheld_jobs` | gives the jobs that a member is denied to the other members |
 //! | `heirs` | chooses the member that takes over a job |
 //! | `ends` | finds queues whose session or connection has ended |
 //! | `walk` | visits all queues in slices |
@@ -28,7 +30,7 @@ mod duties;
 mod ends;
 mod forwarding;
 mod gauges;
-mod heirs;
+pub(crate) mod heirs;
 mod limits;
 mod observer;
 mod purge;
@@ -37,7 +39,9 @@ pub mod rest;
 mod stale;
 mod stream_leavers;
 mod stream_limits;
+mod suspended;
 mod walk;
+mod withheld_jobs;
 
 pub use broadcasts::await_broadcasts;
 pub(crate) use denied::{has_denied, needs_reinstating, reinstate, withhold_denied};
@@ -49,6 +53,7 @@ pub(crate) use limits::{await_room, queue_limits};
 pub(crate) use observer::{Inbox, Lost, News, Passed};
 pub use purge::{PurgeError, purge};
 pub(crate) use quotas::quota_record;
+pub use suspended::suspended_parts;
 
 use crate::engine::Engine;
 use std::sync::Arc;

@@ -77,7 +77,10 @@ pub(crate) struct Lost {
 impl Lost {
     /// Whether `/tail` names the topic. It does not for losses that take a whole queue at once.
     pub fn is_reported_by_topic(&self) -> bool {
-        matches!(self.reason, LossReason::QueueFull | LossReason::NoRoom)
+        matches!(
+            self.reason,
+            LossReason::QueueFull | LossReason::NoRoom | LossReason::Evicted
+        )
     }
 }
 
@@ -207,6 +210,7 @@ impl Effects for Observer {
         let reason = match loss {
             Loss::QueueFull => LossReason::QueueFull,
             Loss::NoRoom => LossReason::NoRoom,
+            Loss::Evicted => LossReason::Evicted,
             Loss::Expired => LossReason::Expired,
             Loss::Purged => LossReason::Purged,
             Loss::Overtaken => LossReason::Offline,

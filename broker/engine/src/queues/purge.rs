@@ -4,7 +4,7 @@ use crate::engine::Engine;
 use raftmq_proto::versions::WITH_BUDGETS;
 use raftmq_store::{
     Urgency,
-    queues::{Record, Records},
+    queues::{LAPSED_MAX, Record, Records},
 };
 
 /// The most deliveries that one record removes, so that applying it takes a few milliseconds.
@@ -24,8 +24,8 @@ pub enum PurgeError {
     Unavailable,
 }
 
-/// Removes the messages that the queue has now, and returns their number. QoS 2 messages that the client may have seen
-/// stay. For a connected client, the number includes messages that it acknowledges during the call.
+/// Removes the messages that the queue has now, also the withheld ones, and returns their number. QoS 2 messages that
+/// the client may have seen stay. For a connected client, the number includes messages that it acknowledges during the call.
 ///
 /// # Errors
 /// [`PurgeError`].
@@ -55,11 +55,12 @@ pub async fn purge(engine: &Engine, client_id: &str) -> Result<u64, PurgeError> 
         if removed > before {
             records.push(&Record::Purged { session, upto });
         }
-        let oldest_withheld = log
-            .read()
-            .queue(session)
-            .and_then(|queue| Some(queue.withheld().next()?.delivery.number));
-        if oldest_withheld.is_some_and(|number| number <= last) {
+        if let Some(queue) = log.read().queue(session)
+            && queue
+                .withheld()
+                .any(|withheld| withheld.delivery.number <= last)
+        {
+            removed += queue.withheld_count().min(LAPSED_MAX) as u64;
             records.push(&Record::Lapsed {
                 session,
                 at_ms: u64::MAX,

@@ -5,20 +5,19 @@
 //! the notes of an earlier pass say that there is work. No pass begins during a [`Rest`].
 
 use super::{
-    heirs::{Fitness, Heirs},
+    heirs::{Fitness, Heirs, ORDINARY_PASS_BYTES},
     rest::{Rest, Revision},
     walk::Walk,
 };
-use crate::stored::publication_in;
+use crate::{account::MemberRules, stored::publication_in};
 use raftmq_mqtt::publication::Publication;
-use raftmq_net::listener::Listener;
 use raftmq_store::{
     Slice,
     queues::{Claim, Queue, Queues, Record, Records, SessionId},
     table::Table,
 };
 use rustc_hash::FxHashMap;
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 /// The shortest pause between two passes.
 const PAUSE_MS: u64 = 1_000;
@@ -26,12 +25,11 @@ const PAUSE_MS: u64 = 1_000;
 const QUEUES_PER_MS: u64 = 200;
 /// An offline queue up to this length is read in each pass. Notes would need more memory than the queue.
 const SHORT_DELIVERIES: u64 = 8;
-/// A connected client hangs if it has a backlog, and its window has not moved for this time.
+/// A connected client hangs if it has a backlog, and its largest window has not moved for this time. Only its own shard
+/// knows which jobs within that window are unsent, and hands them on.
 const HUNG_MS: u64 = 3_000;
 /// Reading a queue again for expired messages waits a millisecond for so many deliveries: about 1 % of a core.
 const DELIVERIES_PER_MS: u64 = 100;
-/// An ordinary member gets no further job in a pass after a sum of this size, because its node keeps them in buffers.
-const ORDINARY_PASS_BYTES: usize = 4 << 20;
 
 /// The leader's settings.
 #[derive(Clone, Copy)]
@@ -83,7 +81,7 @@ impl StaleSearch {
         &mut self,
         (queues, table): (&Queues, &Table),
         revision: Revision,
-        listeners: &[Arc<Listener>],
+        members: &MemberRules<'_>,
         rules: Rules,
         now_ms: u64,
         records: &mut Records,
@@ -104,7 +102,7 @@ impl StaleSearch {
         let mut round = Round {
             queues,
             table,
-            heirs: Heirs::new(queues, table, listeners, now_ms, rules.ordinary_places),
+            heirs: Heirs::new(queues, table, members, now_ms, rules.ordinary_places),
             rules,
             now_ms,
             slice: Slice::default(),
@@ -332,4 +330,4 @@ impl<'s> Round<'s, '_> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

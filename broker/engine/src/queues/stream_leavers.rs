@@ -2,11 +2,13 @@
 //! of users that were removed.
 //!
 //! A client's node records the first two itself. These checks cover a node that has failed before it could.
+//!
+//! The pass over the readers also tells the streams which subscriptions the table has suspended.
 
 use raftmq_store::{
     queues::{Claim, Queues, Record, Records, SessionId},
-    streams::{ReaderKey, StreamId, StreamRecord},
-    table::{Epoch, Table},
+    streams::{ReaderKey, Standing, StreamId, StreamRecord},
+    table::{Epoch, Session, Table},
 };
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -102,6 +104,8 @@ pub(super) struct ReaderReview {
     /// The stream at which the pass continues, and the number of its readers that were examined.
     place: (StreamId, usize),
     resumes_at: Option<Instant>,
+    /// [`Table::suspension_changes`] at the start of the pass. A further change ends the pause.
+    suspension_changes: u64,
     /// The readers that lacked their subscription, the oldest finding first.
     suspects: VecDeque<Suspect>,
 }
@@ -114,7 +118,7 @@ struct Suspect {
 }
 
 impl ReaderReview {
-    /// Ends the readers whose sessions are not subscribed to their filters.
+    /// Ends the readers whose sessions are not subscribed to their filters, and sets the [`Standing`] of the others.
     pub fn advance(&mut self, queues: &Queues, table: &Table, now: Instant, records: &mut Records) {
         self.suspects.retain(|it| {
             let (stream, session, filter) = (it.stream, it.session, &*it.filter);
@@ -132,30 +136,53 @@ impl ReaderReview {
             }
             is_left && !is_due
         });
+        if self.place == Default::default() && self.suspension_changes != table.suspension_changes()
+        {
+            self.suspension_changes = table.suspension_changes();
+            self.resumes_at = None;
+        }
         if self.suspects.len() < ROUND_READERS && self.resumes_at.is_none_or(|at| now >= at) {
-            self.examine_some(queues, table, now);
+            self.examine_some(queues, table, now, records);
         }
     }
 
-    fn examine_some(&mut self, queues: &Queues, table: &Table, now: Instant) {
+    fn examine_some(
+        &mut self,
+        queues: &Queues,
+        table: &Table,
+        now: Instant,
+        records: &mut Records,
+    ) {
         let ((from, examined), mut left) = (self.place, ROUND_READERS);
         for (id, stream) in queues.streams().filter(|(id, _)| *id >= from) {
             let skipped = if id == from { examined } else { 0 };
-            for (at, (key, _)) in stream.readers().enumerate().skip(skipped) {
+            for (at, (key, reader)) in stream.readers().enumerate().skip(skipped) {
                 if left == 0 {
                     self.place = (id, at);
                     return;
                 }
                 left -= 1;
-                if let ReaderKey::Session { session, filter } = key
-                    && lacks_subscription(queues, table, session, filter)
-                {
-                    self.suspects.push_back(Suspect {
+                let ReaderKey::Session { session, filter } = key else {
+                    continue;
+                };
+                let Some(known) = session_of(queues, table, session) else {
+                    continue;
+                };
+                match standing_of(table, known, filter) {
+                    None => self.suspects.push_back(Suspect {
                         stream: id,
                         session,
                         filter: filter.into(),
                         since: now,
-                    });
+                    }),
+                    Some(standing) if standing != reader.standing() && queues.is_live_first() => {
+                        records.push(&Record::Stream(StreamRecord::StandingSet {
+                            stream: id,
+                            reader: key,
+                            standing,
+                        }));
+                    }
+                    Some(_) => {}
                 }
             }
         }
@@ -167,21 +194,35 @@ impl ReaderReview {
 
 /// `false` for a session that has ended, because the end of its queue removes its readers.
 fn lacks_subscription(queues: &Queues, table: &Table, session: SessionId, filter: &str) -> bool {
+    session_of(queues, table, session)
+        .is_some_and(|known| standing_of(table, known, filter).is_none())
+}
+
+/// `None` if the session has ended, or the table lacks its latest claim.
+fn session_of<'t>(queues: &Queues, table: &'t Table, session: SessionId) -> Option<&'t Session> {
     let queue = queues
         .queue(session)
-        .filter(|it| has_applied(table, it.epoch()));
-    let known = queue.and_then(|queue| table.session(queue.client_id()));
-    known.is_some_and(|known| {
-        known.id == session
-            && !known.is_subscribed(filter, None)
-            && !table.is_suspended(&known.client_id, filter, None)
-    })
+        .filter(|queue| has_applied(table, queue.epoch()))?;
+    table
+        .session(queue.client_id())
+        .filter(|known| known.id == session)
+}
+
+/// `None` if the session has no such subscription.
+fn standing_of(table: &Table, session: &Session, filter: &str) -> Option<Standing> {
+    if session.is_subscribed(filter, None) {
+        return Some(Standing::Live);
+    }
+    table
+        .is_suspended(&session.client_id, filter, None)
+        .then_some(Standing::Suspended)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::router::testing::Cluster;
+    use raftmq_proto::v1;
     use raftmq_store::streams::When;
 
     const GROUP: ReaderKey<'static> = ReaderKey::Group {
@@ -243,6 +284,52 @@ mod tests {
         assert_eq!(left(&mut cluster), [b, c, d, a, future]);
         cluster.lose_node_2();
         assert_eq!(left(&mut cluster), [b, a, future]);
+    }
+
+    #[test]
+    fn a_reader_follows_the_suspension_of_its_subscription_without_a_pause() {
+        let mut cluster = Cluster::up().formed();
+        let stream = cluster.add_stream("s", |_| {});
+        let Claim { session, epoch } = cluster.connect(1, "a", 60);
+        let key = ReaderKey::Session {
+            session,
+            filter: "f",
+        };
+        add_reader(&mut cluster, stream, key);
+        cluster.subscribe("a", "f", 1, 0);
+        let mut review = ReaderReview::default();
+        let now = Instant::now();
+        let mut records_after = |cluster: &mut Cluster, standing| {
+            let mut op = v1::Suspend {
+                client_id: "a".into(),
+                epoch,
+                ..Default::default()
+            };
+            let named = v1::Subscription {
+                filter: "f".into(),
+                ..Default::default()
+            };
+            match standing {
+                Standing::Live => op.allowed.push(named),
+                Standing::Suspended => op.denied.push(named),
+            }
+            cluster.run(1, v1::op::Kind::Suspend(op));
+            let mut records = Records::default();
+            review.advance(&cluster.queues, &cluster.table, now, &mut records);
+            records
+        };
+        let early = records_after(&mut cluster, Standing::Suspended);
+        assert!(early.is_empty(), "an older node could not apply it");
+        cluster.record(Record::LiveFirst);
+        for standing in [Standing::Suspended, Standing::Live] {
+            let records = records_after(&mut cluster, standing);
+            cluster.apply(&records);
+            let reader = cluster
+                .queues
+                .stream(stream)
+                .and_then(|stream| stream.reader(key));
+            assert_eq!(reader.expect("a reader").standing(), standing);
+        }
     }
 
     #[test]

@@ -72,10 +72,7 @@ impl<'q> Droppable<'q> {
     /// The newest segment stays, and so do the unread messages of a stream that refuses.
     fn new((id, stream): (StreamId, &'q Stream)) -> Droppable<'q> {
         let newest = stream.segments().back().map_or(0, |it| it.first);
-        let kept = match stream.limits().refuses {
-            true => stream.lowest_position().unwrap_or(0).min(newest),
-            false => newest,
-        };
+        let kept = stream.droppable_before().min(newest);
         let segments = stream.segments().iter().take_while(|it| it.end() <= kept);
         Droppable {
             id,

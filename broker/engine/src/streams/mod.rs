@@ -28,7 +28,7 @@ pub use operations::Streams;
 pub use raftmq_store::StreamError;
 pub(crate) use readers::Readers;
 
-use raftmq_proto::versions::{WITH_SALTS, WITH_TENANT_LIMITS};
+use raftmq_proto::versions::{WITH_LIVE_FIRST, WITH_SALTS, WITH_TENANT_LIMITS};
 use raftmq_store::{
     queues::{Queues, Record, Records},
     streams::{Limits, Salts, StreamId, StreamRecord, When, encode_connectors, encode_limits},
@@ -68,6 +68,10 @@ pub const INCOMPLETE: &str = "$SYS/import-in-progress";
 pub fn push_definitions(queues: &Queues, table: &Table, records: &mut Records) {
     budget_readers(queues, table, records);
     if !queues.are_streams_salted() {
+        // Without this, the first messages of a new cluster could get the long ids of protocol version 16.
+        if table.protocol_in_use() >= WITH_LIVE_FIRST {
+            records.push(&Record::LiveFirst);
+        }
         renew_salt(table, records);
     }
     let limits = table.streams().map(|(id, it)| (id, Limits::from(it)));

@@ -245,11 +245,15 @@ impl Streams {
     /// Proposes a record about the dead letters of a bridge.
     ///
     /// # Errors
-    /// [`StreamError::NotUpgraded`] while a member is older, and others.
+    /// [`StreamError::Full`] while a member is older, and others.
     pub async fn record_for_bridge(&self, record: StreamRecord<'_>) -> Result<(), StreamError> {
         if !self.0.store.queues().read().are_streams_salted() {
             let upgraded = self.0.store.use_protocol(WITH_SALTS).await;
-            upgraded.map_err(StreamError::NotUpgraded)?;
+            upgraded.map_err(|why| {
+                StreamError::Full(format!(
+                    "a bridge has dead letters only after the upgrade, but {why}"
+                ))
+            })?;
             self.record_definitions().await?;
         }
         self.record(record).await

@@ -1,8 +1,8 @@
 //! The user properties that tell a reader the sequence number and the time of a message.
 
 use super::{
-    BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY, GAP_PROPERTY, SEQUENCE_PROPERTY, TIME_PROPERTY,
-    UPSTREAM_PROPERTIES, message_id, write_rfc3339,
+    BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY, GAP_PROPERTY, SEQUENCE_PROPERTY, Salt,
+    TIME_PROPERTY, UPSTREAM_PROPERTIES, message_id, write_rfc3339,
 };
 use crate::publication::Publication;
 use crate::user_properties::{append_pair, append_without, value_of};
@@ -15,7 +15,7 @@ pub struct BridgeStamp<'a> {
     /// The number in the stream.
     pub sequence: u64,
     /// See [`message_id`].
-    pub salt: u64,
+    pub salt: Salt,
     /// The time of the capture, in Unix milliseconds.
     pub at_ms: u64,
     /// The user name of the publisher; empty: none.
@@ -60,7 +60,7 @@ impl Stamps {
         ];
         append_without(out, message.properties, own);
         // A salt shows that all nodes are upgraded. An older bridge would send these properties on.
-        if stamp.salt != 0
+        if stamp.salt != Salt::Absent
             && !stamp.user.is_empty()
             && let Some(id) = value_of(message.properties, BRIDGED_ID_PROPERTY)
             && let Some(time) = value_of(message.properties, BRIDGED_TIME_PROPERTY)

@@ -1,11 +1,14 @@
-//! G12: each acknowledged message is one row or one dead letter, only bad messages stay dead letters, and the
-//! rows are in order.
+//! G12: each acknowledged message is one row or one dead letter, only bad or overtaken messages stay dead letters, the
+//! rows are in order, and no topic ends on an older value.
 
 #[cfg(test)]
 mod tests;
 
 use super::{Checker, streams};
-use crate::history::{ConnectorHistory, Item, Row};
+use crate::{
+    connectors::waits_for_operator,
+    history::{ConnectorHistory, Item, Letter, Row},
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn check(checker: &mut Checker<'_>) {
@@ -14,7 +17,18 @@ pub(super) fn check(checker: &mut Checker<'_>) {
     };
     let (mut faults, mut items) = (Vec::new(), BTreeMap::new());
     let rows = connector.rows.iter().map(|row| (row.sequence, row.item));
-    let letters = connector.letters.iter().map(|it| (it.sequence, it.item));
+    // Exception: a letter whose answer was lost is a row, too.
+    let is_row = |letter: &Letter| {
+        connector
+            .rows
+            .iter()
+            .any(|row| row.sequence == letter.sequence)
+    };
+    let letters = connector
+        .letters
+        .iter()
+        .filter(|letter| !(is_stranded(connector, letter) && is_row(letter)))
+        .map(|it| (it.sequence, it.item));
     for (sequence, item) in rows.chain(letters) {
         let (first, count) = items.entry(sequence).or_insert((item, 0));
         *count += 1;
@@ -30,6 +44,7 @@ pub(super) fn check(checker: &mut Checker<'_>) {
         }
     }
     order(connector, &mut faults);
+    last_values(connector, &mut faults);
     gaps(connector, &items.keys().copied().collect(), &mut faults);
     checker
         .violations
@@ -53,6 +68,36 @@ fn order(connector: &ConnectorHistory, faults: &mut Vec<String>) {
     }
 }
 
+/// Whether the letter has failed alone, and the order of its topic forbids its retry.
+fn is_stranded(connector: &ConnectorHistory, letter: &Letter) -> bool {
+    connector.is_plain
+        && connector.retried.contains(&letter.sequence)
+        && waits_for_operator(letter, &connector.rows, &connector.letters)
+}
+
+/// The last copy of each topic is that of its newest message, unless the repeat of that message is a dead letter.
+fn last_values(connector: &ConnectorHistory, faults: &mut Vec<String>) {
+    let last = BTreeMap::from_iter(
+        connector
+            .confirmed
+            .iter()
+            .map(|row| (row.item.topic(), row.sequence)),
+    );
+    for row in &connector.confirmed {
+        let end = last[&row.item.topic()];
+        if end < row.sequence
+            && connector
+                .letters
+                .iter()
+                .all(|letter| letter.sequence != row.sequence)
+        {
+            faults.push(format!(
+                "the topic of {row:?} ends on the older message {end}"
+            ));
+        }
+    }
+}
+
 fn gaps(connector: &ConnectorHistory, seen: &BTreeSet<u64>, faults: &mut Vec<String>) {
     let (progress, refused) = (connector.progress, &connector.refused);
     // Exception: a full stream can drop the first messages of a rewind before that takes effect. They count as missed,
@@ -68,6 +113,7 @@ fn gaps(connector: &ConnectorHistory, seen: &BTreeSet<u64>, faults: &mut Vec<Str
         .letters
         .iter()
         .filter(|it| !refused.contains(&it.sequence))
+        .filter(|letter| !is_stranded(connector, letter))
         // Exception: a rewind ends the retries of a dead letter.
         .filter(|letter| progress.generation == 0 || !connector.retried.contains(&letter.sequence))
     {

@@ -82,7 +82,7 @@ pub struct Client {
     next_node: Option<usize>,
     connect_at_ms: u64,
     publish_at_ms: u64,
-    interval_ms: u64,
+    pub interval_ms: u64,
     stay_ms: u64,
     /// Until then the client does all that it can for a quick service.
     helps_until_ms: u64,
@@ -211,9 +211,8 @@ impl Client {
         let needs_window = self.is_calm || now_ms() < self.helps_until_ms;
         let properties = ConnectProperties {
             session_expiry_interval: is_persistent.then_some(3600),
-            receive_maximum: Some(
-                [3, 20, 1000][self.dice.random_range(usize::from(needs_window)..3)],
-            ),
+            receive_maximum: (!matches!(work, Work::ShareAs(_)))
+                .then_some([3, 20, 1000][self.dice.random_range(usize::from(needs_window)..3)]),
             max_packet_size: (work == Work::ReadSmall && self.dice.random())
                 .then_some(SMALL_PACKET_BYTES_MAX),
             ..ConnectProperties::new()

@@ -49,6 +49,10 @@ pub struct Server {
     pub refused: BTreeSet<u64>,
     /// By sequence number: how often the runner has sent a message alone and got no confirmation.
     pub unconfirmed: BTreeMap<u64, u32>,
+    /// The messages of each confirmed request, by the number of that request.
+    pub confirmed: BTreeMap<u64, Vec<Row>>,
+    /// Whether the operator has ordered a `resend`.
+    pub was_resent: bool,
     /// It takes the bad messages from this sequence number on.
     pub mended_from: u64,
     connector_id: Option<String>,
@@ -82,6 +86,18 @@ pub fn is_bad(item: Item) -> bool {
     matches!(item, Item::Message(_, number) if number % BAD_EVERY == 5)
 }
 
+fn row_of(message: &Message<'_>, position: Position) -> Row {
+    let item = Item::of(
+        message.publication.topic.as_bytes(),
+        message.publication.payload,
+    );
+    Row {
+        generation: position.generation,
+        sequence: message.sequence,
+        item: item.expect("a message of the fleet"),
+    }
+}
+
 fn unavailable(why: &str) -> Failure {
     Failure::Unavailable(why.to_owned())
 }
@@ -97,6 +113,8 @@ impl Database {
             rows: Vec::new(),
             refused: BTreeSet::new(),
             unconfirmed: BTreeMap::new(),
+            confirmed: BTreeMap::new(),
+            was_resent: false,
             mended_from: u64::MAX,
             connector_id: None,
             epoch: 0,
@@ -260,10 +278,8 @@ impl Server {
         self.mislead(batch.messages.len())?;
         let mut rows = Vec::new();
         for (index, message) in batch.messages.iter().enumerate() {
-            let publication = message.publication;
-            let item = Item::of(publication.topic.as_bytes(), publication.payload)
-                .expect("a message of the fleet");
-            if self.refuses_some && is_bad(item) && message.sequence < self.mended_from {
+            let row = row_of(message, batch.position);
+            if self.refuses_some && is_bad(row.item) && message.sequence < self.mended_from {
                 self.refused.insert(message.sequence);
                 let (index, reason) = (
                     self.dice.random::<bool>().then_some(index),
@@ -278,12 +294,7 @@ impl Server {
                     _ => Failure::BadMessage { index, reason },
                 });
             }
-            let (generation, sequence) = (batch.position.generation, message.sequence);
-            rows.push(Row {
-                generation,
-                sequence,
-                item,
-            });
+            rows.push(row);
         }
         Ok(rows)
     }
@@ -362,7 +373,13 @@ impl Connection {
                 .entry(number)
                 .or_default() += 1;
         }
+        let request = self.database.0.lock().requests_sent;
         self.position = self.database.ask(self.epoch, Some(transaction)).await?;
+        let rows = messages
+            .iter()
+            .map(|message| row_of(message, batch.position))
+            .collect();
+        self.database.0.lock().confirmed.insert(request, rows);
         if let [number] = numbers[..] {
             *self
                 .database

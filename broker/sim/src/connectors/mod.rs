@@ -10,7 +10,7 @@ use crate::{
     machine::now_ms,
     run::{RECOVERY_MS, Run, Stuck},
 };
-use raftmq_connector_api::Definition;
+use raftmq_connector_api::{Definition, retry::ROUND_FAILURES};
 use raftmq_connector_runner::{ConnectorError, Connectors, DeadLetter, Known};
 use raftmq_engine::Engine;
 use raftmq_mqtt::{publication::Publication, stream_filter::Start};
@@ -80,6 +80,7 @@ impl ConnectorOperator {
         cluster.history.connector = Some(ConnectorHistory {
             is_small,
             is_filtered,
+            is_plain,
             goes_back: !rewinds && !is_small && dice.random() && !is_plain,
             ..ConnectorHistory::default()
         });
@@ -155,17 +156,21 @@ impl ConnectorOperator {
         let (Some(process), rewinds) = (cluster.any_ready(), self.rewinds) else {
             return;
         };
+        // Most runs without transactions leave the letters to the retries, whose order the checker can then judge.
+        let resends = !database.0.lock().is_plain || self.definition.stream.is_some();
+        database.0.lock().was_resent |= resends && roll < 5;
         process.begin(|engine| async move {
             let connectors = handle(engine, &database);
             let known = connectors.named(NAME).unwrap_or_default();
             let answer = match roll {
                 _ if known.connector.is_paused => connectors.resume(NAME).await,
                 _ if known.dead_letters_are_full && !has_faults => {
+                    database.0.lock().was_resent = true;
                     database.0.lock().refuses_some = false;
                     connectors.resend(NAME, &[]).await.map(drop)
                 }
-                0..3 => connectors.resend(NAME, &[]).await.map(drop),
-                3..5 => {
+                0..3 if resends => connectors.resend(NAME, &[]).await.map(drop),
+                3..5 if resends => {
                     let number = known.progress.next_dead_letter + back % 4;
                     connectors.resend(NAME, &[number]).await.map(drop)
                 }
@@ -220,8 +225,16 @@ pub fn await_rest(run: &mut Run) -> Result<(), Stuck> {
     let history = run.cluster.history.connector.as_mut().ok_or(Stuck)?;
     let server = database.0.lock();
     (history.rows, history.refused, history.letters) = (rows, server.refused.clone(), letters);
-    // A database gets its probes in transactions that are rolled back, so only a dead letter can come late.
-    let failures_min = if server.is_plain { 1 } else { 2 };
+    if server.is_plain && !server.was_resent {
+        history.confirmed = server.confirmed.values().flatten().cloned().collect();
+    }
+    // A database gets its probes in transactions that are rolled back, so only a dead letter can come late. After a
+    // probe of the newest message, one false refusal makes such a letter.
+    let failures_min = if server.is_plain || server.misleads {
+        1
+    } else {
+        2
+    };
     let retried = server
         .unconfirmed
         .iter()
@@ -271,10 +284,27 @@ async fn settled(
     let after = at_rest(connectors).await?;
     let server = database.0.lock();
     let is_final = |letter: &Letter| {
-        server.refused.contains(&letter.sequence) || before.progress.generation > 0
+        server.refused.contains(&letter.sequence)
+            || before.progress.generation > 0
+            || (server.is_plain && waits_for_operator(letter, &rows, &after.1))
     };
     let is_still = server.rows.len() == rows.len() && before == after.0;
     (is_still && after.1.iter().all(is_final)).then_some((before, after.1, rows))
+}
+
+/// Whether a target without transactions gets no retry of this letter: it is overtaken, or behind too many others.
+pub fn waits_for_operator(letter: &Letter, rows: &[Row], letters: &[Letter]) -> bool {
+    let topic = letter.item.topic();
+    let newest = rows
+        .iter()
+        .filter(|row| row.item.topic() == topic)
+        .map(|row| row.sequence)
+        .max()
+        .unwrap_or(0);
+    let earlier = letters.iter().filter(|other| {
+        other.item.topic() == topic && (newest..letter.sequence).contains(&other.sequence)
+    });
+    letter.sequence < newest || earlier.count() >= ROUND_FAILURES as usize
 }
 
 /// The connector, and the dead letters that wait.

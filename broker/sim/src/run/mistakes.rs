@@ -3,10 +3,13 @@
 //! Messages wait for offline readers, then a right is withdrawn or the clocks are set back. The ordinary checker then
 //! demands every acknowledged message, once and in order.
 
+mod eviction;
+mod jobs;
+
 use super::{RECOVERY_MS, Run, Stuck};
 use crate::{
-    accounts::Administrator, client::Client, cluster::Ending, history::Item, inspection,
-    machine::CLOCK_ERRORS_MS,
+    accounts::Administrator, client::Client, cluster::Ending, fleet::Work, history::Item,
+    inspection, machine::CLOCK_ERRORS_MS,
 };
 use raftmq_proto::v1::{RoleRule, RuleKind};
 use rand::RngExt;
@@ -15,6 +18,17 @@ const ROUNDS: usize = 3;
 /// The nodes notice ended connections and changed rights within this time.
 const SETTLING_MS: u64 = 3000;
 
+fn has_jobs(seed: u64) -> bool {
+    (8..12).contains(&(seed % 16))
+}
+
+pub(super) fn work_of_readers(seed: u64) -> [Work; 2] {
+    match has_jobs(seed) {
+        true => [Work::ShareAs(0), Work::ShareAs(1)],
+        false => [Work::Read; 2],
+    }
+}
+
 impl Run {
     pub(super) fn phases_with_mistakes(&mut self) -> Result<(), Stuck> {
         self.is_fleet_held = true;
@@ -22,6 +36,12 @@ impl Run {
         self.administrator = Some(Administrator::new(&mut self.cluster));
         self.await_accounts()?;
         self.is_fleet_held = false;
+        if self.seed % 8 >= 6 {
+            return self.phases_with_eviction();
+        }
+        if has_jobs(self.seed) {
+            return self.phases_with_jobs();
+        }
         for _ in 0..ROUNDS {
             self.await_silence(500)?;
             let readers = self

@@ -1,6 +1,7 @@
 //! Records dead letters for the persistent readers, as a bridge does for the messages that it skips.
 //!
-//! Every node must keep each confirmed letter until its removal, or until the stream drops its message (G13).
+//! Every node must keep each confirmed letter until its removal, or until the stream drops its message (G13). The letters
+//! must not close a stream that refuses, or the run never comes to rest.
 
 use super::NAME;
 use crate::{cluster::Cluster, machine::now_ms};

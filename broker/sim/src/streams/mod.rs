@@ -80,14 +80,7 @@ impl StreamOperator {
 
     /// Returns `true` once, when the command that creates [`NAME`] has returned.
     pub fn step(&mut self, cluster: &mut Cluster, is_calm: bool) -> bool {
-        // In a stream that refuses, the letters would keep all later messages out.
-        if !is_calm
-            && cluster
-                .history
-                .stream
-                .as_ref()
-                .is_some_and(|stream| !stream.definition.refuses)
-        {
+        if !is_calm {
             self.letters.step(cluster);
         }
         if self.limit_at_ms.is_some_and(|at_ms| now_ms() >= at_ms) {

@@ -49,6 +49,9 @@ macro_rules! reasons {
 }
 
 reasons! {
+    Evicted, MessagesDroppedEvicted, Grave,
+        "access rules withheld them, and live messages needed their memory",
+        "If the denial is a mistake, restore the permission. Otherwise delete the rest: raftmq ctl purge queue CLIENTID";
     Expired, MessagesDroppedExpired, Chosen,
         "their Message Expiry Interval passed before they were sent",
         "Find out why the client is offline or slow, or publish with a longer Message Expiry Interval.";

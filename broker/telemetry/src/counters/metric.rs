@@ -93,6 +93,8 @@ named_indices! {
         MessagesDeliveredSystem = "messages.delivered.system",
         /// Messages dropped, for any reason.
         MessagesDropped = "messages.dropped",
+        /// Withheld messages that were dropped, because live messages needed their memory.
+        MessagesDroppedEvicted = "messages.dropped.evicted",
         /// Messages dropped because their Message Expiry Interval had passed.
         MessagesDroppedExpired = "messages.dropped.expired",
         /// Messages with QoS 0 dropped because the link to another node was full.

@@ -4,7 +4,7 @@ use super::{
     Failure, Format,
     confirmation::{self, Forecast, Yes},
     encoding::query,
-    output::{cells, count, name, note, or_empty, print, shown_ms, table::Table},
+    output::{cells, count, name, note, or_empty, print, shown_ms, table::Table, until},
     request::{Server, Verb, json, typed},
 };
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -97,8 +97,14 @@ pub async fn queue(server: &Server, wish: Queue) -> Result<(), Failure> {
         let last = page.items.last().filter(|_| page.has_more);
         let rest = or_empty(last.map(|it| format!(" The next ones: --after {}", it.number)));
         let (all, bytes) = (count(page.count, "message", "messages"), page.bytes);
+        let withheld = or_empty(page.withheld.map(|number| {
+            format!(
+                ", and {number} withheld by access rules{},",
+                until(page.withheld_until_ms)
+            )
+        }));
         format!(
-            "{}The queue has {all} in {bytes} bytes.{rest}\n",
+            "{}The queue has {all}{withheld} in {bytes} bytes.{rest}\n",
             table.render()
         )
     })
@@ -148,7 +154,8 @@ pub async fn purge(server: &Server, stored: &Purge) -> Result<(), Failure> {
     let found = match stored {
         Purge::Queue { .. } => {
             let page = server.get(&format!("{path}&limit=1")).await?;
-            json!({"count": typed::<QueuePage>(&page)?.count})
+            let page: QueuePage = typed(&page)?;
+            json!({"count": page.count + page.withheld.unwrap_or(0)})
         }
         _ => json(
             &server

@@ -2,7 +2,7 @@
 
 use super::{
     Failure, Format, client_history,
-    output::{cells, name, note, print, printable, shown_ms, table::Table},
+    output::{cells, count, name, note, print, printable, shown_ms, table::Table, until},
     plan::{Listing, parameters, shown},
     request::{Server, typed},
 };
@@ -40,7 +40,7 @@ impl Sort {
 
 #[derive(Debug, PartialEq, clap::Args)]
 pub struct Clients {
-    /// Print only the client with this identifier, and its history
+    /// Print only the client with this identifier, and at a terminal its history
     #[arg(value_name = "CLIENTID", conflicts_with = "client")]
     client_id: Option<String>,
     /// The same as CLIENTID
@@ -94,8 +94,8 @@ pub async fn list(server: &Server, wish: Clients) -> Result<(), Failure> {
         ("_gte_mqueue_len", shown(wish.min_queue)),
         ("_sort", shown(wish.sort.map(Sort::field))),
     ]);
-    // A script that adds a condition tests for a row.
-    let is_plain = conditions.len() == 1 && server.format() == Format::Text;
+    // A script that searches the output would take a past event for the present state.
+    let is_plain = conditions.len() == 1 && server.format() == Format::Text && rustix::termios::isatty(std::io::stdout());
     let rows = wish.list.rows(server, "/clients", conditions).await?;
     let history = match one.as_deref().filter(|id| is_plain && !id.is_empty()) {
         Some(client_id) => client_history::fetch(server, client_id).await?,
@@ -110,12 +110,39 @@ pub async fn list(server: &Server, wish: Clients) -> Result<(), Failure> {
     server.show_rows(&rows, |rows| match (one, rows) {
         (Some(_), [row]) => format!("{}\n{}", table(rows), details(row)),
         _ if matches!(wish.sort, Some(Sort::In | Sort::Out)) => traffic_table(rows),
-        _ => table(rows),
+        _ => {
+            note_suspended(rows);
+            table(rows)
+        }
     })?;
     match history {
         Some(history) => print(&format!("\n{}", client_history::text(&typed(&history)?))),
         None => Ok(()),
     }
+}
+
+/// Names the sessions with suspended parts on standard error, so that the columns stay numbers.
+fn note_suspended(rows: &[ClientJson<'_>]) {
+    for row in rows {
+        if let Some(parts) = suspended(row) {
+            note(&format!("suspended for {}: {parts}", name(row.clientid)));
+        }
+    }
+}
+
+/// The parts of a session that are kept for a correction.
+pub fn suspended(row: &ClientJson<'_>) -> Option<String> {
+    let parts = row.suspended.as_ref()?;
+    let subscriptions = count(parts.subscriptions, "subscription", "subscriptions");
+    let messages = count(
+        parts.withheld_messages,
+        "withheld message",
+        "withheld messages",
+    );
+    Some(format!(
+        "{subscriptions} and {messages}{}",
+        until(parts.until_ms)
+    ))
 }
 
 /// The traffic, the limits, the expiry and the losses of one client.
@@ -129,6 +156,7 @@ fn details(row: &ClientJson<'_>) -> String {
             shown(row.messages_out),
             " on this connection",
         ),
+        ("suspended", suspended(row), ""),
         ("queue size", shown(row.mqueue_bytes), " bytes"),
         (
             "in-flight limit",

@@ -3,7 +3,7 @@
 use super::{
     Detail, Failure,
     encoding::{pairs, query},
-    output::{Page, name},
+    output::{Page, count, name, until},
     plan::{node, parameters, shown},
     request::{Server, typed},
 };
@@ -77,6 +77,20 @@ fn text(explanation: &Explanation<'_>, page: Page) -> String {
             text += &format!("\nReaders of stream {}:\n", name(stream.name));
         }
         text.extend(stream.readers.iter().map(|it| reader_line(it, page)));
+    }
+    if !explanation.suspended.is_empty() {
+        text += "\nSuspended subscriptions:\n";
+    }
+    for suspended in &explanation.suspended {
+        let who = format!("{} of {}", name(suspended.filter), name(suspended.clientid));
+        let messages = count(
+            suspended.withheld_messages,
+            "withheld message",
+            "withheld messages",
+        );
+        let deadline = until(Some(suspended.until_ms));
+        let why = format!("access rules deny it; it is kept{deadline}, with {messages}");
+        text += &verdict(Outcome::NotDelivered, &who, &why, page);
     }
     if !explanation.near_filters.is_empty() {
         text += "\nFilters that nearly match:\n";

@@ -2,7 +2,7 @@
 
 use super::{
     Extent, Failure,
-    clients::{State, is_queue_known, offline_since},
+    clients::{State, is_queue_known, offline_since, suspended},
     confirmation::{self, Forecast, Yes},
     encoding::{query, segment},
     output::{count, name},
@@ -82,8 +82,10 @@ fn forecast(row: &ClientJson<'_>) -> Forecast {
             format!("{subscriptions} and {queued} are lost.")
         }
     };
+    let mut sentences = vec![first, format!("Its session ends: {lost}")];
+    sentences.extend(suspended(row).map(|parts| format!("So are its suspended parts: {parts}.")));
     Forecast {
-        sentences: vec![first, format!("Its session ends: {lost}")],
+        sentences,
         question: match state {
             State::Connected => format!("Disconnect {client} and end its session?"),
             _ => format!("End the session of {client}?"),

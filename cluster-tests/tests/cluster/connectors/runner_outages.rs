@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use raftmq_cluster_tests::{Cluster, HookReply, START, eventually};
 use serde_json::json;
 
-use super::runner::{connected, gets_once, publish_all, shows};
+use super::runner::{connected, gets_once, order, publish_all, shows};
 use super::{dead_letters, error_with};
 use crate::diagnostics::printed;
 use crate::streams::publish_numbers;
@@ -99,4 +99,47 @@ async fn a_dead_letter_is_tried_again_with_its_id_unless_a_setting_forbids_it() 
     });
     assert_eq!(taken.await[2]["payload"], "foul");
     assert_eq!(ids.lock().expect("a lock").len(), 3);
+}
+
+#[tokio::test]
+async fn a_letter_comes_before_the_next_message_of_its_topic_and_never_behind_it() {
+    let cluster = Cluster::start(1).await;
+    let server = connected(&cluster, json!({})).await;
+    let device = cluster.connect(1, "device").open().await;
+    let publish = async |messages: &[(&str, &str)]| {
+        for (topic, payload) in messages {
+            let sent = device.submit(topic, 1, false, payload.to_string()).await;
+            assert_eq!(sent.expect("a connection").wait().await, Ok(0));
+        }
+    };
+    server.reject(&["open"]);
+    publish(&[("t/a", "open a1"), ("t/b", "open b")]).await;
+    // Two bad messages do not show that the target refuses all.
+    assert_eq!(
+        error_with(&cluster, 1, "out", "the target refuses").await["state"],
+        "held"
+    );
+    publish(&[("t/a", "open a2"), ("t/c", "open c"), ("t/a", "shut a")]).await;
+    shows(&cluster, "lag", json!(0)).await;
+
+    // The new run must find out which letters are overtaken.
+    order(&cluster, "pause", json!({})).await;
+    publish(&[("t/b", "shut b")]).await;
+    server.reject(&[]);
+    order(&cluster, "resume", json!({})).await;
+    shows(&cluster, "sent", json!(4)).await;
+    let payloads = || {
+        Vec::from_iter(
+            server
+                .taken()
+                .iter()
+                .map(|message| message["payload"].clone()),
+        )
+    };
+    assert_eq!(payloads(), ["shut a", "open b", "shut b", "open c"]);
+    let waiting = dead_letters(&cluster, 1, "out", 2).await;
+    assert_eq!(
+        [&waiting[0]["payload"], &waiting[1]["payload"]],
+        ["open a1", "open a2"]
+    );
 }

@@ -1,5 +1,8 @@
 //! An operator makes a mistake, and corrects it. No stored message is lost by that.
 
+mod files;
+mod kept;
+
 use std::fs;
 use std::time::Duration;
 

@@ -154,6 +154,7 @@ impl Queues {
             } => self.withhold(claim, until_ms, numbers, effects),
             Record::Reinstated { claim, sent_upto } => self.reinstate(claim, sent_upto, effects),
             Record::Lapsed { session, at_ms } => self.lapse(session, at_ms, effects),
+            Record::LiveFirst => self.streams.put_live_first(),
             Record::Quota { session, quota } => self.set_quota(session, quota, effects),
             Record::Stream(record) => self.apply_to_streams(record, effects)?,
             Record::Moved {
@@ -161,6 +162,11 @@ impl Queues {
                 at_ms,
                 moves,
             } => self.hand_over(claim, at_ms, moves, effects)?,
+            Record::HandedOn {
+                claim,
+                at_ms,
+                moves,
+            } => self.hand_on(claim, at_ms, moves, effects)?,
         }
         Ok(())
     }
@@ -253,6 +259,7 @@ impl Queues {
     /// Messages of share groups go to other members, except QoS 2 messages that the client may have [MQTT-4.8.2-5].
     fn end(&mut self, session: SessionId, effects: &mut dyn Effects) {
         self.streams.end_session(session);
+        self.orphan_withheld_jobs(session, effects);
         self.shrink_withheld(session, u64::MAX, Loss::Purged, effects);
         let Some(mut queue) = self.sessions.remove(&session) else {
             return;

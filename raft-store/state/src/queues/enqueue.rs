@@ -58,10 +58,14 @@ impl Queues {
         if queue.is_full(now_ms, &self.messages) || self.exceeds_quota(queue, bytes, now_ms) {
             return Some(Loss::QueueFull);
         }
-        let is_stopped = self
-            .shortage()?
-            .stops(queue, bytes, qos, now_ms, &self.messages);
-        is_stopped.then_some(Loss::NoRoom)
+        (self.lacks_room(queue, bytes, qos, now_ms) && !self.can_evict()).then_some(Loss::NoRoom)
+    }
+
+    /// Whether memory is so short that the queue is too large for `bytes` more with this QoS.
+    #[inline]
+    pub(super) fn lacks_room(&self, queue: &Queue, bytes: u64, qos: u8, now_ms: u64) -> bool {
+        self.shortage()
+            .is_some_and(|shortage| shortage.stops(queue, bytes, qos, now_ms, &self.messages))
     }
 
     pub(super) fn distribute(
@@ -121,6 +125,9 @@ impl Queues {
         overflow: Overflow,
         effects: &mut dyn Effects,
     ) {
+        if self.can_evict() {
+            self.evict_for(slot, target, effects);
+        }
         let (options, message) = (target.options, self.messages.get(slot));
         let Some(handle) = self.sessions.find(&target.session) else {
             // The session has ended since the message was routed.

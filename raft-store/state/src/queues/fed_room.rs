@@ -3,7 +3,7 @@
 //! It lies beside the room of the queues, so these deliveries make no queue drop a message. A reader without room waits,
 //! because the stream keeps its messages.
 
-use super::{Queue, Queues};
+use super::{Effects, Queue, Queues, SessionId};
 
 /// The room of the readers is that of the queues, divided by this.
 pub const QUEUES_PER_READERS: u64 = 5;
@@ -24,13 +24,12 @@ impl Queues {
 
     /// The bytes that this queue may have from streams at present; 0: its readers must wait.
     pub fn fed_allowance(&self, queue: &Queue) -> u64 {
-        let of_user =
-            queue
-                .quota()
-                .map_or(u64::MAX, |quota| match self.bytes_of_user(quota.user) {
-                    used if used >= quota.bytes.saturating_mul(QUOTA_FACTOR) => 0,
-                    used => part_of_free(quota.bytes / 2, used),
-                });
+        let of_user = queue.quota().map_or(u64::MAX, |quota| {
+            match self.live_bytes_of_user(quota.user) {
+                used if used >= quota.bytes.saturating_mul(QUOTA_FACTOR) => 0,
+                used => part_of_free(quota.bytes / 2, used),
+            }
+        });
         of_user.min(self.fed_allowance_of_room())
     }
 
@@ -43,7 +42,7 @@ impl Queues {
         let of_connected = self.messages.fed.weight - self.sums.offline_fed_bytes;
         let is_roomy = self
             .room()
-            .is_some_and(|room| self.bytes() < room.bytes / 2);
+            .is_some_and(|room| self.live_bytes() < room.bytes / 2);
         match of_connected <= room / 4 && is_roomy {
             true => SCARCE_BYTES,
             false => 0,
@@ -54,11 +53,20 @@ impl Queues {
     /// seen the same free room.
     pub(super) fn takes_fed(&self, queue: &Queue, count: usize, bytes: u64) -> bool {
         let fits_quota = queue.quota().is_none_or(|quota| {
-            self.bytes_of_user(quota.user) + bytes <= quota.bytes.saturating_mul(QUOTA_FACTOR)
+            self.live_bytes_of_user(quota.user) + bytes <= quota.bytes.saturating_mul(QUOTA_FACTOR)
         });
         count == 0
             || !self.streams.is_budgeted
             || (self.fed_allowance(queue) > 0 && (count == 1 || fits_quota))
+    }
+
+    /// Has withheld deliveries give way to the fed ones that the session's queue has taken.
+    pub(super) fn evict_for_fed(&mut self, session: SessionId, effects: &mut dyn Effects) {
+        if self.can_evict()
+            && let Some(quota) = self.queue(session).and_then(Queue::quota)
+        {
+            self.evict_of_user(session, quota.bytes.saturating_mul(QUOTA_FACTOR), effects);
+        }
     }
 
     /// Whether a session may keep its fed deliveries while it is offline.

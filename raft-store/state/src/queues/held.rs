@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use super::Delivery;
 use super::fed::FedPart;
-use super::{Delivery, Withheld};
+use super::withheld::WithheldPart;
 use crate::collections::{Chunked, unshared};
 
 /// The deliveries of a queue, and the QoS 2 packet identifiers of its client.
@@ -19,7 +20,7 @@ pub(super) struct Content {
     /// `None` until the first delivery from a stream.
     pub fed: Option<Box<FedPart>>,
     /// Never an empty list. `bytes` includes these.
-    pub withheld: Option<Box<Chunked<Withheld>>>,
+    pub withheld: Option<Box<WithheldPart>>,
 }
 
 static NOTHING: Content = Content {

@@ -13,6 +13,7 @@
 //! | `quota` | the memory of the queues of one user |
 //! | `removal` | records that take waiting deliveries out of a queue |
 //! | `withheld` | deliveries that wait for a withdrawn right |
+//! | `eviction` | those deliveries give way to live messages |
 //! | `queue`, `limits` | one session: its claim, its limit, and the deliveries that its client may have seen |
 //! | [`streams`], `fed` | sequence numbers, segments and readers; the deliveries that a queue has from streams |
 //! | `fed_room`, `fed_frames`, `loans` | the memory for those deliveries; sharing their messages; giving them back |
@@ -29,6 +30,7 @@ mod batches;
 mod broadcasts;
 mod counts;
 mod enqueue;
+mod eviction;
 mod fed;
 mod fed_frames;
 mod fed_room;
@@ -63,6 +65,7 @@ use self::broadcasts::Broadcasts;
 pub use self::broadcasts::NextSlice;
 pub use self::counts::Counts;
 use self::counts::Sums;
+use self::eviction::WithheldIndex;
 pub use self::fed::Fed;
 pub use self::fed_room::QUEUES_PER_READERS;
 pub use self::fields::Malformed;
@@ -84,7 +87,7 @@ pub use self::source::Source;
 pub use self::streams::StreamRecord;
 use self::streams::{StreamId, Streams};
 pub use self::target::{Options, Path, Target};
-pub use self::withheld::Withheld;
+pub use self::withheld::{LAPSED_MAX, Withheld};
 use crate::collections::Chunked;
 pub use crate::table::SessionId;
 
@@ -104,7 +107,7 @@ pub struct Queues {
     /// The highest epoch under which each client has published.
     publishers: Recent<u64>,
     sums: Sums,
-    withheld_count: usize,
+    withheld: WithheldIndex,
     id_space: IdSpace,
     /// `None` until the first [`Record::Room`].
     pressure: Option<Pressure>,
@@ -127,6 +130,8 @@ pub enum Loss {
     Expired,
     /// All queues together were short of memory, and this one was among the largest.
     NoRoom,
+    /// The message was [`Withheld`], and live messages needed its memory.
+    Evicted,
     /// A later claim of the session reached the queue before this message of a [`Source::Holder`].
     Overtaken,
 }
@@ -229,6 +234,13 @@ impl Queues {
             .chain(publishers)
             .chain(routed.map(|index| crate::table::Epoch::last_of(index).0))
             .fold(self.streams.highest_epoch(), u64::max)
+    }
+
+    /// Whether a [`Record::LiveFirst`] is applied. Withheld deliveries, suspended readers and the dead letters of bridges
+    /// then give way to live data.
+    #[inline]
+    pub fn is_live_first(&self) -> bool {
+        self.streams.is_live_first
     }
 
     /// `false` if no queue has [`DropPolicy::Refuse`]. `true` is only a hint, and can differ between nodes.

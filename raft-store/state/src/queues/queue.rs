@@ -19,7 +19,7 @@ use crate::collections::Chunked;
 
 /// The queue of a client that keeps up may grow to this multiple of its limit. Messages arrive by the commit, and those
 /// of a whole election arrive at once.
-const BURST_FACTOR: usize = 8;
+pub(super) const BURST_FACTOR: usize = 8;
 
 /// A client keeps up while its oldest message is younger than this.
 const BURST_MS: u64 = 3_000;

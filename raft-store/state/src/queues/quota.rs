@@ -35,7 +35,7 @@ impl<'a> Quota<'a> {
 /// A [`Quota`] as its queue stores it.
 #[derive(Clone, Debug)]
 pub(super) struct StoredQuota {
-    user: Arc<str>,
+    pub user: Arc<str>,
     bytes: u64,
 }
 
@@ -93,7 +93,9 @@ impl Queues {
         effects: &mut dyn Effects,
     ) {
         if let Some(queue) = self.sessions.get_mut(&session) {
+            self.withheld.subtract(session, queue);
             self.sums.change(queue, |queue| queue.set_quota(quota));
+            self.withheld.add(session, queue);
             effects.quota_set(session);
         }
     }
@@ -104,11 +106,18 @@ impl Queues {
         let Some(quota) = queue.quota() else {
             return false;
         };
-        let bytes = self.bytes_of_user(quota.user) + weight_of(frame_bytes);
+        let bytes = self.live_bytes_of_user(quota.user) + weight_of(frame_bytes);
+        self.quota_bytes(queue, now_ms)
+            .is_some_and(|most| bytes > most)
+    }
+
+    /// The bytes that the queue's user may have with the queue's next message; `None`: any number.
+    pub(super) fn quota_bytes(&self, queue: &Queue, now_ms: u64) -> Option<u64> {
+        let quota = queue.quota()?;
         match queue.is_up_to_date(now_ms, &self.messages) {
-            true if queue.delivery_count() == 0 => false,
-            true => bytes > quota.bytes.saturating_mul(KEEPING_UP_FACTOR),
-            false => bytes > quota.bytes,
+            true if queue.delivery_count() == 0 => None,
+            true => Some(quota.bytes.saturating_mul(KEEPING_UP_FACTOR)),
+            false => Some(quota.bytes),
         }
     }
 }

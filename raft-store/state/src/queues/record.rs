@@ -99,9 +99,18 @@ pub enum Record<'a> {
     },
     /// The first withheld deliveries end, if their grace time is over at `at_ms`. Protocol version 16.
     Lapsed { session: SessionId, at_ms: u64 },
+    /// The rules of protocol version 17 apply from here on: see [`Queues::is_live_first`](super::Queues::is_live_first).
+    LiveFirst,
     /// Unsent jobs of share groups go to other members. `moves` has ascending numbers in little endian, each followed
     /// by one encoded target. Protocol version 7.
     Moved {
+        claim: Claim,
+        at_ms: u64,
+        moves: &'a [u8],
+    },
+    /// Like `Moved`, for withheld jobs, and for jobs that the proposer's own connection has not sent. That connection
+    /// reads no further until it has applied this record. The numbers have any order. Protocol version 17.
+    HandedOn {
         claim: Claim,
         at_ms: u64,
         moves: &'a [u8],
@@ -161,6 +170,8 @@ const STRUCK: u8 = 19;
 const WITHHELD: u8 = 20;
 const REINSTATED: u8 = 21;
 const LAPSED: u8 = 22;
+const LIVE_FIRST: u8 = 23;
+const HANDED_ON: u8 = 40;
 
 /// The encoding of an unknown `sent_upto`.
 const UNKNOWN: u64 = u64::MAX;
@@ -254,8 +265,14 @@ impl<'a> Record<'a> {
                 claim,
                 at_ms,
                 moves,
+            }
+            | Record::HandedOn {
+                claim,
+                at_ms,
+                moves,
             } => {
-                out.push(MOVED);
+                let is_moved = matches!(self, Record::Moved { .. });
+                out.push(if is_moved { MOVED } else { HANDED_ON });
                 claim.append_to(out);
                 put_u64(out, at_ms);
                 put_bytes(out, moves);
@@ -280,6 +297,7 @@ impl<'a> Record<'a> {
                 put_u64(out, session.0);
                 put_u64(out, at_ms);
             }
+            Record::LiveFirst => out.push(LIVE_FIRST),
             Record::Quota { session, quota } => {
                 out.push(QUOTA);
                 put_u64(out, session.0);
@@ -377,7 +395,13 @@ impl<'a> Record<'a> {
                 session: SessionId(from.u64()?),
                 at_ms: from.u64()?,
             },
+            LIVE_FIRST => Record::LiveFirst,
             MOVED => Record::Moved {
+                claim: Claim::read(from)?,
+                at_ms: from.u64()?,
+                moves: from.bytes()?,
+            },
+            HANDED_ON => Record::HandedOn {
                 claim: Claim::read(from)?,
                 at_ms: from.u64()?,
                 moves: from.bytes()?,

@@ -1,8 +1,10 @@
 //! Records that take waiting deliveries out of a queue before its client has them.
 
+use std::collections::BTreeMap;
+
 use super::fields::{Fields, Malformed};
 use super::messages::Slot;
-use super::{Claim, Effects, Loss, Path, Queue, Queues, SessionId, Target};
+use super::{Claim, Delivery, Effects, Loss, Path, Queue, Queues, SessionId, Stage, Target};
 
 impl Queues {
     pub(super) fn purge(&mut self, session: SessionId, upto: u64, effects: &mut dyn Effects) {
@@ -74,22 +76,93 @@ impl Queues {
         }
         let mut positions = Vec::new();
         for (index, at, slot) in self.find_unsent(claim, &numbers) {
-            let target = targets[index];
-            let heir = self.sessions.find(&target.session).filter(|heir| {
-                let heir = self.sessions.at(*heir);
-                target.session != claim.session
-                    && self.may_take_over(heir, claim.session, slot, now_ms)
-                    && !heir.is_full(now_ms, &self.messages)
-            });
-            match (target.path, heir) {
-                (Path::Direct(_), _) => effects.passed(target, self.messages.get(slot)),
-                (_, Some(heir)) => self.append(heir, slot, target, effects),
-                _ => continue,
+            if self.give(claim.session, slot, targets[index], now_ms, effects) {
+                positions.push(at);
             }
-            positions.push(at);
         }
         self.remove(claim.session, &positions, None, effects);
         Ok(())
+    }
+
+    /// Like [`Queues::hand_over`], for withheld jobs, and for those that the proposer knows to be unsent.
+    pub(super) fn hand_on(
+        &mut self,
+        claim: Claim,
+        now_ms: u64,
+        moves: &[u8],
+        effects: &mut dyn Effects,
+    ) -> Result<(), Malformed> {
+        let mut from = Fields(moves);
+        let mut targets = BTreeMap::new();
+        while !from.is_empty() {
+            targets.insert(from.u64()?, Target::take(&mut from.0)?);
+        }
+        let queue = self
+            .queue(claim.session)
+            .filter(|queue| queue.epoch() == claim.epoch);
+        let (Some(queue), Some(&last)) = (queue, targets.keys().next_back()) else {
+            return Ok(());
+        };
+        let named =
+            |(at, job): (usize, &Delivery)| Some((at, job.slot, *targets.get(&job.number)?));
+        let withheld = queue
+            .withheld()
+            .map(|withheld| &withheld.delivery)
+            .enumerate();
+        let withheld: Vec<_> = withheld.filter_map(named).take(targets.len()).collect();
+        let front = queue
+            .after(0)
+            .enumerate()
+            .take_while(|(_, job)| job.number <= last);
+        let waiting: Vec<_> = front
+            .filter(|(_, job)| job.stage == Stage::Waiting)
+            .filter_map(named)
+            .collect();
+        let [withheld, waiting] = [withheld, waiting].map(|mut jobs| {
+            jobs.retain(|(_, slot, target)| {
+                self.give(claim.session, *slot, *target, now_ms, effects)
+            });
+            Vec::from_iter(jobs.into_iter().map(|(at, ..)| at))
+        });
+        for job in self.extract_withheld(claim.session, &withheld) {
+            self.messages.finish(job);
+        }
+        self.remove(claim.session, &waiting, None, effects);
+        Ok(())
+    }
+
+    /// Leaves the withheld jobs of an ending session to the other members.
+    pub(super) fn orphan_withheld_jobs(&mut self, session: SessionId, effects: &mut dyn Effects) {
+        let queue = self.queue(session).filter(|_| self.is_live_first());
+        let all = queue.into_iter().flat_map(Queue::withheld).enumerate();
+        let jobs = all.filter(|(_, withheld)| !withheld.delivery.options().group.is_empty());
+        let positions: Vec<_> = jobs.map(|(at, _)| at).collect();
+        for job in self.extract_withheld(session, &positions) {
+            self.orphan(job, effects);
+        }
+    }
+
+    /// Gives a copy of a job of the session `from` to another member. Returns `false` if that has ended or is full.
+    fn give(
+        &mut self,
+        from: SessionId,
+        slot: Slot,
+        target: Target<'_>,
+        now_ms: u64,
+        effects: &mut dyn Effects,
+    ) -> bool {
+        let heir = self.sessions.find(&target.session).filter(|heir| {
+            let heir = self.sessions.at(*heir);
+            target.session != from
+                && self.may_take_over(heir, from, slot, now_ms)
+                && !heir.is_full(now_ms, &self.messages)
+        });
+        match (target.path, heir) {
+            (Path::Direct(_), _) => effects.passed(target, self.messages.get(slot)),
+            (_, Some(heir)) => self.append(heir, slot, target, effects),
+            _ => return false,
+        }
+        true
     }
 
     /// Whether the quota of `heir` allows a job from the queue of `from`. A move within one user needs no room.

@@ -62,6 +62,10 @@ impl Room {
         }
     }
 
+    fn usual_mark(self) -> u64 {
+        self.bytes / 100 * MARK_PERCENT
+    }
+
     fn slice(self) -> u64 {
         (self.bytes / SLICES).min(SLICE_BYTES_MAX)
     }
@@ -97,7 +101,7 @@ pub(super) struct Pressure {
 impl Pressure {
     #[inline]
     fn mark(&self) -> u64 {
-        let usual = self.room.bytes / 100 * MARK_PERCENT;
+        let usual = self.room.usual_mark();
         usual.max(self.kept_bytes.saturating_add(self.room.slice()))
     }
 
@@ -194,6 +198,13 @@ impl Queues {
             .is_some_and(|pressure| !pressure.has_ended_at(self.bytes()))
     }
 
+    /// Like [`Queues::is_near_mark`], but a room that has shrunk does not raise this mark. Nodes refuse publishers in such
+    /// a room, so it cannot protect withheld deliveries.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.room()
+            .is_some_and(|room| self.bytes() + 2 * room.slice() >= room.usual_mark())
+    }
+
     pub(super) fn set_room(&mut self, room: Room, now_ms: u64, effects: &mut dyn Effects) {
         if self.pressure.is_none() {
             self.sessions.change_all(|queue| {
@@ -259,10 +270,14 @@ impl Queues {
         result
     }
 
-    /// Has the largest queues drop messages if all together are beyond the mark.
+    /// Has the largest queues drop messages if all together are beyond the mark. Withheld deliveries go first.
     #[inline]
     pub(super) fn relieve(&mut self, now_ms: u64, effects: &mut dyn Effects) {
+        if self.can_evict() {
+            self.evict_while_crowded(effects);
+        }
         if let Some(shortage) = self.shortage()
+            && !self.can_evict()
             && let Some(pressure) = self.pressure
             && self.bytes() > pressure.mark().max(pressure.retry_bytes)
         {

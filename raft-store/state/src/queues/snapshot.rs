@@ -24,7 +24,9 @@ use super::{
 };
 
 /// The version of the records and of the snapshot.
-pub const QUEUES_FORMAT: u16 = 9;
+pub const QUEUES_FORMAT: u16 = 10;
+/// The format of a state without anything of protocol version 17.
+const WITHOUT_LIVE_FIRST: u16 = 9;
 /// The format of a state without anything of protocol version 16.
 const WITHOUT_WITHHELD: u16 = 8;
 /// The format of a state without anything of protocol version 15. Nodes of
@@ -79,8 +81,10 @@ impl Queues {
     fn oldest_format(&self) -> u16 {
         let streams = &self.streams;
         let states_growth = |(_, queue): (_, &Queue)| queue.limits().growth != Growth::Unstated;
-        if self.withheld_count > 0 || streams.salt != 0 {
+        if self.is_live_first() {
             QUEUES_FORMAT
+        } else if self.withheld_count() > 0 || streams.salt != 0 {
+            WITHOUT_LIVE_FIRST
         } else if streams.is_budgeted || streams.has_offsets() || streams.has_delivery_limits() {
             WITHOUT_WITHHELD
         } else if self.broadcasts.is_used() {
@@ -419,6 +423,7 @@ impl Loader {
         if let Some((session, mut queue)) = self.last.take() {
             queue.held.trim();
             self.state.sums.add(&queue);
+            self.state.withheld.add(session, &queue);
             self.state.has_refusing |= queue.limits().policy == DropPolicy::Refuse;
             self.state.sessions.get_or_insert_with(session, || queue);
         }
@@ -455,7 +460,6 @@ impl Loader {
         delivery.number = from.u64()?;
         let until_ms = from.u64()?;
         queue.push_withheld(Withheld { delivery, until_ms }, &self.state.messages);
-        self.state.withheld_count += 1;
         Ok(())
     }
 
@@ -465,6 +469,7 @@ impl Loader {
             return Err(Malformed);
         }
         self.has_header = true;
+        self.state.streams.is_live_first = format > WITHOUT_LIVE_FIRST;
         self.state.id_space = IdSpace {
             highest,
             front: front.into(),

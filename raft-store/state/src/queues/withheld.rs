@@ -1,12 +1,13 @@
 //! Deliveries that access rules deny at present. They wait beside their queue, so they hold up no other message.
 //!
-//! They count against the room and the user's quota, and are the first that their queue drops when memory is short.
+//! They count against the room and the user's quota, until live messages need that memory: see `eviction`.
 
 use super::messages::Messages;
 use super::{Claim, Delivery, Effects, Loss, Queue, Queues, SessionId, Stage};
+use crate::collections::Chunked;
 
 /// The most deliveries that one [`Record::Lapsed`](super::Record::Lapsed) removes, so that it holds the lock briefly.
-const LAPSED_MAX: usize = 8_192;
+pub const LAPSED_MAX: usize = 8_192;
 
 /// A delivery that waits for its client's right to return.
 #[derive(Clone, Debug)]
@@ -22,35 +23,71 @@ impl Withheld {
     pub const INDEFINITELY: u64 = u64::MAX;
 }
 
+/// The withheld deliveries of one queue, and their memory.
+#[derive(Clone, Debug, Default)]
+pub(super) struct WithheldPart {
+    all: Chunked<Withheld>,
+    bytes: u64,
+}
+
 impl Queue {
     /// The withheld deliveries, in the order in which they were withheld.
     pub fn withheld(&self) -> impl Iterator<Item = &Withheld> {
-        self.held.withheld.iter().flat_map(|all| all.iter())
+        self.held.withheld.iter().flat_map(|part| part.all.iter())
     }
 
     /// The number of withheld deliveries.
     pub fn withheld_count(&self) -> usize {
-        self.held.withheld.as_ref().map_or(0, |all| all.len())
+        self.held.withheld.as_ref().map_or(0, |part| part.all.len())
+    }
+
+    /// The part of [`Queue::bytes`] that is withheld.
+    pub(super) fn withheld_bytes(&self) -> u64 {
+        self.held.withheld.as_ref().map_or(0, |part| part.bytes)
+    }
+
+    /// When the first withheld delivery ends. `None`: there is none, or it waits without a time limit.
+    pub fn withheld_until_ms(&self) -> Option<u64> {
+        let until_ms = self.withheld().next()?.until_ms;
+        (until_ms != Withheld::INDEFINITELY).then_some(until_ms)
     }
 
     pub(super) fn push_withheld(&mut self, withheld: Withheld, messages: &Messages) {
         let held = self.held.change();
-        held.bytes += messages.weight(&withheld.delivery);
-        held.withheld.get_or_insert_default().push_back(withheld);
+        let bytes = messages.weight(&withheld.delivery);
+        held.bytes += bytes;
+        let part = held.withheld.get_or_insert_default();
+        part.bytes += bytes;
+        part.all.push_back(withheld);
     }
 
     /// Removes the first `count` withheld deliveries.
     fn take_withheld(&mut self, count: usize, messages: &Messages) -> Vec<Delivery> {
         let mut taken = Vec::with_capacity(count);
         let held = self.held.change();
-        if let Some(all) = &mut held.withheld {
-            all.drain(0..count, |withheld| taken.push(withheld.delivery));
+        if let Some(part) = &mut held.withheld {
+            part.all
+                .drain(0..count, |withheld| taken.push(withheld.delivery));
+            let bytes: u64 = taken.iter().map(|delivery| messages.weight(delivery)).sum();
+            part.bytes -= bytes;
+            held.bytes -= bytes;
         }
-        held.withheld.take_if(|all| all.is_empty());
-        held.bytes -= taken
-            .iter()
-            .map(|delivery| messages.weight(delivery))
-            .sum::<u64>();
+        held.withheld.take_if(|part| part.all.is_empty());
+        taken
+    }
+
+    fn extract_withheld(&mut self, positions: &[usize], messages: &Messages) -> Vec<Delivery> {
+        let held = self.held.change();
+        let Some(part) = &mut held.withheld else {
+            return Vec::new();
+        };
+        let extracted = part.all.extract(positions).into_iter();
+        let mut taken: Vec<_> = extracted.map(|withheld| withheld.delivery).collect();
+        taken.sort_unstable_by_key(|delivery| delivery.number);
+        let bytes: u64 = taken.iter().map(|delivery| messages.weight(delivery)).sum();
+        part.bytes -= bytes;
+        held.bytes -= bytes;
+        held.withheld.take_if(|part| part.all.is_empty());
         taken
     }
 
@@ -104,7 +141,7 @@ impl Queue {
 impl Queues {
     /// The number of withheld deliveries in all queues.
     pub fn withheld_count(&self) -> usize {
-        self.withheld_count
+        self.withheld.count()
     }
 
     pub(super) fn withhold(
@@ -144,14 +181,34 @@ impl Queues {
         let Some(queue) = queue.filter(|queue| queue.epoch() == claim.epoch) else {
             return;
         };
-        self.withheld_count -= queue.withheld_count();
+        self.withheld.subtract(claim.session, queue);
         self.sums
             .change(queue, |queue| change(queue, &mut self.messages));
-        self.withheld_count += queue.withheld_count();
+        self.withheld.add(claim.session, queue);
         queue.assign_ids(self.id_space);
         if queue.is_connected() {
             effects.sendable(claim.session, queue);
         }
+    }
+
+    /// Removes the withheld deliveries at these ascending positions.
+    pub(super) fn extract_withheld(
+        &mut self,
+        session: SessionId,
+        positions: &[usize],
+    ) -> Vec<Delivery> {
+        if positions.is_empty() {
+            return Vec::new();
+        }
+        let Some(queue) = self.sessions.get_mut(&session) else {
+            return Vec::new();
+        };
+        self.withheld.subtract(session, queue);
+        let taken = self.sums.change(queue, |queue| {
+            queue.extract_withheld(positions, &self.messages)
+        });
+        self.withheld.add(session, queue);
+        taken
     }
 
     pub(super) fn lapse(&mut self, session: SessionId, now_ms: u64, effects: &mut dyn Effects) {
@@ -184,7 +241,7 @@ impl Queues {
         freed
     }
 
-    fn drop_withheld(
+    pub(super) fn drop_withheld(
         &mut self,
         session: SessionId,
         count: usize,
@@ -194,7 +251,7 @@ impl Queues {
         if count > 0
             && let Some(queue) = self.sessions.get_mut(&session)
         {
-            self.withheld_count -= count;
+            self.withheld.subtract(session, queue);
             for delivery in self
                 .sums
                 .change(queue, |queue| queue.take_withheld(count, &self.messages))
@@ -202,7 +259,11 @@ impl Queues {
                 effects.lost(queue, self.messages.get(delivery.slot), loss);
                 self.messages.finish(delivery);
             }
-            queue.held.trim();
+            self.withheld.add(session, queue);
+            // Trimming copies the live deliveries, so it waits for the last withheld one.
+            if queue.withheld_count() == 0 {
+                queue.held.trim();
+            }
         }
     }
 }

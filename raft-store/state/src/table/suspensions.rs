@@ -4,6 +4,7 @@
 //! grace time ends, and a will until its connection ends.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use raftmq_proto::v1::{self, SuspendedSubscription, TableSuspension, Will};
@@ -27,6 +28,11 @@ impl Suspension {
         self.subscriptions
             .iter()
             .map(|(subscription, _)| subscription)
+    }
+
+    /// The subscriptions, each with the end of its grace time.
+    pub fn deadlines(&self) -> &[(v1::Subscription, u64)] {
+        &self.subscriptions
     }
 
     /// The will of the present connection.
@@ -59,7 +65,8 @@ impl Suspension {
             .retain(|(_, until_ms)| *until_ms > now_ms);
     }
 
-    fn due_ms(&self) -> Option<u64> {
+    /// The first end of a grace time; `None`: only the will is suspended.
+    pub fn due_ms(&self) -> Option<u64> {
         self.subscriptions
             .iter()
             .map(|(_, until_ms)| *until_ms)
@@ -86,6 +93,8 @@ pub(super) struct Suspensions {
     all: BTreeMap<Arc<str>, Arc<Suspension>>,
     due: BTreeSet<(u64, Arc<str>)>,
     pub bytes: u64,
+    /// See [`Table::suspension_changes`].
+    changes: u64,
 }
 
 impl Suspensions {
@@ -132,6 +141,22 @@ impl Table {
             .is_some_and(|suspension| suspension.find(filter, share.unwrap_or_default()).is_ok())
     }
 
+    /// The suspensions of the clients behind the identifier `after`, in ascending order.
+    pub fn suspensions_after(
+        &self,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = (&Arc<str>, &Arc<Suspension>)> {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.suspensions
+            .all
+            .range::<str, _>((start, Bound::Unbounded))
+    }
+
+    /// Grows with each change of a suspension. It is in no snapshot, so it differs between nodes.
+    pub fn suspension_changes(&self) -> u64 {
+        self.suspensions.changes
+    }
+
     /// The number of sessions with suspended parts.
     pub fn suspension_count(&self) -> usize {
         self.suspensions.all.len()
@@ -142,6 +167,7 @@ impl Table {
     pub(super) fn take_suspension(&mut self, client_id: &str) -> Option<Suspension> {
         self.suspensions.get(client_id)?;
         let suspensions = Arc::make_mut(&mut self.suspensions);
+        suspensions.changes += 1;
         let (client_id, suspension) = suspensions.all.remove_entry(client_id)?;
         suspensions.bytes -= suspension.bytes(&client_id);
         if let Some(due_ms) = suspension.due_ms() {
@@ -155,6 +181,7 @@ impl Table {
             return;
         }
         let suspensions = Arc::make_mut(&mut self.suspensions);
+        suspensions.changes += 1;
         suspension.subscriptions.shrink_to_fit();
         let client_id = Arc::<str>::from(client_id);
         suspensions.bytes += suspension.bytes(&client_id);

@@ -2,12 +2,17 @@
 //!
 //! An outage and a run of poison messages look alike. So the position holds until the target accepts a *probe*: a later
 //! message that it has never accepted. A message that fails again after that becomes a dead letter. That guess can be
-//! wrong, so [`Retries`] tries each dead letter again.
+//! wrong, so [`Retries`] tries dead letters again, in the [order](OpenLetters) of their topics.
 
+mod order;
 mod schedule;
 #[cfg(test)]
 mod tests;
 
+pub use order::{
+    OpenLetters, RECALLED_BYTES_MAX, RECALLED_MESSAGES_MAX, ROUND_FAILURES, ROUND_TIME_MAX,
+    RetryPolicy, Round, TopicKey, TopicPlace,
+};
 pub use schedule::{Due, Retries};
 
 use std::time::{Duration, Instant};

@@ -66,3 +66,40 @@ fn a_letter_has_twelve_retries_and_an_outage_leaves_four_of_them() {
     }
     assert_eq!((counts, retries.wake_at()), ([8, 4], None));
 }
+
+#[test]
+fn a_message_or_a_probe_overtakes_only_the_earlier_letters_of_its_topic() {
+    let letters = [("a", 1), ("b", 2), ("c", 3), ("a", 6), ("c", 7)]
+        .map(|(topic, sequence)| TopicPlace::of(topic, sequence));
+    let mut open = OpenLetters::default();
+    open.probed(TopicPlace::of("c", 4));
+    for letter in letters {
+        open.add(letter, ());
+    }
+    open.delivered(TopicPlace::of("a", 5));
+    assert_eq!(
+        letters.map(|letter| open.contains(letter)),
+        [false, true, false, true, true]
+    );
+}
+
+#[test]
+fn a_round_keeps_the_order_of_the_stream_and_leaves_a_topic_that_keeps_failing() {
+    let mut open = OpenLetters::default();
+    for sequence in 1..=12 {
+        open.add(
+            TopicPlace::of(["good", "bad"][sequence as usize % 2], sequence),
+            (),
+        );
+    }
+    let mut round = Round::new(open.topics_among(..), 2);
+    let mut tried = Vec::new();
+    while let Some(letter) = round.next_letter(&open) {
+        tried.push(letter.sequence);
+        if letter.topic == TopicKey::of("good") {
+            open.delivered(letter);
+        }
+        round.tried(letter, &open);
+    }
+    assert_eq!(tried, [1, 2, 3, 4, 6, 8, 10, 12]);
+}

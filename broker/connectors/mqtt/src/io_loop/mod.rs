@@ -131,7 +131,9 @@ impl Serving {
         let backlog = host.backlog(&entry.local_client_id(), entry.stream());
         let backlog = backlog.filter(|_| entry.direction == Direction::Egress);
         Serving {
-            work: backlog.map(|backlog| BacklogWork::new(backlog, tally.clone(), Instant::now())),
+            work: backlog.map(|backlog| {
+                BacklogWork::new(backlog, tally.clone(), &mut relay, Instant::now())
+            }),
             distress: Distress::default(),
             failures: 0,
             host,

@@ -26,6 +26,9 @@ impl Serving {
             is_missing: known.is_none(),
             age_seconds: oldest_ms.map_or(0, |at_ms| wall_clock_ms().saturating_sub(at_ms) / 1_000),
             full_in_seconds: known.as_ref().and_then(|it| it.full_in_seconds),
+            letters_end_in_seconds: known
+                .as_ref()
+                .and_then(|known| known.letters_end_in_seconds),
         };
         self.tally.set_stream(&self.entry, state);
         Ok(known.map_or(0, |it| it.lag.try_into().unwrap_or(usize::MAX)))

@@ -4,10 +4,10 @@ use super::*;
 use crate::mirror::fingerprint;
 use std::collections::BTreeSet;
 
-const STREAM: &str = "stream = 'up'";
-const FORBIDDEN: Answer = Answer::Refuse(ReasonCode::NotAuthorized);
+pub(super) const STREAM: &str = "stream = 'up'";
+pub(super) const FORBIDDEN: Answer = Answer::Refuse(ReasonCode::NotAuthorized);
 /// The last two mean "later", so no poison message gets them.
-const FAULTS: [Answer; 7] = [
+pub(super) const FAULTS: [Answer; 7] = [
     FORBIDDEN,
     Answer::Refuse(ReasonCode::UnspecifiedError),
     Answer::Refuse(ReasonCode::PayloadFormatInvalid),
@@ -33,7 +33,7 @@ fn play(seed: u64) -> u64 {
     let outage_seconds = dice(40) as u64;
     let percent = [0, 5, 50][dice(3)];
     let mut run = Run::new(&format!(
-        "{STREAM}\nv5.receive_maximum = {}",
+        "{STREAM}\nretry_dead_letters = true\nv5.receive_maximum = {}",
         [3, 20, 100][dice(3)]
     ));
     run.retained_topic = (dice(2) == 0).then_some("door");
@@ -119,6 +119,10 @@ fn a_forbidden_topic_does_not_throttle_the_others_even_if_it_fills_the_window() 
             (Answer::Close, 20),
             (Answer::RefuseAndClose, 20),
         ] {
+            // Without dead letters, each message is sent, and costs such a target its connections.
+            if keys.is_empty() && !matches!(refusal, Answer::Refuse(_)) {
+                continue;
+            }
             let mut run = Run::new(keys);
             run.topic_of = |number| is_bad(number).to_string();
             let run = run.forward(&[1; 4_000], |seen| unless(is_bad(seen.number), refusal));

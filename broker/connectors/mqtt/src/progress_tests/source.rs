@@ -14,7 +14,11 @@ use std::collections::BTreeSet;
 #[derive(Default)]
 pub(super) struct Source {
     pub packets: Vec<Vec<u8>>,
-    letters: Mutex<BTreeSet<u64>>,
+    /// The number of packets that are published so far.
+    pub published: Mutex<usize>,
+    pub letters: Mutex<BTreeSet<u64>>,
+    /// As below protocol version 16.
+    pub lacks_letters: bool,
 }
 
 impl Source {
@@ -56,7 +60,7 @@ impl Source {
 
 impl Backlog for Source {
     fn peek_queue(&self, packet_id: u16, skipped: usize) -> Vec<Vec<u8>> {
-        self.packets
+        self.packets[..*self.published.lock()]
             .iter()
             .skip(usize::from(packet_id) + skipped)
             .take(256)
@@ -69,8 +73,7 @@ impl Backlog for Source {
         from: u64,
         count: usize,
     ) -> BoxFuture<'_, Result<Vec<StoredPublish>, String>> {
-        let packets = self
-            .packets
+        let packets = self.packets[..*self.published.lock()]
             .iter()
             .skip(from as usize - 1)
             .take(count)
@@ -81,9 +84,14 @@ impl Backlog for Source {
         Box::pin(std::future::ready(Ok(read.collect())))
     }
 
+    fn keeps_letters(&self) -> bool {
+        !self.lacks_letters
+    }
+
     fn letters(&self) -> LetterState {
         let letters = self.letters.lock();
         LetterState {
+            stream_id: 1,
             count: letters.len() as u64,
             end: letters.last().map_or(0, |last| last + 1),
             ..LetterState::default()
@@ -101,6 +109,7 @@ impl Backlog for Source {
 
     fn change_letters<'a>(&'a self, change: &'a LetterChange) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async {
+            assert!(!self.lacks_letters, "the cluster would refuse the change");
             // A commit takes a step.
             tokio::task::yield_now().await;
             let mut letters = self.letters.lock();

@@ -110,6 +110,10 @@ impl Relay {
 
     fn accepted(&mut self, place: Place) {
         let number = self.at(place).number;
+        self.note_delivery(place);
+        if let Place::Window(index) = place {
+            self.restore_order(index);
+        }
         match place {
             Place::Letter(index) => self.topics.accepted(&self.extras.letters[index]),
             Place::Ahead => {
@@ -146,7 +150,9 @@ impl Relay {
                 self.extras.has_acceptance = true;
             }
         }
-        self.tally.forwarded();
+        if !std::mem::replace(&mut self.at_mut(place).has_arrived, true) {
+            self.tally.forwarded();
+        }
         self.finish(place);
     }
 
@@ -322,6 +328,12 @@ impl Relay {
             Step::Probe(first) => Plan::Probe(first),
             Step::DeadLetter => return,
         };
+        // The target may be corrected during the pause.
+        if matches!(step, Step::Retry(pause) if !pause.is_zero()) {
+            self.pending
+                .iter_mut()
+                .for_each(|message| message.may_overtake = false);
+        }
         self.extras.probe.retain(Pending::is_in_flight);
         self.plan = self
             .oldest()
@@ -335,6 +347,9 @@ impl Relay {
                 let text = format!("{}: {because}", self.pending[index].description());
                 self.pending[index].state =
                     self.set_aside(self.pending[index].sequence(), why, text);
+                if self.keeps_letters() {
+                    self.note_letter(index);
+                }
                 self.pending[index].message = None;
             }
             Place::Letter(index) => _ = self.extras.letters.remove(index),
@@ -342,14 +357,14 @@ impl Relay {
         }
     }
 
-    /// Makes a message of the stream a dead letter, and drops any other. Returns its new state.
+    /// Makes a message a dead letter if the relay keeps any, and otherwise drops it. Returns its new state.
     pub(super) fn set_aside(
         &mut self,
         sequence: Option<u64>,
         why: Unforwarded,
         text: String,
     ) -> State {
-        let Some(sequence) = sequence else {
+        let Some(sequence) = sequence.filter(|_| self.keeps_letters()) else {
             self.tally.lost(why, text);
             return State::Done;
         };

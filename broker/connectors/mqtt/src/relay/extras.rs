@@ -12,6 +12,7 @@ use raftmq_mqtt::codec::PacketId;
 use raftmq_plugin_api::LetterChange;
 use std::{
     collections::HashSet,
+    sync::atomic::Ordering::Relaxed,
     time::{Duration, Instant},
 };
 
@@ -37,6 +38,8 @@ pub(crate) struct Extras {
     /// The number of the present probe in the window, and the highest of all such probes.
     pub(super) window_probe: Option<u64>,
     pub(super) last_probe: u64,
+    /// The highest number of a message that the target has accepted.
+    pub(super) last_arrived: u64,
     /// The present probe stands for all messages up to this number.
     pub(super) probed_upto: u64,
     /// The hash of an accepted probe from behind the window, unless it must be sent again in its place.
@@ -117,10 +120,9 @@ impl Relay {
     /// The message needs no further attempt.
     pub(super) fn finish(&mut self, place: Place) {
         // After a `seek`, a message of the window can be a dead letter, too.
-        let sequence = self
-            .at(place)
-            .sequence()
-            .filter(|sequence| *sequence < self.extras.letters_end);
+        let sequence = self.at(place).sequence().filter(|sequence| {
+            *sequence < self.extras.letters_end || matches!(place, Place::Letter(_))
+        });
         match place {
             Place::Window(index) => self.pending[index].state = State::Done,
             Place::Letter(index) => _ = self.extras.letters.remove(index),
@@ -133,6 +135,11 @@ impl Relay {
             }
         }
         self.extras.change.removed.extend(sequence);
+    }
+
+    /// Whether a message that fails becomes a dead letter. Otherwise the relay drops it.
+    pub(super) fn keeps_letters(&self) -> bool {
+        self.entry.reads_stream() && !self.tally.lacks_letters.load(Relaxed)
     }
 
     pub fn is_connected(&self) -> bool {

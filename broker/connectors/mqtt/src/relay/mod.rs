@@ -15,7 +15,7 @@
 //! 2, because the two sides share no state.
 //!
 //! This file has the source's side, and `sending` the target's. `answers` applies the rule for messages that fail, and
-//! `extras` has the messages that do not come from the source's connection.
+//! `extras` has the messages that do not come from the source's connection. `order` keeps older values from arriving last.
 
 use super::{
     from_stream::Stored,
@@ -44,6 +44,7 @@ use std::{
 
 mod answers;
 mod extras;
+mod order;
 mod sending;
 mod trimming;
 
@@ -130,6 +131,7 @@ pub(super) struct Relay {
     last_refusal: Option<Failure>,
     pub topics: RefusedTopics,
     pub extras: Extras,
+    pub order: order::Order,
     /// The last [`Pending::number`], and the last [`Pending::sent_as`].
     arrivals: u64,
     packets: u64,
@@ -164,6 +166,7 @@ impl Relay {
             last_refusal: None,
             topics: RefusedTopics::default(),
             extras: Extras::default(),
+            order: order::Order::default(),
             arrivals: 0,
             packets: 0,
             to_source: Vec::new(),

@@ -4,7 +4,7 @@ use super::{Connection, Place, Plan, Relay, Target, trimming, unexpected};
 use crate::{
     mapping::Unforwarded,
     pace::SendWindow,
-    pending::{Pending, RetainTest, State},
+    pending::{Occasion, Pending, RetainTest, State},
     subscriptions::PUBLISH_ID_MAX,
 };
 use raftmq_connector_api::retry::Answer;
@@ -175,6 +175,9 @@ impl Relay {
         let is_isolating = self.is_isolating();
         let connection = self.connection.as_mut()?;
         connection.wake_at = None;
+        if self.order.is_recalling {
+            return None;
+        }
         let letters = &self.extras.letters;
         let goes_alone = is_isolating
             || self.plan.is_some()
@@ -194,6 +197,7 @@ impl Relay {
             .position(|letter| letter.state == State::Waiting)
             .map(Place::Letter);
         let place = match self.plan.map(|(_, plan)| plan) {
+            _ if self.order.awaited.is_some() => letter?,
             Some(Plan::Probe(first)) => self.probe_from(first)?,
             Some(Plan::Refused(at) | Plan::Failed(at)) => {
                 match letter.filter(|_| at > now || self.extras.is_their_turn) {
@@ -220,7 +224,19 @@ impl Relay {
             self.connection.as_mut()?.wake_at = Some(due);
             return None;
         }
-        Some(place)
+        (!self.waits_for_order(place, now)).then_some(place)
+    }
+
+    /// Whether the message fails without being sent. That is a guess, so a dead letter must keep the message.
+    pub(super) fn is_presumed_refused(&self, pending: &Pending, now: Instant) -> bool {
+        // A second refusal would only take time, since dead letters have their retries.
+        let is_refused = pending.has_failed
+            && self.triage.is_overtaken(pending.number)
+            && self.topics.is_forbidden(pending);
+        let is_last_chance = pending.occasion == Some(Occasion::NextMessage);
+        (is_refused || self.topics.is_blocked(pending, now))
+            && self.keeps_letters()
+            && !is_last_chance
     }
 
     fn send(&mut self, place: Place, now: Instant) {
@@ -240,12 +256,13 @@ impl Relay {
             let because = "the other broker has closed the connection at the same retained message";
             return self.give_up(place, Unforwarded::Refused, because);
         }
-        // A second refusal would only take time, since a stream's dead letters have their retries.
-        let is_refused = pending.has_failed
-            && self.entry.reads_stream()
-            && self.triage.is_overtaken(pending.number)
-            && self.topics.is_forbidden(pending);
-        if is_refused || self.topics.is_blocked(pending, now) {
+        if let Place::Letter(index) = place
+            && self.is_out_of_order(pending)
+        {
+            self.extras.letters.remove(index);
+            return;
+        }
+        if self.is_presumed_refused(pending, now) {
             self.at_mut(place).is_repeated = true;
             return self.failed(
                 place,
@@ -255,7 +272,10 @@ impl Relay {
             );
         }
         if matches!(place, Place::Window(_)) && self.extras.was_sent_ahead(pending) {
+            self.extras.last_arrived = self.extras.last_arrived.max(pending.number);
             self.extras.sent_ahead = None;
+            self.at_mut(place).has_arrived = true;
+            self.at_mut(place).was_probe = true;
             self.tally.forwarded();
             return self.finish(place);
         }
@@ -263,11 +283,13 @@ impl Relay {
         match self.encode(place, left, now) {
             Ok(Some(packet_id)) => {
                 self.packets += 1;
+                self.at_mut(place).was_probe = matches!(self.plan, Some((_, Plan::Probe(_))));
                 self.at_mut(place).sent_as = self.packets;
                 self.at_mut(place).state = State::Sent(packet_id);
                 self.at_mut(place).is_repeated = true;
             }
             Ok(None) => {
+                self.note_delivery(place);
                 self.tally.forwarded();
                 self.finish(place);
             }
@@ -347,7 +369,8 @@ impl Relay {
         (pending.is_repeated || pending.number < self.extras.last_probe)
             && pending.retained_topic().is_some()
             && later.any(|one| {
-                one.state != State::Waiting && one.retained_topic() == pending.retained_topic()
+                (one.has_arrived || one.state != State::Waiting)
+                    && one.retained_topic() == pending.retained_topic()
             })
     }
 }

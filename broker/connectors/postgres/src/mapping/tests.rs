@@ -25,7 +25,7 @@ fn preview(mapping: Value, payload: &str) -> Result<Value, String> {
     };
     let message = Message {
         origin: "o",
-        salt: 0,
+        salt: Default::default(),
         sequence: 5,
         at_ms: 1000,
         user: "",

@@ -128,7 +128,7 @@ impl Intake<'_> {
                 source_id: incoming.id.as_str().into(),
                 is_resent: false,
                 generation: 0,
-                salt: 0,
+                salt: Default::default(),
                 refusal: None,
                 publication: check::publication(incoming, encoded, self.publisher, now_ms),
             };

@@ -2,6 +2,7 @@
 
 use super::{
     letters::Letters,
+    open_letters::Order,
     pace::BatchSizing,
     probes::Probing,
     retries::Retrying,
@@ -18,7 +19,7 @@ use crate::{
 };
 use raftmq_connector_api::{
     Batch, Failure, Message, Position, Setup, Sink,
-    retry::{Answer, Step},
+    retry::{Answer, RetryPolicy, Step},
 };
 use raftmq_mqtt::budget::Part;
 use raftmq_store::{StoredEntry, streams::Progress};
@@ -70,6 +71,10 @@ pub(super) struct Delivery<'a> {
     pub selection: Selection<'a>,
     pub probing: &'a mut Probing,
     pub retrying: &'a mut Retrying,
+    pub order: &'a mut Order,
+    pub policy: RetryPolicy,
+    /// The end of the lane of the dead letters.
+    pub resend_before: u64,
     pub letters: &'a mut Letters,
     pub sink: Box<dyn Sink>,
     /// The position that the sink has last read or written.
@@ -87,6 +92,7 @@ impl<'a> Delivery<'a> {
         let run = self.run;
         let files = run.engine.store.queues().streams();
         let mut turn = None;
+        let mut clear_end = lane.end;
         let (length, needed) = loop {
             lane.window.limits = run.batch_limits();
             let filled = lane.window.fill(files).await;
@@ -98,7 +104,13 @@ impl<'a> Delivery<'a> {
             let Some(end) = self.pass_done(lane).await? else {
                 return Ok(true);
             };
-            let Some((length, needed)) = self.fitting_batch(lane, end)? else {
+            // A retry can need a turn of its own.
+            if lane.kind == LaneKind::Messages && turn.is_none() {
+                clear_end = Box::pin(self.clear_way(lane)).await?;
+            }
+            let Some((length, needed)) =
+                self.fitting_batch(lane, end.min(clear_end.max(first + 1)))?
+            else {
                 return Ok(false);
             };
             let bytes = lane.window.bytes() + needed;
@@ -173,6 +185,7 @@ impl<'a> Delivery<'a> {
                 ahead => return Ok(Some(ahead.filter(|it| *it > first).unwrap_or(lane.end))),
             }
             self.probing.ahead = None;
+            self.order.just_failed.clear();
             self.run.report.sent(1, 0);
             1
         };
@@ -338,8 +351,10 @@ impl<'a> Delivery<'a> {
             }
             // The target has not seen the message, and a retry would end alike.
             (Failure::Unfit { .. }, LaneKind::Messages) => {}
+            (Failure::BadMessage { reason, .. }, _) if self.sink.is_duplicate(reason) => {}
             (_, LaneKind::Messages) => match self.probing.failed(message.sequence, &failure) {
                 Step::DeadLetter => {
+                    self.order.just_failed.insert(message.place().topic);
                     refusal = Some(Refusal {
                         number: self.end_of_letters(),
                         at_ms: steady_ms(),
@@ -416,7 +431,11 @@ impl<'a> Delivery<'a> {
             self.probing.ahead = None;
             self.probing.triage.accepted(position.next - 1);
             self.retrying.schedule.accepted();
+            self.order.just_failed.clear();
+        } else {
+            self.order.taken_upto = position.next_dead_letter;
         }
+        self.order.delivered(batch.messages);
         let skipped = self.sink.skipped();
         self.run.report.count(|counts| counts.skipped += skipped);
         self.recorder.note(|progress| {
@@ -438,7 +457,7 @@ impl<'a> Delivery<'a> {
             .sent(count, payloads.map(|payload| payload.len() as u64).sum());
     }
 
-    async fn store_dead_letter(
+    pub async fn store_dead_letter(
         &mut self,
         kind: LaneKind,
         message: &Message<'_>,

@@ -7,14 +7,17 @@
 //! | `probes` | executes the rule for a message that fails alone |
 //! | `selection` | topic filters and loops |
 //! | `retries` | the automatic retries of dead letters |
+//! | `open_letters`, `rounds` | the letters that no message of their topic has overtaken; their retries |
 //! | `letters` | the dead letters that count when the target has lost commits |
 //! | `delivery` | one batch, and the reaction to its answer |
 
 mod delivery;
 mod letters;
+mod open_letters;
 mod pace;
 mod probes;
 mod retries;
+mod rounds;
 mod selection;
 mod window;
 
@@ -27,9 +30,10 @@ use crate::{
 };
 use delivery::{Delivery, Lane, LaneKind};
 use letters::Letters;
+use open_letters::Order;
 use pace::BatchSizing;
 use probes::Probing;
-use raftmq_connector_api::{Position, Setup};
+use raftmq_connector_api::{Position, RETRY_SETTING, Setup};
 use raftmq_mqtt::text::shell_word;
 use raftmq_store::streams::{Progress, StreamId};
 use retries::Retrying;
@@ -47,6 +51,7 @@ pub(crate) struct Outbound {
     dead_letters: BatchSizing,
     probing: Probing,
     retrying: Retrying,
+    order: Order,
     letters: Letters,
     /// The place from which a database needs all again if it has lost its position. Known from the first connection on.
     first: Option<Position>,
@@ -61,6 +66,7 @@ impl Outbound {
             dead_letters: BatchSizing::new(batch_messages as u64),
             probing: Probing::default(),
             retrying: Retrying::default(),
+            order: Order::default(),
             letters: Letters::default(),
             first: None,
             is_displaced: false,
@@ -96,7 +102,10 @@ impl Outbound {
         if start.next < known.next || start.next_dead_letter < known.next_dead_letter {
             self.probing = Probing::default();
             self.retrying = Retrying::default();
+            self.order = Order::default();
         }
+        self.order.resume_at(start.next_dead_letter);
+        let retry_setting = setup.definition.setting(RETRY_SETTING.name);
         let origin = connector.origin(&run.engine.cluster_id());
         let mut delivery = Delivery {
             run,
@@ -106,6 +115,12 @@ impl Outbound {
             selection: Selection::of(run),
             probing: &mut self.probing,
             retrying: &mut self.retrying,
+            order: &mut self.order,
+            policy: retry_setting
+                .and_then(|text| text.trim().parse::<bool>().ok())
+                .into(),
+            // After a loss of commits, letters that a retry has moved can be there twice.
+            resend_before: connector.resend_before.max(self.letters.end_of_moved()),
             letters: &mut self.letters,
             sink: opened.sink,
             stored: opened.position,
@@ -121,8 +136,7 @@ impl Outbound {
             kind: LaneKind::DeadLetters,
             window: Window::new(letters, start.next_dead_letter, run.batch_limits()),
             pace: &mut self.dead_letters,
-            // After a loss of commits, letters that a retry has moved can be there twice.
-            end: connector.resend_before.max(delivery.letters.end_of_moved()),
+            end: delivery.resend_before,
         };
         let files = run.engine.store.queues().streams();
         loop {
@@ -143,6 +157,7 @@ impl Outbound {
                 tokio::task::yield_now().await;
             } else {
                 run.report.works();
+                delivery.order.just_failed.clear();
                 let wake_at = delivery
                     .retrying
                     .wake_at()

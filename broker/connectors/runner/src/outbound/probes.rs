@@ -9,7 +9,10 @@ use raftmq_connector_api::{
     Batch, Failure, Message, Rehearsal,
     retry::{Answer, Step, Triage},
 };
-use raftmq_store::{ReadLimits, StoredEntry, streams::StreamId};
+use raftmq_store::{
+    ReadLimits, StoredEntry,
+    streams::{Stream, StreamId},
+};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -23,6 +26,12 @@ const QUIET_PAUSE: Duration = Duration::from_secs(1);
 /// A single message that has failed gets the time for a line of this speed, up to the maximum.
 const SLOW_BYTES_PER_SECOND: usize = 1 << 10;
 const TRANSFER_SECONDS_MAX: usize = 256;
+/// When this many messages behind the oldest have failed, a database gets the newest one as its probe.
+const NEAR_PROBES: u64 = 8;
+/// Fewer refused messages than this may just be bad ones at the end of a quiet stream. The second number applies to a
+/// target that has never taken any.
+const REFUSALS_OF_ALL: u32 = 100;
+const FIRST_REFUSALS_OF_ALL: u32 = 10;
 
 /// It outlives a connection.
 #[derive(Default)]
@@ -32,21 +41,32 @@ pub(super) struct Probing {
     pub ahead: Option<u64>,
     /// The last such probe. It is no new message any more.
     kept: u64,
-    /// The sequence numbers of the oldest message at its last failure, and of the last probe that has failed.
+    /// The sequence numbers of the oldest message at its last failure, and of the highest probe that has failed since.
     oldest: u64,
     refused: u64,
+    /// The different messages that have failed in this hold.
+    refusals: u32,
 }
 
 impl Probing {
     pub fn failed(&mut self, sequence: u64, failure: &Failure) -> Step {
-        self.oldest = sequence;
+        if std::mem::replace(&mut self.oldest, sequence) != sequence {
+            self.refused = sequence;
+            self.refusals = 1;
+        }
         self.triage
             .failed(sequence, failure.answer(), Instant::now().into_std())
     }
 
-    fn setback(&self, failure: Failure) -> Setback {
+    /// `sent` counts the messages that the target has ever taken.
+    fn setback(&self, failure: Failure, sent: u64) -> Setback {
+        let many = if sent == 0 {
+            FIRST_REFUSALS_OF_ALL
+        } else {
+            REFUSALS_OF_ALL
+        };
         match failure.answer() {
-            Answer::Refused if self.refused > self.oldest => Setback::Failed(
+            Answer::Refused if self.refusals >= many => Setback::Failed(
                 State::Misconfigured,
                 format!("the target refuses all messages: {failure}"),
             ),
@@ -85,9 +105,16 @@ impl Delivery<'_> {
             self.run.report.failed(state, why);
         }
         let mut unrecovered = Some(&failure);
+        let mut may_jump = self.sink.is_transactional() && failure.is_of_message();
         while let Step::Probe(from) = step {
             if let Some(failure) = unrecovered.take() {
                 self.recover_from(failure).await?;
+            }
+            if from > self.probing.oldest + NEAR_PROBES
+                && std::mem::take(&mut may_jump)
+                && self.probe_newest(from).await?
+            {
+                return Ok(());
             }
             step = self.probe(from).await?;
         }
@@ -95,11 +122,43 @@ impl Delivery<'_> {
             (Step::Retry(Duration::ZERO), Some(failure)) => self.recover_from(failure).await,
             (Step::Retry(Duration::ZERO), None) => Ok(()),
             (Step::Retry(pause), _) if pause < QUIET_PAUSE && failure.is_of_message() => {
+                self.order.just_failed.clear();
                 self.run.unless_stopped(sleep(pause)).await
             }
             // The run pauses, and reads the secrets anew.
-            _ => Err(self.probing.setback(failure)),
+            _ => Err(self.probing.setback(failure, self.recorder.progress().sent)),
         }
+    }
+
+    /// Rehearses the connector's newest message, unless it is below `lowest`. Returns whether the target would take it.
+    /// Other targets would keep that probe, far ahead of its place.
+    async fn probe_newest(&mut self, lowest: u64) -> Result<bool, Setback> {
+        let stream = self.run.connector.stream.unwrap_or_default();
+        let end = self
+            .run
+            .engine
+            .store
+            .queues()
+            .read()
+            .stream(stream)
+            .map_or(1, Stream::next);
+        // The last entries of a named stream can have other topics.
+        for back in [1, PIECE.messages as u64] {
+            let entries = self
+                .read_piece(stream, end.saturating_sub(back).max(lowest))
+                .await?;
+            let mut letters = Vec::new();
+            let selected = self.select(LaneKind::Messages, &entries, &mut letters)?;
+            if let Some(message) = selected.messages.last() {
+                let answer = self.offer(message, Rehearsal::Probe).await?;
+                match &answer {
+                    Ok(()) => self.probing.triage.probe_accepted(message.sequence),
+                    Err(failure) => self.recover_from(failure).await?,
+                }
+                return Ok(answer.is_ok());
+            }
+        }
+        Ok(false)
     }
 
     /// Sends the connector's first message from this number on.
@@ -122,15 +181,20 @@ impl Delivery<'_> {
                 continue;
             };
             let sequence = message.sequence;
+            if !self.sink.is_transactional() {
+                Box::pin(self.retry_before([message.place()])).await?;
+            }
             let Err(failure) = self.offer(message, Rehearsal::Probe).await? else {
                 self.probing.triage.probe_accepted(sequence);
                 if !self.sink.is_transactional() {
                     self.probing.ahead = Some(sequence);
                     self.probing.kept = sequence;
+                    self.order.open.probed(message.place());
                 }
                 return Ok(Step::Retry(Duration::ZERO));
             };
-            if !matches!(failure, Failure::Unfit { .. }) {
+            if !matches!(failure, Failure::Unfit { .. }) && sequence > self.probing.refused {
+                self.probing.refusals = self.probing.refusals.saturating_add(1);
                 self.probing.refused = sequence;
             }
             self.recover_from(&failure).await?;

@@ -1,5 +1,7 @@
 //! Tries dead letters again, by the [schedule](Retries) and between the batches.
 //!
+//! This file has the pass over all letters, for a target that may get them late. Other targets get only `rounds`.
+//!
 //! A letter that fails again stays as it is. One that the target takes leaves as with a single `resend`: the earlier letters
 //! move to the end, and a database stores the position behind it with its rows.
 
@@ -10,8 +12,8 @@ use crate::{
     run::{ASKED_PAUSE_MAX, Setback},
 };
 use raftmq_connector_api::{
-    Batch, Failure, Message, RETRY_SETTING, Rehearsal,
-    retry::{Answer, Due, Retries},
+    Batch, Failure, Message, Rehearsal,
+    retry::{Answer, Due, Retries, RetryPolicy, Round},
 };
 use raftmq_store::{
     StoredEntry,
@@ -22,7 +24,7 @@ use std::{ops::Range, time::Duration};
 use tokio::time::Instant;
 
 /// The retries give way to the batches after this time.
-const SLICE: Duration = Duration::from_millis(100);
+pub(super) const SLICE: Duration = Duration::from_millis(100);
 /// They then rest for this multiple of the time that failed attempts have taken.
 const REST_FACTOR: u32 = 4;
 /// The least rest after an answer that means "later".
@@ -35,15 +37,27 @@ const COMPARED_MAX: u64 = 1_000_000;
 /// It outlives a connection.
 #[derive(Default)]
 pub(super) struct Retrying {
+    /// It counts by the first numbers of the letters for a pass, and by sequence numbers for a round.
     pub schedule: Retries,
     /// The first numbers of the letters whose turn it is, and the part of their stream that is still to be searched.
     pass: Option<(Due, Range<u64>)>,
+    pub round: Option<(Due, Round)>,
+    /// Set while earlier letters have moved to the end, behind the later ones below this number.
+    unmoved_end: Option<u64>,
     rests_until: Option<Instant>,
 }
 
 impl Retrying {
     pub fn wake_at(&self) -> Option<Instant> {
         Some(Instant::from_std(self.schedule.wake_at()?)).max(self.rests_until)
+    }
+
+    /// Leaves the target to the batches after an attempt that has failed.
+    pub fn rest_after(&mut self, failure: &Failure, began: Instant) {
+        self.rest(began.elapsed() * REST_FACTOR);
+        if failure.answer() == Answer::Later {
+            self.rest(BUSY_REST);
+        }
     }
 
     fn rest(&mut self, time: Duration) {
@@ -60,7 +74,12 @@ impl Retrying {
 }
 
 impl Delivery<'_> {
-    fn letter_stream(&self) -> StreamId {
+    /// Whether the lane of the dead letters has work left. No retry runs meanwhile.
+    pub fn is_resending(&self) -> bool {
+        self.recorder.progress().next_dead_letter < self.resend_before
+    }
+
+    pub fn letter_stream(&self) -> StreamId {
         self.run.connector.dead_letters.unwrap_or_default()
     }
 
@@ -70,27 +89,28 @@ impl Delivery<'_> {
         queues.stream(self.letter_stream()).map_or(1, Stream::next)
     }
 
-    /// The letter's refusal, unless it is too old, or a rewind may have sent its message again.
+    /// The letter's refusal, unless it is final or too old, or a rewind may have sent its message again.
     pub fn refusal_of(&self, letter: &DeadLetter<'_>) -> Option<Refusal> {
         let connector = &self.run.connector;
         let is_unsent = letter.generation == connector.generation
             || (letter.generation + 1 == connector.generation && letter.sequence < connector.start);
         letter
             .refusal
+            .filter(|_| !self.sink.is_duplicate(&letter.reason))
             .filter(|refusal| is_unsent && steady_ms().saturating_sub(refusal.at_ms) < AGE_MS_MAX)
     }
 
     /// Tries the letters that are due, for a short time.
     pub async fn retry_letters(&mut self) -> Result<(), Setback> {
         let began = Instant::now();
-        let is_off = self
-            .setup
-            .definition
-            .setting(RETRY_SETTING.name)
-            .map(str::trim)
-            == Some("false");
-        if is_off || self.retrying.rests_until.is_some_and(|at| began < at) {
+        if self.policy == RetryPolicy::Never
+            || self.retrying.rests_until.is_some_and(|at| began < at)
+        {
             return Ok(());
+        }
+        self.follow_letters().await?;
+        if self.policy == RetryPolicy::KeepNewer && !self.sink.is_transactional() {
+            return self.retry_due_topics().await;
         }
         while began.elapsed() < SLICE
             && let Some((due, places)) = self.present_pass()
@@ -103,6 +123,7 @@ impl Delivery<'_> {
             if entries.is_empty() {
                 self.retrying.schedule.tried(&due, due.numbers.end);
                 self.retrying.pass = None;
+                self.restore_order_of_letters().await?;
             }
             for entry in &entries {
                 self.retry_if_due(entry, &due).await?;
@@ -133,37 +154,59 @@ impl Delivery<'_> {
         pass.map(|(due, places)| (due, places.start.max(first)..places.end))
     }
 
+    pub fn may_retry(&self, number: u64, letter: &DeadLetter<'_>) -> bool {
+        self.refusal_of(letter).is_some()
+            && self.run.connector.fate_of(number) != Fate::Discarded
+            // After a loss of commits, the letter waits for the messages before it.
+            && letter.sequence < self.recorder.progress().next
+    }
+
     async fn retry_if_due(&mut self, entry: &StoredEntry, due: &Due) -> Result<(), Setback> {
         let number = entry.sequence;
         // The lane that sends a damaged letter reports it.
         let letter = DeadLetter::parse(entry).ok().filter(|letter| {
-            self.refusal_of(letter).is_some_and(|refusal| due.numbers.contains(&refusal.number))
-                && self.run.connector.fate_of(number) != Fate::Discarded
-                // After a loss of commits, the letter waits for the messages before it.
-                && letter.sequence < self.recorder.progress().next
+            letter
+                .refusal
+                .is_some_and(|refusal| due.numbers.contains(&refusal.number))
+                && self.may_retry(number, letter)
         });
         self.retrying.go_on_at(number + 1);
         let Some(letter) = letter else {
             return Ok(());
         };
         let began = Instant::now();
-        let Err(failure) = self.retry(number, letter.message(self.origin)).await? else {
+        let message = letter.message(self.origin);
+        let is_in_order = self.order.open.contains(message.place());
+        let question = match is_in_order || self.policy == RetryPolicy::Always {
+            true => Rehearsal::Retry,
+            false => Rehearsal::LateRetry,
+        };
+        let Err(failure) = self.retry(number, message, question).await? else {
             return Ok(());
         };
-        self.retrying.rest(began.elapsed() * REST_FACTOR);
+        self.retrying.rest_after(&failure, began);
         if failure.answer() == Answer::Later {
             self.retrying.go_on_at(number);
-            self.retrying.rest(BUSY_REST);
         }
         self.recover_from(&failure).await
     }
 
-    async fn retry(
+    /// Sends the letter with this number, and removes it if the target takes it.
+    pub async fn retry(
         &mut self,
         number: u64,
         message: Message<'_>,
+        question: Rehearsal,
     ) -> Result<Result<(), Failure>, Setback> {
-        let mut answer = self.offer(&message, Rehearsal::Retry).await?;
+        let mut answer = self.offer(&message, question).await?;
+        if let Err(Failure::BadMessage { reason, .. }) = &answer
+            && self.sink.is_duplicate(reason)
+        {
+            // The new reason ends the retries, also those of later runs.
+            self.move_letters_before(number).await?;
+            self.store_dead_letter(LaneKind::DeadLetters, &message, reason, None, number + 1)
+                .await?;
+        }
         if answer.is_ok() && self.sink.replaces_values() {
             answer = self.omit_replaced(message).await?;
         }
@@ -185,6 +228,16 @@ impl Delivery<'_> {
         Ok(answer.map(|()| self.confirmed(LaneKind::DeadLetters, batch)))
     }
 
+    /// Moves the later letters behind the earlier ones again, so that a `resend` sends them in their order.
+    pub async fn restore_order_of_letters(&mut self) -> Result<(), Setback> {
+        if let Some(end) = self.retrying.unmoved_end {
+            self.move_letters_before(end).await?;
+            self.retrying.unmoved_end = None;
+            self.retrying.pass = None;
+        }
+        Ok(())
+    }
+
     async fn move_letters_before(&mut self, number: u64) -> Result<(), Setback> {
         let stream = self.letter_stream();
         loop {
@@ -192,6 +245,8 @@ impl Delivery<'_> {
             if first >= number {
                 return Ok(());
             }
+            let end = self.end_of_letters();
+            self.retrying.unmoved_end.get_or_insert(end);
             let mut entries = self.read_piece(stream, first).await?;
             entries.retain(|entry| entry.sequence < number);
             let moved = self

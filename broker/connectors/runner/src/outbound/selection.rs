@@ -10,6 +10,7 @@ use crate::{
 use raftmq_connector_api::{Direction, Message};
 use raftmq_mqtt::{
     publication::{FrameSeries, Origin},
+    stream_filter::is_id_from,
     topic,
 };
 use raftmq_store::{StoredEntry, streams::Salts};
@@ -57,12 +58,6 @@ impl<'r> Selection<'r> {
     /// has become a user property then. Sending it again would go on for ever.
     pub fn has_looped(&self, message: &Message<'_>) -> bool {
         let publication = &message.publication;
-        let is_own_id = |value: &str| {
-            let number = value
-                .strip_prefix(message.origin)
-                .and_then(|rest| rest.strip_prefix('-')?.rsplit('-').next());
-            number.is_some_and(|number| number.parse::<u64>().is_ok())
-        };
         self.can_loop
             && publication.origin == Origin::Bridge
             && publication.publisher.starts_with(PUBLISHER_PREFIX)
@@ -70,7 +65,7 @@ impl<'r> Selection<'r> {
                 .properties()
                 .user
                 .iter()
-                .any(|(_, value)| is_own_id(value))
+                .any(|(_, value)| is_id_from(value, message.origin))
     }
 }
 

@@ -14,7 +14,7 @@ const MOVES: Rules = Rules {
 };
 
 /// A member of `g/t` with `jobs` messages, which expire after `expiry_seconds`.
-fn member(
+pub(in crate::queues) fn member(
     cluster: &mut Cluster,
     client_id: &str,
     jobs: usize,
@@ -68,7 +68,7 @@ fn leave(cluster: &mut Cluster, claim: Claim) {
 }
 
 /// The test's queues have no log, so their size stands for its index.
-fn revision(cluster: &Cluster) -> Revision {
+pub(in crate::queues) fn revision(cluster: &Cluster) -> Revision {
     Revision {
         table: cluster.table.applied_index(),
         queues: cluster.queues.bytes(),
@@ -83,7 +83,7 @@ fn pass(search: &mut StaleSearch, cluster: &mut Cluster, rules: Rules, now_ms: u
         goes_on = search.round(
             (&cluster.queues, &cluster.table),
             revision(cluster),
-            &[],
+            &MemberRules::default(),
             rules,
             now_ms,
             &mut records,
@@ -93,7 +93,7 @@ fn pass(search: &mut StaleSearch, cluster: &mut Cluster, rules: Rules, now_ms: u
     }
 }
 
-fn length(cluster: &Cluster, claim: Claim) -> usize {
+pub(in crate::queues) fn length(cluster: &Cluster, claim: Claim) -> usize {
     cluster
         .queues
         .queue(claim.session)
@@ -207,7 +207,7 @@ fn a_fleet_with_an_expiring_broadcast_is_searched_in_slices_and_without_notes() 
         goes_on = search.round(
             (&cluster.queues, &cluster.table),
             revision(&cluster),
-            &[],
+            &MemberRules::default(),
             MOVES,
             10_000,
             &mut records,

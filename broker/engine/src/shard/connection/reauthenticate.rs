@@ -107,6 +107,7 @@ impl PacketHandler<'_> {
         if let Some(entry) = self.deliverer().sessions.get_mut(key) {
             entry.renew_read_filter(engine, extensions);
         }
+        self.deliverer().hand_on_denied_jobs(key);
         self.send_auth(key, method, ReasonCode::Success, &Some(proven.data), None)
     }
 

@@ -85,6 +85,8 @@ pub(crate) struct Connection {
     pub blocked: bool,
     /// The timer's ticks since the socket was last writable. They count only while other connections wait for room.
     pub stalled_ticks: u8,
+    /// The patrols that have found messages in flight since the last PUBACK or PUBREC.
+    pub silent_patrols: u8,
     /// In the list of connections that wait for room in the out-buffers.
     pub awaits_room: bool,
     /// The connection has stopped reading for one turn, and may have more bytes.

@@ -1,4 +1,4 @@
-//! Hands a job on from a share group member that is stalled or full, or whose roles deny the job.
+//! Hands a job on from a share group member that is stalled or full, or that is denied the job.
 //!
 //! Only the member's own shard knows the load of a session without a replicated queue. So that shard passes the job to
 //! the next member, whose shard decides in the same way. A job counts its hops, so it comes to rest when all members
@@ -6,15 +6,15 @@
 
 use super::Deliverer;
 use crate::{
-    account::Account,
     scheduler,
     shard::sessions::{SessionEntry, SessionKey},
 };
 use raftmq_mqtt::{
     codec::QoS,
-    publication::{Publication, Stored},
+    publication::{Publication, Stored, Target},
     share::{Backlog, Load},
 };
+use raftmq_store::table::{ShareMember, Table};
 
 /// The most members that are examined to learn how many others are connected. Any further ones count as connected.
 const EXAMINED_MAX: usize = 128;
@@ -24,39 +24,50 @@ impl Deliverer<'_> {
     /// deliver it as usual.
     pub(super) fn hand_on_if_busy(&mut self, key: SessionKey, job: &Publication<'_>) -> bool {
         let entry = self.sessions.get(key);
-        if entry.is_some_and(|entry| !entry.may_read(job.topic)) && self.hand_on_if_denied(job) {
-            return true;
+        if entry.is_some_and(|entry| !entry.may_read(job.topic)) {
+            return self.hand_on_if_denied(job);
         }
         let load = entry.map_or(Load::Free, |entry| self.load_of(entry, job));
         load != Load::Free && self.hand_on(load, job)
     }
 
-    /// Routes leave out the members whose roles deny a job. But the table chooses the member for a will, and a job can be
-    /// on its way while the roles change.
+    /// Hands on the jobs that new rules have taken from the queue of the member `key`.
+    pub(in crate::shard) fn hand_on_denied_jobs(&mut self, key: SessionKey) {
+        let jobs = self
+            .sessions
+            .get_mut(key)
+            .map(SessionEntry::take_denied_jobs);
+        for job in jobs.into_iter().flatten() {
+            self.hand_on_if_denied(&job.message().publication());
+        }
+    }
+
+    /// Routes leave out the members that are known to be denied a job. But the table chooses the member for a will, and a
+    /// job can be on its way while the rules change. It then visits each other member, even if it has no hops left.
     #[cold]
     fn hand_on_if_denied(&self, job: &Publication<'_>) -> bool {
         let Some(target) = job.target else {
             return false;
         };
-        let filter = target
-            .group
-            .split_once('/')
-            .map_or("", |(_, filter)| filter);
-        let table = self.engine.store.table().read();
-        if Account::admits_member(
-            self.engine,
-            &table,
-            (target.client_id, filter),
-            Some(job.topic),
-        ) {
-            return false;
+        let others = count_others(&self.engine.store.table().read(), target, |_| true);
+        let has_next = others > 0 && target.hops() < Load::Full.hops_max(others) + others;
+        if has_next {
+            self.pass_later(job, target.hops() + 1);
         }
-        let (me, member) = (self.me.clone(), target.client_id.to_owned());
+        has_next
+    }
+
+    /// Passes a job to the next member in a later turn, because this handler cannot route.
+    pub(super) fn pass_later(&self, job: &Publication<'_>, hops: usize) {
+        let me = self.me.clone();
         let job = Stored::new(job, self.clock.steady_ms());
         scheduler::spawn(async move {
-            me.enter(|shard| shard.publishing().reassign(&member, &job.publication()));
+            me.enter(|shard| {
+                shard
+                    .publishing()
+                    .pass_to_next_member(&job.publication(), hops)
+            });
         });
-        true
     }
 
     fn load_of(&self, entry: &SessionEntry, job: &Publication<'_>) -> Load {
@@ -93,22 +104,29 @@ impl Deliverer<'_> {
         else {
             return false;
         };
-        let Some((share, filter)) = target.group.split_once('/') else {
-            return false;
-        };
-        let table = self.engine.store.table().read();
-        let mut members = table.share_members(filter, share);
-        let examined = members.by_ref().take(EXAMINED_MAX);
-        let others = examined.filter(|it| it.connected && **it.client_id != *target.client_id);
-        let others = others.count() + members.next().map_or(0, |_| EXAMINED_MAX);
-        if target.hops() >= load.hops_max(others) {
-            return false;
-        }
-        // A later turn, because this handler cannot route.
-        let (me, job) = (self.me.clone(), Stored::new(job, self.clock.steady_ms()));
-        scheduler::spawn(async move {
-            me.enter(|shard| shard.publishing().pass_to_next_member(&job.publication()));
+        let others = count_others(&self.engine.store.table().read(), target, |member| {
+            member.connected
         });
-        true
+        let has_next = target.hops() < load.hops_max(others);
+        if has_next {
+            self.pass_later(job, target.hops() + 1);
+        }
+        has_next
     }
+}
+
+/// The number of other members in the target's group for which `counts` holds.
+pub(super) fn count_others(
+    table: &Table,
+    target: Target<'_>,
+    counts: fn(&ShareMember<'_>) -> bool,
+) -> usize {
+    let Some((share, filter)) = target.group.split_once('/') else {
+        return 0;
+    };
+    let mut members = table.share_members(filter, share);
+    let examined = members.by_ref().take(EXAMINED_MAX);
+    let others =
+        examined.filter(|member| counts(member) && **member.client_id != *target.client_id);
+    others.count() + members.next().map_or(0, |_| EXAMINED_MAX)
 }

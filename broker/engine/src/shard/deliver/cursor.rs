@@ -138,6 +138,22 @@ impl Cursor {
         self.stall(key, records);
     }
 
+    /// Gives unread jobs to other members. The connection reads on only afterwards, so no job is sent to both.
+    pub(super) fn hand_on(
+        &mut self,
+        key: SessionKey,
+        at_ms: u64,
+        moves: &[u8],
+        records: &mut RecordBuffer,
+    ) {
+        records.push(&Record::HandedOn {
+            claim: self.claim,
+            at_ms,
+            moves,
+        });
+        self.stall(key, records);
+    }
+
     /// Records a QoS 2 delivery that PUBREL ends without its PUBLISH. Applies both rules.
     pub(super) fn forgo(
         &mut self,
@@ -184,6 +200,9 @@ impl SessionEntry {
         packet_id: u16,
         records: &mut RecordBuffer,
     ) -> Option<Acknowledged> {
+        if let Some(connection) = &mut self.connection {
+            connection.silent_patrols = 0;
+        }
         let acked = self.session.outbound.puback(packet_id);
         if let (Some(cursor), Some(delivery)) = (&self.cursor, &acked) {
             cursor.done(delivery.number(), records);
@@ -200,6 +219,7 @@ impl SessionEntry {
         records: &mut RecordBuffer,
     ) -> Option<Acknowledged> {
         let connection = self.connection.as_deref_mut()?;
+        connection.silent_patrols = 0;
         OutputHold::around(connection, records, |connection, records, hold| {
             let acked = self
                 .session

@@ -13,7 +13,9 @@ use super::{
 };
 use crate::engine::Engine;
 use crate::shard::{
-    connection::state::Connection, policy::reading::Readable, records::RecordBuffer,
+    connection::state::Connection,
+    policy::{reading::Readable, votes::Votes},
+    records::RecordBuffer,
     sessions::SessionKey,
 };
 use crate::strikes::{Strikes, Subscriber};
@@ -28,6 +30,9 @@ use raftmq_store::Urgency;
 use raftmq_store::queues::{self, Queue, Queues, Record, Stage, Withheld};
 use std::sync::Arc;
 
+/// A denied job waits at least this long, whatever `mqtt.revocation_grace` is. The leader looks for it every second.
+const JOB_GRACE_MS_MIN: u64 = 10_000;
+
 /// The parts of the shard that one connection needs while it reads its queue.
 struct Reading<'s> {
     key: SessionKey,
@@ -37,6 +42,8 @@ struct Reading<'s> {
     connection: &'s mut Connection,
     replay: &'s mut Option<Box<Replay>>,
     read_filter: Option<&'s Readable>,
+    /// Made at the first denial.
+    votes: Option<Box<Votes>>,
     extensions: &'s Extensions,
     engine: &'s Engine,
     records: &'s mut RecordBuffer,
@@ -120,6 +127,7 @@ impl Deliverer<'_> {
                 session: &mut entry.session,
                 connection,
                 replay: &mut entry.replay,
+                votes: None,
                 extensions: self.extensions,
                 engine: self.engine,
                 read_filter: entry.read_filter.as_deref(),
@@ -189,11 +197,9 @@ impl Reading<'_> {
     fn unacknowledged(&mut self, delivery: &queues::Delivery) -> Option<InflightState> {
         let waiting = self.load(delivery)?;
         if !self.may_read(&waiting) {
-            return self.withhold(&waiting);
+            return self.withhold(&waiting, delivery);
         }
-        let expiry = waiting.message().publication().expiry;
-        let has_expired =
-            expiry.is_some_and(|expiry| expiry.remaining_seconds(self.now_ms).is_none());
+        let has_expired = self.has_expired(delivery);
         let reason = match self.is_set_aside(|| waiting.message().publication()) {
             true => DropReason::SetAside,
             false if has_expired && delivery.stage != Stage::Sent => DropReason::Expired,
@@ -212,17 +218,27 @@ impl Reading<'_> {
         state
     }
 
-    /// Passes a delivery that the client may not read. The queue keeps it if it can be older than the denial, or if
-    /// the other nodes have other rules.
+    /// Passes a delivery that the client may not read. The queue keeps it if no majority confirms the denial, if it is
+    /// a job for which the leader can find another member, or if it can be older than the denial.
     #[cold]
-    fn pass_denied(&mut self, waiting: &Waiting) {
+    fn pass_denied(&mut self, waiting: &Waiting, delivery: &queues::Delivery) {
         let topic = waiting.message().publication().topic;
         let denying = self.read_filter.filter(|filter| !filter.allows(topic));
-        let is_agreed = self
-            .engine
-            .are_rules_agreed(&self.engine.store.table().read(), self.extensions);
+        let votes = self.votes.get_or_insert_with(|| {
+            Box::new(Votes::on_connection(
+                self.engine,
+                self.extensions,
+                self.client_id,
+                self.connection,
+            ))
+        });
+        let is_job = !delivery.options().group.is_empty() && self.queues.is_live_first();
         let until_ms = match denying {
-            Some(_) if !is_agreed => Some(Withheld::INDEFINITELY),
+            Some(_) if !votes.confirm_topic(topic) => Some(Withheld::INDEFINITELY),
+            Some(_) if is_job => self
+                .engine
+                .end_of_grace_ms()
+                .max(Some(self.now_ms + JOB_GRACE_MS_MIN)),
             Some(filter) if filter.is_under_review() => self.engine.end_of_grace_ms(),
             _ => None,
         };
@@ -237,9 +253,13 @@ impl Reading<'_> {
     }
 
     /// Passes a begun delivery that this connection may not read. One with QoS 2 ends, because it must not come twice.
-    fn withhold(&mut self, waiting: &Waiting) -> Option<InflightState> {
+    fn withhold(
+        &mut self,
+        waiting: &Waiting,
+        delivery: &queues::Delivery,
+    ) -> Option<InflightState> {
         if waiting.qos() != QoS::ExactlyOnce {
-            self.pass_denied(waiting);
+            self.pass_denied(waiting, delivery);
             return None;
         }
         self.cursor
@@ -280,7 +300,7 @@ impl Reading<'_> {
                 continue;
             };
             if !self.may_read(&waiting) {
-                self.pass_denied(&waiting);
+                self.pass_denied(&waiting, delivery);
                 continue;
             }
             if !self.is_wanted(&waiting, delivery) {

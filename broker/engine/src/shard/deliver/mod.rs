@@ -20,6 +20,7 @@
 //! | `scarce` | holds messages back and shrinks queues when memory is scarce |
 //! | `set_aside` | messages on which a subscriber closes its connection |
 //! | `busy_member` | passes a job of a stalled or full member of a share group to the next one |
+//! | `hung_member` | passes on the unsent jobs of a member that acknowledges nothing |
 //! | `share_group_leavers` | passes the messages of a member that left to another member |
 
 pub(super) mod absent;
@@ -29,6 +30,7 @@ pub(super) mod cursor;
 mod enqueue;
 pub(super) mod fan_out;
 mod from_queue;
+mod hung_member;
 pub(super) mod moved_replay;
 mod output_hold;
 mod paced;

@@ -9,7 +9,7 @@
 //! its connection has no guarantee against crashes.
 
 use super::Deliverer;
-use crate::{scheduler, shard::sessions::SessionKey};
+use crate::{scheduler, shard::sessions::SessionKey, stored::is_shared};
 use raftmq_mqtt::{
     codec::QoS,
     publication::{Publication, Stored},
@@ -211,7 +211,11 @@ impl Deliverer<'_> {
 }
 
 /// Whether the client is in the group for which it was chosen.
-fn is_in_target_group(table: &Table, client_id: &str, publication: &Publication<'_>) -> bool {
+pub(super) fn is_in_target_group(
+    table: &Table,
+    client_id: &str,
+    publication: &Publication<'_>,
+) -> bool {
     let group = publication.target.map_or("", |target| target.group);
     let Some((share, filter)) = group.split_once('/') else {
         return true;
@@ -220,7 +224,7 @@ fn is_in_target_group(table: &Table, client_id: &str, publication: &Publication<
     session.is_some_and(|session| session.is_subscribed(filter, Some(share)))
 }
 
-fn is_member(table: &Table, client_id: &str) -> bool {
+pub(super) fn is_member(table: &Table, client_id: &str) -> bool {
     let mut held = table.subscriptions_of(client_id);
     held.any(|held| held.share().is_some())
 }
@@ -234,11 +238,6 @@ fn take_untaken(session: &mut Session) -> Vec<Stored> {
         .filter(|sent| sent.qos() == QoS::AtLeastOnce && sent.number() == 0);
     let untaken = sent.chain(&queued).map(|waiting| waiting.message().clone());
     untaken.filter(is_shared).collect()
-}
-
-fn is_shared(message: &Stored) -> bool {
-    let target = message.publication().target;
-    target.is_some_and(|target| !target.group.is_empty())
 }
 
 #[cfg(test)]

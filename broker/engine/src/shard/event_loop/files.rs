@@ -1,16 +1,19 @@
 //! Reports the fingerprints of this node's plugin files, and follows those of the other nodes.
 //!
-//! A right can return while a node is down or outvoted. So the shard judges suspended sessions again after either.
+//! A right can return while a node is down or outvoted, and a changed stream can have topics for a suspended reader.
+//! So the shard judges suspended sessions again after each of these.
 
-use crate::shard::Shard;
+use crate::{account::RuleReport, shard::Shard};
 
 /// A shard's last look at the table.
 #[derive(Default)]
 pub(super) struct FileWatch {
     is_reporting: bool,
-    are_rules_disputed: bool,
-    /// This node's life and the number of nodes that were up, when the shard last judged the suspended sessions.
-    reconsidered_at: Option<(u64, usize)>,
+    /// The nodes with other access rules.
+    reports: Vec<RuleReport>,
+    /// This node's life, the number of nodes that were up and the version of the streams, when the shard last judged
+    /// the suspended sessions.
+    reconsidered_at: Option<(u64, usize, u64)>,
 }
 
 impl Shard {
@@ -23,17 +26,20 @@ impl Shard {
             self.report_fingerprints();
         }
         let table = self.engine.store.table().read();
-        let is_disputed = !self.engine.are_rules_agreed(&table, self.extensions.get());
+        let reports = self
+            .engine
+            .other_rules(&table, self.extensions.get())
+            .reports();
+        let streams_version = table.streams_version();
         let nodes_up = table.nodes().filter(|(_, node)| node.is_up).count();
         drop(table);
-        if std::mem::replace(&mut self.timers.files.are_rules_disputed, is_disputed) != is_disputed
-        {
+        if self.timers.files.reports != reports {
+            self.timers.files.reports = reports;
             self.routes.forget_all();
             self.timers.files.reconsidered_at = None;
         }
-        let now = Some((self.engine.life(), nodes_up));
-        if !is_disputed
-            && self.timers.files.reconsidered_at != now
+        let now = Some((self.engine.life(), nodes_up, streams_version));
+        if self.timers.files.reconsidered_at != now
             && !self.engine.store.queues().is_behind()
             && self.engine.has_suspended_parts()
         {

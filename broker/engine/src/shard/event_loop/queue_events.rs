@@ -107,10 +107,10 @@ impl Shard {
         if lost.reason == LossReason::NoRoom {
             self.engine.budget.of(Part::Queues).count_limited();
         }
-        // Receivers of web hooks compare the reason, so these two keep the words of earlier versions.
+        // Receivers of web hooks compare the reason, so these keep the words of earlier versions.
         let reason = match lost.reason {
             LossReason::SessionExpired => LossReason::SessionEnded,
-            LossReason::NoRoom => LossReason::QueueFull,
+            LossReason::NoRoom | LossReason::Evicted => LossReason::QueueFull,
             reason => reason,
         };
         if let Some(publication) = publication {

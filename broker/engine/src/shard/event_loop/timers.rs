@@ -187,6 +187,7 @@ impl Shard {
         let wall = self.clock.wall();
         let connect_timeout = self.engine.settings.connect_timeout;
         let authentication_seconds_max = connect_timeout.as_secs() as u32;
+        let mut hung = Vec::new();
         for key in self.sessions.connected_keys() {
             let Some(entry) = self.sessions.get_mut(key) else {
                 continue;
@@ -194,6 +195,7 @@ impl Shard {
             entry.session.free_idle_memory();
             role_limits::apply(entry, &self.engine, self.clock.now);
             let has_new_window = tick_window(entry, now_ms);
+            hung.extend(entry.count_silence().then_some(key));
             let is_under_review = entry.reviewed_rights().is_some();
             let Some(connection) = entry.connection.as_deref_mut() else {
                 continue;
@@ -230,6 +232,7 @@ impl Shard {
                 self.subscriptions().review(key);
             }
         }
+        self.deliverer().relieve_hung_members(hung);
     }
 
     /// Disconnects the clients whose certificates are revoked or no longer trusted.

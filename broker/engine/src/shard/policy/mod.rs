@@ -11,6 +11,8 @@
 //! | `retain_limits` | the limits for retained messages |
 //! | `rights` | judges the subscriptions, the will and the messages that a session already has |
 //! | `streams` | the rules for reading a stream |
+//! | `stream_topics` | whether a reader has lost all its topics |
+//! | `votes` | whether a majority of the nodes confirms a denial |
 
 pub(super) mod access;
 mod births;
@@ -21,7 +23,9 @@ pub(super) mod reading;
 pub(super) mod retain_limits;
 pub(super) mod rights;
 mod shown_names;
+pub(super) mod stream_topics;
 pub(super) mod streams;
+pub(super) mod votes;
 pub(super) mod workers;
 
 use super::sessions::SessionEntry;

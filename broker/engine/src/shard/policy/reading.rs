@@ -8,7 +8,10 @@
 //! before its present connection or the present rules. It is then under *review*: these rules judge each message, too,
 //! until the table has suspended the denied subscriptions and the client has got past the older messages.
 
-use super::rights::{Rights, Verdict};
+use super::{
+    rights::{Rights, Verdict},
+    votes::Votes,
+};
 use crate::{
     account::Account,
     control_topics::RESPONSE_TOPIC,
@@ -18,8 +21,9 @@ use crate::{
         records::RecordBuffer,
         sessions::{SessionEntry, SessionKey},
     },
+    stored::is_shared,
 };
-use raftmq_mqtt::topic::sparkplug;
+use raftmq_mqtt::{session::Waiting, topic::sparkplug};
 use raftmq_plugin_api::{Extensions, LoginStamp, ReadFilter};
 use raftmq_store::table::accounts::Request;
 use std::sync::Arc;
@@ -32,6 +36,8 @@ pub(crate) struct Readable {
     review: Option<Box<Review>>,
     /// With `raftmq-sparkplug`: a certificate shows a birth, so the client needs the rights to that topic, too.
     for_births: Option<Box<Rights>>,
+    /// The jobs that this filter has taken from the queue in memory, until the shard hands them on.
+    denied_jobs: Vec<Waiting>,
 }
 
 struct Review {
@@ -135,14 +141,28 @@ impl SessionEntry {
                         filter,
                         review,
                         for_births,
+                        denied_jobs: Vec::new(),
                     })
                 })
         });
-        let Some(filter) = &self.read_filter else {
+        let Some(filter) = &mut self.read_filter else {
             return;
         };
         let outbound = &mut self.session.outbound;
-        outbound.take_queued(|waiting| !filter.allows(waiting.message().publication().topic));
+        let denied =
+            outbound.take_queued(|waiting| !filter.allows(waiting.message().publication().topic));
+        let jobs = denied
+            .into_iter()
+            .filter(|waiting| is_shared(waiting.message()));
+        filter.denied_jobs.extend(jobs);
+    }
+
+    /// The jobs that a new filter has taken from the session's queue in memory.
+    pub(in crate::shard) fn take_denied_jobs(&mut self) -> Vec<Waiting> {
+        let filter = self.read_filter.as_mut();
+        filter
+            .map(|filter| std::mem::take(&mut filter.denied_jobs))
+            .unwrap_or_default()
     }
 
     /// Applies the rules to a new connection, or new rules to the session. Returns the changes that the table needs.
@@ -194,11 +214,16 @@ impl SessionEntry {
             })
         });
         self.read_with(engine, extensions, review);
-        if has_withheld && let (Some(cursor), Some(filter)) = (&mut self.cursor, &self.read_filter)
+        if has_withheld
+            && let (Some(cursor), Some(filter)) = (&mut self.cursor, &self.read_filter)
+            && let Some(connection) = &self.connection
         {
+            let votes = Votes::on_connection(engine, extensions, &self.client_id, connection);
             let is_denied = |topic: &str| !filter.allows(topic);
             if cursor.is_withholding(records)
-                || needs_reinstating(engine, extensions, cursor.claim.session, is_denied)
+                || needs_reinstating(engine, cursor.claim.session, is_denied, |topic| {
+                    votes.confirm_topic(topic)
+                })
             {
                 cursor.reinstate(key, records);
             }

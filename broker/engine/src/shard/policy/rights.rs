@@ -2,6 +2,7 @@
 
 use super::{
     access::ClientIdentity,
+    stream_topics::{ReaderRules, TopicsLeft},
     streams::{StreamAccess, TopicCheck},
 };
 use raftmq_mqtt::{
@@ -84,7 +85,13 @@ impl Rights {
         let mut verdict = Verdict::default();
         for subscription in session.subscriptions() {
             let share = subscription.share().map_or("", |share| &**share);
-            if !self.judge_subscription(table, &subscription.filter, share, subscription.options) {
+            if !self.judge_subscription(
+                table,
+                session,
+                &subscription.filter,
+                share,
+                subscription.options,
+            ) {
                 verdict.denied.push(v1::Subscription {
                     filter: subscription.filter.to_string(),
                     share: share.to_owned(),
@@ -100,7 +107,13 @@ impl Rights {
         };
         for suspended in suspension.subscriptions() {
             let filter = suspended.filter.as_str().into();
-            if self.judge_subscription(table, &filter, &suspended.share, suspended.options as u8) {
+            if self.judge_subscription(
+                table,
+                session,
+                &filter,
+                &suspended.share,
+                suspended.options as u8,
+            ) {
                 verdict.allowed.push(suspended.clone());
             }
         }
@@ -114,6 +127,7 @@ impl Rights {
     fn judge_subscription(
         &mut self,
         table: &Table,
+        session: &Session,
         filter: &Arc<str>,
         share: &str,
         options: u8,
@@ -125,7 +139,13 @@ impl Rights {
         let qos = qos_of(options & QOS_BITS);
         let stream = StreamFilter::parse(filter).and_then(Result::ok);
         let stream = stream.filter(|_| table.streams_version() != 0);
-        let is_allowed = match stream.map(|stream| self.judge_stream(stream, share, qos)) {
+        // The position of any other reader is only in its task, which waits for the topics to return.
+        let has_position = session.is_persistent || !share.is_empty();
+        let may_read = stream.map(|stream| {
+            self.judge_stream(stream, share, qos)
+                && !(has_position && self.has_no_topic(table, access_to(stream, share, qos)))
+        });
+        let is_allowed = match may_read {
             Some(is_allowed) if is_allowed || table.stream_read_by(filter).is_some() => is_allowed,
             _ => self.allows(AccessRequest::subscribe(filter, qos).in_group(share)),
         };
@@ -135,24 +155,22 @@ impl Rights {
         is_automatic || is_allowed
     }
 
+    fn has_no_topic(&self, table: &Table, access: StreamAccess<'_>) -> bool {
+        let rules = ReaderRules::new(access, &self.client_id, &self.identity, &self.extensions);
+        rules.topics_left(table) == TopicsLeft::Nothing
+    }
+
     fn allows_will(&self, will: &v1::Will) -> bool {
         will.message.as_ref().is_none_or(|will| {
-            self.allows(AccessRequest::publish(
-                &will.topic,
-                qos_of(will.qos as u8),
-                will.retain,
-            ))
+            let request = AccessRequest::publish(&will.topic, qos_of(will.qos as u8), will.retain);
+            self.identity
+                .may_set_will(&self.client_id, &self.extensions, &request)
         })
     }
 
     /// Whether the client may read the stream. Grants the filter for its topics, if the rules allow that as a whole.
     pub fn judge_stream(&mut self, stream: StreamFilter<'_>, share: &str, qos: QoS) -> bool {
-        let access = StreamAccess {
-            name: stream.name,
-            topics: stream.filter.unwrap_or_default(),
-            share,
-            qos,
-        };
+        let access = access_to(stream, share, qos);
         let check = access.check(&self.client_id, &self.identity, &self.extensions);
         if let (Some(TopicCheck::Receiving), Some(topics)) = (check, stream.filter) {
             self.grant(topics.into());
@@ -179,6 +197,15 @@ impl Rights {
                 .granted
                 .iter()
                 .any(|filter| topic::matches(filter, name))
+    }
+}
+
+fn access_to<'a>(stream: StreamFilter<'a>, share: &'a str, qos: QoS) -> StreamAccess<'a> {
+    StreamAccess {
+        name: stream.name,
+        topics: stream.filter.unwrap_or_default(),
+        share,
+        qos,
     }
 }
 

@@ -38,7 +38,7 @@ pub(in crate::shard) enum TopicCheck {
 }
 
 impl StreamAccess<'_> {
-    fn request<'r>(&'r self, filter: &'r str) -> AccessRequest<'r> {
+    pub(super) fn request<'r>(&'r self, filter: &'r str) -> AccessRequest<'r> {
         AccessRequest::subscribe(filter, self.qos).in_group(self.share)
     }
 

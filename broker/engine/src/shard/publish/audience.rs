@@ -2,7 +2,7 @@
 //! memory for each subscriber.
 
 use crate::{
-    account::{Account, has_restricted_roles, permitted},
+    account::{MemberRules, has_restricted_roles, permitted},
     engine::Engine,
     ids::{ShardId, shard_of},
     router::{
@@ -84,7 +84,7 @@ pub(super) struct Groups {
     pub all: Vec<ShareGroup>,
     /// Whether a member gets QoS 1 and 2 from a replicated queue.
     pub has_queued: bool,
-    /// Whether the roles of a member deny some topics. Each topic then needs a list of its own.
+    /// Whether a member is denied some topics. Each topic then needs a list of its own.
     pub depend_on_topic: bool,
     _charge: Charge,
 }
@@ -100,17 +100,19 @@ pub(super) struct Lookup<'a> {
 }
 
 impl Groups {
-    /// Leaves out the members whose roles deny their subscription, or a message on the topic `name`.
+    /// Leaves out the members that are denied their subscription, or a message on the topic `name`.
     pub fn new(lookup: Lookup<'_>, meter: &Arc<Meter>, name: Option<&str>) -> Groups {
         let Lookup { engine, table, .. } = lookup;
         let depend_on_topic = Cell::new(false);
+        let rules = MemberRules::new(engine, table);
+        let can_restrict = rules.can_restrict(table);
         let admits = |client_id: &str, filter: &str| {
-            if table.accounts().is_empty() {
+            if !can_restrict {
                 return true;
             }
             depend_on_topic
-                .set(depend_on_topic.get() || Account::restricts_session(table, client_id));
-            Account::admits_member(engine, table, (client_id, filter), name)
+                .set(depend_on_topic.get() || rules.depend_on_topic(table, client_id, filter));
+            rules.is_routed_to(table, client_id, filter, name)
         };
         let all = engine
             .resolver()

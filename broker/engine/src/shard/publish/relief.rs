@@ -9,7 +9,7 @@ use raftmq_mqtt::{
     publication::Target,
     share::{Backlog, Load},
 };
-use raftmq_store::queues::Queues;
+use raftmq_store::queues::{Queues, Withheld};
 
 /// The most members that are compared, unless all of those are full.
 const COMPARED_MAX: usize = 32;
@@ -88,8 +88,12 @@ impl Relief<'_> {
             waiting,
             is_full: queues.is_at_limit(queue, self.now_ms),
         };
+        // Only the member's own node denies it jobs, so the routes still have it.
+        let is_denied = queue.withheld().next().is_some_and(|oldest| {
+            oldest.until_ms == Withheld::INDEFINITELY && !oldest.delivery.options().group.is_empty()
+        });
         // The queue lacks the jobs whose records are on their way, so it counts as stalled well before it is full.
-        let least = match waiting > limits.waiting_max as usize / 4 {
+        let least = match is_denied || waiting > limits.waiting_max as usize / 4 {
             true => Load::Stalled,
             false => Load::Free,
         };

@@ -39,8 +39,8 @@ impl<'s> Publishing<'s> {
         }
     }
 
-    /// Passes a job that its busy member has handed on to the next member.
-    pub(in crate::shard) fn pass_to_next_member(&mut self, job: &Publication<'_>) {
+    /// Passes a job that its busy member has handed on to the next member, where it arrives with this count of `hops`.
+    pub(in crate::shard) fn pass_to_next_member(&mut self, job: &Publication<'_>, hops: usize) {
         let Some(from) = job.target else { return };
         let route = self.route(job.topic);
         let group = route.groups().iter().find(|g| *g.name == *from.group);
@@ -55,7 +55,7 @@ impl<'s> Publishing<'s> {
         if member.is_queued() && job.qos != QoS::AtMostOnce {
             self.publish_to_member(&job, from.group, member, Source::Unchecked, None);
         } else {
-            let mut packed_ids = vec![[0; 4]; from.hops() + 2];
+            let mut packed_ids = vec![[0; 4]; hops + 1];
             packed_ids[0] = member.subscription_id.to_le_bytes();
             self.send_to_member(&job, (from.group, member), &packed_ids, None);
         }

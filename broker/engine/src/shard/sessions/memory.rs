@@ -76,6 +76,8 @@ fn output_bytes(connection: &Connection) -> usize {
 
 /// The shard's holdings in the two accounts.
 pub(crate) struct Memory {
+    /// Whether the queues of ordinary sessions may grow beyond their number of messages.
+    pub has_plenty_for_queues: bool,
     connections: Holding,
     sessions: Holding,
     shards: u64,
@@ -103,6 +105,7 @@ impl Memory {
             [Part::Connections, Part::Sessions].map(|part| engine.budget.of(part).holding());
         let shards = engine.mailboxes.len() as u64;
         Memory {
+            has_plenty_for_queues: true,
             step_bytes: sessions.account().limit_bytes() / STEPS / shards,
             connections,
             sessions,
@@ -167,7 +170,8 @@ impl Memory {
         let (account, own) = (self.sessions.account(), self.sessions.bytes());
         let least = engine.entrance.connection_memory.least_limit_bytes();
         let (used, limit) = (account.used_bytes(), account.limit_bytes().max(least));
-        stored.set_plenty_of_room(used < limit / 2);
+        self.has_plenty_for_queues = used < limit / 2;
+        stored.set_plenty_of_room(self.has_plenty_for_queues);
         let excess = self.excess(own, used, limit);
         match own > self.searched_upto_bytes {
             true => excess,

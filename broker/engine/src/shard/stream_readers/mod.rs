@@ -8,11 +8,13 @@
 //! | `state` | the readers of one connection, and the jobs that its groups have not acknowledged |
 //! | `task` | the life of a task: its start, its turns, and a stream that is deleted |
 //! | `position` | gives a reader its position, and joins a group |
+//! | `denied` | whether a reader skips a denied message, or waits at it |
 //! | `select` | turns stored messages into deliveries: filter, access rules, expiry, user properties |
 //! | `direct` | ordinary sessions: from the files to the socket |
 //! | `fed` | persistent sessions: from the files into the replicated queue |
 //! | `group`, `turns` | members of groups: bookings; which member takes the next job |
 
+mod denied;
 mod direct;
 mod fed;
 mod group;

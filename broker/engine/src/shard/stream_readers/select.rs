@@ -1,6 +1,6 @@
 //! Turns stored messages into deliveries: filter, access rules, expiry and user properties.
 
-use super::{Feeder, state::Skipping, task::Task};
+use super::{Feeder, denied::Denials, state::Skipping, task::Task};
 use crate::{
     shard::{
         deliver::{Deliverer, set_aside::Screened},
@@ -113,11 +113,7 @@ impl Feeder<'_> {
         let subscriber = source
             .group()
             .map_or(Subscriber::Client(&task.client.id), Subscriber::Group);
-        let extensions = deliverer.extensions;
-        let are_rules_agreed = std::cell::LazyCell::new(|| {
-            task.engine
-                .are_rules_agreed(&task.engine.store.table().read(), extensions)
-        });
+        let mut denials = Denials::new(task, access);
         for stored in batch.entries.iter().take_while(|it| it.sequence < end) {
             at.next = stored.sequence + 1;
             deliverer
@@ -147,8 +143,7 @@ impl Feeder<'_> {
             {
                 continue;
             }
-            // The reader waits here if the other nodes' rules may allow the message.
-            if last.1 == Topic::Denied && !*are_rules_agreed {
+            if last.1 == Topic::Denied && denials.must_wait(deliverer, message.topic)? {
                 at.next = stored.sequence;
                 return Some(false);
             }

@@ -121,6 +121,8 @@ pub(super) struct RunningReader {
     /// The stream in which a member has taken bookings.
     pub booked_in: Option<StreamId>,
     pub skipping: Skipping,
+    /// A topic that the reader was last found to be allowed. While it is, the reader has not lost all its topics.
+    pub allowed_topic: Option<Box<str>>,
     pub likeness: Option<Box<KnownLikeness>>,
     /// By ascending number.
     pub jobs: Vec<Job>,
@@ -180,6 +182,7 @@ impl StreamReaders {
             granted,
             booked_in: None,
             skipping: Skipping::Allowed,
+            allowed_topic: None,
             likeness: None,
             jobs: Vec::new(),
             staged: None,

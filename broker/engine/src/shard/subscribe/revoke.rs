@@ -3,8 +3,8 @@
 //! they allow again.
 //!
 //! The [review](crate::shard::policy::reading) withholds denied messages at once. The commands of this module follow,
-//! and each patrol repeats them until the table has applied them. A node whose rules [differ](crate::agreement) from
-//! the majority's only withholds.
+//! and each patrol repeats them until the table has applied them. A denial that no majority
+//! [confirms](crate::shard::policy::votes) only withholds.
 
 use super::{
     Subscriptions,
@@ -16,7 +16,11 @@ use crate::{
     engine::Engine,
     ids::shard_of,
     scheduler,
-    shard::{policy::rights::Verdict, sessions::SessionKey, stream_readers::state::Source},
+    shard::{
+        policy::{rights::Verdict, votes::Votes},
+        sessions::SessionKey,
+        stream_readers::state::Source,
+    },
 };
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_proto::v1;
@@ -55,12 +59,20 @@ impl Subscriptions<'_> {
     /// Judges the sessions that have suspended or withheld parts again.
     pub(in crate::shard) fn reconsider(&mut self) {
         for key in self.deliverer.sessions.connected_keys() {
-            let cursor = self
-                .deliverer
-                .sessions
-                .get(key)
-                .and_then(|entry| entry.cursor.as_ref());
-            if cursor.is_some_and(|cursor| cursor.has_withheld(self.engine, self.deliverer.records))
+            let Some(entry) = self.deliverer.sessions.get(key) else {
+                continue;
+            };
+            let is_suspended = self
+                .engine
+                .store
+                .table()
+                .read()
+                .suspension_of(&entry.client_id)
+                .is_some();
+            let cursor = entry.cursor.as_ref();
+            if is_suspended
+                || cursor
+                    .is_some_and(|cursor| cursor.has_withheld(self.engine, self.deliverer.records))
             {
                 self.review_anew(key);
             }
@@ -74,6 +86,7 @@ impl Subscriptions<'_> {
         if let Some(entry) = self.deliverer.sessions.get_mut(key) {
             let verdict =
                 entry.begin_review(key, self.engine, self.extensions, self.deliverer.records);
+            self.deliverer.hand_on_denied_jobs(key);
             self.enforce(key, verdict);
         }
     }
@@ -189,11 +202,14 @@ impl Subscriptions<'_> {
         else {
             return;
         };
-        if !self
-            .engine
-            .are_rules_agreed(&self.engine.store.table().read(), self.extensions)
-        {
-            verdict.denied.clear();
+        if let Some(connection) = &entry.connection {
+            let votes =
+                Votes::on_connection(self.engine, self.extensions, &entry.client_id, connection);
+            // Jobs cannot wait with an ordinary member, so it leaves its group even in doubt.
+            verdict.denied.retain(|denied| {
+                (entry.cursor.is_none() && !denied.share.is_empty())
+                    || votes.confirm_subscription(denied)
+            });
         }
         let client_id = entry.client_id.clone();
         let ops = commands_for(self.engine, &client_id, entry.ownership.epoch(), &verdict);
@@ -266,21 +282,28 @@ pub(super) fn commands_for(
         }
     }
     if !ops.is_empty() {
-        log(client_id, verdict);
+        log(engine, client_id, verdict);
     }
     ops
 }
 
-fn log(client_id: &str, verdict: &Verdict) {
+fn log(engine: &Engine, client_id: &str, verdict: &Verdict) {
     let Some(left_out) = REVOKED.admit(Instant::now()) else {
         return;
     };
     let left_out = Some(left_out).filter(|count| *count > 0);
-    for (subscriptions, message) in [
-        (
-            &verdict.denied,
+    let (of_denied, of_will) = match engine.end_of_grace_ms() {
+        Some(_) => (
             "subscriptions suspended: access rules deny them to their client now",
+            "a will is withheld: its client may no longer publish it",
         ),
+        None => (
+            "subscriptions ended: access rules deny them to their client now",
+            "a will ended: its client may no longer publish it",
+        ),
+    };
+    for (subscriptions, message) in [
+        (&verdict.denied, of_denied),
         (
             &verdict.allowed,
             "subscriptions resumed: access rules allow them again",
@@ -297,10 +320,6 @@ fn log(client_id: &str, verdict: &Verdict) {
         }
     }
     if verdict.denies_will() {
-        tracing::info!(
-            client_id,
-            left_out,
-            "a will is withheld: its client may no longer publish it"
-        );
+        tracing::info!(client_id, left_out, "{of_will}");
     }
 }

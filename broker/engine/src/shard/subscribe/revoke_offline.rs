@@ -2,7 +2,8 @@
 //!
 //! A shard walks through its own sessions in the table, and through those of nodes that are down. It judges each by its
 //! latest CONNECT. A session whose rights may depend on facts that the node no longer has keeps all its parts, and is left
-//! to the review of its next connection. A walk waits while the node's rules differ from the majority's.
+//! to the review of its next connection. A walk acts only on the denials that a majority confirms. While the files
+//! differ, it begins again whenever a node reports other rules.
 
 use super::revoke::{Change, commands_for};
 use crate::{
@@ -16,6 +17,7 @@ use crate::{
         policy::{
             access::ClientIdentity,
             rights::{Rights, Verdict},
+            votes::Votes,
         },
     },
 };
@@ -46,6 +48,7 @@ struct Absent {
     keeps_all: bool,
     /// `None` if no rules are applied to the queue.
     rights: Option<Rights>,
+    votes: Votes,
 }
 
 /// Runs until it has seen all sessions, or a later change of the same kind has started another walk.
@@ -73,13 +76,28 @@ pub(super) async fn run(shard: ShardRef, change: Change) {
         Some(walk) => walks.load(Ordering::Relaxed) == walk,
         None => Arc::ptr_eq(&extensions, &engine.extensions.current()),
     };
-    let mut after: Option<Arc<str>> = None;
-    while is_latest() && !*engine.stopping.borrow() {
-        // A revoked login ends only delayed wills, whatever the rules are.
-        if change != Change::Accounts && !are_rules_agreed(&engine) {
-            tokio::time::sleep(RETRY).await;
-            continue;
+    let goes_on = || is_latest() && !*engine.stopping.borrow();
+    let other_rules =
+        || engine.other_rules(&engine.store.table().read(), &engine.extensions.current());
+    while goes_on() {
+        let before = other_rules();
+        walk_once(&shard, &engine, change, goes_on).await;
+        let is_unchanged = || other_rules().reports() == before.reports();
+        // A revoked login ends only delayed wills, whatever the rules are. New reports start a walk for missed changes.
+        if matches!(change, Change::Accounts | Change::Missed)
+            || (before.is_agreed() && is_unchanged())
+        {
+            return;
         }
+        while goes_on() && is_unchanged() {
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+}
+
+async fn walk_once(shard: &ShardRef, engine: &Engine, change: Change, goes_on: impl Fn() -> bool) {
+    let mut after: Option<Arc<str>> = None;
+    while goes_on() {
         let client_ids: Vec<_> = {
             let table = engine.store.table().read();
             let step = table.sessions_from(after.as_deref()).take(STEP_SESSIONS);
@@ -88,7 +106,7 @@ pub(super) async fn run(shard: ShardRef, change: Change) {
         if client_ids.is_empty() {
             return;
         }
-        if step(&shard, &engine, change, &client_ids).await {
+        if step(shard, engine, change, &client_ids).await {
             after = client_ids.last().cloned();
         }
     }
@@ -98,18 +116,8 @@ pub(super) async fn run(shard: ShardRef, change: Change) {
 pub(super) async fn run_for(shard: ShardRef, change: Change, client_ids: Vec<Arc<str>>) {
     let engine = shard.lock().engine.clone();
     for some in client_ids.chunks(STEP_SESSIONS) {
-        while !*engine.stopping.borrow() && !step(&shard, &engine, change, some).await {
-            // One waiting walk replaces any number of waiting tasks.
-            if !are_rules_agreed(&engine) {
-                return run(shard, Change::Table).await;
-            }
-        }
+        while !*engine.stopping.borrow() && !step(&shard, &engine, change, some).await {}
     }
-}
-
-fn are_rules_agreed(engine: &Engine) -> bool {
-    let extensions = engine.extensions.current();
-    engine.are_rules_agreed(&engine.store.table().read(), &extensions)
 }
 
 /// Changes with the plugins and with the accounts.
@@ -128,11 +136,6 @@ async fn step(
     loop {
         let version = rules_version(engine);
         let extensions = engine.extensions.current();
-        if change != Change::Accounts
-            && !engine.are_rules_agreed(&engine.store.table().read(), &extensions)
-        {
-            return false;
-        }
         let judged = judge_step(&shard.lock(), &extensions, change, client_ids);
         let mut outcomes = Vec::with_capacity(judged.len());
         for absent in judged {
@@ -237,12 +240,15 @@ fn judge_absent(
             .access
             .as_ref()
             .is_none_or(|rules| rules.can_judge_absent(&who));
+    let others = shard.engine.other_rules(table, extensions);
+    let votes = Votes::new(others, table, client_id, &identity, "");
     let mut rights =
         is_judged.then(|| Rights::new(client_id.clone(), identity, extensions.clone()));
     let mut verdict = rights
         .as_mut()
         .map(|rights| rights.judge(table, session))
         .unwrap_or_default();
+    votes.reduce(&mut verdict);
     if loses_will {
         verdict.is_will_allowed = Some(false);
     }
@@ -267,6 +273,7 @@ fn judge_absent(
         verdict,
         keeps_all,
         rights,
+        votes,
     })
 }
 
@@ -290,14 +297,16 @@ impl Absent {
             .access
             .as_ref()
             .filter(|rules| rules.restricts_reading());
-        let is_denied = |name: &str| {
+        let is_denied_here = |name: &str| {
             let by_rules =
                 || !reading.is_some_and(|rules| rules.withholds(client_id, attributes, name));
             !rights.covers(name) || !rights.roles_on_receiving(name).unwrap_or_else(by_rules)
         };
-        if needs_reinstating(engine, extensions, self.claim.session, is_denied) {
+        let is_confirmed = |name: &str| is_denied_here(name) && self.votes.confirm_topic(name);
+        let is_denied = |name: &str| is_confirmed(name) || self.votes.overrule_topic(name);
+        if needs_reinstating(engine, self.claim.session, is_denied, is_confirmed) {
             reinstate(engine, self.claim).await.ok()?;
         }
-        withhold_denied(engine, self.claim, is_denied).await.ok()
+        withhold_denied(engine, self.claim, is_confirmed).await.ok()
     }
 }

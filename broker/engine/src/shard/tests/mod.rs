@@ -9,6 +9,7 @@ mod connections;
 mod crowds;
 mod failures;
 mod guards;
+mod jobs;
 mod messages;
 mod operator;
 mod queued_qos_0;

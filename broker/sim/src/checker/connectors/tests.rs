@@ -132,3 +132,14 @@ fn each_fault_is_reported() {
         assert!(found.contains(text), "{text:?} is not in {found:?}");
     }
 }
+
+#[test]
+fn a_topic_must_not_end_on_an_older_value() {
+    let with = |sequences: &[u64]| {
+        found(|connector| {
+            connector.confirmed = sequences.iter().map(|sequence| row(0, *sequence)).collect()
+        })
+    };
+    assert_eq!(with(&[3, 2, 3]), "");
+    assert!(with(&[3, 2]).contains("ends on the older message 2"));
+}

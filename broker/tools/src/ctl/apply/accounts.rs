@@ -125,8 +125,13 @@ async fn has_full_import(server: &Server) -> Result<bool, Setback> {
     Ok(typed::<AccountImportReport<'_>>(&answer)?.removed.is_some())
 }
 
-/// Warns of the effects that the steps for accounts do not show. Returns the number of subscriptions that they suspend.
-pub async fn forecast(server: &Server, wanted: &Wanted, steps: &[Step]) -> Result<u64, Setback> {
+/// Warns of the effects that the steps for accounts do not show.
+pub async fn forecast(
+    server: &Server,
+    wanted: &Wanted,
+    steps: &[Step],
+    report: &mut Report,
+) -> Result<(), Setback> {
     let ends = |step: &Step, field| step.fields.get(field).is_some_and(|[old, _]| *old == true);
     for step in steps {
         if ends(step, "require_login") {
@@ -150,18 +155,22 @@ pub async fn forecast(server: &Server, wanted: &Wanted, steps: &[Step]) -> Resul
         );
     }
     let Some(import) = imports::forecast(wanted, steps) else {
-        return Ok(0);
+        return Ok(());
     };
     if !has_full_import(server).await? {
-        return Ok(0);
+        return Ok(());
     }
     let mut body = import.body();
     body["dry_run"] = true.into();
     body["count_suspensions"] = true.into();
     let answer = call(server, "POST", IMPORT, Some(&body)).await?;
-    Ok(typed::<AccountImportReport<'_>>(&answer)?
-        .suspended_subscriptions
-        .unwrap_or(0))
+    let forecast = typed::<AccountImportReport<'_>>(&answer)?;
+    let subscriptions = forecast.suspended_subscriptions.unwrap_or(0);
+    match forecast.can_suspend {
+        Some(false) => Report::warn_of_ends(subscriptions),
+        _ => report.suspends(subscriptions),
+    }
+    Ok(())
 }
 
 /// Makes the steps for accounts.

@@ -118,8 +118,7 @@ impl Apply {
         let server = server.map_err(Setback::Passing)?;
         let steps = cluster::plan(&server, wanted).await?;
         let of_accounts = plan::runs(&steps).find(|run| run[0].is_for_accounts());
-        report
-            .suspends(accounts::forecast(&server, wanted, of_accounts.unwrap_or_default()).await?);
+        accounts::forecast(&server, wanted, of_accounts.unwrap_or_default(), report).await?;
         let losses = steps.iter().filter(|step| step.loss.is_some()).count();
         let is_refused = losses > 0 && !self.allow_loss;
         if !self.dry_run && !is_refused {

@@ -11,7 +11,7 @@ mod time;
 
 pub use page::{Colour, Page};
 pub use printable::{json, json_line, name, printable};
-pub use time::{shown_ms, shown_rfc3339, shown_time};
+pub use time::{shown_ms, shown_rfc3339, shown_time, until};
 
 use super::Failure;
 use std::io::Write;

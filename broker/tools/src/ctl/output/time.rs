@@ -15,6 +15,13 @@ pub fn shown_rfc3339(text: &str) -> Option<String> {
     Some(shown(text.parse().ok()?, TimeZone::system()))
 }
 
+/// The end of a sentence that names a deadline, with its leading space. Empty without a deadline.
+pub fn until(unix_ms: Option<u64>) -> String {
+    unix_ms
+        .and_then(shown_ms)
+        .map_or_else(String::new, |time| format!(" until {time}"))
+}
+
 fn shown(time: Timestamp, zone: TimeZone) -> String {
     time.to_zoned_datetime(zone).strftime(FORMAT).to_string()
 }

@@ -5,7 +5,7 @@ use crate::ctl::{
     Failure,
     confirmation::{self, Forecast, Yes},
     encoding::query,
-    output::{count, list as listed, name, table::Table, warn},
+    output::{count, list as listed, name, table::Table, until, warn},
     request::{Server, Verb, typed},
 };
 use clap::Args;
@@ -65,7 +65,9 @@ pub fn table(readers: &[StreamReader]) -> String {
     ];
     let mut table = Table::new(heading).of_names();
     for reader in readers {
-        let state = if reader.connected {
+        let state = if reader.suspended_until_ms.is_some() {
+            "suspended"
+        } else if reader.connected {
             "connected"
         } else {
             "offline"
@@ -107,7 +109,15 @@ pub fn table(readers: &[StreamReader]) -> String {
             name(&it.username)
         )
     });
-    table.render() + &String::from_iter(limits.chain(left))
+    let suspended = readers
+        .iter()
+        .filter(|reader| reader.suspended_until_ms.is_some());
+    let suspended = suspended.map(|reader| {
+        let owner = name(&reader.name);
+        let deadline = until(reader.suspended_until_ms);
+        format!("Access rules deny the subscription of {owner}. It is kept{deadline}.\n")
+    });
+    table.render() + &String::from_iter(limits.chain(left).chain(suspended))
 }
 
 /// A group or a persistent session.

@@ -156,3 +156,65 @@ async fn a_dry_run_shows_all_digits() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retry_repeats_no_duplicate_and_lets_no_trigger_replace_a_newer_value() {
+    let Some((cluster, server)) = cluster_and_server(1).await else {
+        return;
+    };
+    server.execute(
+            "CREATE TABLE t (id serial PRIMARY KEY, v int UNIQUE CONSTRAINT passing CHECK (v < 10));
+            INSERT INTO t VALUES (1, -1), (2, -2); CREATE TABLE latest AS SELECT 0 AS v;
+            CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+                UPDATE latest SET v = new.v WHERE new.v < 30; RETURN new; END $$;
+            CREATE TRIGGER g AFTER INSERT ON t FOR EACH ROW EXECUTE FUNCTION f()").await;
+    add_connector(
+        &cluster,
+        mapped(
+            "t",
+            &server.url(),
+            &json!({"columns": {"v": {"field": ""}}}),
+        ),
+    )
+    .await;
+    // The sequence is behind its table, which makes no message a duplicate.
+    let sql = "SELECT v FROM t WHERE v > 0 ORDER BY v";
+    publish(&cluster, "t", &["1"]).await;
+    server.shows(sql, &["1"]).await;
+    publish(&cluster, "t", &["1"]).await;
+    dead_letters(&cluster, 1, "t", 1).await;
+    publish(&cluster, "t", &["20", "30", "2"]).await;
+    server.shows(sql, &["1", "2"]).await;
+    server
+        .execute("DELETE FROM t WHERE v = 1; ALTER TABLE t DROP CONSTRAINT passing")
+        .await;
+    // A new run tries all letters in one pass, and 30 last.
+    done(&cluster, &["set", "t", "--batch-messages", "9"]).await;
+    server.shows(sql, &["2", "30"]).await;
+    server.shows("SELECT v FROM latest", &["2"]).await;
+    dead_letters(&cluster, 1, "t", 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_of_bad_rows_is_not_probed_row_by_row() {
+    let Some((cluster, server)) = cluster_and_server(1).await else {
+        return;
+    };
+    // Each attempt uses up an id.
+    server
+        .execute("CREATE TABLE t (id serial, v int CHECK (v > 60))")
+        .await;
+    let mut definition = mapped(
+        "t",
+        &server.url(),
+        &json!({"columns": {"v": {"field": ""}}}),
+    );
+    definition["settings"] = json!({"retry_dead_letters": "false"});
+    add_connector(&cluster, definition).await;
+    done(&cluster, &["pause", "t"]).await;
+    publish_numbers(&cluster.connect(1, "device").open().await, "t", 1..=61).await;
+    done(&cluster, &["resume", "t"]).await;
+    server
+        .shows("SELECT v FROM t WHERE id < 2 * 60", &["61"])
+        .await;
+}

@@ -46,7 +46,7 @@ async fn one_row_blocks_nobody_and_a_broken_table_makes_no_dead_letters() {
     publish(&cluster, "t/1", &["3", "4"]).await;
     error_with(&cluster, 1, "t", "2200H").await;
     server.execute("ALTER TABLE t ADD CONSTRAINT never CHECK (v IS NULL) NOT VALID; SELECT setval('t_id_seq', 1000)").await;
-    error_with(&cluster, 1, "t", "refuses all messages").await;
+    error_with(&cluster, 1, "t", "23514").await;
     server.execute("ALTER TABLE t DROP CONSTRAINT never").await;
     server.shows(sql, &["1", "2", "3", "4"]).await;
     dead_letters(&cluster, 1, "t", 2).await;

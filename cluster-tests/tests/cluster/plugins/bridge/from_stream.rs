@@ -180,8 +180,12 @@ async fn a_repeat_has_the_same_id_and_time_and_a_publisher_cannot_forge_them() {
     let names = Vec::from_iter(first.iter().map(|(name, _)| name.as_str()));
     assert_eq!(names, ["unit", "raftmq-via", "raftmq-id", "raftmq-time"]);
     assert!(
-        first[2].1.starts_with(&first[1].1) && first[2].1.ends_with("-1"),
+        first[2].1.starts_with(&first[1].1[..18]) && first[2].1.ends_with("-1"),
         "{first:?}"
+    );
+    assert_eq!(
+        first[2].1.rsplitn(3, '-').last().map(str::len),
+        Some(first[1].1.len())
     );
     assert_eq!(first[3].1, stored[0]["time"]);
     let entry = site.entry_when("no backlog", |it| it["backlog"] == 0).await;

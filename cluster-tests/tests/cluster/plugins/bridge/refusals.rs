@@ -59,7 +59,8 @@ async fn allow_all(centre: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_typo_at_the_centre_skips_only_the_message_that_the_operator_skips() {
-    let sites = plant_and_centre(1, "stream = 'up'", "Plant/#").await;
+    // A probe can overtake the skipped message.
+    let sites = plant_and_centre(1, "stream = 'up'\nretry_dead_letters = true", "Plant/#").await;
     let plant = &sites.0.cluster;
     let mut far = subscribed(sites.1.connect(1, "far"), "plant/#").await;
     publish_numbers(
@@ -101,7 +102,16 @@ async fn dead_letters_outlast_their_node_and_a_backup_and_can_be_sent_again() {
     has_letters(plant, 250).await;
     plant.node_mut(runner).restart();
     plant.all_ready().await;
-    prints(plant, "doctor", &["bridge b has dead letters: 250", LIST]).await;
+    prints(
+        plant,
+        "doctor",
+        &[
+            "bridge b has dead letters: 250",
+            LIST,
+            "drops the oldest in",
+        ],
+    )
+    .await;
 
     let file = sites.0.folder.path().join("backup").display().to_string();
     prints(
@@ -222,4 +232,33 @@ async fn a_full_centre_costs_no_retained_reading() {
         .await;
     let mut late = subscribed(centre.connect(1, "late"), "plant/#").await;
     assert_eq!(late.next_message(START).await.payload, numbered(600));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_restart_the_letters_still_arrive_before_the_next_message_of_their_topic() {
+    let (mut bridged, centre) = plant_and_centre(1, "stream = 'up'", "plant/open").await;
+    let plant = &mut bridged.cluster;
+    let mut far = subscribed(centre.connect(1, "far"), "plant/closed").await;
+    let sensor = plant.connect(1, "sensor").open().await;
+    publish_numbers(&sensor, "plant/closed", 1..=20).await;
+    publish_numbers(&sensor, "plant/open", 1..=1).await;
+    has_letters(plant, 20).await;
+    bridged
+        .says(&format!("/api/v1/plugins/1/{EGRESS}"), "\"backlog\":0,")
+        .await;
+    let plant = &mut bridged.cluster;
+    plant.node_mut(1).sigterm_and_wait(START).await;
+    allow_all(&centre).await;
+    plant.node_mut(1).start();
+    plant.all_ready().await;
+    publish_numbers(
+        &plant.connect(1, "sensor").open().await,
+        "plant/closed",
+        21..=21,
+    )
+    .await;
+    for number in 1..=21 {
+        assert_eq!(number_of(&far.next_message(START).await), number);
+    }
+    has_letters(plant, 0).await;
 }

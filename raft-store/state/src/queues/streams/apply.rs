@@ -15,11 +15,11 @@ impl Streams {
     /// `None` if the stream has ended. One that is newer than the definitions is created.
     fn created(&mut self, id: StreamId) -> Option<&mut Stream> {
         match id.0 > self.version {
-            true => Some(
-                self.all
-                    .entry(id)
-                    .or_insert_with(|| Stream::with_salt(self.salt)),
-            ),
+            true => {
+                Some(self.all.entry(id).or_insert_with(|| {
+                    Stream::with_salt(self.salt, self.is_live_first.then_some(1))
+                }))
+            }
             false => self.all.get_mut(&id),
         }
     }
@@ -59,10 +59,11 @@ impl Streams {
         if self.salt == 0 {
             return;
         }
+        let gives_way = self.is_live_first;
         self.change(id, |stream| {
             stream.readers.change(key, |reader| {
                 let letters = reader.bridge_letters.get_or_insert_default();
-                letters.are_kept = stream.limits.refuses;
+                letters.are_kept = stream.limits.refuses && !gives_way;
                 change(letters);
             })
         });
@@ -102,7 +103,7 @@ impl Streams {
             let stream = self
                 .all
                 .entry(id)
-                .or_insert_with(|| Stream::with_salt(self.salt));
+                .or_insert_with(|| Stream::with_salt(self.salt, self.is_live_first.then_some(1)));
             stream.limits = limits;
             stream.make_space(id, effects);
         }
@@ -262,6 +263,11 @@ impl Queues {
                 Some(applicant),
                 effects,
             ),
+            StreamRecord::StandingSet {
+                stream,
+                reader,
+                standing,
+            } => _ = self.streams.set_standing(stream, reader, standing),
             StreamRecord::Budgeted => self.streams.is_budgeted = true,
             StreamRecord::ReaderEnded { stream, reader } => {
                 (self.streams).change_reader((stream, reader), effects, |it| {

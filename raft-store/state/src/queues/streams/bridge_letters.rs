@@ -16,7 +16,8 @@ pub struct BridgeLetters {
     blocks: Vec<(u64, u64)>,
     /// One bit for each [`LetterOrder`].
     orders: u8,
-    /// Whether the letters count as unread, so that a stream which refuses publishers keeps them.
+    /// Whether the letters count as unread, so that a stream which refuses publishers keeps them. Only under protocol
+    /// version 16.
     pub(super) are_kept: bool,
 }
 

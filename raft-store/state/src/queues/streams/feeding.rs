@@ -97,6 +97,7 @@ impl Queues {
             true => effects.sendable(session, queue),
             false => self.give_back_if_short(session),
         }
+        self.evict_for_fed(session, effects);
         Ok(())
     }
 }

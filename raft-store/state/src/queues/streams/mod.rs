@@ -11,6 +11,7 @@
 //! | `members`, `feeding` | the clients that get a position or join a group; messages for the queue of a reader |
 //! | `connectors` | the progress of the connectors |
 //! | `bridge_letters`, `salts` | the messages that a bridge has skipped; the random part of the ids |
+//! | `standing` | the readers and dead letters that give way in a full stream |
 //! | `record`, `apply` | the records, and the effect of each |
 //! | `snapshot` | the streams as items of the snapshot |
 
@@ -26,6 +27,7 @@ mod readers;
 mod record;
 mod salts;
 mod snapshot;
+mod standing;
 mod stream;
 
 use std::collections::BTreeMap;
@@ -43,6 +45,7 @@ pub use self::reader::{Booking, DEAD_LETTERS_MAX, DELIVERIES_MIN, Reader, Reader
 pub use self::readers::{GROUPS_MAX, READERS_BYTES_MAX};
 pub use self::record::{LetterOrder, StreamRecord, When};
 pub use self::salts::Salts;
+pub use self::standing::Standing;
 pub use self::stream::{Segment, Stream};
 pub use super::Malformed;
 use super::Queues;
@@ -80,6 +83,8 @@ pub(super) struct Streams {
     pub is_budgeted: bool,
     /// That of the latest [`StreamRecord::Salted`]; 0: none.
     pub salt: u64,
+    /// See [`Queues::is_live_first`].
+    pub is_live_first: bool,
 }
 
 impl Streams {

@@ -9,7 +9,7 @@ use std::ops::Range;
 pub use self::dead_letters::{DEAD_LETTERS_MAX, DELIVERIES_MIN};
 use super::super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::super::{Claim, Queues, SessionId};
-use super::{BridgeLetters, Members, Stream};
+use super::{BridgeLetters, Members, Standing, Stream};
 
 /// The memory of a reader beside its texts: itself, its allocations, and its entries in the indexes.
 const READER_BYTES: u64 = 224;
@@ -108,6 +108,7 @@ pub struct Reader {
     next: u64,
     missed: u64,
     pub(super) pending_gap: u64,
+    pub(super) standing: Standing,
     /// Ascending, disjoint, and below `next`.
     spans: Vec<Span>,
     /// 0: no limit.
@@ -134,6 +135,7 @@ impl Reader {
             next,
             missed: 0,
             pending_gap: 0,
+            standing: Standing::Live,
             spans: Vec::new(),
             deliveries_max: 0,
             dead_letters: Box::default(),
@@ -149,6 +151,11 @@ impl Reader {
             Some(session) => ReaderKey::Session { session, filter },
             None => ReaderKey::Group { name, filter },
         }
+    }
+
+    /// Whether a full stream waits for it.
+    pub fn standing(&self) -> Standing {
+        self.standing
     }
 
     /// The members that a group has had.
@@ -188,8 +195,11 @@ impl Reader {
 
     /// [`Reader::missed`], and the dropped messages that the reader has yet to skip.
     pub fn missed_in(&self, stream: &Stream) -> u64 {
+        let letters = self.bridge_letters().map_or(0, |letters| {
+            letters.count_from(0) - letters.count_from(stream.first())
+        });
         self.missed
-            .saturating_add(self.unleased_below(stream.first()))
+            .saturating_add(self.unleased_below(stream.first()) + letters)
     }
 
     /// The bookings, ascending.

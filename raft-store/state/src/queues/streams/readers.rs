@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::super::SessionId;
-use super::{Members, Reader, ReaderKey};
+use super::{Members, Reader, ReaderKey, Standing};
 
 /// The memory from which a stream takes no new reader. It holds about 250,000 with short filters.
 pub const READERS_BYTES_MAX: u64 = 64 << 20;
@@ -32,7 +32,7 @@ struct Shard {
     /// Sorted by key.
     readers: Vec<Arc<Reader>>,
     /// The number of readers at each position.
-    positions: BTreeMap<u64, u32>,
+    positions: BTreeMap<(Standing, u64), u32>,
 }
 
 impl Shard {
@@ -41,11 +41,11 @@ impl Shard {
             .binary_search_by(|reader| reader.key().cmp(&key))
     }
 
-    fn enter(&mut self, position: u64) {
+    fn enter(&mut self, position: (Standing, u64)) {
         *self.positions.entry(position).or_default() += 1;
     }
 
-    fn leave(&mut self, position: u64) {
+    fn leave(&mut self, position: (Standing, u64)) {
         if let Entry::Occupied(mut count) = self.positions.entry(position) {
             *count.get_mut() -= 1;
             if *count.get() == 0 {
@@ -69,6 +69,11 @@ impl Shard {
 /// Decides the order of the readers in a snapshot, so it is part of the format.
 fn shard_of_session(session: SessionId) -> u8 {
     (session.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - SHARD_BITS)) as u8
+}
+
+/// The reader's key in [`Shard::positions`].
+fn position_of(reader: &Reader) -> (Standing, u64) {
+    (reader.standing, reader.kept_from())
 }
 
 fn shard_of(key: ReaderKey<'_>) -> u8 {
@@ -113,12 +118,14 @@ impl Readers {
         self.bytes
     }
 
-    pub fn lowest_position(&self) -> Option<u64> {
-        let lowest = self
-            .shards
-            .values()
-            .filter_map(|shard| shard.positions.keys().next());
-        lowest.min().copied()
+    pub fn lowest_position(&self, standing: Standing) -> Option<u64> {
+        let lowest = self.shards.values().filter_map(|shard| {
+            shard
+                .positions
+                .range((standing, 0)..=(standing, u64::MAX))
+                .next()
+        });
+        lowest.map(|((_, position), _)| *position).min()
     }
 
     pub fn group_count(&self) -> usize {
@@ -153,7 +160,7 @@ impl Readers {
             return false;
         };
         self.bytes += reader.bytes();
-        shard.enter(reader.kept_from());
+        shard.enter(position_of(&reader));
         shard.readers.insert(at, Arc::new(reader));
         true
     }
@@ -168,10 +175,10 @@ impl Readers {
         let at = shard.find(key).ok()?;
         let shard = Arc::make_mut(shard);
         let reader = Arc::make_mut(&mut shard.readers[at]);
-        let (before, bytes) = (reader.kept_from(), reader.bytes());
+        let (before, bytes) = (position_of(reader), reader.bytes());
         let result = change(reader);
         self.bytes = self.bytes - bytes + reader.bytes();
-        let after = reader.kept_from();
+        let after = position_of(reader);
         if after != before {
             shard.enter(after);
             shard.leave(before);
@@ -201,7 +208,7 @@ impl Readers {
         let shard = Arc::make_mut(shard);
         for reader in shard.readers.drain(places).collect::<Vec<_>>() {
             self.bytes -= reader.bytes();
-            shard.leave(reader.kept_from());
+            shard.leave(position_of(&reader));
             if let Some(user) = reader.members().map(Members::user) {
                 let counts = Arc::make_mut(&mut self.groups_by_user);
                 match counts.get_mut(user) {

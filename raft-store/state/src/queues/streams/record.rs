@@ -3,7 +3,7 @@
 mod encoding;
 
 use super::super::Claim;
-use super::{Applicant, Progress, ReaderKey, StreamId};
+use super::{Applicant, Progress, ReaderKey, Standing, StreamId};
 
 /// Whether a [`StreamRecord::ReaderSet`] moves a reader that exists. It always creates a missing one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +72,13 @@ pub enum StreamRecord<'a> {
     },
     /// From here on, fed deliveries have a room of their own, and all positions have one limit. Protocol version 15.
     Budgeted,
+    /// The table has suspended the subscription of a session's reader, or resumed it. It follows
+    /// [`Record::LiveFirst`](crate::queues::Record::LiveFirst).
+    StandingSet {
+        stream: StreamId,
+        reader: ReaderKey<'a>,
+        standing: Standing,
+    },
     /// Removes a reader. [`Record::Ended`](crate::queues::Record::Ended) removes all readers of a session.
     ReaderEnded {
         stream: StreamId,

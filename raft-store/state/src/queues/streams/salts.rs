@@ -7,16 +7,21 @@ use std::sync::Arc;
 
 use super::super::fields::{Fields, Malformed, put_u64};
 
-/// The salts of one stream, each with the first sequence number that has it. Clones share their memory.
+/// The salts of one stream. Clones share their memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Salts(Arc<Vec<(u64, u64)>>);
+pub struct Salts {
+    /// The first sequence number that has each salt, and that salt.
+    all: Arc<Vec<(u64, u64)>>,
+    /// The first sequence number whose id has the short form of protocol version 17.
+    pub(crate) folded_from: Option<u64>,
+}
 
 impl Salts {
     /// The salt for the id of a message; 0: it was stored before the first salt.
     ///
     /// It includes the message's time, because a copy goes on with the old salt until its leader has recorded a new one.
-    pub fn of(&self, sequence: u64, written_ms: u64) -> u64 {
-        let begun = &self.0[..self.0.partition_point(|(first, _)| *first <= sequence)];
+    pub(crate) fn number_of(&self, sequence: u64, written_ms: u64) -> u64 {
+        let begun = &self.all[..self.all.partition_point(|(first, _)| *first <= sequence)];
         begun
             .last()
             .map_or(0, |(_, salt)| (salt ^ written_ms).max(1))
@@ -24,16 +29,16 @@ impl Salts {
 
     /// The first sequence number with the present leader's salt.
     pub fn renewed_at(&self) -> Option<u64> {
-        self.0.last().map(|(first, _)| *first)
+        self.all.last().map(|(first, _)| *first)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.all.is_empty()
     }
 
     /// Gives the messages from `next` on this salt, and forgets the salts that end before `oldest`.
     pub(super) fn renew(&mut self, salt: u64, oldest: u64, next: u64) {
-        let all = Arc::make_mut(&mut self.0);
+        let all = Arc::make_mut(&mut self.all);
         all.pop_if(|(first, _)| *first >= next);
         let begun = all.partition_point(|(first, _)| *first <= oldest);
         all.drain(..begun.saturating_sub(1));
@@ -41,7 +46,7 @@ impl Salts {
     }
 
     pub(super) fn append_to(&self, out: &mut Vec<u8>) {
-        for (first, salt) in self.0.iter() {
+        for (first, salt) in self.all.iter() {
             put_u64(out, *first);
             put_u64(out, *salt);
         }
@@ -53,7 +58,10 @@ impl Salts {
             all.push((from.u64()?, from.u64()?));
         }
         all.is_sorted()
-            .then(|| Salts(Arc::new(all)))
+            .then(|| Salts {
+                all: Arc::new(all),
+                folded_from: None,
+            })
             .ok_or(Malformed)
     }
 }
@@ -69,11 +77,16 @@ mod tests {
             salts.renew(salt, 1, next);
         }
         assert_eq!(
-            [2, 3, 4, 5].map(|sequence| salts.of(sequence, 0)),
+            [2, 3, 4, 5].map(|sequence| salts.of(sequence, 0).number()),
             [0, 10, 10, 30]
         );
         assert_ne!(salts.of(5, 1), salts.of(5, 2));
+        salts.folded_from = Some(4);
+        assert_eq!(
+            [3, 4].map(|sequence| format!("{:?}", salts.of(sequence, 0))),
+            ["Separate(10)", "Folded(10)"]
+        );
         salts.renew(40, 6, 9);
-        assert_eq!(*salts.0, [(5, 30), (9, 40)]);
+        assert_eq!(*salts.all, [(5, 30), (9, 40)]);
     }
 }

@@ -4,8 +4,8 @@ use std::io;
 
 use super::super::fields::{Fields, Malformed, put_u64};
 use super::{
-    BridgeLetters, ConnectorState, Limits, Members, Reader, ReaderKey, Salts, Segment, Stream,
-    StreamId, Streams,
+    BridgeLetters, ConnectorState, Limits, Members, Reader, ReaderKey, Salts, Segment, Standing,
+    Stream, StreamId, Streams,
 };
 
 const VERSION: u8 = 1;
@@ -27,6 +27,10 @@ const STREAM_SALTS: u8 = 11;
 const BRIDGE_LETTERS: u8 = 12;
 /// Follows the reader of a session.
 const PENDING_GAP: u8 = 13;
+/// Follows a reader with [`Standing::Suspended`].
+const SUSPENDED: u8 = 14;
+/// Follows a stream and its salts.
+const FOLDED_IDS: u8 = 50;
 
 impl Streams {
     /// Passes each item to `write`.
@@ -58,6 +62,9 @@ impl Streams {
             if !stream.salts.is_empty() {
                 item(STREAM_SALTS, &|out| stream.salts.append_to(out))?;
             }
+            if let Some(first) = stream.salts.folded_from {
+                item(FOLDED_IDS, &|out| put_u64(out, first))?;
+            }
             if stream.has_offsets() {
                 item(SEGMENT_OFFSETS, &|out| {
                     for segment in &stream.segments {
@@ -78,6 +85,9 @@ impl Streams {
                         reader.key().append_to(out);
                         letters.append_to(out);
                     })?;
+                }
+                if reader.standing == Standing::Suspended {
+                    item(SUSPENDED, &|out| reader.key().append_to(out))?;
                 }
                 if reader.pending_gap > 0 {
                     item(PENDING_GAP, &|out| {
@@ -147,10 +157,19 @@ impl Streams {
                     .change(key, |reader| reader.pending_gap = gap)
                     .ok_or(Malformed)?;
             }
+            SUSPENDED => {
+                let id = *self.all.keys().next_back().ok_or(Malformed)?;
+                self.set_standing(id, ReaderKey::read(from)?, Standing::Suspended)
+                    .ok_or(Malformed)?;
+            }
             BUDGETED => self.is_budgeted = true,
             SALT => self.salt = from.u64()?,
             STREAM_SALTS => {
                 self.all.values_mut().next_back().ok_or(Malformed)?.salts = Salts::read(from)?
+            }
+            FOLDED_IDS => {
+                let stream = self.all.values_mut().next_back().ok_or(Malformed)?;
+                stream.salts.folded_from = Some(from.u64()?);
             }
             BRIDGE_LETTERS => {
                 let id = *self.all.keys().next_back().ok_or(Malformed)?;

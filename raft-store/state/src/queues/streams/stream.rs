@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::super::{Effects, Message, SessionId};
 use super::readers::Readers;
-use super::{Entry, Limits, Reader, ReaderKey, Salts, StreamId};
+use super::{Entry, Limits, Reader, ReaderKey, Salts, Standing, StreamId};
 
 /// Consecutive messages that share a file. A segment is never empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -70,9 +70,10 @@ impl Default for Stream {
 }
 
 impl Stream {
-    /// An empty stream whose messages get this salt; 0: none.
-    pub(super) fn with_salt(salt: u64) -> Stream {
+    /// An empty stream whose messages get this salt; 0: none. See also [`Salts::folded_from`].
+    pub(super) fn with_salt(salt: u64, folded_from: Option<u64>) -> Stream {
         let mut stream = Stream::default();
+        stream.salts.folded_from = folded_from;
         if salt != 0 {
             stream.salts.renew(salt, 1, 1);
         }
@@ -140,7 +141,7 @@ impl Stream {
         if !self.limits.refuses || excess == 0 {
             return false;
         }
-        let passed = self.lowest_position().unwrap_or(0);
+        let passed = self.droppable_before();
         let mut droppable = self
             .segments
             .iter()
@@ -180,7 +181,10 @@ impl Stream {
 
     /// The lowest [`Reader::position`], without a visit to each reader. `None`: there is no durable reader.
     pub fn lowest_position(&self) -> Option<u64> {
-        self.readers.lowest_position()
+        [Standing::Live, Standing::Suspended]
+            .into_iter()
+            .filter_map(|standing| self.readers.lowest_position(standing))
+            .min()
     }
 
     /// The memory of the readers and their bookings.
@@ -284,11 +288,7 @@ impl Stream {
             fits || left == 0
         });
         let before = kept.map_or(0, |segment| segment.first);
-        let passed = match self.limits.refuses {
-            true => self.lowest_position().unwrap_or(0),
-            false => u64::MAX,
-        };
-        self.trim(id, before.min(passed), effects);
+        self.trim(id, before.min(self.droppable_before()), effects);
     }
 
     /// Drops the segments that lie wholly below `before`.

@@ -20,6 +20,10 @@ pub(super) fn check(queues: &Queues) {
         .iter()
         .for_each(|(_, queue)| recounted.sums.add(queue));
     assert_eq!(queues.sums.users, recounted.sums.users);
+    for (session, queue) in queues.iter() {
+        recounted.withheld.add(session, queue);
+    }
+    assert_eq!(queues.withheld, recounted.withheld);
     for (node, _) in queues
         .offline_by_node()
         .iter()

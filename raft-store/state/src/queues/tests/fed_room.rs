@@ -282,7 +282,7 @@ fn salts_and_the_dead_letters_of_a_bridge_outlast_a_snapshot() {
     let restored = Queues::read_from(&mut &bytes[..]).unwrap();
     let stream = restored.stream(ID).unwrap();
     assert_eq!(
-        [10, 11].map(|sequence| stream.salts().of(sequence, 0)),
+        [10, 11].map(|sequence| stream.salts().of(sequence, 0).number()),
         [0, 5]
     );
     let reader = stream.reader(key(claim)).unwrap();
@@ -321,4 +321,35 @@ fn a_passed_gap_outlasts_a_snapshot_and_ends_with_a_delivery() {
     }
     read(&mut replica, claim, 3..4, 1);
     assert_eq!(pending(&replica), 0);
+}
+
+#[test]
+fn withheld_messages_of_its_user_do_not_stop_a_reader() {
+    let mut replica = budgeted();
+    replica.apply(Record::LiveFirst);
+    replica.abandon(OTHER, ROOMY);
+    replica.flood(target(OTHER, 1), 40);
+    replica.withhold_all(OTHER);
+    replica.connect(FIRST, ROOMY);
+    for claim in [FIRST, OTHER] {
+        replica.limit_user(claim, "ann", 20_000);
+    }
+    read(&mut replica, SECOND, 1..2, 1);
+    assert_eq!(position(&replica, SECOND), 2);
+    assert_eq!(replica.evicted().len(), 31);
+}
+
+#[test]
+fn only_the_messages_after_the_upgrade_get_folded_ids() {
+    let mut replica = budgeted();
+    run(&mut replica, StreamRecord::Salted { salt: 5 });
+    let salts = |queues: &Queues| {
+        [10, 11].map(|sequence| format!("{:?}", queues.stream(ID).unwrap().salts().of(sequence, 0)))
+    };
+    assert_eq!(salts(&replica.queues), ["Absent", "Separate(5)"]);
+    replica.apply(Record::LiveFirst);
+    let mut bytes = Vec::new();
+    replica.queues.write_to(&mut bytes).unwrap();
+    let restored = Queues::read_from(&mut &bytes[..]).unwrap();
+    assert_eq!(salts(&restored), ["Absent", "Folded(5)"]);
 }

@@ -4,6 +4,7 @@ mod broadcasts;
 mod connections;
 mod counts;
 mod encoding;
+mod eviction;
 mod fed_room;
 mod limits;
 mod packet_ids;
@@ -12,6 +13,7 @@ mod quotas;
 mod removal;
 mod room;
 mod sessions;
+mod standing;
 mod streams;
 
 use super::*;
@@ -135,6 +137,13 @@ impl Replica {
             .unwrap();
         counts::check(&self.queues);
         stale
+    }
+
+    /// Replaces the state by its snapshot.
+    fn reload(&mut self) {
+        let saved = snapshot(&self.queues);
+        self.queues = Queues::read_from(&mut &saved[..]).unwrap();
+        assert_eq!(snapshot(&self.queues), saved);
     }
 
     fn connect(&mut self, claim: Claim, limits: QueueLimits) -> Vec<Claim> {

@@ -3,14 +3,14 @@
 use super::DropPolicy::{Newest, Oldest, Refuse};
 use super::*;
 
-const ROOM: Room = Room {
+pub(super) const ROOM: Room = Room {
     bytes: 100_000,
     grows: true,
     refuses: false,
     pins: false,
 };
 
-fn auto(policy: DropPolicy, window: u16) -> QueueLimits {
+pub(super) fn auto(policy: DropPolicy, window: u16) -> QueueLimits {
     QueueLimits {
         growth: Growth::Auto,
         ..limits(3, window, policy)
@@ -18,26 +18,26 @@ fn auto(policy: DropPolicy, window: u16) -> QueueLimits {
 }
 
 impl Replica {
-    fn with_room() -> Replica {
+    pub(super) fn with_room() -> Replica {
         let mut replica = Replica::default();
         replica.set_room(ROOM);
         replica
     }
 
-    fn set_room(&mut self, room: Room) {
+    pub(super) fn set_room(&mut self, room: Room) {
         self.apply(Record::Room {
             room,
             at_ms: self.now_ms,
         });
     }
 
-    fn abandon(&mut self, claim: Claim, limits: QueueLimits) {
+    pub(super) fn abandon(&mut self, claim: Claim, limits: QueueLimits) {
         self.connect(claim, limits);
         self.disconnect(claim, Some(0));
     }
 
     /// Offers messages of about 1 kB, one in each second, as a node does. Returns how many of them it has accepted.
-    fn flood(&mut self, target: Target<'_>, count: usize) -> usize {
+    pub(super) fn flood(&mut self, target: Target<'_>, count: usize) -> usize {
         for accepted in 0..count {
             let queue = self.queues.queue(target.session).unwrap();
             if self.queues.refuses(queue, 904, self.now_ms) {
@@ -60,7 +60,7 @@ impl Replica {
         count
     }
 
-    fn length(&self, claim: Claim) -> usize {
+    pub(super) fn length(&self, claim: Claim) -> usize {
         self.queues.queue(claim.session).unwrap().after(0).len()
     }
 }

@@ -1,6 +1,8 @@
 //! The records of streams as bytes in the log.
 
-use super::{Applicant, Claim, LetterOrder, Progress, ReaderKey, StreamId, StreamRecord, When};
+use super::{
+    Applicant, Claim, LetterOrder, Progress, ReaderKey, Standing, StreamId, StreamRecord, When,
+};
 use crate::queues::fields::{Fields, Malformed, put_bytes, put_u64};
 
 const DEFINED: u8 = 1;
@@ -27,6 +29,7 @@ const FED_WITH_POSITIONS: u8 = 21;
 const SALTED: u8 = 22;
 const BRIDGE_LETTERS: u8 = 23;
 const GAP_PASSED: u8 = 24;
+const STANDING_SET: u8 = 25;
 
 /// Each record begins with its tag, and with its stream, connector, version or time.
 fn begin(out: &mut Vec<u8>, tag: u8, number: u64) {
@@ -62,6 +65,15 @@ impl<'a> StreamRecord<'a> {
                 out.push(when as u8);
             }
             Self::Salted { salt } => begin(out, SALTED, salt),
+            Self::StandingSet {
+                stream,
+                reader,
+                standing,
+            } => {
+                begin(out, STANDING_SET, stream.0);
+                reader.append_to(out);
+                out.push(standing as u8);
+            }
             Self::GapPassed {
                 claim,
                 stream,
@@ -252,6 +264,15 @@ impl<'a> StreamRecord<'a> {
                 reader: ReaderKey::read(from)?,
             },
             SALTED => Self::Salted { salt: stream.0 },
+            STANDING_SET => Self::StandingSet {
+                stream,
+                reader: ReaderKey::read(from)?,
+                standing: match from.u8()? {
+                    0 => Standing::Live,
+                    1 => Standing::Suspended,
+                    _ => return Err(Malformed),
+                },
+            },
             GAP_PASSED => Self::GapPassed {
                 stream,
                 claim: Claim::read(from)?,
