@@ -1,6 +1,6 @@
-//! Decides which clients are admitted. [`LoginKind`] has the rules.
+//! The contract of login plugins. [`crate::Gate`] turns their decisions into an admission or a refusal.
 
-use crate::{AccessRules, Extensions, LoginStamp, Note};
+use crate::{AccessRules, Extensions, LoginStamp, Principal};
 use futures::future::BoxFuture;
 use std::{
     net::SocketAddr,
@@ -8,24 +8,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// How a client identifies itself. The broker classifies a client once, before it calls a plugin:
-///
-/// | client | login plugins | rules for `"connect"` | when none has decided |
-/// | --- | --- | --- | --- |
-/// | certified: a certificate has proved its user name | are called, and require no password | apply | admitted |
-/// | anonymous: no user name, or an empty one | may identify it by other means | apply | depends on `mqtt.allow_anonymous` |
-/// | named: it sends a user name | must admit it | apply; with login plugins, only rules that check a password or address admit it | refused, or admitted if there are no login plugins |
-///
-/// Login plugins are called in the order of their names until one decides: `rmqtt-auth-file`, `rmqtt-auth-http`,
-/// `rmqtt-auth-jwt`. A plugin passes on a client that it does not know: the user is not in the file and `unknown_users`
-/// is `ignore`, the server responds `ignore`, or there is no token. The rules for `"connect"` (`AccessRules::decide`)
-/// come last.
-///
-/// Enhanced authentication (`raftmq-auth-scram`) proves a user name by itself and skips these steps. The plugin still
-/// counts as a login plugin, because a client that does not use it has not proved its name.
-///
-/// With `node.compatibility = "rmqtt"`, anonymous clients skip the login plugins while `mqtt.allow_anonymous` is on. In
-/// that mode, any matching allow rule admits a named client that all login plugins have passed on.
+/// How a client identifies itself. The broker classifies a client once, before it calls a plugin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoginKind {
     /// A verified certificate names its user.
@@ -56,6 +39,8 @@ pub enum Logins {
     PassedOn,
     /// The user name may be one that only enhanced authentication can prove.
     NotProved,
+    /// A login plugin has [declined](Decision::Declined) the client.
+    Declined,
 }
 
 impl Logins {
@@ -90,32 +75,6 @@ impl From<bool> for AnonymousClients {
     }
 }
 
-/// Whether to admit a client on which neither a plugin nor a rule has decided.
-pub fn admits_undecided(
-    login_kind: LoginKind,
-    logins: Logins,
-    anonymous: AnonymousClients,
-) -> bool {
-    match login_kind {
-        LoginKind::Certified => true,
-        LoginKind::Anonymous => anonymous == AnonymousClients::Allowed,
-        LoginKind::Named => logins == Logins::Absent,
-    }
-}
-
-/// A startup note for a combination that may surprise operators: `mqtt.allow_anonymous` with a login plugin.
-pub fn note_on_anonymous(extensions: &Extensions, anonymous: AnonymousClients) -> Option<Note> {
-    let is_split =
-        anonymous == AnonymousClients::Allowed && Logins::of(extensions) != Logins::Absent;
-    let note = || {
-        Note::info(
-            "mqtt.allow_anonymous accepts clients without a user name; one with a user name is refused unless a login plugin \
-             admits it",
-        )
-    };
-    is_split.then(note)
-}
-
 /// The identity that a client presents in CONNECT.
 #[derive(Clone)]
 pub struct Credentials {
@@ -139,8 +98,10 @@ pub struct Credentials {
 pub enum Decision {
     /// No decision: the next authenticator is called.
     Pass,
-    /// Like `Pass`, because the authenticator's server gave no valid response.
+    /// Like `Pass`, because the authenticator's server gave no valid response, and a setting tolerates that.
     Unanswered,
+    /// The client is refused, unless a later authenticator, a rule's password or its certificate verifies it.
+    Declined(Denial),
     /// The client may connect.
     Admit(Grant),
     /// The client is refused.
@@ -181,6 +142,17 @@ pub trait Authenticator: Send + Sync {
     /// Checks a client's credentials.
     fn decide(&self, credentials: Arc<Credentials>) -> BoxFuture<'static, Decision>;
 
+    /// Whether this client, without a password or certificate, can get [`Decision::Pass`] or [`Decision::Unanswered`].
+    /// The list of [ways in](crate::Entrance::ways_in) relies on a `false`.
+    fn may_pass_on(&self, _client: &Principal<'_>) -> bool {
+        true
+    }
+
+    /// A setting with which the plugin admits clients without a clear proof, in words for the operator.
+    fn leniency(&self) -> Option<&'static str> {
+        None
+    }
+
     /// Whether a [`Grant`] of this plugin can have rules. A node that no longer knows the login of an offline session
     /// then cannot judge the session.
     fn may_grant_rules(&self) -> bool {
@@ -212,7 +184,8 @@ pub async fn decide(
         for authenticator in authenticators {
             match authenticator.decide(credentials.clone()).await {
                 Decision::Pass => {}
-                Decision::Unanswered => undecided = Decision::Unanswered,
+                Decision::Unanswered if matches!(undecided, Decision::Declined(_)) => {}
+                doubt @ (Decision::Unanswered | Decision::Declined(_)) => undecided = doubt,
                 decision => return decision,
             }
         }
@@ -248,35 +221,6 @@ mod tests {
         ] {
             let login_kind = LoginKind::new(is_certified, user_name);
             assert_eq!(login_kind, expected, "{is_certified} {user_name:?}");
-        }
-    }
-
-    /// The last column of the table above.
-    #[test]
-    fn without_a_decision_admission_depends_on_the_login_kind() {
-        use {AnonymousClients::*, LoginKind::*, Logins::*};
-        for (login_kind, logins, anonymous, expected) in [
-            (Certified, Absent, Refused, true),
-            (Certified, PassedOn, Refused, true),
-            (Certified, NotProved, Refused, true),
-            (Anonymous, Absent, Allowed, true),
-            (Anonymous, PassedOn, Allowed, true),
-            (Anonymous, NotProved, Allowed, true),
-            (Anonymous, Absent, Refused, false),
-            (Anonymous, PassedOn, Refused, false),
-            (Anonymous, NotProved, Refused, false),
-            (Named, Absent, Allowed, true),
-            (Named, Absent, Refused, true),
-            (Named, PassedOn, Allowed, false),
-            (Named, PassedOn, Refused, false),
-            (Named, NotProved, Allowed, false),
-            (Named, NotProved, Refused, false),
-        ] {
-            let admitted = admits_undecided(login_kind, logins, anonymous);
-            assert_eq!(
-                admitted, expected,
-                "{login_kind:?} {logins:?} {anonymous:?}"
-            );
         }
     }
 }

@@ -29,6 +29,8 @@ pub struct Extensions {
     pub access: Option<AccessRules>,
     /// The same rules for the other nodes.
     pub rule_text: Option<crate::RuleText>,
+    /// The subjects whose rules are meant to admit clients without a login: `confirm_without_login` of `rmqtt-acl`.
+    pub confirmed_subjects: Vec<crate::Subject>,
     /// Checks that can refuse a PUBLISH or SUBSCRIBE, whatever the access rules allow.
     pub guards: Vec<Arc<dyn TopicGuard>>,
     /// Topic rewrite rules.

@@ -164,6 +164,7 @@
 mod access;
 mod access_digest;
 mod accounts;
+mod admission;
 mod agreement;
 mod authentication;
 mod auto_subscription;
@@ -197,10 +198,11 @@ pub use access::{
 };
 pub use access_digest::AccessDigest;
 pub use accounts::{Accounts, LoginStamp};
+pub use admission::{Admission, Basis, Entrance, Gate, Rejection, WayIn};
 pub use agreement::{Agreement, FileReport, Fingerprint, RuleText};
 pub use authentication::{
     AUTHENTICATION_TIME_MAX, AnonymousClients, Authenticator, Credentials, Decision, Denial, Grant,
-    LoginError, LoginKind, Logins, PasswordChecker, admits_undecided, decide, note_on_anonymous,
+    LoginError, LoginKind, Logins, PasswordChecker, decide,
 };
 pub use auto_subscription::AutoSubscription;
 pub use backlog::{Backlog, LetterChange, LetterState, StoredPublish};

@@ -94,6 +94,8 @@ impl LocalNode {
         let (engine, posture) = (&self.engine, &self.posture);
         let share_members = longest_queues::of_share_members(engine, &self.progress).await;
         let clients = engine.client_evidence().await;
+        let policy = engine.store.table().read().accounts().policy().clone();
+        self.plugins.follow_policy(&policy).await;
         let http = posture.http.settings();
         let has_tokens = super::api_tokens::remember(engine, &self.data_dir).await;
         let status = engine.store.status();

@@ -8,15 +8,12 @@ use super::{
     plugins::{HttpControl, NodeHost},
     start_error::StartError,
 };
-use raftmq_config::{
-    ClientCertificates, Config, ListenerConfig, Loaded, MQTT_LISTENER, Origin, Peer as Member,
-    SocketKind,
-};
+use raftmq_config::{Config, ListenerConfig, Loaded, Origin, Peer as Member, SocketKind};
 use raftmq_connector_rmqtt::RmqttBridges;
 use raftmq_engine::store_config;
 use raftmq_engine::{ClusterPort, upgrade};
 use raftmq_net::listener::{self, Listener};
-use raftmq_plugin_api::{Note, note_on_anonymous};
+use raftmq_plugin_api::{Entrance, Note};
 use raftmq_plugins::{Deployment, PluginRegistry, Setup};
 use raftmq_store::{Dialer, Identity, OpenError, Store};
 use raftmq_tls::Tls;
@@ -111,7 +108,7 @@ fn plugins(
         dir: config.plugins.dir.clone(),
         is_dir_given: loaded.origin("plugins.dir") != Origin::Default,
         wrong_dirs: beside.map_or(Vec::new(), |dir| vec![dir.join("plugins"), dir.to_owned()]),
-        closed_listeners: closed_listeners(config),
+        entrances: Entrance::all(loaded),
         offers_retain: config.mqtt.retain_available,
         startups: config.plugins.default_startups.clone(),
         disabled: config.plugins.disabled_default_startups.clone(),
@@ -129,29 +126,9 @@ fn plugins(
     };
     let (all, bridges) = super::plugins::all(&setup, http.clone());
     let prepared = PluginRegistry::prepare(deployment, all);
-    let (plugins, mut notes) =
+    let (plugins, notes) =
         prepared.map_err(|problems| StartError::Plugins(problems.join("\n  ")))?;
-    let extensions = plugins.extensions().current();
-    notes.extend(note_on_anonymous(&extensions, anonymous));
     Ok((plugins, bridges, notes))
-}
-
-/// The listeners that refuse anonymous clients, and rely on plugins to check the others.
-fn closed_listeners(config: &Config) -> Vec<String> {
-    let mqtt = &config.mqtt;
-    if mqtt.require_login {
-        return Vec::new();
-    }
-    let closed = config.listeners.iter().filter(|(_, own)| {
-        !own.allow_anonymous.unwrap_or(mqtt.allow_anonymous)
-            && own.check_logins
-            && own.client_certificates != ClientCertificates::Required
-    });
-    let first = (mqtt.listen && !mqtt.allow_anonymous).then(|| MQTT_LISTENER.to_owned());
-    first
-        .into_iter()
-        .chain(closed.map(|(name, _)| name.clone()))
-        .collect()
 }
 
 /// Checks that the directory of each Unix socket exists. Startup creates the socket itself.

@@ -9,3 +9,4 @@ mod neighbours;
 mod opened;
 mod passwords;
 mod sessions;
+mod ways_in;

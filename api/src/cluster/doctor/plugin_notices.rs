@@ -10,7 +10,7 @@ use crate::cluster::evidence::answered;
 use crate::http::access::visible;
 use crate::node::{PluginNotice, PluginNoticeKind};
 
-/// The beginning of the notice that any password is admitted. The plugins' loader does not know the table's policy.
+/// The beginning of the notice that any password is admitted. Nodes before 0.5.0 send it despite the table's policy.
 const UNCHECKED_NAMES: &str = "allow_anonymous is false, but no login plugin is active";
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {

@@ -7,7 +7,7 @@
 //! A name with slashes expands to several levels. For the client `hall/7`, `of/%c/#` becomes `of/hall/7/#`, which the
 //! same rule also covers for the client `hall`. See `placeholder` for other special names.
 //!
-//! Rules also apply to the CONNECT of a client on which no login plugin has decided; see [`AccessRules::decide`].
+//! Rules also apply to the CONNECT of a client on which no login plugin has decided; see [`crate::Gate`].
 
 mod index;
 mod judgement;
@@ -22,7 +22,6 @@ pub use read_filter::{ReadFilter, most_general_name};
 pub use request::{Access, AccessRequest, Options, Share};
 
 use super::placeholder::{self, Placed, Wildcards};
-use crate::{Decision, Denial, Grant, LoginKind, Logins};
 use ipnet::IpNet;
 use raftmq_mqtt::topic;
 use std::{fmt, net::IpAddr};
@@ -211,82 +210,23 @@ impl AccessRules {
         }
     }
 
-    /// Decides on a CONNECT that no login plugin has decided. The first rule that matches CONNECT and the client
-    /// applies; its topics are ignored.
-    ///
-    /// With a login plugin loaded, an allow rule that checks only the user name is skipped, because any client can send
-    /// that name. `["allow", "all"]` identifies no client, and leaves the decision to `mqtt.allow_anonymous`.
-    pub fn decide(&self, who: &Principal<'_>, login_kind: LoginKind, logins: Logins) -> Decision {
-        let as_in_rmqtt = self.unmatched == Unmatched::Denied;
-        let deciding = self.connect_rule(who, login_kind, logins);
-        let was_passed_on = login_kind == LoginKind::Named && logins == Logins::PassedOn;
-        match deciding {
-            None if as_in_rmqtt && login_kind == LoginKind::Named => {
-                Decision::Deny(Denial::NotAuthorized)
-            }
-            None => Decision::Pass,
-            Some(rule) if rule.permission == Permission::Deny => {
-                Decision::Deny(Denial::NotAuthorized)
-            }
-            Some(rule)
-                if rule.action == Action::All
-                    && rule.subject == Subject::default()
-                    && !was_passed_on =>
-            {
-                Decision::Pass
-            }
-            Some(rule) => Decision::Admit(Grant {
-                superuser: rule.superuser,
-                ..Grant::default()
-            }),
-        }
-    }
-
-    /// Whether the rule that [decides](AccessRules::decide) on a CONNECT checks a password.
-    pub fn decides_by_password(
+    /// The first rule for CONNECT that matches the client, among those that count. Its topics are ignored.
+    pub(crate) fn first_for_connect(
         &self,
         who: &Principal<'_>,
-        login_kind: LoginKind,
-        logins: Logins,
-    ) -> bool {
-        let rule = self.connect_rule(who, login_kind, logins);
-        rule.is_some_and(|rule| rule.subject.password.is_some())
-    }
-
-    fn connect_rule(
-        &self,
-        who: &Principal<'_>,
-        login_kind: LoginKind,
-        logins: Logins,
+        counts: impl Fn(&Rule) -> bool,
     ) -> Option<&Rule> {
-        let as_in_rmqtt = self.unmatched == Unmatched::Denied;
-        let has_to_prove_its_name = login_kind == LoginKind::Named
-            && match logins {
-                Logins::Absent => false,
-                Logins::PassedOn => !as_in_rmqtt,
-                Logins::NotProved => true,
-            };
-        let counts = |rule: &Rule| {
-            rule.permission == Permission::Deny
-                || !has_to_prove_its_name
-                || rule.subject.proves_names()
-        };
         let mut rules = self.candidates(who.client_id, who.user_name);
-        rules.find(|rule| {
-            matches!(rule.action, Action::Connect | Action::All)
-                && rule.subject.matches(who)
-                && counts(rule)
-        })
+        rules.find(|rule| rule.is_for_connect() && rule.subject.matches(who) && counts(rule))
     }
 
     /// Whether a rule admits a client by a password, or a named user by its address.
     pub fn checks_logins(&self) -> bool {
         self.rules.iter().any(|rule| {
             let subject = &rule.subject;
-            rule.permission == Permission::Allow
-                && matches!(rule.action, Action::Connect | Action::All)
+            rule.admits_clients()
                 && (subject.password.is_some()
-                    || subject.user_name.is_some() && subject.proves_names())
+                    || subject.user_name.is_some() && subject.network.is_some())
         })
     }
 
@@ -330,6 +270,14 @@ impl AccessRules {
 }
 
 impl Rule {
+    fn is_for_connect(&self) -> bool {
+        matches!(self.action, Action::Connect | Action::All)
+    }
+
+    pub(crate) fn admits_clients(&self) -> bool {
+        self.permission == Permission::Allow && self.is_for_connect()
+    }
+
     fn applies(&self, who: &Principal<'_>, request: &AccessRequest<'_>) -> bool {
         let access = request.access;
         let of_this_action = matches!(
@@ -385,11 +333,6 @@ impl Rule {
 }
 
 impl Subject {
-    /// Whether the subject is hard to impersonate: it requires a password, or a network that the operator trusts.
-    fn proves_names(&self) -> bool {
-        self.password.is_some() || self.network.is_some()
-    }
-
     fn matches(&self, who: &Principal<'_>) -> bool {
         let user = self.user_name.as_deref();
         let client = self.client_id.as_deref();

@@ -5,157 +5,229 @@
 //!  {"permission": "deny", "action": "all", "topic": "eq #"}]
 //! ```
 //!
-//! A rule may also have `qos` (a number or a list) and `retain`. An unknown field never widens access: an allow rule
-//! then allows nothing, a deny rule applies with its other fields, and the field is logged. With `node.compatibility =
-//! "rmqtt"`, unknown fields are ignored, as in RMQTT. A client whose rules cannot be parsed is refused.
+//! One reader takes the forms of RMQTT and of EMQX 5. A rule may also have `topics`, `qos` and `retain`. An object such
+//! as `{"pub": ["a"], "sub": ["b"]}` lists the allowed topics of each action, and denies all others. A client whose
+//! rules cannot be parsed is refused.
 
 use raftmq_config::Compatibility;
 use raftmq_mqtt::{codec::QoS, topic};
-use raftmq_plugin_api::{Action, Options, Permission, Rule, Subject, TopicPattern};
+use raftmq_plugin_api::{Action, Options, Permission, Rule, Subject, TopicPattern, placeholder};
 use raftmq_telemetry::log_limit::LogLimit;
-use serde::{Deserialize, Deserializer, de::Error};
-use serde_json::Value;
-use std::{collections::BTreeMap, time::Instant};
+use serde_json::{Value, json};
+use std::time::Instant;
 
 /// Maximum number of rules per client. Each PUBLISH may be checked against all of them.
 const RULES_MAX: usize = 256;
 
 static UNKNOWN_FIELDS: LogLimit = LogLimit::new(1);
 
-#[derive(Deserialize)]
-struct Item {
-    #[serde(deserialize_with = "permission")]
-    permission: Permission,
-    #[serde(default = "every_action", deserialize_with = "action")]
-    action: Action,
-    topic: String,
-    #[serde(default)]
-    qos: Option<OneOrMore>,
-    #[serde(default)]
-    retain: Option<bool>,
-    #[serde(flatten)]
-    unknown: BTreeMap<String, Value>,
+/// The fields of a rule. `id` is the key of a database's row, and means nothing here.
+const FIELDS: [&str; 7] = [
+    "permission",
+    "action",
+    "topic",
+    "topics",
+    "qos",
+    "retain",
+    "id",
+];
+
+/// The meaning of a field that is none of [`FIELDS`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum UnknownFields {
+    /// It may be a condition, so an allow rule allows nothing. A deny rule applies with its other fields.
+    Restrict,
+    /// As in RMQTT and EMQX.
+    Ignore,
 }
 
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum OneOrMore {
-    One(u8),
-    More(Vec<u8>),
-}
-
-fn permission<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Permission, D::Error> {
-    match &*String::deserialize(deserializer)?.to_ascii_lowercase() {
-        "allow" => Ok(Permission::Allow),
-        "deny" => Ok(Permission::Deny),
-        _ => Err(Error::custom("permission is neither allow nor deny")),
+impl From<Compatibility> for UnknownFields {
+    fn from(compatibility: Compatibility) -> Self {
+        match compatibility {
+            Compatibility::Off => UnknownFields::Restrict,
+            Compatibility::Rmqtt => UnknownFields::Ignore,
+        }
     }
 }
 
-fn action<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Action, D::Error> {
-    match &*String::deserialize(deserializer)?.to_ascii_lowercase() {
-        "publish" => Ok(Action::Publish),
-        "subscribe" => Ok(Action::Subscribe),
-        "all" => Ok(Action::Both),
-        _ => Err(Error::custom(
-            "action is none of publish, subscribe and all",
-        )),
-    }
+/// Parses the rules of one client.
+pub(crate) struct RuleReader<'a> {
+    pub unknown_fields: UnknownFields,
+    /// The values for `${client_attrs.NAME}`.
+    pub attributes: &'a Value,
+    pub client_id: &'a str,
 }
 
-fn every_action() -> Action {
-    Action::Both
-}
-
-/// Parses a client's rules.
-///
-/// # Errors
-/// The list is invalid or too long.
-pub(crate) fn read(
-    acl: &Value,
-    compatibility: Compatibility,
-    client_id: &str,
-) -> Result<Vec<Rule>, String> {
-    let items = Vec::<Item>::deserialize(acl).map_err(|error| error.to_string())?;
-    if items.len() > RULES_MAX {
-        let count = items.len();
-        return Err(format!("{count} rules, at most {RULES_MAX} are taken"));
-    }
-    let mut rules = Vec::with_capacity(items.len());
-    for (at, item) in items.iter().enumerate() {
-        let mut rule = item.rule()?;
-        let field = item.unknown.iter().find(|(_, value)| !value.is_null());
-        if let (Some((field, _)), Compatibility::Off) = (field, compatibility) {
-            if rule.permission == Permission::Allow {
-                rule.options.qos = Some(Vec::new());
-            }
-            if let Some(left_out) = UNKNOWN_FIELDS.admit(Instant::now()) {
-                let number = at + 1;
-                tracing::warn!(
-                    client_id,
-                    field,
-                    number,
-                    left_out,
-                    "a rule of a client's acl has a field that is not known: if it allows, it allows nothing"
-                );
+impl RuleReader<'_> {
+    /// Returns one rule for each topic.
+    ///
+    /// # Errors
+    /// The rules are invalid, or too many.
+    pub fn read(&self, acl: &Value) -> Result<Vec<Rule>, String> {
+        if let Some(by_action) = acl.as_object() {
+            let allowed = by_action.iter().map(|(action, topics)| json!({"permission": "allow", "action": action, "topics": topics}));
+            let others = json!({"permission": "deny", "topics": ["#", "$SYS/#"]});
+            return self.read(&Value::from_iter(allowed.chain([others])));
+        }
+        let items = acl.as_array().ok_or("it is neither a list nor an object")?;
+        let mut rules = Vec::with_capacity(items.len());
+        for (number, item) in (1..).zip(items) {
+            let has_unknown_condition = self.has_unknown_condition(item, number);
+            let topics = item.get("topic").filter(|topic| !topic.is_null());
+            for topic in one_or_more(topics.unwrap_or(&item["topics"])) {
+                if rules.len() == RULES_MAX {
+                    return Err(format!("at most {RULES_MAX} rules are taken"));
+                }
+                let mut rule = self.rule(item, topic.as_str().ok_or("a rule has no topic")?)?;
+                if has_unknown_condition {
+                    allow_nothing(&mut rule);
+                }
+                rules.push(rule);
             }
         }
-        rules.push(rule);
+        Ok(rules)
     }
-    Ok(rules)
+
+    fn has_unknown_condition(&self, item: &Value, number: usize) -> bool {
+        let mut fields = item.as_object().into_iter().flatten();
+        let unknown =
+            fields.find(|(name, value)| !value.is_null() && !FIELDS.contains(&name.as_str()));
+        let (Some((field, _)), UnknownFields::Restrict) = (unknown, self.unknown_fields) else {
+            return false;
+        };
+        if let Some(left_out) = UNKNOWN_FIELDS.admit(Instant::now()) {
+            tracing::warn!(
+                client_id = self.client_id,
+                field,
+                number,
+                left_out,
+                "a rule of a client's acl has a field that is not known: if it allows, it allows nothing"
+            );
+        }
+        true
+    }
+
+    /// With a placeholder that has no value, a rule allows nothing, or denies that level for every value.
+    fn rule(&self, item: &Value, topic: &str) -> Result<Rule, String> {
+        let mut rule = without_topics(item)?;
+        let filled = self.filled(topic, rule.permission)?;
+        if filled.contains("${") {
+            allow_nothing(&mut rule);
+        }
+        let pattern = match filled.strip_prefix("eq ") {
+            Some(filter) => TopicPattern::Equal(filter.to_owned()),
+            None => {
+                let levels = filled
+                    .split('/')
+                    .map(|level| if level.contains("${") { "+" } else { level });
+                TopicPattern::Filter(Vec::from_iter(levels).join("/"))
+            }
+        };
+        topic::validate_filter(pattern.text()).map_err(|error| format!("{topic:?}: {error}"))?;
+        rule.topics = vec![pattern];
+        Ok(rule)
+    }
+
+    /// Fills in the attributes. A value never becomes a wildcard or a placeholder.
+    fn filled(&self, topic: &str, permission: Permission) -> Result<String, String> {
+        let mut topic = topic
+            .replace("${clientid}", "%c")
+            .replace("${username}", "%u");
+        for (name, value) in self.attributes.as_object().into_iter().flatten() {
+            let mark = format!("${{client_attrs.{name}}}");
+            let value = value.as_str().unwrap_or_default();
+            if placeholder::fits(value) && !value.contains(['%', '$']) {
+                topic = topic.replace(&mark, value);
+            } else if permission == Permission::Deny && !value.is_empty() && topic.contains(&mark) {
+                return Err("an attribute in a denied topic has +, #, % or $".to_owned());
+            }
+        }
+        Ok(topic)
+    }
 }
 
-impl Item {
-    fn rule(&self) -> Result<Rule, String> {
-        let numbers = self.qos.as_ref().map(|qos| match qos {
-            OneOrMore::One(number) => std::slice::from_ref(number),
-            OneOrMore::More(numbers) => numbers,
-        });
-        let qos = |number: &u8| QoS::from_number(*number).ok_or("qos is 0, 1 or 2");
-        let qos = numbers.map(|numbers| numbers.iter().map(qos).collect::<Result<_, _>>());
-        Ok(Rule {
-            permission: self.permission,
-            subject: Subject::default(),
-            action: self.action,
-            topics: vec![pattern(&self.topic)?],
-            options: Options {
-                qos: qos.transpose()?,
-                retain: self.retain,
-                ..Options::default()
+/// Disables an allow rule. It stays in the list, so that the later rules keep their numbers.
+fn allow_nothing(rule: &mut Rule) {
+    if rule.permission == Permission::Allow {
+        rule.options.qos = Some(Vec::new());
+    }
+}
+
+fn without_topics(item: &Value) -> Result<Rule, &'static str> {
+    Ok(Rule {
+        permission: match word(&item["permission"]).as_str() {
+            "allow" => Permission::Allow,
+            "deny" => Permission::Deny,
+            _ => return Err("permission is neither allow nor deny"),
+        },
+        subject: Subject::default(),
+        action: match item.get("action").map(word).as_deref() {
+            Some("publish" | "pub") => Action::Publish,
+            Some("subscribe" | "sub") => Action::Subscribe,
+            Some("all") | None => Action::Both,
+            _ => return Err("action is none of publish, subscribe and all"),
+        },
+        topics: Vec::new(),
+        options: Options {
+            qos: item
+                .get("qos")
+                .filter(|qos| !qos.is_null())
+                .map(qos_levels)
+                .transpose()?,
+            retain: match word(&item["retain"]).as_str() {
+                "true" | "1" => Some(true),
+                "false" | "0" | "" => Some(false),
+                "all" | "null" => None,
+                _ => return Err("retain is none of true, false and all"),
             },
-            superuser: false,
-        })
-    }
+            ..Options::default()
+        },
+        superuser: false,
+    })
 }
 
-fn pattern(text: &str) -> Result<TopicPattern, String> {
-    let placed = text.replace("${clientid}", "%c");
-    let placed = placed.replace("${username}", "%u");
-    let (filter, is_exact) = match placed.strip_prefix("eq ") {
-        Some(filter) => (filter.to_owned(), true),
-        None => (placed, false),
-    };
-    topic::validate_filter(&filter).map_err(|error| format!("{text:?}: {error}"))?;
-    Ok(if is_exact {
-        TopicPattern::Equal(filter)
-    } else {
-        TopicPattern::Filter(filter)
-    })
+/// Takes `1`, `"0,1"`, and lists of these.
+fn qos_levels(value: &Value) -> Result<Vec<QoS>, &'static str> {
+    let words = Vec::from_iter(one_or_more(value).iter().map(word));
+    let numbers = words.iter().flat_map(|word| word.split(','));
+    let levels = numbers.map(|number| QoS::from_number(number.trim().parse().ok()?));
+    levels.collect::<Option<_>>().ok_or("qos is 0, 1 or 2")
+}
+
+/// A value as lower-case text. Databases give numbers and flags both with and without quotes.
+fn word(value: &Value) -> String {
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_ascii_lowercase)
+}
+
+fn one_or_more(value: &Value) -> &[Value] {
+    value
+        .as_array()
+        .map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use raftmq_plugin_api::{Access, AccessRequest, AccessRules, Principal, Verdict};
-    use serde_json::json;
+
+    fn read_with(acl: &Value, compatibility: Compatibility) -> Result<Vec<Rule>, String> {
+        let reader = RuleReader {
+            unknown_fields: compatibility.into(),
+            attributes: &json!({"site": "north", "wild": "#"}),
+            client_id: "c",
+        };
+        reader.read(acl)
+    }
 
     fn read(acl: &Value) -> Result<Vec<Rule>, String> {
-        super::read(acl, Compatibility::Off, "c")
+        read_with(acl, Compatibility::Off)
     }
 
     fn rules(acl: &Value, compatibility: Compatibility) -> AccessRules {
         AccessRules {
-            rules: super::read(acl, compatibility, "c").expect("good rules"),
+            rules: read_with(acl, compatibility).expect("good rules"),
             ..AccessRules::default()
         }
     }
@@ -249,6 +321,41 @@ mod tests {
     }
 
     #[test]
+    fn the_forms_of_emqx_mean_the_same_as_the_plain_ones() {
+        for (of_emqx, plain) in [
+            (
+                json!([{"permission": "deny", "action": "pub", "topics": ["${client_attrs.site}/${clientid}"], "qos": "0,1", "retain": 1}]),
+                json!([{"permission": "deny", "action": "publish", "topic": "north/%c", "qos": [0, 1], "retain": true}]),
+            ),
+            (
+                json!([{"id": 7, "permission": "allow", "topic": "a", "qos": ["2"], "retain": "all"}]),
+                json!([{"permission": "allow", "topic": "a", "qos": 2}]),
+            ),
+            (
+                json!({"sub": ["a"]}),
+                json!([{"permission": "allow", "action": "subscribe", "topic": "a"}, {"permission": "deny", "topics": ["#", "$SYS/#"]}]),
+            ),
+        ] {
+            assert_eq!(read(&of_emqx), Ok(read(&plain).expect("good rules")));
+        }
+    }
+
+    #[test]
+    fn a_placeholder_without_a_value_allows_nothing_and_denies_every_value() {
+        let acl = json!([
+            {"permission": "allow", "topics": ["${cert_common_name}/#", "${client_attrs.wild}", "open"]},
+            {"permission": "deny", "topic": "${client_attrs.group}/keys"},
+        ]);
+        let rules = rules(&acl, Compatibility::Off);
+        let verdict =
+            |topic| rules.verdict(&C, AccessRequest::publish(topic, QoS::AtMostOnce, false));
+        assert_eq!(
+            ["open", "a", "a/keys"].map(verdict),
+            [Verdict::Allowed, Verdict::NoMatch, Verdict::Denied]
+        );
+    }
+
+    #[test]
     fn invalid_rules_are_refused() {
         for wrong in [
             json!("all"),
@@ -257,8 +364,10 @@ mod tests {
             json!([{"permission": "allow", "action": "read", "topic": "a"}]),
             json!([{"permission": "allow", "topic": "a/#/b"}]),
             json!([{"permission": "allow", "topic": "a", "qos": [3]}]),
-            json!([{"permission": "allow", "topic": "a", "qos": "1"}]),
-            json!([{"permission": "deny", "topic": "a", "retain": "all"}]),
+            json!([{"permission": "allow", "topic": "a", "qos": "one"}]),
+            json!([{"permission": "deny", "topic": "a", "retain": "some"}]),
+            json!([{"permission": "deny", "topic": "${client_attrs.wild}"}]),
+            json!({"permission": "allow", "topic": "a"}),
             json!(vec![
                 json!({"permission": "allow", "topic": "a"});
                 RULES_MAX + 1

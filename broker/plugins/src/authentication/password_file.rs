@@ -293,12 +293,16 @@ impl UserTable {
         })
     }
 
+    /// Whether the user is left to the next plugin.
+    fn ignores(&self, passwords: &Passwords, user_name: &str) -> bool {
+        let is_known = passwords.hash_of(user_name).is_some() || passwords.is_unreadable(user_name);
+        self.unknown_users == UnknownUsers::Ignore && !is_known
+    }
+
     /// The decision on a client that no password has admitted.
     fn refusal(&self, passwords: &Passwords, client: &Credentials) -> Decision {
         let user_name = client.user_name.as_deref().unwrap_or_default();
-        let is_known = passwords.hash_of(user_name).is_some() || passwords.is_unreadable(user_name);
-        let is_ignored = self.unknown_users == UnknownUsers::Ignore && !is_known;
-        match is_ignored || client.login_kind == LoginKind::Certified {
+        match self.ignores(passwords, user_name) || client.login_kind == LoginKind::Certified {
             true => Decision::Pass,
             false => Decision::Deny(Denial::BadCredentials),
         }
@@ -326,6 +330,14 @@ struct Verifier {
 }
 
 impl Authenticator for Verifier {
+    fn may_pass_on(&self, client: &Principal<'_>) -> bool {
+        let user_name = client.user_name.unwrap_or_default();
+        user_name.is_empty()
+            || self
+                .users
+                .ignores(&self.users.passwords(client.listener), user_name)
+    }
+
     fn may_grant_rules(&self) -> bool {
         false
     }
@@ -404,7 +416,7 @@ mod tests {
 
     fn outcome(decision: Decision) -> &'static str {
         match decision {
-            Decision::Pass | Decision::Unanswered => "pass",
+            Decision::Pass | Decision::Unanswered | Decision::Declined(_) => "pass",
             Decision::Admit(grant) if grant.superuser => "superuser",
             Decision::Admit(_) => "admit",
             Decision::Deny(Denial::BadCredentials) => "bad credentials",

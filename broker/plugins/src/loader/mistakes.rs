@@ -10,9 +10,8 @@ use super::{
     unused_files,
 };
 use raftmq_mqtt::text::shell_word;
-use raftmq_plugin_api::{Decision, Extensions, LoginKind, Logins, Note, Principal, Unmatched};
+use raftmq_plugin_api::{Extensions, Logins, Note, Unmatched};
 use raftmq_proto::v1::{PluginNotice, PluginNoticeKind};
-use std::net::Ipv4Addr;
 
 const PASSWORDS: &str = "rmqtt-auth-file";
 const RETAINER: &str = "rmqtt-retainer";
@@ -37,6 +36,8 @@ pub(super) struct Survey<'a> {
     pub entries: &'a Entries,
     pub commands: &'a Commands,
     pub extensions: &'a Extensions,
+    /// The unconfirmed ways in without a verified login.
+    pub ways_in: &'a [PluginNotice],
 }
 
 impl Survey<'_> {
@@ -50,8 +51,7 @@ impl Survey<'_> {
             }
         }
         found.extend(self.no_rules());
-        found.extend(self.unchecked_names());
-        found.extend(self.anonymous_by_rule());
+        found.extend_from_slice(self.ways_in);
         found.extend(self.no_retainer());
         found
     }
@@ -154,69 +154,6 @@ impl Survey<'_> {
         ))
     }
 
-    /// Listeners that demand a user name, and then believe every one.
-    fn unchecked_names(&self) -> Option<PluginNotice> {
-        if Logins::of(self.extensions) != Logins::Absent {
-            return None;
-        }
-        let listeners = self.deployment.closed_listeners.iter().map(String::as_str);
-        let open: Vec<_> = listeners
-            .filter(|name| {
-                !matches!(
-                    self.on_stranger(name, Some("a stranger")),
-                    Decision::Deny(_)
-                )
-            })
-            .collect();
-        (!open.is_empty()).then(|| {
-            let message = format!(
-                "allow_anonymous is false, but no login plugin is active, so any user name with any password is \
-                 admitted (listener {})",
-                open.join(", ")
-            );
-            let fix = format!(
-                "Add a login plugin such as {PASSWORDS} to plugins.default_startups, or load it with raftmq ctl plugin \
-                 load. A listener that is open on purpose needs check_logins = false or allow_anonymous = true."
-            );
-            critical("", message, fix)
-        })
-    }
-
-    /// Listeners that demand a user name, while a rule for "connect" admits every client without one.
-    fn anonymous_by_rule(&self) -> Option<PluginNotice> {
-        let listeners = self.deployment.closed_listeners.iter().map(String::as_str);
-        let open: Vec<_> = listeners
-            .filter(|name| matches!(self.on_stranger(name, None), Decision::Admit(_)))
-            .collect();
-        (!open.is_empty()).then(|| {
-            let message = format!(
-                "allow_anonymous is false, but a rule for \"connect\" comes first and admits clients without a user \
-                 name (listener {})",
-                open.join(", ")
-            );
-            let fix = "Remove that rule, or put [\"deny\", { anonymous = true }, \"connect\"] before it.";
-            critical(ACCESS_RULES, message, fix.to_owned())
-        })
-    }
-
-    /// The decision of the rules for "connect" on a client that none of them names.
-    fn on_stranger(&self, listener: &str, user_name: Option<&str>) -> Decision {
-        let stranger = Principal {
-            client_id: "a stranger",
-            user_name,
-            password: None,
-            // An address for documentation (RFC 5737).
-            ip: Ipv4Addr::new(192, 0, 2, 1).into(),
-            listener,
-            protocol_version: None,
-        };
-        let kind = user_name.map_or(LoginKind::Anonymous, |_| LoginKind::Named);
-        let access = self.extensions.access.as_ref();
-        access.map_or(Decision::Pass, |access| {
-            access.decide(&stranger, kind, Logins::of(self.extensions))
-        })
-    }
-
     /// A list of startup plugins replaces the default one, and so turns retained messages off.
     fn no_retainer(&self) -> Option<PluginNotice> {
         let is_left_out = !self.entries.get(RETAINER)?.active
@@ -249,7 +186,7 @@ fn way_out(name: &str) -> String {
     )
 }
 
-fn critical(plugin: &str, message: String, fix: String) -> PluginNotice {
+pub(super) fn critical(plugin: &str, message: String, fix: String) -> PluginNotice {
     PluginNotice {
         kind: PluginNoticeKind::AccessMistake as i32,
         plugin: plugin.to_owned(),

@@ -8,6 +8,7 @@
 //! | `commands` | load and unload commands, kept across restarts |
 //! | `overlay` | environment variables that override a file |
 //! | `mistakes` | configurations that start, but leave the broker open |
+//! | `ways_in` | notes and findings about clients that need no login |
 //! | `unused_files` | files that no plugin reads |
 //! | `built_in` | plugins of RMQTT that are always part of a node |
 //! | `http_client` | the HTTP client of logins and web hooks |
@@ -21,3 +22,4 @@ mod overlay;
 pub(super) mod registry;
 pub(super) mod startup;
 mod unused_files;
+mod ways_in;

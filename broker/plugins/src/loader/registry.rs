@@ -11,9 +11,10 @@ use super::{
     overlay::Override,
     startup::{self, Deployment},
     unused_files,
+    ways_in::WaysIn,
 };
 use raftmq_plugin_api::{AccessDigest, Extensions, ExtensionsCell, Note, Plugin};
-use raftmq_proto::v1::{PluginNotice, PluginNoticeKind, PluginRow};
+use raftmq_proto::v1::{AccountPolicy, PluginNotice, PluginNoticeKind, PluginRow};
 use std::sync::Arc;
 use tokio::{sync::Mutex, time::Instant};
 
@@ -54,16 +55,30 @@ struct Plugins {
     commands: Commands,
     /// The current mistakes that the log has reported.
     logged: Vec<PluginNotice>,
+    /// Cached, because the search takes time with thousands of rules.
+    ways_in: WaysIn,
+    /// The version of the extensions that `ways_in` reflects.
+    searched_version: Option<u64>,
+    /// Whether the cluster's accounts require a login, which closes all of `ways_in`.
+    is_login_required: bool,
 }
 
 impl Plugins {
-    fn mistakes(&self, deployment: &Deployment, cell: &ExtensionsCell) -> Vec<PluginNotice> {
+    fn mistakes(&mut self, deployment: &Deployment, cell: &ExtensionsCell) -> Vec<PluginNotice> {
+        let version = cell.version();
         let extensions = cell.current();
+        if self.searched_version.replace(version) != Some(version) {
+            self.ways_in = WaysIn::new(&deployment.entrances, &extensions);
+        }
         let survey = Survey {
             deployment,
             entries: &self.entries,
             commands: &self.commands,
             extensions: &extensions,
+            ways_in: match self.is_login_required {
+                true => &[],
+                false => &self.ways_in.mistakes,
+            },
         };
         survey.mistakes()
     }
@@ -105,6 +120,9 @@ impl PluginRegistry {
             entries,
             commands,
             logged: Vec::new(),
+            ways_in: WaysIn::default(),
+            searched_version: None,
+            is_login_required: false,
         };
         plugins.logged = plugins.mistakes(&deployment, &cell);
         for mistake in &plugins.logged {
@@ -112,6 +130,7 @@ impl PluginRegistry {
             let milder = format!("{} is inactive", mistake.plugin);
             notes.retain(|note| !note.text().starts_with(&milder));
         }
+        notes.append(&mut plugins.ways_in.notes);
         notes.extend(plugins.logged.iter().map(mistakes::note));
         let registry = PluginRegistry {
             deployment,
@@ -178,6 +197,11 @@ impl PluginRegistry {
             }
         };
         Ok(config.to_string())
+    }
+
+    /// Takes the policy of the cluster's accounts into account in later [notices](Self::notices).
+    pub async fn follow_policy(&self, policy: &AccountPolicy) {
+        self.plugins.lock().await.is_login_required = policy.requires_login;
     }
 
     /// Mistakes in access control, and warnings about the plugins' files and about failing plugins. Logs new mistakes.

@@ -7,7 +7,7 @@
 
 use super::commands::{Commands, Configured, Kept};
 use raftmq_config::RmqttVariable;
-use raftmq_plugin_api::{Note, Plugin};
+use raftmq_plugin_api::{Entrance, Note, Plugin};
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -47,8 +47,8 @@ pub struct Deployment {
     pub is_dir_given: bool,
     /// Directories into which an operator may have put the plugins' files by mistake.
     pub wrong_dirs: Vec<PathBuf>,
-    /// The listeners that refuse anonymous clients, and rely on plugins to check the others.
-    pub closed_listeners: Vec<String>,
+    /// The listeners.
+    pub entrances: Vec<Entrance>,
     /// See `mqtt.retain_available`.
     pub offers_retain: bool,
     /// See `plugins.default_startups`.

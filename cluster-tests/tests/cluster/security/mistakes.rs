@@ -4,13 +4,18 @@ use raftmq_cluster_tests::{Http, START, Setup, eventually, program, run_program}
 use serde_json::Value;
 use std::{fs, path::Path};
 
-const ANN: &str = "ann:$7$101$AQIDBAUGBwgJCgsM$leyf5YjiHPmXd3UqOcOn91VQesnr8GZDLX1bCisTgv1NPj3LdxWFV4a9OC8S08HOJELpnZcbzD714Wr010RUDg==\n";
+pub(super) const ANN: &str = "ann:$7$101$AQIDBAUGBwgJCgsM$leyf5YjiHPmXd3UqOcOn91VQesnr8GZDLX1bCisTgv1NPj3LdxWFV4a9OC8S08HOJELpnZcbzD714Wr010RUDg==\n";
 const RULES: &str = "rules = [['allow', { user = 'ops', password = 'right' }], ['deny', 'all']]";
 const CLOSED: &str = "mqtt.allow_anonymous = false";
-const WITH_LOGINS: &str = "plugins.default_startups = ['rmqtt-retainer', 'rmqtt-auth-file']";
+const WITH_LOGINS: &str = "mqtt.allow_anonymous = false\nplugins.default_startups = ['rmqtt-retainer', 'rmqtt-auth-file']";
 const LOGINS: (&str, &str) = (
     "etc/plugins/rmqtt-auth-file.toml",
     "password_file = 'passwords'",
+);
+const AS_RMQTT: &str = "node.compatibility = 'rmqtt'\nmqtt.allow_anonymous = true\nplugins.default_startups = ['rmqtt-auth-http']";
+const SERVER: (&str, &str) = (
+    "etc/plugins/rmqtt-auth-http.toml",
+    "http_auth_req.url = 'http://127.0.0.1:1/'",
 );
 const ACL: &str = "etc/plugins/rmqtt-acl.toml";
 
@@ -90,6 +95,66 @@ const CASES: &[Case] = &[
         "because rmqtt-auth-file reads",
     ),
     ("", &[("rmqtt-acl.toml", RULES)], "because rmqtt-acl reads"),
+    (
+        "plugins.default_startups = ['rmqtt-auth-http']",
+        &[SERVER],
+        "without a user name can get in",
+    ),
+    (
+        "",
+        &[(
+            ACL,
+            "rules = [['allow', { user = 'ops', password = 'right' }]]",
+        )],
+        "unverified user name",
+    ),
+    (
+        AS_RMQTT,
+        &[SERVER],
+        "rule 4 of rmqtt-acl admits clients with an unverified user name",
+    ),
+    (
+        AS_RMQTT,
+        &[SERVER, (ACL, "confirm_without_login = ['all']")],
+        "",
+    ),
+    (
+        AS_RMQTT,
+        &[SERVER, (ACL, "rules = [['allow', 'all', 'pubsub']]")],
+        "",
+    ),
+    (
+        WITH_LOGINS,
+        &[
+            LOGINS,
+            ("passwords", ANN),
+            (
+                ACL,
+                "confirm_without_login = ['all']\nrules = [['allow', { ipaddr = '10.0.0.1' }, 'all', ['a']]]",
+            ),
+        ],
+        "confirm_without_login = [{ ipaddr = \"10.0.0.1/32\" }]",
+    ),
+    (
+        WITH_LOGINS,
+        &[
+            LOGINS,
+            ("passwords", ANN),
+            (
+                ACL,
+                "confirm_without_login = [{ ipaddr = '10.0.0.1/32' }]\nrules = [['allow', { ipaddr = '10.0.0.1' }]]",
+            ),
+        ],
+        "",
+    ),
+    (
+        CLOSED,
+        &[(
+            ACL,
+            "rules = [['deny', { ipaddr = '0.0.0.0/1' }], ['deny', { ipaddr = '128.0.0.0/1' }]]",
+        )],
+        "",
+    ),
     ("", &[], ""),
     ("node.compatibility = 'rmqtt'", &[], ""),
     (CLOSED, &[(ACL, RULES)], ""),

@@ -13,20 +13,20 @@ use crate::{
     shard::{
         Shard, ShardRef,
         connection::reauthenticate::Authentication,
-        policy::{access::ClientIdentity, login::LoginCheck, retain_limits::retain_available},
+        policy::{
+            access::ClientIdentity,
+            login::{LoginCheck, gate_of},
+            retain_limits::retain_available,
+        },
     },
 };
-use raftmq_config::Compatibility;
 use raftmq_mqtt::codec::{ReasonCode, Version};
 use raftmq_net::{
     connect_request::{self, ConnectRequest},
     engine_settings::EngineSettings,
     listener::Listener,
 };
-use raftmq_plugin_api::{
-    AnonymousClients, Credentials, Decision, Denial, Grant, LoginKind, Logins, admits_undecided,
-    decide,
-};
+use raftmq_plugin_api::{Credentials, Decision, Denial, Grant, LoginKind, Rejection, decide};
 use raftmq_telemetry::counters::Metric;
 use std::{net::SocketAddr, time::Duration};
 
@@ -194,7 +194,7 @@ async fn log_in(
         listener,
         rest,
     };
-    let identity = authenticate(shard, request, peer, connect_stream).await?;
+    let identity = authenticate(shard, engine, request, peer, connect_stream).await?;
     table_login::admit_other(engine, &request.client_id, listener, identity)
 }
 
@@ -250,30 +250,22 @@ fn own_client() -> Grant {
     }
 }
 
-/// Asks the login plugins, then the access rules for CONNECT. [`LoginKind`] has the decision table.
+/// Asks the login plugins, and lets the listener's gate decide.
 async fn authenticate(
     shard: &ShardRef,
+    engine: &Engine,
     request: &ConnectRequest,
     peer: SocketAddr,
     connect_stream: ConnectStream<'_>,
 ) -> Result<ClientIdentity, Refusal> {
     let listener = connect_stream.listener;
     let extensions = Shard::enter(shard).extensions.get().clone();
-    let settings = &listener.settings;
     let login_kind = LoginKind::new(request.is_certified, request.user_name.as_deref());
-    let anonymous = AnonymousClients::from(settings.allow_anonymous);
-    let logins = match listener.checks_logins {
-        true => Logins::of(&extensions),
-        false => Logins::Absent,
-    };
-    let needs_no_login = settings.compatibility == Compatibility::Rmqtt
-        && login_kind == LoginKind::Anonymous
-        && anonymous == AnonymousClients::Allowed
-        && request.password.is_none();
-    let has_no_plugin = extensions.authenticators.is_empty() || !listener.checks_logins;
-    let mut decision = match has_no_plugin || needs_no_login {
-        true => Decision::Pass,
-        false => {
+    let mut gate = gate_of(listener, &extensions);
+    let password = request.password.as_ref().map(|password| &password.0[..]);
+    let decision = match gate.asks_plugins(login_kind, password) {
+        false => Decision::Pass,
+        true => {
             let credentials = credentials(request, login_kind, peer, listener);
             // Dropping the decision gives up the client's place among those that wait for a plugin.
             tokio::select! {
@@ -283,36 +275,25 @@ async fn authenticate(
             }
         }
     };
-    let is_unanswered = matches!(decision, Decision::Unanswered);
-    let undecided_as =
-        matches!(decision, Decision::Pass | Decision::Unanswered).then_some((login_kind, logins));
-    let mut is_checked = undecided_as.is_none();
-    if let (Some(_), Some(rules)) = (undecided_as, &extensions.access) {
-        let stranger = ClientIdentity::new(request, peer, listener, Grant::default());
-        let who = stranger.who(&request.client_id);
-        decision = rules.decide(&who, login_kind, logins);
-        is_checked = rules.decides_by_password(&who, login_kind, logins);
+    gate.requires_login |= engine
+        .store
+        .table()
+        .read()
+        .accounts()
+        .policy()
+        .requires_login;
+    let mut identity = ClientIdentity::new(request, peer, listener, Grant::default());
+    let admission = gate.admit(&identity.who(&request.client_id), login_kind, decision);
+    if admission.is_err() && login_kind == LoginKind::Anonymous {
+        shard
+            .lock()
+            .counters
+            .add(Metric::ClientAuthAnonymousError, 1);
     }
-    let grant = match decision {
-        Decision::Pass | Decision::Unanswered
-            if admits_undecided(login_kind, logins, anonymous) =>
-        {
-            Ok(Grant::default())
-        }
-        Decision::Pass | Decision::Unanswered if is_unanswered => {
-            Err(refused_by_plugin(Denial::Unavailable))
-        }
-        Decision::Pass | Decision::Unanswered => Err(not_admitted(shard, login_kind)),
-        Decision::Admit(grant) => Ok(grant),
-        Decision::Deny(denial) => Err(refused_by_plugin(denial)),
-    }?;
-    let mut identity = ClientIdentity::new(request, peer, listener, grant);
-    identity.undecided_as = undecided_as;
-    identity.check = match login_kind {
-        LoginKind::Certified => LoginCheck::ProvedName,
-        _ if is_checked => LoginCheck::Plugin,
-        _ => LoginCheck::Unchecked,
-    };
+    identity.admit(
+        login_kind,
+        admission.map_err(|rejection| refusal_of(rejection, request))?,
+    );
     Ok(identity)
 }
 
@@ -371,15 +352,20 @@ fn is_client_id_of_3_1(request: &ConnectRequest, settings: &EngineSettings) -> b
     !request.is_assigned && characters <= settings.client_id_chars_max_3_1
 }
 
-fn not_admitted(shard: &ShardRef, login_kind: LoginKind) -> Refusal {
-    if login_kind == LoginKind::Anonymous {
-        let counters = &shard.lock().counters;
-        counters.add(Metric::ClientAuthAnonymousError, 1);
-        return Refusal::new(
-            ReasonCode::NotAuthorized,
-            "clients without a user name may not connect (mqtt.allow_anonymous)",
-        );
-    }
-    let why = "no authentication plugin knows the user";
+fn refusal_of(rejection: Rejection, request: &ConnectRequest) -> Refusal {
+    let why = match (rejection, request.user_name.as_deref().unwrap_or_default()) {
+        (Rejection::ByPlugin(denial), _) => return refused_by_plugin(denial),
+        (Rejection::ByRules, _) => return refused_by_plugin(Denial::NotAuthorized),
+        (Rejection::Anonymous, _) => {
+            "clients without a user name may not connect (mqtt.allow_anonymous)"
+        }
+        (Rejection::UnknownUser, _) => "no authentication plugin knows the user",
+        (Rejection::Unverified, "") => {
+            "the client has no user name, and every client needs a login"
+        }
+        (Rejection::Unverified, name) => {
+            &format!("there is no user {name:.80}, and every client needs a login")
+        }
+    };
     Refusal::new(ReasonCode::NotAuthorized, why)
 }

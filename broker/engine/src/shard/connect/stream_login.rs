@@ -12,7 +12,7 @@ use crate::{
     engine::Engine,
     shard::policy::{
         access::ClientIdentity,
-        login::LoginCheck,
+        login::gate_of,
         streams::{StreamAccess, TopicCheck},
     },
 };
@@ -26,7 +26,7 @@ use raftmq_net::{
     listener::Listener,
 };
 use raftmq_plugin_api::{
-    Decision, Denial, Extensions, Grant, LoginError, LoginKind, Logins, ReadFilter, decide,
+    Denial, Extensions, Gate, Grant, LoginError, LoginKind, Logins, ReadFilter, Rejection, decide,
 };
 use raftmq_store::table::accounts::Request;
 use std::{
@@ -245,27 +245,21 @@ async fn ask_plugins(
     listener: &Listener,
 ) -> Result<ClientIdentity, Refusal> {
     let (extensions, kind) = (engine.extensions.current(), LoginKind::Named);
-    let mut decision = decide(
+    let decision = decide(
         &extensions.authenticators,
         credentials(request, kind, peer, listener),
     )
     .await;
-    let mut undecided_as = None;
-    if let (Decision::Pass | Decision::Unanswered, Some(rules)) = (&decision, &extensions.access) {
-        let stranger = ClientIdentity::new(request, peer, listener, Grant::default());
-        let (who, logins) = (stranger.who(&request.client_id), Logins::of(&extensions));
-        if rules.decides_by_password(&who, kind, logins) {
-            (decision, undecided_as) = (rules.decide(&who, kind, logins), Some((kind, logins)));
-        }
-    }
-    let grant = match decision {
-        Decision::Admit(grant) => Ok(grant),
-        Decision::Deny(denial) => Err(denial),
-        Decision::Unanswered => Err(Denial::Unavailable),
-        Decision::Pass => Err(Denial::BadCredentials),
+    let gate = Gate {
+        requires_login: true,
+        logins: Logins::of(&extensions),
+        ..gate_of(listener, &extensions)
     };
-    let mut identity =
-        ClientIdentity::new(request, peer, listener, grant.map_err(refused_by_plugin)?);
-    (identity.undecided_as, identity.check) = (undecided_as, LoginCheck::Plugin);
+    let mut identity = ClientIdentity::new(request, peer, listener, Grant::default());
+    match gate.admit(&identity.who(&request.client_id), kind, decision) {
+        Ok(admission) => identity.admit(kind, admission),
+        Err(Rejection::ByPlugin(denial)) => return Err(refused_by_plugin(denial)),
+        Err(_) => return Err(refused_by_plugin(Denial::BadCredentials)),
+    }
     Ok(identity)
 }

@@ -184,13 +184,6 @@ pub(super) fn admit_other(
             "a user of the cluster logs in only with its own password or certificate",
         ));
     }
-    let requires_login = listener.settings.requires_login || accounts.policy().requires_login;
-    if requires_login && identity.check == LoginCheck::Unchecked {
-        return Err(not_authorized(&match user_name {
-            "" => "the client has no user name, and every client needs a login".to_owned(),
-            name => format!("there is no user {name:.80}, and every client needs a login"),
-        }));
-    }
     if let Some(why) = identity.check.refusal(accounts, user_name) {
         return Err(not_authorized(why));
     }

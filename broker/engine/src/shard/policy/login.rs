@@ -8,7 +8,9 @@ use super::{
 use crate::account::{Account, AccountHolder};
 use raftmq_mqtt::codec::QoS;
 use raftmq_net::listener::Listener;
-use raftmq_plugin_api::{AccessRequest, Decision, Extensions, admits_undecided};
+use raftmq_plugin_api::{
+    AccessRequest, Admission, Basis, Decision, Extensions, Gate, LoginKind, Logins,
+};
 use raftmq_proto::v1;
 use raftmq_store::table::accounts::Accounts;
 use std::sync::Arc;
@@ -47,7 +49,32 @@ impl LoginCheck {
     }
 }
 
+/// The gate of a listener, without the policy of the cluster's accounts.
+pub(in crate::shard) fn gate_of<'a>(listener: &Listener, extensions: &'a Extensions) -> Gate<'a> {
+    Gate {
+        anonymous: listener.settings.allow_anonymous.into(),
+        requires_login: listener.settings.requires_login,
+        logins: match listener.checks_logins {
+            true => Logins::of(extensions),
+            false => Logins::Absent,
+        },
+        compatibility: listener.settings.compatibility,
+        rules: extensions.access.as_ref(),
+    }
+}
+
 impl ClientIdentity {
+    /// Takes over the result of the gate.
+    pub fn admit(&mut self, kind: LoginKind, admission: Admission<'_>) {
+        self.renew(admission.grant);
+        self.undecided_as = admission.undecided.map(|logins| (kind, logins));
+        self.check = match admission.basis {
+            Basis::Secret => LoginCheck::Plugin,
+            Basis::Certificate => LoginCheck::ProvedName,
+            Basis::Address | Basis::Nothing => LoginCheck::Unchecked,
+        };
+    }
+
     /// The facts that the session keeps beyond the connection.
     pub fn last_login(&self) -> LastLogin {
         LastLogin {
@@ -74,18 +101,13 @@ impl ClientIdentity {
                 .stamp
                 .is_some_and(|stamp| extensions.revokes(&who, stamp));
         };
-        let rules = extensions.access.as_ref();
-        match rules.map(|rules| rules.decide(&who, login_kind, logins)) {
-            Some(Decision::Admit(grant)) => self.superuser && !grant.superuser,
-            Some(Decision::Deny(_)) => true,
-            _ => {
-                self.superuser
-                    || !admits_undecided(
-                        login_kind,
-                        logins,
-                        listener.settings.allow_anonymous.into(),
-                    )
-            }
+        let gate = Gate {
+            logins,
+            ..gate_of(listener, extensions)
+        };
+        match gate.admit(&who, login_kind, Decision::Pass) {
+            Ok(admission) => self.superuser && !admission.grant.superuser,
+            Err(_) => true,
         }
     }
 

@@ -29,11 +29,12 @@ mod tests;
 
 use raftmq_config::Compatibility;
 use raftmq_plugin_api::{
-    AccessDigest, AccessRules, Action, Extensions, Fingerprint, IgnoredSettings, Permission,
-    Plugin, Prepared, Rule, RuleIndex, Subject, TopicPattern, Unmatched, file,
+    AccessDigest, AccessRules, Action, Extensions, Fingerprint, IgnoredSettings, Mistake,
+    Permission, Plugin, Prepared, Rule, RuleIndex, Subject, TopicPattern, Unmatched, file,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 pub(crate) struct AccessControl {
     pub compatibility: Compatibility,
@@ -57,6 +58,7 @@ const BUILT_IN: &str = r##"rules = [
 struct File {
     disconnect_if_pub_rejected: Option<bool>,
     drop_denied_wills: bool,
+    confirm_without_login: Vec<toml::Value>,
     rules: Option<Rules>,
 }
 
@@ -109,6 +111,26 @@ impl Reading {
         })
     }
 
+    /// Whether the rules decide on all writing and reading, for the clients of one listener or of all.
+    fn is_closed(&self, listener: Option<&String>) -> bool {
+        let subjects = [
+            Subject::default(),
+            Subject {
+                listener: listener.cloned(),
+                ..Subject::default()
+            },
+        ];
+        let decides = |actions: &[Action]| {
+            self.rules.iter().any(|rule| {
+                actions.contains(&rule.action)
+                    && rule.topics.is_empty()
+                    && subjects.contains(&rule.subject)
+            })
+        };
+        decides(&[Action::All, Action::Both, Action::PublishAndReceive])
+            || (decides(&[Action::Publish]) && decides(&[Action::Subscribe, Action::Receive]))
+    }
+
     /// Warns of a list that only allows, and so restricts nothing.
     fn open_end(&self) -> Option<String> {
         let allowing = || {
@@ -117,9 +139,14 @@ impl Reading {
                 .filter(|rule| rule.permission == Permission::Allow)
         };
         let line = self.last_line;
-        let is_closed = self.decides_all(Action::Both)
-            || (self.decides_all(Action::Publish) && self.decides_all(Action::Subscribe));
-        if !is_closed && allowing().any(|rule| rule.action != Action::Connect) {
+        let about_topics = allowing().filter(|rule| rule.action != Action::Connect);
+        let listeners: BTreeSet<_> = about_topics
+            .map(|rule| rule.subject.listener.as_ref())
+            .collect();
+        if !listeners
+            .into_iter()
+            .all(|listener| self.is_closed(listener))
+        {
             return Some(format!(
                 "line {line}: what no rule matches is allowed. End the rules with [\"deny\", \"all\", \"pubsub\"], or \
                  with [\"allow\", \"all\", \"pubsub\"] if that is meant"
@@ -169,6 +196,7 @@ impl Reading {
 
 struct PreparedRules {
     rules: AccessRules,
+    confirmed_subjects: Vec<Subject>,
     config: Value,
     digest: AccessDigest,
     differences: Vec<String>,
@@ -215,7 +243,15 @@ impl Plugin for AccessControl {
             let parts: Vec<_> = parts.iter().map(toml::Spanned::get_ref).collect();
             json!(parts).to_string()
         });
+        let confirmed = settings
+            .confirm_without_login
+            .iter()
+            .map(rule::confirmed_subject);
+        let confirmed_subjects = confirmed
+            .collect::<Result<_, _>>()
+            .map_err(|problem| Mistake::new("confirm_without_login", problem).render(text))?;
         Ok(Box::new(PreparedRules {
+            confirmed_subjects,
             digest: AccessDigest::of(written),
             rules: AccessRules {
                 index: Some(RuleIndex::new(&rules)),
@@ -277,6 +313,9 @@ impl Prepared for PreparedRules {
     }
 
     fn extend(&self, extensions: &mut Extensions) {
+        extensions
+            .confirmed_subjects
+            .clone_from(&self.confirmed_subjects);
         extensions.access = Some(self.rules.clone());
         let rule_text = exchange::text_of(&self.config["rules"], self.rules.unmatched);
         let fingerprint = Fingerprint::of(&rule_text.text);

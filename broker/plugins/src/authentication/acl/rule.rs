@@ -82,6 +82,11 @@ pub(super) fn misplaced_group(rule: &Rule) -> Option<&'static str> {
     )
 }
 
+/// Reads an entry of `confirm_without_login`.
+pub(super) fn confirmed_subject(value: &toml::Value) -> Result<Subject, String> {
+    subject_of(value, Permission::Allow).map(|(subject, ..)| subject)
+}
+
 /// Parses a rule's subject, its conditions on subscriptions and its superuser flag. A deny rule ignores the password.
 fn subject_of(
     value: &toml::Value,

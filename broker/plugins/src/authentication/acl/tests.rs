@@ -2,8 +2,8 @@
 
 use super::*;
 use raftmq_plugin_api::{
-    Access, AccessRequest, Decision, LoginKind, Logins, PasswordMark, Principal, ReadFilter,
-    Verdict,
+    Access, AccessRequest, AnonymousClients, Basis, Decision, Denial, Gate, LoginKind, Logins,
+    PasswordMark, Principal, ReadFilter, Rejection, Verdict,
 };
 
 const OWN: AccessControl = AccessControl {
@@ -92,7 +92,6 @@ fn of_connecting(
     logins: Logins,
 ) -> &'static str {
     let rules = prepare(&format!("rules = [{rules}]")).expect(rules);
-    let login_kind = LoginKind::new(false, user_name);
     let who = Principal {
         listener: "mqtt",
         client_id: "c",
@@ -101,11 +100,102 @@ fn of_connecting(
         ip: [10, 0, 0, 1].into(),
         protocol_version: Some(4),
     };
-    match rules.decide(&who, login_kind, logins) {
-        Decision::Pass | Decision::Unanswered => "pass",
-        Decision::Admit(grant) if grant.superuser => "superuser",
-        Decision::Admit(_) => "admit",
-        Decision::Deny(_) => "deny",
+    by_rules(&rules, &who, logins)
+}
+
+fn gate(rules: &AccessRules, logins: Logins) -> Gate<'_> {
+    Gate {
+        anonymous: AnonymousClients::Allowed,
+        requires_login: false,
+        logins,
+        compatibility: Compatibility::Off,
+        rules: Some(rules),
+    }
+}
+
+/// The part of the rules in the decision. "pass" leaves the client to the default.
+fn by_rules(rules: &AccessRules, who: &Principal<'_>, logins: Logins) -> &'static str {
+    let kind = LoginKind::new(false, who.user_name);
+    match gate(rules, logins).admit(who, kind, Decision::Pass) {
+        Ok(admission) if admission.grant.superuser => "superuser",
+        Ok(admission) if admission.rule.is_some() => "admit",
+        Err(Rejection::ByRules) => "deny",
+        _ => "pass",
+    }
+}
+
+#[test]
+fn only_a_password_or_certificate_admits_a_declined_client() {
+    let text = "rules = [['allow', { ipaddr = '10.0.0.1' }], ['allow', { user = 'ann', password = 'p' }], ['allow', 'all']]";
+    let rules = rules_of(&RMQTT, text);
+    let password = PasswordMark::new(b"p");
+    for (kind, user_name, ip, passed_on, declined) in [
+        (
+            LoginKind::Named,
+            Some("ann"),
+            "10.0.0.1",
+            Basis::Address,
+            Some(Basis::Secret),
+        ),
+        (
+            LoginKind::Named,
+            Some("bob"),
+            "10.0.0.1",
+            Basis::Address,
+            None,
+        ),
+        (
+            LoginKind::Named,
+            Some("bob"),
+            "10.0.0.2",
+            Basis::Nothing,
+            None,
+        ),
+        (LoginKind::Anonymous, None, "10.0.0.2", Basis::Nothing, None),
+        (
+            LoginKind::Certified,
+            Some("bob"),
+            "10.0.0.2",
+            Basis::Certificate,
+            Some(Basis::Certificate),
+        ),
+    ] {
+        let who = Principal {
+            password: Some(&password),
+            ..stranger(ip, user_name)
+        };
+        let basis = |decision| {
+            Some(
+                gate(&rules, Logins::PassedOn)
+                    .admit(&who, kind, decision)
+                    .ok()?
+                    .basis,
+            )
+        };
+        assert_eq!(basis(Decision::Pass), Some(passed_on), "{who:?}");
+        assert_eq!(
+            basis(Decision::Declined(Denial::NotAuthorized)),
+            declined,
+            "{who:?}"
+        );
+    }
+}
+
+#[test]
+fn rules_that_filter_at_delivery_have_no_open_end() {
+    for (last, warnings) in [
+        ("['deny', 'all', 'pubrecv']", 0),
+        ("['deny', { listener = 'a' }, 'pubrecv']", 0),
+        ("['deny', 'all', 'publish'], ['deny', 'all', 'receive']", 0),
+        ("['deny', { listener = 'b' }, 'pubrecv']", 1),
+        ("['deny', 'all', 'receive']", 1),
+    ] {
+        let text = format!("rules = [['allow', {{ listener = 'a' }}, 'pubrecv', ['t']], {last}]");
+        assert_eq!(
+            OWN.prepare(&text).expect(last).remarks().len(),
+            warnings,
+            "{last}"
+        );
     }
 }
 
@@ -260,13 +350,11 @@ fn in_rmqtt_mode_a_file_without_rules_gets_rmqtts_default_rules() {
 fn in_rmqtt_mode_unmatched_requests_are_denied() {
     let text = r#"rules = [["allow", "all", "pubsub", ["sensor/%c/#"]]]"#;
     let connects = |plugin: &AccessControl, user_name, logins| {
-        let login_kind = LoginKind::new(false, user_name);
-        let who = stranger("10.0.0.1", user_name);
-        match rules_of(plugin, text).decide(&who, login_kind, logins) {
-            Decision::Pass | Decision::Unanswered => "pass",
-            Decision::Admit(_) => "admit",
-            Decision::Deny(_) => "deny",
-        }
+        by_rules(
+            &rules_of(plugin, text),
+            &stranger("10.0.0.1", user_name),
+            logins,
+        )
     };
     assert_eq!(rules_of(&RMQTT, text).unmatched, Unmatched::Denied);
     assert_eq!(rules_of(&OWN, text).unmatched, Unmatched::Allowed);
@@ -276,10 +364,8 @@ fn in_rmqtt_mode_unmatched_requests_are_denied() {
     // No login plugin has decided. In RMQTT mode the rules decide then, and this one allows every client.
     let all = rules_of(&RMQTT, r#"rules = [["allow", "all"]]"#);
     let ann = stranger("10.0.0.1", Some("ann"));
-    let passed_on = all.decide(&ann, LoginKind::Named, Logins::PassedOn);
-    assert!(matches!(passed_on, Decision::Admit(_)));
-    let not_proved = all.decide(&ann, LoginKind::Named, Logins::NotProved);
-    assert!(matches!(not_proved, Decision::Deny(_)));
+    assert_eq!(by_rules(&all, &ann, Logins::PassedOn), "admit");
+    assert_eq!(by_rules(&all, &ann, Logins::NotProved), "deny");
 }
 
 #[test]

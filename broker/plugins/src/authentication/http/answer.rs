@@ -8,24 +8,36 @@
 //!
 //! | answer | `node.compatibility = "off"` | `"rmqtt"` |
 //! | --- | --- | --- |
-//! | 2xx with any other text, or an empty body | error | `allow` |
-//! | 403; 401, 404 and the like | "not authorized"; "bad user name or password" | `ignore` |
-//! | 408, 429, 5xx | error | `ignore` |
+//! | 2xx with other JSON | error | error |
+//! | 2xx with any other text, or an empty body | error | `allow`, by the default of `allow_any_text` |
+//! | 403; 401, 404 and the like | "not authorized"; "bad user name or password" | declined |
+//! | 408, 429, 5xx | error | error, after which the next plugin is asked |
 //!
 //! After an error, `deny_if_error` decides whether the client is refused.
 
 use super::{Dialect, emqx};
-use crate::authentication::granted_rules;
+use crate::authentication::granted_rules::{RuleReader, UnknownFields};
 use raftmq_config::Compatibility;
 use raftmq_plugin_api::{Denial, Rule};
 use raftmq_telemetry::log_limit::LogLimit;
 use reqwest::{
     StatusCode,
-    header::{HeaderMap, HeaderValue},
+    header::{CONTENT_TYPE, HeaderMap, HeaderValue},
 };
 use serde::Deserialize;
 use serde_json::Value;
 use std::time::{Duration, Instant, SystemTime};
+
+/// Texts that admit no client even with `allow_any_text`.
+const REFUSALS: [&str; 7] = [
+    "denied",
+    "false",
+    "null",
+    "no",
+    "error",
+    "forbidden",
+    "unauthorized",
+];
 
 static IGNORED_SUPERUSERS: LogLimit = LogLimit::new(1);
 
@@ -34,7 +46,9 @@ static IGNORED_SUPERUSERS: LogLimit = LogLimit::new(1);
 pub(super) enum Answer {
     /// The server does not know the client.
     Ignore,
-    /// Treated like `Ignore`, but caused by this server error.
+    /// The server does not admit the client, but its dialect asks the next plugin.
+    Declined,
+    /// A server error after which the dialect asks the next plugin.
     Broken(String),
     Allow(Allowed),
     Deny(Denial),
@@ -61,12 +75,16 @@ pub(super) struct ParsedAnswer {
     pub expire_at: Option<f64>,
     #[serde(default)]
     pub acl: Option<Value>,
+    /// The values for `${client_attrs.NAME}` in `acl`.
+    #[serde(default)]
+    pub client_attrs: Value,
 }
 
 /// Parses responses.
 pub(super) struct AnswerParser {
     pub compatibility: Compatibility,
     pub dialect: Dialect,
+    pub allows_any_text: bool,
 }
 
 impl AnswerParser {
@@ -85,20 +103,25 @@ impl AnswerParser {
             return self.meant(emqx::translated(status, body)?, client_id);
         }
         let as_in_rmqtt = self.compatibility == Compatibility::Rmqtt;
+        // These two statuses concern the request, not the client's credentials.
+        let is_refusal = status.is_client_error()
+            && ![StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
         match status {
-            _ if status.is_success() => self.meant(spoken(headers, body)?, client_id),
+            _ if status.is_success() => {
+                let mut spoken = spoken(headers, body)?;
+                if self.allows_any_text && is_free_text(headers, body, &spoken.result) {
+                    spoken.result = "allow".to_owned();
+                }
+                self.meant(spoken, client_id)
+            }
             _ if status.is_redirection() => Err(format!(
                 "it answers {status}; only 307 and 308 to the same scheme, host and port are followed, because \
                  passwords go to no other server"
             )),
-            _ if as_in_rmqtt && status.is_client_error() => Ok(Answer::Ignore),
+            _ if as_in_rmqtt && is_refusal => Ok(Answer::Declined),
             _ if as_in_rmqtt => Ok(Answer::Broken(format!("it answers {status}"))),
             StatusCode::FORBIDDEN => Ok(Answer::Deny(Denial::NotAuthorized)),
-            // These statuses concern the request, not the client's credentials.
-            StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => {
-                Err(format!("it answers {status}"))
-            }
-            _ if status.is_client_error() => Ok(Answer::Deny(Denial::BadCredentials)),
+            _ if is_refusal => Ok(Answer::Deny(Denial::BadCredentials)),
             _ => Err(format!("it answers {status}")),
         }
     }
@@ -107,9 +130,9 @@ impl AnswerParser {
         let word = spoken.result.trim().to_ascii_lowercase();
         match &*word {
             "deny" => return Ok(Answer::Deny(Denial::BadCredentials)),
+            "ignore" if self.dialect == Dialect::Emqx5 => return Ok(Answer::Declined),
             "ignore" => return Ok(Answer::Ignore),
             "allow" => {}
-            _ if self.compatibility == Compatibility::Rmqtt => {}
             "" => {
                 return Err(
                     "its answer is empty, where it has to say allow, deny or ignore".into(),
@@ -127,7 +150,15 @@ impl AnswerParser {
             );
         }
         let acl = spoken.acl.filter(|acl| !acl.is_null());
-        let rules = acl.map(|acl| granted_rules::read(&acl, self.compatibility, client_id));
+        let reader = RuleReader {
+            unknown_fields: match self.dialect {
+                Dialect::Emqx5 => UnknownFields::Ignore,
+                Dialect::Rmqtt => self.compatibility.into(),
+            },
+            attributes: &spoken.client_attrs,
+            client_id,
+        };
+        let rules = acl.map(|acl| reader.read(&acl));
         Ok(Answer::Allow(Allowed {
             superuser: spoken.superuser.unwrap_or_default(),
             expire_at: spoken.expire_at.map(time).transpose()?,
@@ -138,10 +169,24 @@ impl AnswerParser {
     }
 }
 
+/// Whether the answer is neither JSON nor a word with a meaning of its own. RMQTT takes such a text for `allow`.
+fn is_free_text(headers: &HeaderMap, body: &[u8], result: &str) -> bool {
+    let content_type = headers
+        .get(CONTENT_TYPE)
+        .map_or(&[][..], HeaderValue::as_bytes);
+    let is_json = String::from_utf8_lossy(content_type)
+        .to_ascii_lowercase()
+        .contains("json")
+        || matches!(body.trim_ascii().first(), Some(b'{' | b'['));
+    let mut words = ["deny", "ignore"].into_iter().chain(REFUSALS);
+    !is_json && !words.any(|word| word.eq_ignore_ascii_case(result.trim()))
+}
+
 /// Parses the body, a JSON object or a keyword. Its `superuser` field overrides the header.
 fn spoken(headers: &HeaderMap, body: &[u8]) -> Result<ParsedAnswer, String> {
     let body = body.trim_ascii();
-    let is_true = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"true");
+    let is_true =
+        |value: &HeaderValue| value == "1" || value.as_bytes().eq_ignore_ascii_case(b"true");
     let in_header = headers.get("x-superuser").is_some_and(is_true);
     let unclear = |_| "its JSON is not understood".to_owned();
     let spoken = match body.first() {
@@ -156,6 +201,7 @@ fn spoken(headers: &HeaderMap, body: &[u8]) -> Result<ParsedAnswer, String> {
             is_superuser: Value::Null,
             expire_at: None,
             acl: None,
+            client_attrs: Value::Null,
         },
     };
     Ok(ParsedAnswer {
@@ -177,10 +223,12 @@ mod tests {
     const OWN: AnswerParser = AnswerParser {
         compatibility: Compatibility::Off,
         dialect: Dialect::Rmqtt,
+        allows_any_text: false,
     };
     const RMQTT: AnswerParser = AnswerParser {
         compatibility: Compatibility::Rmqtt,
         dialect: Dialect::Rmqtt,
+        allows_any_text: true,
     };
 
     fn read(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Result<Answer, String> {
@@ -253,7 +301,7 @@ mod tests {
     #[test]
     fn a_header_may_say_that_the_client_is_a_superuser() {
         let mut headers = HeaderMap::new();
-        headers.insert("X-Superuser", "true".parse().expect("a value"));
+        headers.insert("X-Superuser", "1".parse().expect("a value"));
         let answer = read(StatusCode::OK, &headers, b"allow");
         assert_eq!(answer, Ok(Answer::Allow(superuser())));
         headers.insert("X-Superuser", "false".parse().expect("a value"));
@@ -294,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn in_rmqtt_mode_only_deny_refuses_a_client() {
+    fn in_rmqtt_mode_free_text_admits_but_other_json_and_refusals_do_not() {
         let read = |status, body: &str| {
             let status = StatusCode::from_u16(status).expect("a status");
             RMQTT.read(status, &HeaderMap::new(), body.as_bytes(), "c")
@@ -304,11 +352,25 @@ mod tests {
             assert_eq!(read(status, body), allow(), "{status} {body}");
         }
         assert_eq!(read(200, "deny"), Ok(Answer::Deny(Denial::BadCredentials)));
-        for status in [401, 403, 404, 429] {
-            assert_eq!(read(status, ""), Ok(Answer::Ignore), "{status}");
+        for status in [401, 403, 404] {
+            assert_eq!(read(status, ""), Ok(Answer::Declined), "{status}");
         }
         assert!(matches!(read(500, ""), Ok(Answer::Broken(_))));
         assert!(read(302, "").is_err());
-        assert!(read(200, "{}").is_err());
+        for body in ["{}", r#"{"result":"denied"}"#, "[]", "Denied", "false"] {
+            assert!(read(200, body).is_err(), "{body}");
+        }
+        let json = HeaderMap::from_iter([(
+            CONTENT_TYPE,
+            HeaderValue::from_static("Application/JSON; charset=utf-8"),
+        )]);
+        for body in ["", "0", "true", "\"ok\"", r#"{"result":"ok"}"#] {
+            assert!(
+                RMQTT
+                    .read(StatusCode::OK, &json, body.as_bytes(), "c")
+                    .is_err(),
+                "{body}"
+            );
+        }
     }
 }

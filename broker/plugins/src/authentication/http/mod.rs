@@ -23,7 +23,7 @@ use health::Health;
 use raftmq_config::Compatibility;
 use raftmq_plugin_api::{
     AUTHENTICATION_TIME_MAX, AccessRules, AnonymousClients, Authenticator, Credentials, Decision,
-    Denial, Extensions, Grant, IgnoredSettings, Mistake, Plugin, Prepared, file,
+    Denial, Extensions, Grant, IgnoredSettings, Mistake, Plugin, Prepared, Principal, file,
 };
 use request::{Asker, RequestSettings};
 use serde::{Deserialize, Serialize};
@@ -75,9 +75,11 @@ struct File {
     dialect: Dialect,
     http_timeout: String,
     http_headers: BTreeMap<String, String>,
-    disconnect_if_pub_rejected: bool,
+    disconnect_if_pub_rejected: Option<bool>,
     disconnect_if_expiry: Option<bool>,
     deny_if_error: bool,
+    fall_through: bool,
+    allow_any_text: Option<bool>,
     tls_ca: Option<PathBuf>,
     http_auth_req: Option<RequestSettings>,
     http_acl_req: Option<toml::Value>,
@@ -89,9 +91,11 @@ impl Default for File {
             dialect: Dialect::Rmqtt,
             http_timeout: "5s".into(),
             http_headers: BTreeMap::new(),
-            disconnect_if_pub_rejected: true,
+            disconnect_if_pub_rejected: None,
             disconnect_if_expiry: None,
             deny_if_error: true,
+            fall_through: false,
+            allow_any_text: None,
             tls_ca: None,
             http_auth_req: None,
             http_acl_req: None,
@@ -115,6 +119,19 @@ impl File {
     fn disconnects_expired(&self) -> bool {
         self.disconnect_if_expiry
             .unwrap_or(self.dialect == Dialect::Emqx5)
+    }
+
+    /// EMQX only drops a denied message.
+    fn disconnects_publishers(&self) -> bool {
+        self.disconnect_if_pub_rejected
+            .unwrap_or(self.dialect != Dialect::Emqx5)
+    }
+
+    fn allows_any_text(&self, compatibility: Compatibility) -> bool {
+        self.dialect == Dialect::Rmqtt
+            && self
+                .allow_any_text
+                .unwrap_or(compatibility == Compatibility::Rmqtt)
     }
 
     fn timeout(&self) -> Result<Duration, Mistake> {
@@ -148,23 +165,27 @@ impl File {
                 WithoutAnswer::Pass
             },
             disconnects_expired: self.disconnects_expired(),
-            disconnects_publishers: self.disconnect_if_pub_rejected,
+            disconnects_publishers: self.disconnects_publishers(),
+            falls_through: self.fall_through,
             reader: AnswerParser {
                 compatibility,
                 dialect: self.dialect,
+                allows_any_text: self.allows_any_text(compatibility),
             },
             health: Health::new(request.server_name()),
         })
     }
 
-    fn shown(&self) -> Value {
+    fn shown(&self, compatibility: Compatibility) -> Value {
         json!({
             "dialect": self.dialect,
             "http_timeout": self.http_timeout,
             "http_headers": without_values(&self.http_headers),
-            "disconnect_if_pub_rejected": self.disconnect_if_pub_rejected,
+            "disconnect_if_pub_rejected": self.disconnects_publishers(),
             "disconnect_if_expiry": self.disconnects_expired(),
             "deny_if_error": self.deny_if_error,
+            "fall_through": self.fall_through,
+            "allow_any_text": self.allows_any_text(compatibility),
             "tls_ca": self.tls_ca,
             "http_auth_req": self.http_auth_req.as_ref().map(RequestSettings::shown),
         })
@@ -223,7 +244,7 @@ impl Plugin for AuthHttp {
         };
         Ok(Box::new(PreparedHttp {
             verifier: Arc::new(verifier),
-            config: settings.shown(),
+            config: settings.shown(self.compatibility),
             differences: self.differences(text, settings.dialect),
         }))
     }
@@ -268,6 +289,8 @@ struct Inquiry {
     without_answer: WithoutAnswer,
     disconnects_expired: bool,
     disconnects_publishers: bool,
+    /// Whether a declined client is left to the rules and the default.
+    falls_through: bool,
     reader: AnswerParser,
     health: Health,
 }
@@ -279,6 +302,17 @@ struct Verifier {
 }
 
 impl Authenticator for Verifier {
+    fn may_pass_on(&self, _: &Principal<'_>) -> bool {
+        self.inquiry.may_pass_on()
+    }
+
+    fn leniency(&self) -> Option<&'static str> {
+        self.inquiry.reader.allows_any_text.then_some(
+            "rmqtt-auth-http takes an empty or unknown text with status 2xx for allow, as RMQTT does. If the server \
+             always says allow, set allow_any_text = false",
+        )
+    }
+
     fn decide(&self, credentials: Arc<Credentials>) -> BoxFuture<'static, Decision> {
         let inquiry = self.inquiry.clone();
         let asking = async move { inquiry.decide(&credentials).await };
@@ -289,6 +323,11 @@ impl Authenticator for Verifier {
 }
 
 impl Inquiry {
+    /// EMQX admits no client that its authenticators leave undecided.
+    fn may_pass_on(&self) -> bool {
+        self.reader.dialect != Dialect::Emqx5 || self.falls_through
+    }
+
     async fn decide(&self, about: &Credentials) -> Decision {
         let deadline = tokio::time::Instant::now() + self.timeout;
         // Leave at least half of the timeout for the request itself.
@@ -300,12 +339,10 @@ impl Inquiry {
         };
         let answer = tokio::time::timeout_at(deadline, self.ask(about)).await;
         match answer.unwrap_or_else(|_| Err("no answer within http_timeout".into())) {
-            Ok(Answer::Broken(problem)) => {
-                self.health.failed(&problem);
-                Decision::Pass
-            }
             Ok(answer) => {
-                self.health.answered();
+                if !matches!(answer, Answer::Broken(_)) {
+                    self.health.answered();
+                }
                 self.decision(answer, SystemTime::now())
             }
             Err(problem) => self.without_answer(&problem),
@@ -331,13 +368,20 @@ impl Inquiry {
         self.health.failed(problem);
         match self.without_answer {
             WithoutAnswer::Deny => Decision::Deny(Denial::Unavailable),
-            WithoutAnswer::Pass => Decision::Unanswered,
+            WithoutAnswer::Pass if self.may_pass_on() => Decision::Unanswered,
+            WithoutAnswer::Pass => Decision::Declined(Denial::Unavailable),
         }
     }
 
     fn decision(&self, answer: Answer, now: SystemTime) -> Decision {
         match answer {
-            Answer::Ignore | Answer::Broken(_) => Decision::Pass,
+            Answer::Ignore => Decision::Pass,
+            Answer::Declined if self.falls_through => Decision::Pass,
+            Answer::Declined => Decision::Declined(Denial::NotAuthorized),
+            Answer::Broken(problem) => match self.without_answer(&problem) {
+                Decision::Deny(denial) => Decision::Declined(denial),
+                tolerated => tolerated,
+            },
             Answer::Deny(denial) => Decision::Deny(denial),
             Answer::Allow(allowed) => {
                 let expiry = allowed.expire_at.filter(|_| self.disconnects_expired);

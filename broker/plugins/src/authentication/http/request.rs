@@ -27,7 +27,7 @@ const EMQX_PLACEHOLDERS: [(&str, Option<&str>); 5] = [
 #[serde(deny_unknown_fields)]
 pub(super) struct RequestSettings {
     url: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "raftmq_plugin_api::file::word")]
     method: Method,
     #[serde(default)]
     headers: BTreeMap<String, String>,

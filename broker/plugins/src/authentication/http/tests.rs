@@ -270,7 +270,7 @@ async fn the_request_carries_the_configured_parameters() {
             "a=127.0.0.1%3A7&c=client&p=%25c%26x&r=4&u=a+user",
         ),
         (
-            "http_auth_req.method = 'get'",
+            "http_auth_req.method = 'GET'",
             "GET /auth?a=127.0.0.1%3A7&c=client&p=%25c%26x&r=4&u=a+user HTTP/1.1",
             "",
         ),
@@ -346,6 +346,7 @@ async fn a_server_for_emqx_5_works_only_by_the_setting() {
         Decision::Admit(grant) if grant.superuser => "superuser",
         Decision::Admit(_) => "user",
         Decision::Pass | Decision::Unanswered => "pass",
+        Decision::Declined(_) => "declined",
         Decision::Deny(_) => "refused",
     };
     for (status, body, expected) in [
@@ -372,7 +373,7 @@ async fn a_server_for_emqx_5_works_only_by_the_setting() {
         (
             200,
             r#"{"result":"allow","acl":{"pub":["a"]}}"#,
-            ["user", "refused"],
+            ["user", "user"],
         ),
         (
             200,
@@ -386,7 +387,7 @@ async fn a_server_for_emqx_5_works_only_by_the_setting() {
         ),
         (200, "", ["refused", "refused"]),
         (204, "", ["user", "refused"]),
-        (404, r#"{"result":"allow"}"#, ["pass", "refused"]),
+        (404, r#"{"result":"allow"}"#, ["declined", "refused"]),
         (500, r#"{"result":"allow"}"#, ["refused", "refused"]),
     ] {
         let answer = format!("{status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
@@ -396,4 +397,18 @@ async fn a_server_for_emqx_5_works_only_by_the_setting() {
         let request = server.requests.recv().await.expect("a request");
         assert!(request.ends_with(r#"{"username":"a user"}"#), "{request}");
     }
+}
+
+#[tokio::test]
+async fn for_emqx_5_unknown_fields_are_ignored_and_a_denied_publisher_stays_connected() {
+    let server = Server::saying(
+        r#"{"result":"allow","acl":[{"permission":"allow","topic":"a","owner":3}]}"#,
+    )
+    .await;
+    let Decision::Admit(grant) = server.decide("dialect = 'emqx5'").await else {
+        panic!("not admitted");
+    };
+    let rules = grant.rules.expect("rules");
+    assert!(!rules.disconnects_publishers);
+    assert_eq!(rules.rules[0].options.qos, None);
 }

@@ -5,13 +5,13 @@ use super::{
     jwks::{PublishedKeys, Unverified},
     token::{Claims, Key},
 };
-use crate::authentication::granted_rules;
+use crate::authentication::granted_rules::RuleReader;
 use futures::future::BoxFuture;
 use jsonwebtoken::{AlgorithmFamily, dangerous::insecure_decode};
 use raftmq_config::Compatibility;
 use raftmq_mqtt::text::{Keep, shortened};
 use raftmq_plugin_api::{
-    AccessRules, Authenticator, Credentials, Decision, Denial, Grant, LoginKind,
+    AccessRules, Authenticator, Credentials, Decision, Denial, Grant, LoginKind, Principal,
 };
 use raftmq_telemetry::log_limit::LogLimit;
 use serde::{Deserialize, Serialize};
@@ -52,6 +52,12 @@ pub(super) struct TokenChecker {
 pub(super) struct Verifier(pub Arc<TokenChecker>);
 
 impl Authenticator for Verifier {
+    fn may_pass_on(&self, client: &Principal<'_>) -> bool {
+        let kind = LoginKind::new(false, client.user_name);
+        let has_token = kind == LoginKind::Named && matches!(self.0.carrier, Carrier::Username);
+        !has_token && !self.0.requires_token(kind)
+    }
+
     fn decide(&self, credentials: Arc<Credentials>) -> BoxFuture<'static, Decision> {
         let checker = self.0.clone();
         Box::pin(async move { checker.decide(&credentials).await })
@@ -59,6 +65,11 @@ impl Authenticator for Verifier {
 }
 
 impl TokenChecker {
+    /// In RMQTT, no later rule can admit a named client without a token.
+    fn requires_token(&self, kind: LoginKind) -> bool {
+        self.compatibility == Compatibility::Rmqtt && kind == LoginKind::Named
+    }
+
     async fn decide(&self, of: &Credentials) -> Decision {
         let token = match self.carrier {
             // This user name comes from the certificate and is not a token.
@@ -67,10 +78,7 @@ impl TokenChecker {
             Carrier::Password => of.password.as_deref(),
         };
         let Some(token) = token.filter(|token| !token.is_empty()) else {
-            // In RMQTT, no later rule can admit a named client without a token.
-            let is_refused =
-                self.compatibility == Compatibility::Rmqtt && of.login_kind == LoginKind::Named;
-            return match is_refused {
+            return match self.requires_token(of.login_kind) {
                 true => Decision::Deny(Denial::NotAuthorized),
                 false => Decision::Pass,
             };
@@ -129,7 +137,12 @@ impl TokenChecker {
 
     fn grant(&self, claims: &Claims, client_id: &str) -> Result<Grant, String> {
         let acl = claims.get("acl").filter(|acl| !acl.is_null());
-        let rules = acl.map(|acl| granted_rules::read(acl, self.compatibility, client_id));
+        let reader = RuleReader {
+            unknown_fields: self.compatibility.into(),
+            attributes: claims.get("client_attrs").unwrap_or(&Value::Null),
+            client_id,
+        };
+        let rules = acl.map(|acl| reader.read(acl));
         let rules = rules.transpose()?;
         let rules = rules.map(|rules| AccessRules {
             rules,

@@ -241,3 +241,11 @@ fn the_secret_is_not_shown() {
     let shown = prepared.expect("good settings").config().to_string();
     assert!(!shown.contains("very secret"), "{shown}");
 }
+
+#[tokio::test]
+async fn a_token_can_have_rules_in_the_forms_of_emqx() {
+    let claims =
+        json!({"acl": {"sub": ["${client_attrs.site}/#"]}, "client_attrs": {"site": "north"}});
+    let rules = granted("", &claims).await.rules.expect("rules");
+    assert_eq!(rules.rules[0].topics[0].text(), "north/#");
+}

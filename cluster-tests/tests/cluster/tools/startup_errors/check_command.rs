@@ -195,7 +195,7 @@ async fn check_accepts_a_valid_configuration_without_side_effects() {
         "[[bridges]]\nenable = true\nname = 'b'\nserver = '{address}'\n[[bridges.entries]]\n\
          local.topic_filter = 'a'\nremote.topic = 'b'"
     );
-    let own = "[node]\ndata_dir = 'data'\n[plugins]\ndir = 'plugins'\ndefault_startups = ['rmqtt-web-hook', \
+    let own = "mqtt.allow_anonymous = false\n[node]\ndata_dir = 'data'\n[plugins]\ndir = 'plugins'\ndefault_startups = ['rmqtt-web-hook', \
                'rmqtt-auth-http', 'rmqtt-bridge-egress-mqtt']";
     let files = [
         ("raftmq.toml", own),
