@@ -33,7 +33,11 @@ async fn doctor_explain_and_trace_name_ten_causes() {
     printed(&cluster, "connector pause resting").await;
     server.answer(503);
     add_role(&cluster, "device", "dev/sensor-17/#").await;
-    let rules = json!([{"action": "subscribe", "topic": "$stream/telemetry"}]);
+    // A worker without any topic would be suspended, and skip nothing.
+    let rules = json!([
+        {"action": "subscribe", "topic": "$stream/telemetry"},
+        {"action": "subscribe", "topic": "dev/sensor-9/#"},
+    ]);
     create(&cluster, "roles", json!({"name": "worker", "rules": rules})).await;
     let device = add_user(&cluster, "device", &["device"]).await;
     let worker = add_user(&cluster, "worker", &["worker"]).await;
