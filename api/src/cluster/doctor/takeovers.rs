@@ -15,7 +15,7 @@ const TAKEOVERS: u64 = 10;
 /// Maximum number of identifiers reported. A broken fleet can have thousands.
 const NAMED_MAX: usize = 10;
 
-const FIX: &str = "Give each device an identifier of its own. raftmq ctl clients CLIENTID shows \
+const FIX: &str = "Give each device an identifier of its own. raftmq ctl clients CLIENTID --history shows \
     their addresses.";
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {

@@ -91,7 +91,7 @@ fn finding(troubles: &[&ClientTrouble]) -> Option<Finding> {
         .shown_by("count", count)
         .shown_by("reason_code", latest.reason_code);
     Some(finding.fixed_by(format!(
-        "{fix} The history of one: raftmq ctl clients CLIENTID"
+        "{fix} The history of one: raftmq ctl clients CLIENTID --history"
     )))
 }
 

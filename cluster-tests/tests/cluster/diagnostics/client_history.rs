@@ -47,7 +47,9 @@ async fn a_history_outlives_the_session_and_is_merged_from_the_nodes_that_answer
         "node 3 publish denied",
         "node 3 disconnected: disconnected by the client",
     ];
-    prints(&cluster, "clients meter", &events).await;
+    prints(&cluster, "clients meter --history", &events).await;
+    let piped = printed(&cluster, "clients meter").await;
+    assert!(!piped.contains("new session"), "{piped}");
     let json = printed(&cluster, "clients meter --history --json").await;
     assert!(
         json.contains("taken_over") && !json.contains("s3cret"),
@@ -58,7 +60,7 @@ async fn a_history_outlives_the_session_and_is_merged_from_the_nodes_that_answer
     cluster.node_mut(3).kill9();
     prints(
         &cluster,
-        "clients stranded",
+        "clients stranded --history",
         &["but without node 3", "disconnected: on node 3:"],
     )
     .await;
@@ -137,7 +139,12 @@ async fn forced_disconnects_are_a_finding_and_a_device_that_sleeps_is_not() {
         &["keeps disconnecting clients: \"phone\". 12 times"],
     )
     .await;
-    prints(&cluster, "clients sleeper", &["node 2 taken over 4 times"]).await;
+    prints(
+        &cluster,
+        "clients sleeper --history",
+        &["node 2 taken over 4 times"],
+    )
+    .await;
     assert_eq!(finding(&cluster, "takeover_storm").await, Value::Null);
 }
 
