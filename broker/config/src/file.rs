@@ -6,6 +6,7 @@ use std::sync::Arc;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+use super::foreign_file::{self, ForeignFile};
 use super::load::{FILE_VARIABLE, Layers, Sources};
 use super::origin::{Origin, Problem};
 use super::settings::{GROUPS, Setting};
@@ -82,8 +83,14 @@ fn read_text(place: &Place<'_>, layers: &mut Layers) {
         return layers.problems.push(Problem::new(origin, deep.to_string()));
     }
     let (document, errors) = DeTable::parse_recoverable(place.text);
-    if let Some(message) = habits::foreign_file(place.text).filter(|_| !errors.is_empty()) {
-        let problem = Problem::new(Origin::WholeFile(place.path.clone()), message.to_owned());
+    let foreign = match errors.is_empty() {
+        true => foreign_file::of_rmqtt(document.get_ref()),
+        false => {
+            ForeignFile::of(place.text).map(|kind| format!("is not TOML, and {}", kind.advice()))
+        }
+    };
+    if let Some(message) = foreign {
+        let problem = Problem::new(Origin::WholeFile(place.path.clone()), message);
         return layers.problems.push(problem);
     }
     let broken: Vec<usize> = errors

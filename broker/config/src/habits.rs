@@ -120,32 +120,3 @@ pub(super) fn advice(key: &str) -> Option<String> {
     let (_, advice) = HABITS.iter().find(|(names, _)| names.contains(&&*name))?;
     Some(format!("; {advice}"))
 }
-
-/// The message for a file that is not meant for RaftMQ at all. It replaces one syntax error for each line.
-pub(super) fn foreign_file(text: &str) -> Option<&'static str> {
-    let lines = text.lines().map(str::trim);
-    let lines: Vec<_> = lines
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        .collect();
-    if lines.iter().any(|line| line.starts_with('[')) {
-        return None;
-    }
-    let is_directive = |line: &&&str| {
-        line.split_once([' ', '\t']).is_some_and(|(name, value)| {
-            name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
-                && !value.trim().starts_with(['=', ':', '{'])
-        })
-    };
-    if lines
-        .iter()
-        .any(|line| line.ends_with('{') && !line.contains('='))
-    {
-        return Some(
-            "is not TOML, and looks like a file of EMQX. The section \"From EMQX\" of docs/migration.md names the \
-             counterpart of each setting",
-        );
-    }
-    (lines.iter().filter(is_directive).count() * 2 > lines.len()).then_some(
-        "is not TOML, and looks like a file of mosquitto. 'raftmq convert FILE --out DIR' makes RaftMQ's files from it",
-    )
-}

@@ -18,6 +18,7 @@ mod credentials;
 mod description;
 mod environment;
 mod file;
+mod foreign_file;
 mod habits;
 pub mod installed;
 mod limits;
@@ -46,6 +47,7 @@ mod tests;
 
 pub use check::why_not_members;
 pub use environment::{CTL_VARIABLES, PASSWORD_VARIABLE};
+pub use foreign_file::ForeignFile;
 pub use ipnet::IpNet;
 pub use limits::{OpenFiles, raise_open_files};
 pub use listener::{ListenerConfig, Listeners};

@@ -164,6 +164,8 @@ listener_settings! {
     max_queued_messages: Option<QueueLength> = None, 0 => 10_000_000;
     /// Replaces `mqtt.queue_drop` for the queues of the clients of this listener, from the time they connect.
     queue_drop: Option<QueueDrop> = None;
+    /// Replaces `mqtt.max_queue_time` for the subscribers of this listener.
+    max_queue_time: Option<Duration> = None, 0 => super::settings::EXPIRY_MAX;
     /// Replaces `mqtt.sessions` for the sessions of clients whose latest CONNECT came through this listener.
     sessions: Option<Durability> = None;
     /// Replaces `mqtt.max_topic_levels` for this listener.

@@ -30,7 +30,7 @@ const HOUR: u64 = 3_600 * SECOND;
 /// The largest MQTT packet: remaining length 268,435,455 [MQTT-2.1.4] and a header of 5 bytes.
 pub(super) const MAX_PACKET_SIZE: u64 = 268_435_455 + 5;
 /// The largest session expiry interval below "never", in milliseconds.
-const EXPIRY_MAX: u64 = u32::MAX as u64 * SECOND;
+pub(super) const EXPIRY_MAX: u64 = u32::MAX as u64 * SECOND;
 
 settings! {
     /// Identity and files of this node.
@@ -138,6 +138,10 @@ settings! {
         max_table_bytes: MemoryLimit = MemoryLimit::Auto, 64 * KIB => 4_096 * GIB;
         /// Whether QoS 0 messages are queued for a session whose client is offline.
         queue_qos0: bool = false;
+        /// A message that has waited this long in the queue of a persistent session is not delivered, unless it has a
+        /// Message Expiry Interval of its own. Retained messages, streams and bridges are not affected. `0s` means no
+        /// limit.
+        max_queue_time: Duration = seconds(0), 0 => EXPIRY_MAX;
         /// When a QoS 1 or 2 message for a persistent session is acknowledged. `durable`: after a majority of the nodes
         /// has it on disk. `memory`: at once. The message is replicated and written all the same, but a node that fails
         /// in between can lose it, or deliver a QoS 2 message twice.

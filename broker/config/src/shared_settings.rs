@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::settings::{Config, Setting};
 
 /// Excludes secrets and machine-specific settings (addresses, directories, buffer sizes).
-const KEYS: [&str; 47] = [
+const KEYS: [&str; 48] = [
     "node.compatibility",
     "mqtt.max_packet_size",
     "mqtt.max_payload_size",
@@ -20,6 +20,7 @@ const KEYS: [&str; 47] = [
     "mqtt.max_queued_bytes",
     "mqtt.queue_drop",
     "mqtt.queue_qos0",
+    "mqtt.max_queue_time",
     "mqtt.sessions",
     "mqtt.session_expiry_default",
     "mqtt.max_session_expiry",

@@ -36,6 +36,8 @@ pub struct EngineSettings {
     pub refuses_when_full: bool,
     /// See `mqtt.max_queued_messages`.
     pub outbound_limits: OutboundLimits,
+    /// See `mqtt.max_queue_time`; zero: no limit.
+    pub max_queue_time: Duration,
     /// See `mqtt.sessions`.
     pub durability: Durability,
     /// See `mqtt.max_qos`.
@@ -117,6 +119,7 @@ impl EngineSettings {
             min_inflight: mqtt.min_inflight,
             outbound_limits: outbound_limits(mqtt),
             refuses_when_full: mqtt.queue_drop == QueueDrop::Refuse,
+            max_queue_time: mqtt.max_queue_time,
             durability: mqtt.sessions,
             max_qos: QoS::from_number(mqtt.max_qos).unwrap_or(QoS::ExactlyOnce),
             retain_available: mqtt.retain_available,
@@ -176,6 +179,7 @@ impl EngineSettings {
             self.outbound_limits.queue_drop = queue_drop(policy);
             self.refuses_when_full = policy == QueueDrop::Refuse;
         }
+        self.max_queue_time = listener.max_queue_time.unwrap_or(self.max_queue_time);
         self.durability = listener.sessions.unwrap_or(self.durability);
         let levels = listener.max_topic_levels;
         self.max_topic_levels = levels.unwrap_or(self.max_topic_levels);
@@ -202,6 +206,7 @@ impl EngineSettings {
         self.outbound_limits.queue_qos_0 = self.qos_0_of_bridge(queues_qos_0);
         self.outbound_limits.queue_messages_max = queue_messages_max;
         self.outbound_limits.grows = false;
+        self.max_queue_time = Duration::ZERO;
         self.proxy_protocol = ProxyProtocol::Off;
         self
     }

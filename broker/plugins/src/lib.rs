@@ -18,6 +18,7 @@ pub mod scram;
 
 pub use loader::{
     commands::FILE as COMMANDS_FILE,
+    counterparts::{Counterpart, PATH_SETTINGS},
     registry::{Command, CommandError, PluginRegistry},
     startup::Deployment,
 };

@@ -179,9 +179,11 @@ async fn active_plugins(engine: &Engine, plugins: &PluginRegistry) -> HashMap<St
         let has_own_settings = row.immutable || row.name == OF_THE_NODE;
         let hash = match plugins.config(&row.name).await {
             _ if has_own_settings => 0,
-            Ok(config) if engine.store.uses_protocol(WITH_FINGERPRINTS) => hash(&config),
             Ok(config) => serde_json::from_str(&config).map_or(0, |mut config| {
-                remove_later_settings(&mut config);
+                match engine.store.uses_protocol(WITH_FINGERPRINTS) {
+                    true => remove_paths(&mut config),
+                    false => remove_later_settings(&mut config),
+                }
                 hash(&config.to_string())
             }),
             Err(_) => 0,
@@ -191,9 +193,36 @@ async fn active_plugins(engine: &Engine, plugins: &PluginRegistry) -> HashMap<St
     hashes
 }
 
+/// Removes the paths of files, because each node can have its own folder. The doctor compares password files and keys
+/// by their content. `listeners` has the password files of single listeners.
+fn remove_paths(config: &mut Value) {
+    match config {
+        Value::Object(fields) => {
+            for (name, value) in fields {
+                if value.is_string() && raftmq_plugins::PATH_SETTINGS.contains(&name.as_str()) {
+                    *value = Value::Bool(true);
+                } else if let ("listeners", Some(files)) = (name.as_str(), value.as_object()) {
+                    *value = files.keys().cloned().collect();
+                } else {
+                    remove_paths(value);
+                }
+            }
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_paths),
+        _ => {}
+    }
+}
+
 /// Removes the settings that version 0.3.0 lacks. Its doctor compares the hashes of all nodes, whatever their version.
 fn remove_later_settings(config: &mut Value) {
-    const LATER: [&str; 3] = ["dialect", "keep_ids_from", "retry_dead_letters"];
+    const LATER: [&str; 6] = [
+        "allow_any_text",
+        "fall_through",
+        "exempt_wills",
+        "dialect",
+        "keep_ids_from",
+        "retry_dead_letters",
+    ];
     match config {
         Value::Object(fields) => {
             fields.retain(|name, _| !LATER.contains(&name.as_str()));

@@ -49,6 +49,10 @@ fn a_file_of_another_broker_gets_one_message() {
             "raftmq convert",
         ),
         ("node {\n  name = \"emqx@127.0.0.1\"\n}\n", "From EMQX"),
+        (
+            "task.exec_workers = 4\nlistener.tcp.outer.addr = '0.0.0.0:1883'",
+            "a file of RMQTT",
+        ),
     ] {
         let report = refused(file, &[], &[]);
         assert!(

@@ -83,6 +83,8 @@ pub struct AccessRules {
     pub unmatched: Unmatched,
     /// Whether a client with a denied will connects without it. Otherwise the client is refused.
     pub drops_denied_wills: bool,
+    /// Whether a will needs no permission from these rules, nor from those of a login.
+    pub exempts_wills: bool,
     /// An index of `rules`. Short lists need none.
     pub index: Option<RuleIndex>,
 }

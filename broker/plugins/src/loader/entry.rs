@@ -39,6 +39,8 @@ pub(crate) struct Entry {
 pub(crate) struct Reading {
     pub prepared: Box<dyn Prepared>,
     pub remarks: Vec<String>,
+    /// So many of the first remarks are about settings that only tune RMQTT, and need no action.
+    pub harmless_count: usize,
     differences: Vec<String>,
     had_file: bool,
     is_blank: bool,
@@ -68,8 +70,23 @@ impl Entry {
         let path = deployment.file_of(self.plugin.name());
         let text = file::text(&path)?;
         let prepare = |text: &str| self.plugin.prepare(text);
-        let read = overlay::read(&path, &text, &self.overrides, prepare)?;
+        let read = overlay::read(&path, &text, &self.overrides, prepare).map_err(|problem| {
+            let first_line = format!("{}: line 1: ", path.display());
+            match problem.strip_prefix(&first_line) {
+                Some(why) if !deployment.has_file(self.plugin.name()) => {
+                    format!(
+                        "{} does not exist, and the plugin needs settings: {why}",
+                        path.display()
+                    )
+                }
+                _ => problem,
+            }
+        })?;
         let mut remarks = ignored_settings::remarks(&read.text, self.plugin.ignored_settings());
+        let harmless_count = match controls_access(self.plugin.name()) {
+            true => 0,
+            false => remarks.len(),
+        };
         let has_banner = text.lines().any(|line| line.starts_with("## rmqtt-"));
         let is_of_rmqtt = has_banner || !remarks.is_empty() || deployment.has_traces_of_rmqtt();
         remarks.extend(read.prepared.remarks());
@@ -86,6 +103,7 @@ impl Entry {
             is_blank: lines.all(|line| line.is_empty() || line.starts_with('#')),
             prepared: read.prepared,
             remarks,
+            harmless_count,
             differences,
             had_file: deployment.has_file(self.plugin.name()),
         })
@@ -139,7 +157,7 @@ impl Entry {
 
     /// Stores settings that were read while the node runs, and logs the same warnings as at startup.
     pub fn apply(&mut self, reading: Reading) {
-        for remark in &reading.remarks {
+        for remark in &reading.remarks[reading.harmless_count..] {
             tracing::warn!(plugin = self.plugin.name(), remark, "a plugin's file");
         }
         self.keep(reading);

@@ -164,7 +164,7 @@ impl Survey<'_> {
             plugin: RETAINER.to_owned(),
             message: format!(
                 "{RETAINER} is inactive, because plugins.default_startups does not name it: retained messages are \
-                 off, and a client that publishes one is disconnected"
+                 off, and a client that publishes one is disconnected, unless node.compatibility is \"rmqtt\""
             ),
             fix: format!(
                 "Add {RETAINER} to the list, or run raftmq ctl plugin load {RETAINER}. To do without retained \

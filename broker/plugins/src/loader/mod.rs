@@ -5,6 +5,7 @@
 //! | `registry` | all plugins of a node; load, unload and reload |
 //! | `entry` | one plugin with its settings and state |
 //! | `startup` | which plugins are active at the start |
+//! | `counterparts` | the names of RMQTT's plugins, and what each means here |
 //! | `commands` | load and unload commands, kept across restarts |
 //! | `overlay` | environment variables that override a file |
 //! | `mistakes` | configurations that start, but leave the broker open |
@@ -15,6 +16,7 @@
 
 pub(super) mod built_in;
 pub(super) mod commands;
+pub(super) mod counterparts;
 mod entry;
 pub(super) mod http_client;
 mod mistakes;

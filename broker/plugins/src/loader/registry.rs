@@ -393,8 +393,17 @@ fn prepared(
             };
             vec![problem + &way_out]
         })?;
-        let remarks = reading.remarks.iter();
-        notes.extend(remarks.map(|remark| Note::warning(format!("{name}: {remark}"))));
+        let mut remarks = reading
+            .remarks
+            .iter()
+            .map(|remark| format!("{name}: {remark}"));
+        notes.extend(
+            remarks
+                .by_ref()
+                .take(reading.harmless_count)
+                .map(Note::info),
+        );
+        notes.extend(remarks.map(Note::warning));
         entry.keep(reading);
     }
     Ok(entry)

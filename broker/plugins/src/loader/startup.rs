@@ -6,6 +6,7 @@
 //! changes; see [`super::commands`].
 
 use super::commands::{Commands, Configured, Kept};
+use super::counterparts::Counterpart;
 use raftmq_config::RmqttVariable;
 use raftmq_plugin_api::{Entrance, Note, Plugin};
 use std::{
@@ -18,25 +19,6 @@ const PREFIX: &str = "rmqtt-";
 
 /// The plugin that is active whenever its file exists.
 pub(super) const ACCESS_RULES: &str = "rmqtt-acl";
-
-/// RMQTT plugins whose feature is built in, each with a hint to the equivalent setting.
-const WORK_OF_EVERY_NODE: [(&str, &str); 2] = [
-    (
-        "rmqtt-cluster-broadcast",
-        "cluster.peers sets up the cluster",
-    ),
-    (
-        "rmqtt-session-storage",
-        "mqtt.sessions says where sessions are kept",
-    ),
-];
-
-/// RMQTT's plugins for servers that no connector reaches, each with the server's name.
-const WITHOUT_CONNECTOR: [(&str, &str); 3] = [
-    ("rmqtt-bridge-egress-pulsar", "Pulsar"),
-    ("rmqtt-bridge-ingress-pulsar", "Pulsar"),
-    ("rmqtt-bridge-egress-reductstore", "ReductStore"),
-];
 
 /// The node's plugin configuration.
 #[derive(Clone, Debug, Default)]
@@ -77,8 +59,13 @@ impl Deployment {
     /// Whether variables or files show that the configuration comes from RMQTT. Other users are not told how RMQTT
     /// would read their files.
     pub(super) fn has_traces_of_rmqtt(&self) -> bool {
-        let built_in = WORK_OF_EVERY_NODE.iter().map(|(name, _)| *name);
-        let mut only_there = built_in.chain(["rmqtt-cluster-raft"]);
+        // RaftMQ's own examples have a file for the counter.
+        let mut only_there = Counterpart::ALL
+            .iter()
+            .filter(|(name, counterpart)| {
+                *counterpart != Counterpart::Same && *name != "rmqtt-counter"
+            })
+            .map(|(name, _)| *name);
         !self.variables.is_empty()
             || only_there
                 .any(|name| self.has_file(name) || self.startups.iter().any(|named| named == name))
@@ -116,19 +103,22 @@ impl Deployment {
         let (mut problems, mut notes) = (Vec::new(), Vec::new());
         let is_unknown = |name: &&String| !plugins.contains(&name.as_str());
         for name in self.startups.iter().filter(is_unknown) {
-            let built_in = WORK_OF_EVERY_NODE.iter().find(|(known, _)| known == name);
-            if let Some((_, server)) = WITHOUT_CONNECTOR.iter().find(|(known, _)| known == name) {
-                problems.push(format!(
+            match Counterpart::of(name) {
+                Some(Counterpart::NoConnector(server)) => problems.push(format!(
                     "plugins.default_startups names {name}, but RaftMQ has no bridge to {server}: remove the name from \
                      the list. Connectors reach PostgreSQL, Kafka, NATS and HTTP servers"
-                ));
-                continue;
-            }
-            match built_in {
-                Some((_, instead)) => notes.push(Note::info(format!(
+                )),
+                Some(Counterpart::BuiltIn(instead)) => notes.push(Note::info(format!(
                     "plugins.default_startups names {name}, whose work every node does: {instead}"
                 ))),
-                None => problems.push(format!(
+                Some(Counterpart::Renamed(own)) => notes.push(Note::warning(format!(
+                    "plugins.default_startups names {name}, which has no effect: name {own} instead. \
+                     raftmq convert translates the settings"
+                ))),
+                Some(Counterpart::Dispensable(instead)) => notes.push(Note::warning(format!(
+                    "plugins.default_startups names {name}, which has no effect: {instead}"
+                ))),
+                Some(Counterpart::Same) | None => problems.push(format!(
                     "plugins.default_startups names {name:?}, but there is no such plugin: remove the name from the list{}",
                     likely_plugin(name, plugins)
                 )),

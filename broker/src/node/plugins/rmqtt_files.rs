@@ -422,3 +422,20 @@ fn every_plugin_shared_with_rmqtt_has_a_test_file() {
     let plugins: BTreeSet<_> = names.filter(|name| name.starts_with("rmqtt-")).collect();
     assert_eq!(known, plugins);
 }
+
+#[test]
+fn the_list_of_counterparts_agrees_with_the_plugins_of_a_node() {
+    use raftmq_plugins::Counterpart;
+
+    let plugins = plugins();
+    let with_settings: BTreeSet<_> = plugins
+        .iter()
+        .filter(|plugin| !plugin.is_immutable())
+        .map(|plugin| plugin.name())
+        .filter(|name| name.starts_with("rmqtt-"))
+        .collect();
+    let same = Counterpart::ALL
+        .iter()
+        .filter(|(_, counterpart)| *counterpart == Counterpart::Same);
+    assert_eq!(with_settings, same.map(|(name, _)| *name).collect());
+}

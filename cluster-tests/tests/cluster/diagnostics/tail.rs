@@ -159,7 +159,8 @@ async fn a_refused_client_is_reported_with_address_and_reason() {
     // Connections that do not speak MQTT have no client identifier.
     for (bytes, why) in [
         (&[0x16, 3, 1, 0, 1, 1][..], "the client speaks TLS"),
-        (b"GET / HTTP/1.1\r\n\r\n", "the first packet is not CONNECT"),
+        (b"GET / HTTP/1.1\r\n\r\n", "the client speaks HTTP"),
+        (&[0xc0, 0], "the first packet is not CONNECT"),
     ] {
         let mut client = RawClient::open(cluster.node(3).mqtt()).await;
         client.send(bytes).await;

@@ -6,7 +6,10 @@ use super::{
     bans,
     table_login::{self, Admitted},
     wait_until_serving::until_closed,
-    will::{check_will, check_will_access, mount_will, prefix_will, rewrite_will, sign_will},
+    will::{
+        check_will, check_will_access, clear_ignored_retain, mount_will, prefix_will, rewrite_will,
+        sign_will,
+    },
 };
 use crate::{
     engine::Engine,
@@ -115,6 +118,7 @@ pub(in crate::shard) async fn authorize(
 ) -> Result<Authorized, Refusal> {
     let listener = connect_stream.listener;
     mount_will(request, &listener.settings);
+    clear_ignored_retain(shard, request);
     check(shard, request, &listener.settings)?;
     check_reserved(request, listener.is_internal)?;
     bans::check(shard, request, peer)?;

@@ -3,6 +3,7 @@
 //! The thread that accepted the socket reads the CONNECT and hands the connection to the shard that
 //! owns the client identifier; from then on it never moves.
 
+use super::wrong_port::Protocol;
 use super::{
     establish,
     identity::{Unwelcome, certified, identified},
@@ -260,8 +261,8 @@ impl Ingress<'_> {
                 .is_some_and(|first| PacketType::of(*first) != Some(PacketType::Connect))
             {
                 let why = "the first packet is not CONNECT [MQTT-3.1.0-1]";
-                let why = super::prelude::unexpected_header(bytes).unwrap_or(why);
-                self.tell_refused(peer, why, None);
+                let mismatch = Protocol::Mqtt.mismatch(bytes);
+                self.tell_refused(peer, mismatch.as_deref().unwrap_or(why), None);
                 return None;
             }
             if let Ok(Some(total)) = codec::packet_len(bytes, size_max)
@@ -331,10 +332,8 @@ impl Ingress<'_> {
         error: DecodeError,
         peer: SocketAddr,
     ) {
-        let why = match frame.first_byte {
-            TLS_HANDSHAKE => "the client speaks TLS, and this listener does not".to_owned(),
-            _ => reasons::of_packet(&error),
-        };
+        let mismatch = Protocol::Mqtt.mismatch(&[frame.first_byte]);
+        let why = mismatch.unwrap_or_else(|| reasons::of_packet(&error));
         self.tell_refused(peer, &why, Some(error.reason_code()));
         let version = match codec::Connect::version_of(frame) {
             Ok(version) => Some(version),
@@ -412,9 +411,6 @@ fn unnamed(address: SocketAddr, reason: &str, code: Option<ReasonCode>) -> Refus
 
 /// A decoded user property takes 64 bytes or more, and a reservation is for three times its argument.
 const PROPERTY_BYTES: usize = 22;
-
-/// The first byte of a client that speaks TLS (RFC 8446 §5.1); a CONNECT has other flags.
-const TLS_HANDSHAKE: u8 = 22;
 
 /// The most bytes that a CONNECT needs for its fixed header, protocol name and version.
 const VERSION_PREFIX_BYTES: usize = 5 + 2 + 6 + 1;

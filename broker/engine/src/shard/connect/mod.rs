@@ -12,6 +12,7 @@
 //! | `wait_until_serving` | holds a CONNECT while the node has no lease or drains |
 //! | `authorize` | rules of the standard, logins, access rules |
 //! | `will` | the topic of the will, and its checks |
+//! | `wrong_port` | names the protocol of a client on the wrong listener |
 //! | `bans` | banned clients |
 //! | `table_login` | the table's users, and its demand for logins |
 //! | `auth_exchange` | enhanced authentication with AUTH packets |
@@ -48,6 +49,7 @@ mod table_login;
 pub(super) mod tls_threads;
 pub(crate) mod wait_until_serving;
 mod will;
+mod wrong_port;
 
 use super::{
     Shard,

@@ -1,7 +1,7 @@
 //! The steps before the first MQTT byte, in order: PROXY protocol header, TLS handshake, WebSocket handshake. Each runs
 //! only if the listener uses it. The time limit for CONNECT covers all of them.
 
-use super::handshake::receive;
+use super::{handshake::receive, wrong_port::Protocol};
 use raftmq_config::{ProxyProtocol, SocketKind, TransportKind};
 use raftmq_net::{
     client_address::{behind_proxies, canonical},
@@ -126,20 +126,15 @@ async fn receive_proxy_header(
     }
 }
 
-/// Names the cause, if a connection that must not begin with a PROXY header does.
-pub(super) fn unexpected_header(bytes: &[u8]) -> Option<&'static str> {
-    let why = "a PROXY protocol header arrived, but the listener expects none from this address: set \
-               mqtt.proxy_protocol and mqtt.proxy_trusted";
-    proxy_protocol::may_begin(bytes, ProxyProtocol::Any).then_some(why)
-}
-
-/// Reads the first bytes of TLS or WebSocket, whose own errors would hide a PROXY header.
-async fn refuse_header(opened: &mut Opened) -> Result<(), Closed> {
+/// Reads the first bytes of TLS or WebSocket, and refuses a client that speaks another protocol.
+async fn expect_protocol(opened: &mut Opened, expected: Protocol) -> Result<(), Closed> {
     if opened.bytes.is_empty() {
         let received = receive(&opened.transport, &mut opened.bytes).await;
         received.ok_or(Closed::Gone)?;
     }
-    unexpected_header(&opened.bytes).map_or(Ok(()), |why| Err(Closed::Refused(why.to_owned())))
+    expected
+        .mismatch(&opened.bytes)
+        .map_or(Ok(()), |why| Err(Closed::Refused(why)))
 }
 
 async fn over_tls(
@@ -147,7 +142,7 @@ async fn over_tls(
     listener: &Listener,
     admission: Admission<'_>,
 ) -> Result<Opened, Closed> {
-    refuse_header(&mut opened).await?;
+    expect_protocol(&mut opened, Protocol::Tls).await?;
     let (Transport::Tcp(socket), Some(source)) = (opened.transport, &listener.tls) else {
         let why = "the listener has no certificate".to_owned();
         return Err(Closed::Refused(why));
@@ -170,7 +165,7 @@ async fn over_tls(
 }
 
 async fn over_websocket(mut opened: Opened, listener: &Listener) -> Result<Opened, Closed> {
-    refuse_header(&mut opened).await?;
+    expect_protocol(&mut opened, Protocol::Http).await?;
     let Opened {
         transport,
         mut bytes,

@@ -1,7 +1,10 @@
 //! Gives the will of a CONNECT its final topic, and checks it.
 
 use super::authorize::Refusal;
-use crate::shard::{ShardRef, policy::access::ClientIdentity};
+use crate::shard::{
+    ShardRef,
+    policy::{access::ClientIdentity, retain_limits::ignores_retain},
+};
 use raftmq_mqtt::{codec::ReasonCode, topic};
 use raftmq_net::{connect_request::ConnectRequest, engine_settings::EngineSettings};
 use raftmq_plugin_api::AccessRequest;
@@ -71,6 +74,15 @@ pub(super) fn check_will_access(
     }
     let why = "access rules do not allow the topic of the will";
     Err(Refusal::new(ReasonCode::NotAuthorized, why))
+}
+
+/// Clears RETAIN of the will, if the node does so for a PUBLISH.
+pub(super) fn clear_ignored_retain(shard: &ShardRef, request: &mut ConnectRequest) {
+    let message = request.will.as_mut().and_then(|will| will.message.as_mut());
+    if let Some(message) = message.filter(|message| message.retain) {
+        let shard = shard.lock();
+        message.retain = !ignores_retain(&shard.engine, shard.extensions.get());
+    }
 }
 
 /// An empty topic stays empty, so that it is refused.

@@ -293,7 +293,8 @@ impl Reading<'_> {
                 return;
             }
             self.cursor.read_upto = number;
-            if self.send_borrowed(delivery) {
+            let is_overdue = self.is_overdue(delivery);
+            if !is_overdue && self.send_borrowed(delivery) {
                 continue;
             }
             let Some(waiting) = self.load(delivery) else {
@@ -307,8 +308,12 @@ impl Reading<'_> {
                 self.cursor.skip(self.key, number, qos, self.records);
                 continue;
             }
-            if self.is_set_aside(|| waiting.message().publication()) {
-                let pumped = Pumped::Dropped(DropReason::SetAside, &waiting);
+            if is_overdue || self.is_set_aside(|| waiting.message().publication()) {
+                let reason = match is_overdue {
+                    true => DropReason::Expired,
+                    false => DropReason::SetAside,
+                };
+                let pumped = Pumped::Dropped(reason, &waiting);
                 self.cursor
                     .record(self.key, pumped, self.records, self.hold);
                 self.dequeued.add(pumped);
@@ -370,6 +375,20 @@ impl Reading<'_> {
         let expiry = crate::stored::publication_in(self.queues.message(delivery))
             .and_then(|message| message.expiry);
         expiry.is_some_and(|expiry| expiry.remaining_seconds(self.now_ms).is_none())
+            || self.is_overdue(delivery)
+    }
+
+    /// Whether `mqtt.max_queue_time` ends the delivery. A stream's messages and retained ones are old on purpose.
+    fn is_overdue(&self, delivery: &queues::Delivery) -> bool {
+        let limit = self.connection.listener.settings.max_queue_time;
+        if limit.is_zero() || delivery.is_fed() {
+            return false;
+        }
+        let message = self.queues.message(delivery);
+        u128::from(self.now_ms.saturating_sub(message.at_ms)) >= limit.as_millis()
+            && crate::stored::publication_in(message).is_some_and(|publication| {
+                publication.expiry.is_none() && publication.origin != Origin::Retained
+            })
     }
 
     fn is_wanted(&mut self, waiting: &Waiting, delivery: &queues::Delivery) -> bool {

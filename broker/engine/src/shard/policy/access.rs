@@ -230,7 +230,18 @@ impl ClientIdentity {
         extensions: &Extensions,
         will: &AccessRequest<'_>,
     ) -> bool {
-        !is_control(will.access.topic()) && self.allows(client_id, extensions, will)
+        // The exemption concerns only the plugins' rules. Guards and roles still apply, and `$SYS` stays closed.
+        let is_exempt = || {
+            extensions
+                .access
+                .as_ref()
+                .is_some_and(|rules| rules.exempts_wills)
+                && !will.access.is_to_system()
+                && extensions.refusal(&self.who(client_id), will).is_none()
+                && self.verdict_of_roles(request_of(will.access)).is_none()
+        };
+        !is_control(will.access.topic())
+            && (self.allows(client_id, extensions, will) || is_exempt())
     }
 
     fn has_rules(&self, extensions: &Extensions) -> bool {

@@ -101,6 +101,12 @@ pub(in crate::shard) fn retain_available(engine: &Engine, extensions: &Extension
     engine.settings.retain_available && extensions.retain.is_some()
 }
 
+/// Whether a client's RETAIN flag is cleared, so that its message is only delivered. RMQTT does that without a retainer.
+pub(in crate::shard) fn ignores_retain(engine: &Engine, extensions: &Extensions) -> bool {
+    engine.settings.compatibility == raftmq_config::Compatibility::Rmqtt
+        && !retain_available(engine, extensions)
+}
+
 /// Checks whether a message may be retained. Nodes that check concurrently can slightly exceed the limit on the count.
 /// A refusal for size, count or memory is reported to the operator, because the publisher may never learn of it.
 ///

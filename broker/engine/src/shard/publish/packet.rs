@@ -3,7 +3,10 @@
 use super::{Publishing, packet_id::PacketIdUse, pending_acks::ReplyTo};
 use crate::control_topics::is_control;
 use crate::shard::{
-    policy::{access::PublishDecision, retain_limits::retain_available},
+    policy::{
+        access::PublishDecision,
+        retain_limits::{ignores_retain, retain_available},
+    },
     report::denials::Denied,
     sessions::SessionKey,
 };
@@ -47,6 +50,7 @@ impl Publishing<'_> {
         let topic = self.policy(key).rewritten_name(name);
         let publish = &Publish {
             topic: &topic,
+            retain: publish.retain && !ignores_retain(self.engine, self.extensions),
             ..*publish
         };
         if is_control(name) || is_control(publish.topic) {

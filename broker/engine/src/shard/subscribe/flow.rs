@@ -135,6 +135,11 @@ impl Subscriptions<'_> {
         let mut recorded = 0;
         for (filter, options) in filters {
             if source == Source::Automatic {
+                if self.engine.settings.compatibility == raftmq_config::Compatibility::Rmqtt {
+                    self.deliverer
+                        .reporter()
+                        .notify_subscribe(key, filter, options, identifier);
+                }
                 entries.extend(self.automatic_filter(key, filter, options));
                 continue;
             }

@@ -58,6 +58,7 @@ const BUILT_IN: &str = r##"rules = [
 struct File {
     disconnect_if_pub_rejected: Option<bool>,
     drop_denied_wills: bool,
+    exempt_wills: bool,
     confirm_without_login: Vec<toml::Value>,
     rules: Option<Rules>,
 }
@@ -256,6 +257,7 @@ impl Plugin for AccessControl {
             rules: AccessRules {
                 index: Some(RuleIndex::new(&rules)),
                 drops_denied_wills: settings.drop_denied_wills,
+                exempts_wills: settings.exempt_wills,
                 rules,
                 disconnects_publishers,
                 unmatched: match as_in_rmqtt {
@@ -266,6 +268,7 @@ impl Plugin for AccessControl {
             config: json!({
                 "disconnect_if_pub_rejected": disconnects_publishers,
                 "drop_denied_wills": settings.drop_denied_wills,
+                "exempt_wills": settings.exempt_wills,
                 "rules": shown,
             }),
             differences,
