@@ -560,3 +560,151 @@ fn a_plugin_of_rmqtt_without_a_counterpart_is_a_stop() {
         );
     }
 }
+
+fn check(file: PathBuf) -> Result<Vec<raftmq_plugin_api::Note>, String> {
+    let sources = Sources {
+        file: Some(file),
+        ..Sources::default()
+    };
+    let loaded = config::load(&sources).map_err(|problems| problems.to_string())?;
+    node::check(&loaded).map_err(|error| error.to_string())
+}
+
+#[test]
+fn the_converter_and_the_loader_accept_the_same_names() {
+    for (name, is_accepted) in [
+        ("delayed", true),
+        ("flapping", true),
+        ("bridge-origin", true),
+        ("session-storage", true),
+        ("bridge-ingress-pulsar", false),
+        ("other", false),
+    ] {
+        let case = of_rmqtt(&format!("plugins.default_startups = ['rmqtt-{name}']"));
+        assert_eq!(case.run().is_ok(), is_accepted, "{name}");
+        assert_eq!(check(case.request.file).is_ok(), is_accepted, "{name}");
+    }
+}
+
+#[test]
+fn delayed_messages_flapping_and_the_unnamed_http_api_keep_their_settings() {
+    let case = Case::new(&[
+        (
+            "rmqtt.toml",
+            "plugins.default_startups = ['rmqtt-delayed', 'rmqtt-flapping']",
+        ),
+        ("plugins/rmqtt-delayed.toml", "publish_max = 7"),
+        (
+            "plugins/rmqtt-flapping.toml",
+            "allow_clientids = ['a']\nby_clientid.max_count = 9",
+        ),
+        (
+            "plugins/rmqtt-http-api.toml",
+            "http_laddr = '0.0.0.0:7000'\nhttp_bearer_token = 'old'\nhttp_request_log = true",
+        ),
+    ]);
+    let output = case.run().expect("converted");
+    assert_has(
+        &output,
+        "LOOK plugins/rmqtt-flapping.toml:1: allow_clientids",
+    );
+    assert_has(
+        &output,
+        "note rmqtt.toml: rmqtt-http-api: line 2: http_request_log",
+    );
+    let config = case.load("raftmq.toml");
+    assert!(config.mqtt.delayed_publish && config.http.bearer_token.is_none());
+    assert_eq!(config.mqtt.max_delayed_messages, 7);
+    assert_eq!(config.mqtt.max_queue_time.as_secs(), 300);
+    assert_eq!(config.http.addr.to_string(), "0.0.0.0:7000");
+    assert_has(&case.text("plugins/rmqtt-http-api.toml"), "'old'");
+    assert_has(
+        &case.text("plugins/rmqtt-flapping-detect.toml"),
+        "max_count = 9",
+    );
+}
+
+#[test]
+fn a_setting_of_the_whole_node_serves_the_clients_of_every_listener() {
+    let case = of_rmqtt(
+        "listener.tcp.a = { addr = '0.0.0.0:1999', max_subscriptions = 5, delayed_publish = false }\n\
+         listener.tcp.b = { addr = '0.0.0.0:2000', delayed_publish = true }",
+    );
+    assert_has(
+        &case.run().expect("converted"),
+        "LOOK rmqtt.toml:1: listener.tcp.a.max_subscriptions",
+    );
+    let mqtt = case.load("raftmq.toml").mqtt;
+    assert!(mqtt.delayed_publish && mqtt.max_subscriptions == 0);
+}
+
+#[test]
+fn a_file_that_rmqtt_lays_over_another_is_reported() {
+    let case = Case::new(&[
+        (
+            "node-2.toml",
+            "listener.ws.outer.enable = false\nlistener.tcp.outer.max_inflight = 5",
+        ),
+        ("rmqtt.toml", ""),
+        ("plugins/rmqtt-retainer.toml", ""),
+    ]);
+    let output = case.run().expect("converted");
+    for part in [
+        "LOOK node-2.toml: RMQTT lays",
+        "--node-grpc-addrs",
+        "tcp.outer.addr: it is missing",
+    ] {
+        assert_has(&output, part);
+    }
+    assert!(!output.contains("unknown setting"), "{output}");
+}
+
+#[test]
+fn only_rules_that_can_deny_a_will_get_the_exemption() {
+    for (rules, is_exempt) in [
+        (
+            "['deny', 'all', 'subscribe', ['#']], ['allow', 'all']",
+            false,
+        ),
+        (
+            "['deny', { user = 'a' }, 'publish', ['x']], ['allow', 'all']",
+            true,
+        ),
+        ("['allow', 'all', 'pubsub', ['d/#']]", true),
+    ] {
+        let case = Case::new(&[
+            ("rmqtt.toml", ""),
+            ("plugins/rmqtt-acl.toml", &format!("rules = [{rules}]")),
+        ]);
+        for text in [
+            case.run().expect(rules),
+            case.text("plugins/rmqtt-acl.toml"),
+        ] {
+            assert_eq!(text.contains("exempt_wills"), is_exempt, "{text}");
+        }
+    }
+}
+
+#[test]
+fn the_file_of_another_broker_is_named_once() {
+    for (text, broker) in [
+        ("node {\n  name = \"a@b\"\n}", "EMQX"),
+        (
+            "allow_anonymous = true\nzone.external.idle_timeout = 15s",
+            "EMQX",
+        ),
+        (
+            "%% our rules\n{allow, all, all,\n  [\"a/#\"]}.\n{deny, all}.",
+            "rules of EMQX",
+        ),
+        ("allow_anonymous = off\nplugins.vmq_passwd = on", "VerneMQ"),
+        ("mqtt.listeners.tcp.default = 1883", "RabbitMQ"),
+        ("<?xml version=\"1.0\"?>\n<hivemq/>", "HiveMQ"),
+    ] {
+        let mut case = Case::of(text);
+        case.request.force = true;
+        let output = case.run().expect_err(text);
+        assert_has(&output, broker);
+        assert_eq!(output.lines().count(), 1, "{output}");
+    }
+}

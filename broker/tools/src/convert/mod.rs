@@ -24,7 +24,7 @@ mod source;
 use crate::ctl::output::printable;
 pub use layout::Members;
 use layout::Site;
-use raftmq_config::Loaded;
+use raftmq_config::{ForeignFile, Loaded};
 use raftmq_mqtt::text::shell_word;
 use raftmq_plugin_api::Note;
 use report::{Place, Report};
@@ -87,6 +87,17 @@ fn convert(request: &Request, check: Check, report: &mut Report) -> Result<Strin
         true => rmqtt::convert(file, &text, report),
         false => mosquitto::convert(file, &text, report),
     };
+    if report.has_stops()
+        && !is_toml
+        && let Some(kind) = ForeignFile::of(&text).filter(|kind| *kind != ForeignFile::Mosquitto)
+    {
+        *report = Report::default();
+        return Err(format!(
+            "only files of mosquitto and RMQTT can be converted, and {} {}",
+            file.display(),
+            kind.advice()
+        ));
+    }
     let out = request.out.as_deref().unwrap_or(Path::new(USUAL_FOLDER));
     let sites = layout::sites(out, request.nodes.as_ref(), &plan)?;
     layout::remark(&sites, &plan, &Place::file(file), report);

@@ -68,6 +68,11 @@ impl Plan {
         Value::Own(name)
     }
 
+    /// The bytes of a file that [`Plan::file`] has added.
+    pub fn added(&self, name: &str) -> Option<&[u8]> {
+        self.files.get(name).map(Vec::as_slice)
+    }
+
     /// For a broker without an HTTP API. An open one would bypass all logins and access rules.
     pub fn protect_http_api(&mut self) {
         let http = self.main.section("[http]");

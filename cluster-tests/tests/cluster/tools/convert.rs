@@ -3,16 +3,21 @@
 mod access;
 mod bridges;
 mod listeners;
+mod rmqtt;
 mod share_groups;
 
 use std::net::SocketAddr;
 
-use raftmq_cluster_tests::{Client, Cluster, Connect, Ran, SOON, Setup, run_program};
+use raftmq_cluster_tests::{Client, Cluster, Connect, Http, Ran, SOON, Setup, run_program};
 use tempfile::TempDir;
 
 /// The hash of "secret", from `mosquitto_passwd -H sha512`.
 const HASH: &str = "$6$tDroSFausOi8VWsx$8Dt7uu3Riamu2ST8Yrss6tzVl+aJssx2GFvCIMEKu7MmzZsdMBE9sjXYYWFOy4ne5MXh+hKuLatkKI8MaPvKyA==";
 const TOKEN: &str = "token";
+/// Warnings that the samples deserve: for [`HASH`], and for listeners without users.
+const TRUE_OF_SAMPLES: [&str; 2] = ["hashes of mosquitto 1.x", "it has no user"];
+/// Parts of the doctor's codes for a configuration. Its other findings depend on the load of the machine.
+const ABOUT_FILES: [&str; 4] = ["differ", "mistake", "inactive", "feature"];
 
 /// The files of another broker, and the nodes for them. The files use ports from 25000 on, in steps of 10.
 struct Converted {
@@ -63,14 +68,47 @@ impl Converted {
         let ran = self.convert(main, &[]).await;
         assert_eq!(ran.code, Some(0), "{ran:?}");
         self.start().await;
+        self.assert_no_findings().await;
+    }
+
+    /// Neither `raftmq check` nor the doctor may find fault with the files.
+    async fn assert_no_findings(&self) {
+        let checked = run_program(&["check", "-f", &self.main_file(1)], &[]).await;
+        assert_eq!(checked.code, Some(0), "{checked:?}");
+        for line in checked
+            .stderr
+            .lines()
+            .filter(|line| !line.starts_with("note: "))
+        {
+            assert!(
+                TRUE_OF_SAMPLES.iter().any(|part| line.contains(part)),
+                "{line}"
+            );
+        }
+        let doctor = self.http().json("/api/v1/cluster/doctor").await;
+        for finding in doctor["findings"].as_array().expect("a list") {
+            let code = finding["code"].as_str().expect("a code");
+            assert!(
+                !ABOUT_FILES.iter().any(|part| code.contains(part)),
+                "{finding}"
+            );
+        }
+    }
+
+    fn http(&self) -> Http {
+        self.cluster.node(1).http().clone().with_token(TOKEN)
+    }
+
+    fn main_file(&self, node: u64) -> String {
+        match self.cluster.ids().len() {
+            1 => self.path("out/raftmq.toml"),
+            _ => self.path(&format!("out/node-{node}/raftmq.toml")),
+        }
     }
 
     async fn start(&mut self) {
         for id in self.cluster.ids() {
-            let file = match self.cluster.ids().len() {
-                1 => self.path("out/raftmq.toml"),
-                _ => self.path(&format!("out/node-{id}/raftmq.toml")),
-            };
+            let file = self.main_file(id);
             let node = self.cluster.node_mut(id);
             let (http, rpc) = (node.http_address().to_string(), node.rpc().to_string());
             node.set("RAFTMQ_HTTP_BEARER_TOKEN", TOKEN);

@@ -25,6 +25,10 @@ pub(super) fn convert(general: &Scope, plan: &mut Plan, report: &mut Report) {
             "packets can have 16 MiB (mqtt.max_packet_size), 256 MiB in mosquitto 2.0, and 2 MB in 2.1",
         );
     }
+    report.note(
+        &Place::file(&plan.source),
+        "a health probe that reads $SYS/# gets nothing: use raftmq health, or activate rmqtt-sys-topic",
+    );
     limits(general, plan.mqtt(), report);
     sessions(general, plan.mqtt(), report);
     log(general, plan.main.section("[log]"));
@@ -76,7 +80,7 @@ fn limits(general: &Scope, mqtt: &mut Section, report: &mut Report) {
     {
         line.look(
             report,
-            "an MQTT 5 client that sends more unacknowledged messages is disconnected. Messages \
+            "an MQTT 5 client that sends more unacknowledged QoS 2 messages is disconnected. Messages \
              keep their order with any value",
         );
     }

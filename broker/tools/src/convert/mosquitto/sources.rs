@@ -83,8 +83,9 @@ impl<'s> Sources<'s> {
             self.has_unknown_plugin = true;
             line.stop(
                 report,
-                "RaftMQ cannot load plugins of mosquitto. rmqtt-auth-http or rmqtt-auth-jwt may \
-                 replace it. With --force, its users and rules are missing",
+                "RaftMQ cannot load plugins of mosquitto. Import its users (docs/accounts-import.md), or use \
+                 rmqtt-auth-jwt or rmqtt-auth-http. A server for go-auth needs changes for the latter: it has to \
+                 answer allow or deny, and is not asked about topics. With --force, its users and rules are missing",
             );
         }
     }

@@ -62,6 +62,10 @@ impl<'r> Keys<'r> {
         names
     }
 
+    pub fn has(&self, key: &str) -> bool {
+        self.items.contains_key(key)
+    }
+
     pub fn discard(&mut self, prefix: &str) {
         self.items.retain(|key, _| !key.starts_with(prefix));
     }

@@ -1,49 +1,61 @@
 //! Converts the tables `listener.<transport>.<name>`. RMQTT's defaults are written out where RaftMQ's differ.
 
-use super::keys::Keys;
+use super::{keys::Keys, node_wide};
 use crate::convert::{
     document::{Section, Value},
-    plan::{NEVER, Plan, plain_name, unused_name},
+    plan::{Plan, plain_name, unused_name},
     source,
 };
 use std::net::SocketAddr;
 
 const TRANSPORTS: [&str; 5] = ["tcp", "tls", "ws", "wss", "quic"];
 
-pub(super) fn convert(keys: &mut Keys<'_>, plan: &mut Plan) {
+/// RMQTT's default for `message_expiry_interval`.
+const QUEUE_SECONDS_DEFAULT: u64 = 300;
+
+/// Returns the names of the listeners that allow anonymous clients.
+pub(super) fn convert(keys: &mut Keys<'_>, plan: &mut Plan) -> Vec<String> {
+    let mut anonymous = Vec::new();
     let mut names: Vec<String> = Vec::new();
+    let mut seen = Vec::new();
+    let mut open = Vec::new();
     let mut has_tables = false;
     for key in keys.left() {
         let parts: Vec<_> = key.split('.').collect();
-        let ["listener", transport, name, "addr"] = parts[..] else {
+        let ["listener", transport, name, _] = parts[..] else {
             continue;
         };
-        if !TRANSPORTS.contains(&transport) {
+        let prefix = format!("listener.{transport}.{name}.");
+        if !TRANSPORTS.contains(&transport) || seen.contains(&prefix) {
             continue;
         }
-        has_tables = true;
-        let prefix = format!("listener.{transport}.{name}.");
+        seen.push(prefix.clone());
+        has_tables |= keys.has(&format!("{prefix}addr"));
         let Some(section) = listener(&prefix, transport, keys, plan) else {
             keys.discard(&prefix);
             continue;
         };
-        node_wide(&prefix, keys, plan.mqtt());
         let name = unused_name(&plain_name(&format!("{transport}-{name}")), |name| {
             names.iter().any(|other| other == name)
         });
+        if section.get("allow_anonymous") == Some(&Value::from(true)) {
+            anonymous.push(name.clone());
+        }
         plan.main.push(&format!("[listener.{name}]"), section);
         names.push(name);
+        open.push(prefix);
     }
     let mqtt = plan.mqtt();
-    for (key, default) in [
-        ("max_session_expiry", Value::from(NEVER)),
-        ("delayed_publish", Value::from(false)),
-        ("limited_subscriptions", Value::from(false)),
-    ] {
-        if mqtt.get(key).is_none() {
-            mqtt.explain(key, default, "RMQTT's default.");
-        }
-    }
+    node_wide::convert(&open, keys, mqtt);
+    mqtt.explain(
+        "max_queue_time",
+        format!("{QUEUE_SECONDS_DEFAULT}s"),
+        "RMQTT's default for message_expiry_interval. With 0s, an offline client gets all its messages.",
+    );
+    keys.report.taken(
+        "defaults: queued QoS 0 (mqtt.queue_qos0), expiry of queued messages (mqtt.max_queue_time)"
+            .to_owned(),
+    );
     if has_tables {
         mqtt.explain("listen", false, "Only the listeners below are open.");
     } else {
@@ -57,6 +69,7 @@ pub(super) fn convert(keys: &mut Keys<'_>, plan: &mut Plan) {
             "there is none, so port 1883 is open for clients with a user name, as in RMQTT",
         );
     }
+    anonymous
 }
 
 /// Returns `None` if the listener is disabled or cannot be converted.
@@ -64,6 +77,13 @@ fn listener(prefix: &str, transport: &str, keys: &mut Keys<'_>, plan: &Plan) -> 
     let key = |name: &str| format!("{prefix}{name}");
     if keys.flag(&key("enable")) == Some(false) {
         keys.note(&key("enable"), "the listener is left out");
+        return None;
+    }
+    if !keys.has(&key("addr")) {
+        keys.look(
+            &key("addr"),
+            "it is missing, so the listener is left out. RMQTT may have it from another file",
+        );
         return None;
     }
     let address: SocketAddr = keys.take(&key("addr"), "an IP address with a port", |text| {
@@ -110,6 +130,20 @@ fn limits(prefix: &str, keys: &mut Keys<'_>, section: &mut Section) {
         ("max_topic_aliases", "topic_alias_max", Some(0)),
     ] {
         section.offer(ours, keys.number(&key(theirs)).or(default));
+    }
+    let expiry = key("message_expiry_interval");
+    if let Some(seconds) = keys
+        .seconds(&expiry)
+        .filter(|seconds| *seconds != QUEUE_SECONDS_DEFAULT)
+    {
+        section.set(
+            "max_queue_time",
+            format!("{}s", seconds.min(u32::MAX.into())),
+        );
+        keys.note(
+            &expiry,
+            "it holds for queues. rmqtt-message-storage has its own setting of this name",
+        );
     }
     match keys.bytes(&key("max_packet_size")) {
         Some(0) => section.set("max_packet_size", "256MiB"),
@@ -179,7 +213,7 @@ fn certificates(
         return Some(());
     }
     section.set("client_certificates", "required");
-    match keys.left().contains(&key("client_ca_certs")) {
+    match keys.has(&key("client_ca_certs")) {
         true => section.set("client_ca", file(keys, "client_ca_certs")?),
         false => section.explain(
             "client_ca",
@@ -196,44 +230,4 @@ fn certificates(
         );
     }
     Some(())
-}
-
-/// Settings that RMQTT has for each listener, and RaftMQ for the node. The first listener that has one decides.
-fn node_wide(prefix: &str, keys: &mut Keys<'_>, mqtt: &mut Section) {
-    let time = |seconds: u64| Value::from(format!("{}s", seconds.clamp(1, u32::MAX.into())));
-    for (theirs, ours) in [
-        ("handshake_timeout", "connect_timeout"),
-        ("session_expiry_interval", "session_expiry_default"),
-        ("max_session_expiry_interval", "max_session_expiry"),
-        ("keepalive_backoff", "keep_alive_multiplier"),
-        ("max_subscriptions", "max_subscriptions"),
-        ("limit_subscription", "limited_subscriptions"),
-        ("delayed_publish", "delayed_publish"),
-        ("retain_available", "retain_available"),
-        ("shared_subscription", "shared_subscription_available"),
-    ] {
-        let key = format!("{prefix}{theirs}");
-        let value = match theirs {
-            "handshake_timeout" | "session_expiry_interval" => keys.seconds(&key).map(time),
-            "max_session_expiry_interval" => keys
-                .seconds(&key)
-                .map(|seconds| time(if seconds == 0 { u64::MAX } else { seconds })),
-            // RMQTT waits for twice the product.
-            "keepalive_backoff" => keys
-                .take(&key, "a number", |text| text.parse::<f64>().ok())
-                .map(|factor| Value::Toml(format!("{:?}", (factor * 2.0).clamp(1.0, 10.0)))),
-            "max_subscriptions" => keys.number(&key).map(Value::from),
-            _ => keys.flag(&key).map(Value::from),
-        };
-        match (value, mqtt.get(ours).cloned()) {
-            (Some(value), None) => mqtt.set(ours, value),
-            (Some(value), Some(first)) if value != first => keys.look(
-                &key,
-                &format!(
-                    "mqtt.{ours} holds for all listeners, and has the value of an earlier one"
-                ),
-            ),
-            _ => {}
-        }
-    }
 }

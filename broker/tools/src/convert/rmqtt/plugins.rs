@@ -1,12 +1,13 @@
-//! Copies the files of RMQTT's active plugins, and takes the cluster and the HTTP address from them.
+//! Copies the files of RMQTT's active plugins, and takes the HTTP address from them.
 
-use super::keys::Keys;
+use super::{keys::Keys, rules, translated};
 use crate::convert::{
     document::Value,
     plan::{HTTP_PORT, Plan},
     report::{Place, Report},
     source,
 };
+use raftmq_plugins::{Counterpart, PATH_SETTINGS};
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -20,56 +21,22 @@ const STARTUPS: &str = "plugins.default_startups";
 const DISABLED: &str = "plugins.disabled_default_startups";
 const ACL: &str = "rmqtt-acl";
 const HTTP_API: &str = "rmqtt-http-api";
-
-/// The plugins whose files work here.
-const COPIED: [&str; 20] = [
-    ACL,
-    HTTP_API,
-    "rmqtt-auth-file",
-    "rmqtt-auth-http",
-    "rmqtt-auth-jwt",
-    "rmqtt-auto-subscription",
-    "rmqtt-bridge-egress-kafka",
-    "rmqtt-bridge-egress-mqtt",
-    "rmqtt-bridge-egress-nats",
-    "rmqtt-bridge-ingress-kafka",
-    "rmqtt-bridge-ingress-mqtt",
-    "rmqtt-bridge-ingress-nats",
-    "rmqtt-flapping-detect",
-    "rmqtt-message-storage",
-    "rmqtt-p2p-messaging",
-    "rmqtt-retainer",
-    "rmqtt-shared-subscription",
-    "rmqtt-sys-topic",
-    "rmqtt-topic-rewrite",
-    "rmqtt-web-hook",
-];
-
-/// Settings of plugins that name a file.
-const PATHS: [&str; 9] = [
-    "public_key",
-    "root_cert",
-    "root_certificates",
-    "ssl.ca.location",
-    "ssl.certificate.location",
-    "ssl.key.location",
-    "client_cert",
-    "client_key",
-    "password_file",
-];
+const RETAINER: &str = "rmqtt-retainer";
 
 pub(super) fn convert(keys: &mut Keys<'_>, plan: &mut Plan) {
     let folder = folder(keys, &plan.source);
     let mut active = keys.list(STARTUPS);
-    if !keys.list(DISABLED).iter().any(|name| name == ACL) {
-        active.push(ACL.to_owned());
-    }
+    let disabled = keys.list(DISABLED);
+    // RMQTT starts these although its list does not name them.
+    let implied = [ACL, HTTP_API].map(str::to_owned).into_iter();
+    active.extend(implied.filter(|name| !disabled.contains(name)));
     active.sort();
     active.dedup();
     if !active.iter().any(|name| name == ACL) {
-        plan.plugin(ACL).section("").set(
-            "rules",
-            Value::Toml(r#"[["allow", "all", "pubsub"]]"#.to_owned()),
+        plan.startups.push(ACL.to_owned());
+        plan.file(
+            rules::RULES_FILE.to_owned(),
+            b"rules = [[\"allow\", \"all\", \"pubsub\"]]\n".to_vec(),
         );
         keys.look(
             DISABLED,
@@ -81,49 +48,77 @@ pub(super) fn convert(keys: &mut Keys<'_>, plan: &mut Plan) {
             .as_ref()
             .map(|folder| folder.join(format!("{name}.toml")));
         let file = file.filter(|file| file.try_exists().unwrap_or(true));
-        match name.as_str() {
-            name if COPIED.contains(&name) => {
-                plan.startups.push(name.to_owned());
-                keys.report.taken(format!("plugin: {name}"));
-                if let Some(file) = file {
-                    copy(name, &file, plan, keys.report);
-                }
-            }
-            "rmqtt-cluster-raft" | "rmqtt-cluster-broadcast" => match file {
-                Some(file) => cluster(&file, plan, keys.report),
-                None => keys.stop(
-                    STARTUPS,
-                    &format!("{name} has no file. With --force, the node is alone"),
-                ),
-            },
-            "rmqtt-counter" | "rmqtt-session-storage" => keys.note(
-                STARTUPS,
-                &format!("every node does the work of {name}. Stored data is not read"),
-            ),
-            "rmqtt-bridge-origin" => {
-                keys.look(STARTUPS, &format!("RaftMQ has no {name}. It is left out"))
-            }
-            _ => keys.stop(
-                STARTUPS,
-                &format!("RaftMQ has no {name}. With --force, it is left out"),
-            ),
-        }
+        convert_one(name, file.as_deref(), keys, plan);
+    }
+    if !active.iter().any(|name| name == RETAINER) {
+        plan.main.section("[plugins]").explain(
+            "disabled_default_startups",
+            Value::list(&[RETAINER.to_owned()]),
+            "As in RMQTT without this plugin, a message with RETAIN is delivered, but not stored.",
+        );
     }
     if plan.main.section("[http]").is_empty() {
         plan.protect_http_api();
-    }
-    let files = folder.and_then(|folder| source::entries(&folder).ok());
-    for file in files.unwrap_or_default() {
-        let name = file.file_name().unwrap_or_default().to_string_lossy();
-        if name
-            .strip_suffix(".toml")
-            .is_some_and(|name| active.iter().all(|known| known != name))
-        {
-            keys.report.note(
-                &Place::file(&file),
-                "it is not copied, because plugins.default_startups does not name its plugin",
+        if active.iter().any(|name| name == HTTP_API) {
+            keys.look(
+                HTTP_API,
+                "it has no file, so RMQTT's API is open to the network. Here it is at 127.0.0.1 (http.addr), and needs http.bearer_token",
             );
         }
+    }
+    if let Some(folder) = folder {
+        report_inactive(&folder, &active, keys.report);
+    }
+}
+
+fn convert_one(name: &str, file: Option<&Path>, keys: &mut Keys<'_>, plan: &mut Plan) {
+    if let Some(translate) = translated::translator(name) {
+        let text =
+            file.and_then(|file| keys.report.or_stop(&Place::file(file), source::text(file)));
+        let mut own = Keys::read(
+            file.unwrap_or(&plan.source),
+            &text.unwrap_or_default(),
+            keys.report,
+        );
+        return translate(&mut own, plan);
+    }
+    match Counterpart::of(name) {
+        Some(Counterpart::Same) => {
+            plan.startups.push(name.to_owned());
+            keys.report.taken(format!("plugin: {name}"));
+            if let Some(file) = file {
+                copy(name, file, plan, keys.report);
+            }
+        }
+        Some(Counterpart::BuiltIn(instead)) => keys.note(
+            STARTUPS,
+            &format!("every node does the work of {name}: {instead}. Stored data is not read"),
+        ),
+        Some(Counterpart::Dispensable(instead)) => {
+            keys.look(STARTUPS, &format!("{name} is left out: {instead}"))
+        }
+        Some(Counterpart::Renamed(_) | Counterpart::NoConnector(_)) | None => keys.stop(
+            STARTUPS,
+            &format!("RaftMQ has no {name}. With --force, it is left out"),
+        ),
+    }
+}
+
+fn report_inactive(folder: &Path, active: &[String], report: &mut Report) {
+    let files = source::entries(folder).unwrap_or_default();
+    let inactive: Vec<_> = files
+        .iter()
+        .filter_map(|file| file.file_name()?.to_str()?.strip_suffix(".toml"))
+        .filter(|name| active.iter().all(|known| known != name))
+        .collect();
+    if !inactive.is_empty() {
+        report.note(
+            &Place::file(folder),
+            format!(
+                "the files of inactive plugins are not copied: {}",
+                inactive.join(", ")
+            ),
+        );
     }
 }
 
@@ -212,7 +207,7 @@ impl VisitMut for AbsolutePaths<'_> {
     fn visit_table_like_kv_mut(&mut self, key: KeyMut<'_>, item: &mut Item) {
         let written = item
             .as_str()
-            .filter(|text| PATHS.contains(&key.get()) && !text.is_empty());
+            .filter(|text| PATH_SETTINGS.contains(&key.get()) && !text.is_empty());
         match written.and_then(|text| source::search(self.main, text, &self.place, self.report)) {
             Some(path) => {
                 self.report
@@ -222,34 +217,4 @@ impl VisitMut for AbsolutePaths<'_> {
             None => visit_mut::visit_table_like_kv_mut(self, key, item),
         }
     }
-}
-
-fn cluster(file: &Path, plan: &mut Plan, report: &mut Report) {
-    let Some(text) = report.or_stop(&Place::file(file), source::text(file)) else {
-        return;
-    };
-    let mut keys = Keys::read(file, &text, report);
-    let key = "node_grpc_addrs";
-    let peers = keys.list(key);
-    if peers.is_empty() {
-        keys.stop(key, "it names no node. With --force, the node is alone");
-        return;
-    }
-    plan.main
-        .section("[cluster]")
-        .set("peers", Value::list(&peers));
-    keys.look(
-        key,
-        &format!(
-            "each node needs its own files. Convert on each one, or all at once with --nodes {}",
-            peers.join(",")
-        ),
-    );
-    for other in keys.left() {
-        keys.note(
-            &other,
-            "the nodes use one port, and the timing of [cluster]",
-        );
-    }
-    report.taken(format!("cluster: {}", file.display()));
 }
