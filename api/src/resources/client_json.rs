@@ -67,7 +67,10 @@ impl<'a> From<&'a ShownClient> for ClientJson<'a> {
             last_will: row.will.as_ref().map(will),
             listener: &row.listener,
             max_inflight: row.inflight_max,
-            max_mqueue: row.queue_max,
+            max_mqueue: match row.queue_grows {
+                true => row.queue_max.max(row.queue),
+                false => row.queue_max,
+            },
             max_subscriptions: row.subscriptions_max,
             mqueue_bytes: row.queue_is_replicated.then_some(row.queue_bytes),
             mqueue_known: *node_answers || row.queue_is_replicated,

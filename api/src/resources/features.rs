@@ -28,7 +28,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .get(
             "/features/{node}",
             one,
-            Operation::json::<AllFeatures>(
+            Operation::json::<OneNode>(
                 "get_node_features",
                 "Return what one node offers its clients",
             ),
@@ -45,6 +45,16 @@ struct AllFeatures {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     conflicts: Vec<Conflict>,
     nodes: Vec<Row<NodeFeatures, SilentNode>>,
+}
+
+/// The node's fields, as RMQTT has them, beside those of a cluster of this one node.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "FeaturesOfNode")]
+struct OneNode {
+    #[serde(flatten)]
+    node: NodeFeatures,
+    #[serde(flatten)]
+    cluster: AllFeatures,
 }
 
 /// A feature that some nodes offer and others do not.
@@ -125,28 +135,31 @@ fn conflicts(all: &[(u64, Features)]) -> Vec<Conflict> {
     names.into_iter().enumerate().filter_map(conflict).collect()
 }
 
-fn answer(answers: Vec<(Member, Result<FeaturesReply, NodeError>)>) -> Response {
+fn of_node(member: &Member, reply: FeaturesReply) -> NodeFeatures {
+    NodeFeatures {
+        node_id: member.id,
+        node_name: member.name.clone(),
+        features: reply.into(),
+    }
+}
+
+fn of_cluster(answers: Vec<(Member, Result<FeaturesReply, NodeError>)>) -> AllFeatures {
     let known: Vec<(u64, Features)> = answers
         .iter()
         .filter_map(|(member, answer)| Some((member.id, (*answer.as_ref().ok()?).into())))
         .collect();
     let conflicts = conflicts(&known);
-    let node = |member: &Member, reply: FeaturesReply| NodeFeatures {
-        node_id: member.id,
-        node_name: member.name.clone(),
-        features: reply.into(),
-    };
-    reply::json(&AllFeatures {
+    AllFeatures {
         consistent: conflicts.is_empty(),
         node_count: answers.len(),
         conflicts,
-        nodes: answers.into_iter().map(|a| row_of(a, node)).collect(),
-    })
+        nodes: answers.into_iter().map(|a| row_of(a, of_node)).collect(),
+    }
 }
 
 async fn all(State(api): State<Api>) -> Response {
     let answers = api.ask_all(|node| Box::pin(async move { node.features().await }));
-    answer(answers.await)
+    reply::json(&of_cluster(answers.await))
 }
 
 async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Response, ApiError> {
@@ -156,5 +169,8 @@ async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Res
             Box::pin(async move { node.features().await })
         })
         .await?;
-    Ok(answer(vec![(member, Ok(features))]))
+    Ok(reply::json(&OneNode {
+        node: of_node(&member, features),
+        cluster: of_cluster(vec![(member, Ok(features))]),
+    }))
 }

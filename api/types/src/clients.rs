@@ -35,6 +35,7 @@ pub struct ClientJson<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub discarded_recently: Option<u64>,
     pub expiry_interval: u32,
+    /// Always 0. RMQTT counts here the values that plugins attach to a session.
     pub extra_attrs: u64,
     /// Messages on their way to the client. Has no meaning while `mqueue_known` is false.
     pub inflight: u64,
@@ -51,7 +52,7 @@ pub struct ClientJson<'a> {
     pub messages_out: Option<u64>,
     /// Memory of the messages of a persistent session, each shared one in full; null for other sessions.
     pub mqueue_bytes: Option<u64>,
-    /// Whether only memory limits the queue, so that it can exceed `max_mqueue`.
+    /// Whether only memory limits the queue, so that `max_mqueue` rises with `mqueue_len`.
     pub mqueue_grows: bool,
     /// False if only the node of the session has its queue, and that node does not answer.
     pub mqueue_known: bool,

@@ -143,6 +143,7 @@ pub struct Plugin<'a> {
     pub descr: String,
     pub active: bool,
     pub inited: bool,
+    /// Whether it takes no command at all. A plugin that the node needs, such as `rmqtt-http-api`, refuses only `unload`.
     pub immutable: bool,
     pub attrs: Value,
     pub authors: &'a str,
