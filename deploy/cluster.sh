@@ -444,7 +444,7 @@ replace() { # <node> [--yes]
 verify() { # [option]...
     local node
     node=$(any_node)
-    if grep -qs '^API_SCHEME=https' .env; then
+    if grep -qsE "^(export +)?API_SCHEME *= *[\"']?https" .env; then
         raftmq_on "$node" verify "${nodes[@]/#/tls://raftmq}" --ca /config/ca.crt --url https://localhost:6060 "$@"
     else
         raftmq_on "$node" verify "${nodes[@]/#/raftmq}" --url http://localhost:6060 "$@"

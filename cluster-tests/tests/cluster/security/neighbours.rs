@@ -1,6 +1,7 @@
 //! The rights of the neighbours of a node: web pages in a browser, load balancers, and other users of the machine.
 
-use raftmq_cluster_tests::{SOON, Setup, within};
+use crate::transports::haproxy::{HTTP, Haproxy};
+use raftmq_cluster_tests::{SOON, Setup, needed_program, within};
 use std::{
     fs,
     net::SocketAddr,
@@ -118,6 +119,28 @@ async fn only_a_trusted_load_balancer_may_send_a_proxy_header_to_the_http_port()
         );
         assert_eq!(status(api, &[text.as_bytes()]).await, expected, "{text}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_of_haproxy_cannot_choose_its_address() {
+    if needed_program("haproxy").is_none() {
+        return;
+    }
+    let cluster = Setup::nodes(3)
+        .set("RAFTMQ_HTTP_BEARER_TOKEN", "s3cret")
+        .set("RAFTMQ_HTTP_MAX_WRONG_TOKENS_PER_MINUTE", "1")
+        .set("RAFTMQ_HTTP_PROXY_TRUSTED", "127.0.0.0/8")
+        .start()
+        .await;
+    let haproxy = Haproxy::start(&cluster);
+    haproxy.shows_in("http", ["UP", "UP", "UP"]).await;
+    let mut answers = Vec::new();
+    for client in 1..=9 {
+        let text =
+            format!("GET /api/v1 HTTP/1.1\r\nHost: a\r\nX-Forwarded-For: 192.0.2.{client}\r\n\r\n");
+        answers.push(status(haproxy.at.port(HTTP), &[text.as_bytes()]).await);
+    }
+    assert!(answers.contains(&"429".to_owned()), "{answers:?}");
 }
 
 fn below(folder: &Path) -> Vec<PathBuf> {

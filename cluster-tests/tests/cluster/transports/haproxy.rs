@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use raftmq_cluster_tests::{Cluster, Http, Loopback, RawClient, START, eventually, program_file};
 
 pub const MQTT: u16 = 26_500;
-const HTTP: u16 = 26_501;
+pub const HTTP: u16 = 26_501;
 const STATISTICS: u16 = 26_502;
 
 /// HAProxy with the shipped configuration. It ends with the test.
