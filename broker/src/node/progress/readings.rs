@@ -21,6 +21,7 @@ const PIECE_SESSIONS: usize = 256;
 const UNACKNOWLEDGED: &str = "the client does not acknowledge its messages";
 const BRIDGE_BOUNDS: &str =
     "; its rate is at most limits.max_rate, and v5.receive_maximum messages for each round trip";
+const DENIED: &str = "access rules deny the client all its topics, or only a minority of the nodes denies it this one";
 const UNREAD: &str = "the client does not read from its connection";
 
 /// `interval` is the time since the last round.
@@ -62,7 +63,9 @@ async fn of_shards(engine: &Engine) -> Vec<Reading> {
             is_present: true,
             is_own: true,
             oldest,
-            cause: if it.is_blocked {
+            cause: if it.is_denied {
+                DENIED
+            } else if it.is_blocked {
                 UNREAD
             } else {
                 UNACKNOWLEDGED

@@ -24,6 +24,8 @@ pub struct Consumer {
     pub oldest: Option<OldestMessage>,
     /// Whether the client has stopped reading from its socket.
     pub is_blocked: bool,
+    /// Whether the reader of a stream waits at a message that it may not read.
+    pub is_denied: bool,
 }
 
 impl Inspector<'_> {
@@ -72,7 +74,7 @@ impl Inspector<'_> {
         connection: &Connection,
         found: &mut Vec<Consumer>,
     ) {
-        for (source, sent) in entry.stream_readers.iter().flat_map(|it| it.own()) {
+        for (source, sent, is_denied) in entry.stream_readers.iter().flat_map(|it| it.own()) {
             let stream = self
                 .engine
                 .store
@@ -97,6 +99,7 @@ impl Inspector<'_> {
                     waiting: stream.next() - next.max(stream.first()),
                     oldest: None,
                     is_blocked: connection.blocked,
+                    is_denied,
                 });
             }
         }
@@ -128,5 +131,6 @@ fn of_session(entry: &SessionEntry, connection: &Connection) -> Option<Consumer>
             at_ms: on_calendar(it.message().kept_at_ms()),
         }),
         is_blocked: connection.blocked,
+        is_denied: false,
     })
 }

@@ -116,7 +116,9 @@ impl Task {
         drop(batch);
         let taken = (at.next - from).min(TURN.messages as u64) as usize;
         *messages = (2 * taken).clamp(READ_MESSAGES_MIN, TURN.messages);
-        if !has_sent_all {
+        if !has_sent_all && self.turn(|feeder| Some(feeder.reader_of(self)?.is_denied))? {
+            _ = tokio::time::timeout(super::task::POLL, room).await;
+        } else if !has_sent_all {
             room.await;
         }
         self.next_turn().await;

@@ -83,6 +83,7 @@ impl Feeder<'_> {
             &*task.source,
             self.reader_of(task)?.granted,
         );
+        self.reader_of(task)?.is_denied = false;
         let (booked_in, skipping) = self.reader_of(task).map(|it| (it.booked_in, it.skipping))?;
         let (options, deliverer) = (granted.options, &mut self.deliverer);
         let access = source.access(granted);
@@ -144,6 +145,7 @@ impl Feeder<'_> {
                 continue;
             }
             if last.1 == Topic::Denied && denials.must_wait(deliverer, message.topic)? {
+                self.reader_of(task)?.is_denied = true;
                 at.next = stored.sequence;
                 return Some(false);
             }

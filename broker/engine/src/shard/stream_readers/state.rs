@@ -121,6 +121,8 @@ pub(super) struct RunningReader {
     /// The stream in which a member has taken bookings.
     pub booked_in: Option<StreamId>,
     pub skipping: Skipping,
+    /// Whether it waits at a message that it may not read.
+    pub is_denied: bool,
     /// A topic that the reader was last found to be allowed. While it is, the reader has not lost all its topics.
     pub allowed_topic: Option<Box<str>>,
     pub likeness: Option<Box<KnownLikeness>>,
@@ -182,6 +184,7 @@ impl StreamReaders {
             granted,
             booked_in: None,
             skipping: Skipping::Allowed,
+            is_denied: false,
             allowed_topic: None,
             likeness: None,
             jobs: Vec::new(),
@@ -230,10 +233,10 @@ impl StreamReaders {
         busy.filter_map(|it| it.source.group())
     }
 
-    /// The subscriptions outside groups, each with [`RunningReader::next`].
-    pub(in crate::shard) fn own(&self) -> impl Iterator<Item = (&Source, u64)> {
+    /// The subscriptions outside groups, each with [`RunningReader::next`] and [`RunningReader::is_denied`].
+    pub(in crate::shard) fn own(&self) -> impl Iterator<Item = (&Source, u64, bool)> {
         let own = self.all.iter().filter(|it| it.source.group().is_none());
-        own.map(|it| (&*it.source, it.next))
+        own.map(|reader| (&*reader.source, reader.next, reader.is_denied))
     }
 
     pub(in crate::shard) fn has_jobs(&self) -> bool {

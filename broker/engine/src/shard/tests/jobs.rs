@@ -188,6 +188,30 @@ fn a_reader_that_subscribes_without_any_topic_is_suspended_and_skips_nothing() {
 }
 
 #[test]
+fn an_ordinary_reader_without_any_topic_is_shown_as_denied_and_skips_nothing() {
+    let (rig, publisher) = start();
+    add_stream(&rig, &publisher);
+    let worker = rig.client("worker");
+    worker.send(&subscribe("$stream/s"));
+    worker.receive(SUBACK);
+    rig.engine()
+        .extensions
+        .replace(rules(Action::Subscribe, &[(Permission::Deny, "t/#")]));
+    publish_jobs(&publisher);
+    worker.task(|shard| {
+        until(move || {
+            crate::shard::Shard::enter(&shard)
+                .inspector()
+                .consumers(1)
+                .iter()
+                .any(|consumer| consumer.is_denied)
+        })
+    });
+    rig.engine().extensions.replace(Extensions::default());
+    expect_jobs(&worker, 0..JOBS);
+}
+
+#[test]
 fn a_reader_has_lost_its_topics_only_if_the_rules_leave_none() {
     use Permission::{Allow, Deny};
     let (rig, publisher) = start();
