@@ -309,6 +309,7 @@ impl Layout {
             }
             match self.columns.get(at).copied().flatten() {
                 Some(Column::Name) => user.name = intact(cell)?.to_owned(),
+                Some(Column::ClientId) if cell == "*" && self.is_of_vernemq() => {}
                 Some(Column::ClientId) => user.client_id = intact(cell)?.to_owned(),
                 Some(Column::Password) => password = self.secret(written)?,
                 Some(Column::Hash) => hash = self.secret(written)?,
@@ -354,6 +355,14 @@ impl Layout {
             _ => import.hashing.secret([password, hash, salt], catalog)?,
         };
         Ok(user)
+    }
+
+    /// In VerneMQ's table, the client identifier `*` means any.
+    fn is_of_vernemq(&self) -> bool {
+        let mut headings = self.header.iter().flat_map(|(_, cells)| cells);
+        headings.any(|heading| {
+            ["mountpoint", "publishacl", "subscribeacl"].contains(&&*simplified(heading))
+        })
     }
 }
 

@@ -84,7 +84,9 @@ impl Hashing {
         let algorithm = match self.algorithm.as_deref() {
             Some(algorithm) => algorithm,
             None if hash.starts_with('$') || cells::is_marked_hash(hash) => {
-                return Ok(check_hash(hash).map(|()| Secret::Hash(hash.to_owned()))?);
+                let hash = of_go_auth(hash).unwrap_or_else(|| hash.to_owned());
+                check_hash(&hash)?;
+                return Ok(Secret::Hash(hash));
             }
             None => return missing("--algorithm and --salt-position"),
         };
@@ -107,6 +109,12 @@ impl Hashing {
             _ => Secret::Hash(hash.encode()?),
         })
     }
+}
+
+/// Rewrites `PBKDF2$<function>$<iterations>$<salt>$<hash>` of mosquitto-go-auth, whose salt is Base64 by default.
+fn of_go_auth(hash: &str) -> Option<String> {
+    let parts = hash.strip_prefix("PBKDF2$")?;
+    Some(format!("$pbkdf2${}", parts.replace('=', "")))
 }
 
 pub fn read(text: &str, file: Origin, import: &Import, catalog: &mut Catalog) {

@@ -350,3 +350,23 @@ fn a_broken_or_foreign_file_is_called_so() {
         assert_refused("", file, cause);
     }
 }
+
+#[test]
+fn a_hash_of_go_auth_is_taken() {
+    let catalog = good(
+        "",
+        &[b"username,password_hash\nann,PBKDF2$sha512$1000$c2FsdA==$aGFzaGhhc2g="],
+    );
+    assert!(
+        catalog.users[0].secret
+            == Secret::Hash("$pbkdf2$sha512$1000$c2FsdA$aGFzaGhhc2g".to_owned())
+    );
+}
+
+#[test]
+fn a_star_means_any_client_identifier_only_in_the_table_of_vernemq() {
+    for (heading, expected) in [("mountpoint", ""), ("description", "*")] {
+        let file = format!("{heading},client_id,username,password\n,*,meter,{}", hash());
+        assert_eq!(good("", &[file.as_bytes()]).users[0].client_id, expected);
+    }
+}

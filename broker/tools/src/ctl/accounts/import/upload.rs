@@ -92,7 +92,8 @@ fn warn_of_unusable(catalog: &Catalog, checked: &Checked) {
     let cases: [Case<'_>; 3] = [
         (
             &|it| it.roles.is_empty() && it.groups.is_empty() && !it.superuser,
-            "no role, so only the defaults of 'raftmq ctl accounts status' apply. See --role",
+            "no role, so only the defaults of 'raftmq ctl accounts status' apply. See --role. To leave them to \
+             rmqtt-acl, run: raftmq ctl accounts set --default-publish allow --default-subscribe allow",
         ),
         (
             &|it| it.secret == Secret::None && !it.by_certificate && !it.disabled,
