@@ -29,6 +29,12 @@ fn the_guarantees_hold_in_each_outage() {
     simulated(&["0..20"]);
 }
 
+/// This seed has a target without transactions, and an operator who resends nothing.
+#[test]
+fn the_retries_of_a_connector_leave_no_topic_on_an_older_value() {
+    simulated(&["29..30"]);
+}
+
 #[test]
 fn a_corrected_mistake_costs_no_message() {
     simulated(&["1000000000..1000000006"]);

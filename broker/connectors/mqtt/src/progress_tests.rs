@@ -70,7 +70,6 @@ struct Run {
     second_of: fn(usize) -> u64,
     /// An earlier run has finished the messages below this number.
     first: usize,
-    seconds_max: u64,
     prepare: fn(&mut Source),
 }
 
@@ -118,12 +117,11 @@ impl Run {
             letters_max: usize::MAX,
             second_of: |_| 0,
             first: 0,
-            seconds_max: 600,
             prepare: |_| {},
         }
     }
 
-    /// Forwards messages of these sizes, until all are done or the time is up.
+    /// Forwards messages of these sizes, until all are done or ten minutes have passed.
     fn forward(mut self, sizes: &[usize], mut target: impl FnMut(&Seen) -> Answer) -> Run {
         let start = Instant::now();
         let topic_of = |number| {
@@ -141,13 +139,18 @@ impl Run {
         while (unsent.len() > 0
             || self.relay.pending() > 0
             || source.skipped().len() > self.letters_max)
-            && self.time.as_secs() < self.seconds_max
+            && self.time.as_secs() < 600
         {
             // A long wait needs no fine steps.
+            let is_idle = self.relay.pending() == 0
+                && published > 0
+                && sizes.len() - unsent.len() == published;
             let wait = self
                 .relay
                 .wake_at()
-                .map_or(STEP, |at| at - (start + self.time));
+                .map_or(if is_idle { 10 * STEP } else { STEP }, |at| {
+                    at - (start + self.time)
+                });
             self.time += wait.clamp(STEP, 10 * STEP);
             let now = start + self.time;
             if opened_at.is_none() && self.time >= reconnect_at {

@@ -107,7 +107,6 @@ fn each_topic_ends_on_its_newest_value_at_a_target_that_fails_at_random() {
         run.topic_of = |number| (number % 4).to_string();
         run.second_of = |number| number as u64 / 10;
         run.letters_max = 0;
-        run.seconds_max = 90;
         let mut attempts = 0;
         let run = run.forward(&[1; COUNT], |seen| {
             attempts += 1;

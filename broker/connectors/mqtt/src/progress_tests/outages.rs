@@ -37,6 +37,8 @@ fn play(seed: u64) -> u64 {
         [3, 20, 100][dice(3)]
     ));
     run.retained_topic = (dice(2) == 0).then_some("door");
+    // Poison messages wait for a new good one, if all later ones have arrived before their turn.
+    run.second_of = |number| if number == COUNT - 1 { 100 } else { 0 };
     run.letters_max = poison.len();
     let mut stored = Vec::new();
     let mut failed = BTreeSet::new();
