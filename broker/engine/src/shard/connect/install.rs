@@ -222,7 +222,6 @@ impl Installer<'_> {
             has_waiting_answers: false,
             blocked: false,
             stalled_ticks: 0,
-            silent_patrols: 0,
             awaits_room: false,
             has_yielded: false,
             is_deferred: false,

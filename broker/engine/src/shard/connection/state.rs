@@ -85,8 +85,6 @@ pub(crate) struct Connection {
     pub blocked: bool,
     /// The timer's ticks since the socket was last writable. They count only while other connections wait for room.
     pub stalled_ticks: u8,
-    /// The patrols that have found messages in flight since the last PUBACK or PUBREC.
-    pub silent_patrols: u8,
     /// In the list of connections that wait for room in the out-buffers.
     pub awaits_room: bool,
     /// The connection has stopped reading for one turn, and may have more bytes.
@@ -111,6 +109,8 @@ pub(crate) struct Extras {
     pub suspect: Option<Suspect>,
     /// Set while an operator traces the client.
     pub tracer: Option<Box<Tracer>>,
+    /// The patrols that have found a backlog since the last PUBACK or PUBREC.
+    pub silent_patrols: u8,
     /// The overflow of `messages_in` and `messages_out`.
     carried: (u64, u64),
 }
@@ -151,6 +151,14 @@ impl Connection {
 
     pub fn extras(&mut self) -> &mut Extras {
         self.extras.get_or_insert_default()
+    }
+
+    /// Restarts the count of [`Extras::silent_patrols`].
+    #[inline(always)]
+    pub fn end_silence(&mut self) {
+        if let Some(extras) = &mut self.extras {
+            extras.silent_patrols = 0;
+        }
     }
 
     pub fn authentication(&mut self) -> Option<&mut Authentication> {

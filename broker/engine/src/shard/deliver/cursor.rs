@@ -201,7 +201,7 @@ impl SessionEntry {
         records: &mut RecordBuffer,
     ) -> Option<Acknowledged> {
         if let Some(connection) = &mut self.connection {
-            connection.silent_patrols = 0;
+            connection.end_silence();
         }
         let acked = self.session.outbound.puback(packet_id);
         if let (Some(cursor), Some(delivery)) = (&self.cursor, &acked) {
@@ -219,7 +219,7 @@ impl SessionEntry {
         records: &mut RecordBuffer,
     ) -> Option<Acknowledged> {
         let connection = self.connection.as_deref_mut()?;
-        connection.silent_patrols = 0;
+        connection.end_silence();
         OutputHold::around(connection, records, |connection, records, hold| {
             let acked = self
                 .session

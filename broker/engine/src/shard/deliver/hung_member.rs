@@ -34,15 +34,17 @@ impl SessionEntry {
             return false;
         };
         let outbound = &self.session.outbound;
-        connection.silent_patrols = match outbound.inflight_len() == 0 || connection.paused {
-            true => 0,
-            false => connection.silent_patrols.saturating_add(1),
-        };
-        connection.silent_patrols >= HUNG_PATROLS
-            && self
-                .cursor
-                .as_ref()
-                .map_or(outbound.queue_len() > 0, |cursor| cursor.has_more)
+        let has_backlog = self
+            .cursor
+            .as_ref()
+            .map_or(outbound.queue_len() > 0, |cursor| cursor.has_more);
+        if !has_backlog || outbound.inflight_len() == 0 || connection.paused {
+            connection.end_silence();
+            return false;
+        }
+        let patrols = &mut connection.extras().silent_patrols;
+        *patrols = patrols.saturating_add(1);
+        *patrols >= HUNG_PATROLS
     }
 }
 
@@ -66,7 +68,17 @@ impl Deliverer<'_> {
         });
         // The longest silence comes first, so that each member gets its turn.
         hung.sort_by_key(|key| {
-            Some(u8::MAX - self.sessions.get(*key)?.connection.as_ref()?.silent_patrols)
+            Some(
+                u8::MAX
+                    - self
+                        .sessions
+                        .get(*key)?
+                        .connection
+                        .as_ref()?
+                        .extras
+                        .as_ref()?
+                        .silent_patrols,
+            )
         });
         let now_ms = self.clock.steady_ms();
         let rules = MemberRules::new(self.engine, &table);
@@ -136,7 +148,7 @@ impl Allowance {
         else {
             return Vec::new();
         };
-        connection.silent_patrols = 0;
+        connection.end_silence();
         let outbound = &mut entry.session.outbound;
         let newest = outbound
             .queue()
