@@ -288,9 +288,24 @@ renew() { # [host]...
 
 # --- rollout --------------------------------------------------------------------------------------
 
+is_good() { grep -q '^the configuration is good' <<<"$1"; }
+
+# A node older than 0.5.0 accepts some ways in without a login, and cannot read the setting that confirms them.
+is_accepted_by_an_old_node() { # <report>
+    local node
+    if grep '^critical' <<<"$1" | grep -vE '^critical: (rule [0-9]+ of|more rules admit|authentication is configured)' >/dev/null; then return 1; fi
+    for node in "${nodes[@]}"; do
+        if is_good "$(raftmq_on "$node" check --id "$node" </dev/null 2>&1)"; then
+            say "$1"$'\n'"The upgrade goes on. Close or confirm these ways in before the next roll-out." >&2
+            return 0
+        fi
+    done
+    return 1
+}
+
 check_configuration() { # <node>
     local report
-    report=$(in_new_container "$1" check --id "$1" 2>&1) && grep -q '^the configuration is good' <<<"$report" ||
+    report=$(in_new_container "$1" check --id "$1" 2>&1) && { is_good "$report" || is_accepted_by_an_old_node "$report"; } ||
         fail "$report"$'\n'"The configuration of node $1 has a mistake. No node was touched."
 }
 
