@@ -18,6 +18,8 @@ const DEFAULT_MIN: u16 = 20;
 const RESUMING_SIZE: u16 = 10;
 /// A shorter wait costs a client little, and can be the network's round trip.
 const MOMENT_MS: u32 = 500;
+/// A shorter pause between two answers can be a delay in the network or the node.
+const WORK_MS_MIN: u32 = 100;
 /// The most that a round multiplies its deliveries by, unless it was a batch. Two rounds reach the default of
 /// `mqtt.max_inflight`.
 const GROWTH_MAX: u32 = 8;
@@ -260,6 +262,9 @@ impl Window {
         let pause_ms = now_ms.wrapping_sub(self.waiting_since_ms).min(age_ms);
         self.waiting_since_ms = now_ms;
         self.quiet_ticks = 0;
+        if self.manner == Manner::Prompt && self.is_work(pause_ms) {
+            self.manner = Manner::Gradual;
+        }
         // The round began amid the answers to the previous batch, so it starts again with this one.
         if is_mostly(pause_ms, age_ms) && !self.round.has_qos_2 {
             let deliveries = (answer.in_flight + 1).min(self.round.deliveries.into());
@@ -271,6 +276,14 @@ impl Window {
         if round.wait_ms == 0 {
             round.wait_ms = saturated(pause_ms).max(1);
         }
+    }
+
+    /// Whether the client spent this pause on messages that it had read together. Such a pause is far longer than that for a
+    /// single message, and follows a similar one in the same round. A timer would have answered the whole round at once.
+    fn is_work(&self, pause_ms: u32) -> bool {
+        let earlier_ms = u32::from(self.round.pause_ms);
+        pause_ms >= WORK_MS_MIN.max(2 * u32::from(self.latency_ms))
+            && (pause_ms / 16..=pause_ms).contains(&earlier_ms)
     }
 
     /// Applies the rule: the client's rate, times its latencies and a few seconds.

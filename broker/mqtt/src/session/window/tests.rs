@@ -321,6 +321,34 @@ fn a_serial_worker_that_completes_qos_2_in_bundles_keeps_a_small_window() {
     }
 }
 
+/// Paho for Python reads one packet for each of its own open messages before it writes. So the answers of a worker that
+/// publishes results come in ever larger bundles.
+#[test]
+fn a_serial_worker_that_publishes_results_keeps_its_pingresp() {
+    for (keep_alive, job_ms) in [(10, 100), (20, 300), (30, 300), (60, 50), (60, 1_000)] {
+        for per_second in [5, 12, 30, 100, BACKLOG] {
+            for mut line in Line::both(keep_alive) {
+                let mut bundle = 0;
+                let mut busy_until_ms = 0;
+                line.run(300, per_second, |line| {
+                    if line.now_ms >= busy_until_ms {
+                        line.complete_oldest(bundle);
+                        line.send();
+                        bundle = line.in_flight.len().min(line.completed.max(1) as usize);
+                        busy_until_ms = line.now_ms + job_ms * bundle as u32;
+                    }
+                });
+                let window_ms = u32::from(line.window.size()) * job_ms;
+                assert!(
+                    window_ms <= u32::from(keep_alive) * 400,
+                    "{job_ms} ms: {:?}",
+                    line.window
+                );
+            }
+        }
+    }
+}
+
 #[test]
 fn the_window_shrinks_when_a_fast_client_turns_slow_or_is_idle() {
     let [mut slow, mut idle] = Line::both(60);
