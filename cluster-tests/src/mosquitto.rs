@@ -10,6 +10,7 @@ use tempfile::TempDir;
 
 use crate::SOON;
 use crate::prerequisites::needed_program;
+use crate::raw::RawClient;
 use crate::wait::eventually;
 
 /// A Mosquitto process that persists sessions in its own folder. Killed when dropped.
@@ -87,14 +88,22 @@ impl Mosquitto {
     /// When the state is not written in time.
     pub async fn save(&self) {
         let before = self.saved_at();
-        let child = self.child.as_ref().expect("a process");
-        let pid = Pid::from_raw(child.id().cast_signed()).expect("a process number");
-        kill_process(pid, Signal::USR1).expect("the signal is sent");
+        self.signal(Signal::USR1);
         eventually("mosquitto has saved", SOON, async || {
             let saved = self.saved_at();
             (saved > before).then_some(()).ok_or(format!("{saved:?}"))
         })
         .await;
+    }
+
+    /// Makes Mosquitto read its ACL file again. Its clients stay connected.
+    ///
+    /// # Panics
+    /// When it does not answer.
+    pub async fn reload(&self) {
+        self.signal(Signal::HUP);
+        // Its one thread handles signals in each turn of its loop, and a new connection takes two turns.
+        RawClient::connect(self.address, 4, "after-reload", true).await;
     }
 
     /// SIGKILL.
@@ -106,6 +115,12 @@ impl Mosquitto {
             child.kill().expect("SIGKILL");
             child.wait().expect("the process ends");
         }
+    }
+
+    fn signal(&self, signal: Signal) {
+        let child = self.child.as_ref().expect("a process");
+        let pid = Pid::from_raw(child.id().cast_signed()).expect("a process number");
+        kill_process(pid, signal).expect("the signal is sent");
     }
 
     fn file(&self) -> PathBuf {

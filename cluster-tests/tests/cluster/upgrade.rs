@@ -7,6 +7,7 @@ mod api;
 mod broadcasts;
 mod commands;
 mod directories;
+mod everyday;
 mod features;
 mod import;
 pub(crate) mod long;

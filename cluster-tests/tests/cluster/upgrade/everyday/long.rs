@@ -1,0 +1,70 @@
+//! Compares today's program with each release, on a quiet machine.
+
+use super::outcome::{Outcome, regressions};
+use super::releases::{Program, Release};
+use super::run::{Machine, run_all};
+use super::table;
+
+#[test]
+#[ignore = "long: scripts/test --long runs it"]
+fn no_use_is_worse_than_with_34d1315() {
+    compare_with(Release::of("34d1315"));
+}
+
+#[test]
+#[ignore = "long: scripts/test --long runs it"]
+fn no_use_is_worse_than_with_127ce49f() {
+    compare_with(Release::of("127ce49f"));
+}
+
+#[test]
+#[ignore = "long: scripts/test --long runs it"]
+fn no_use_is_worse_than_with_0dd0e25c() {
+    compare_with(Release::of("0dd0e25c"));
+}
+
+#[test]
+#[ignore = "long: scripts/test --long runs it"]
+fn no_use_is_worse_than_with_af6ea831() {
+    compare_with(Release::of("af6ea831"));
+}
+
+/// The comparisons leave out the rows that a release fails, and the ordinary run those that need a quiet machine.
+#[test]
+#[ignore = "long: scripts/test --long runs it"]
+fn all_uses_work_in_time() {
+    super::assert_outcomes(&Program::today(), &table::rows(), Machine::Quiet);
+}
+
+fn compare_with(release: Release) {
+    let mut rows = table::rows();
+    rows.retain(|row| row.since <= release);
+    let outcomes = run_all(&Program::released(release), &rows, Machine::Quiet);
+    let mut faults = Vec::new();
+    let mut working = Vec::new();
+    let mut baselines = Vec::new();
+    for (row, outcome) in rows.into_iter().zip(outcomes) {
+        let Ok(Outcome::Passed(measures)) = outcome else {
+            continue;
+        };
+        if row.fails_on.contains(&release) {
+            faults.push(format!("{}: does not show the release's fault", row.name));
+        }
+        working.push(row);
+        baselines.push(measures);
+    }
+    assert!(!working.is_empty(), "no row works with {release:?}");
+    for program in [Program::today(), Program::today_with_protocol_of(release)] {
+        let outcomes = run_all(&program, &working, Machine::Quiet);
+        for ((row, baseline), outcome) in working.iter().zip(&baselines).zip(outcomes) {
+            let found = match outcome {
+                Ok(Outcome::Passed(measures)) => regressions(baseline, &measures),
+                Ok(Outcome::LeftOut) => Vec::new(),
+                Err(fault) => vec![fault],
+            };
+            let name = format!("{}, {}", row.name, program.name);
+            faults.extend(found.iter().map(|fault| format!("{name}: {fault}")));
+        }
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
