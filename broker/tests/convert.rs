@@ -604,6 +604,7 @@ fn delayed_messages_flapping_and_the_unnamed_http_api_keep_their_settings() {
         ),
     ]);
     let output = case.run().expect("converted");
+    assert_has(&output, "expires after 5 minutes");
     assert_has(
         &output,
         "LOOK plugins/rmqtt-flapping.toml:1: allow_clientids",

@@ -53,7 +53,7 @@ reasons! {
         "access rules withheld them, and live messages needed their memory",
         "If the denial is a mistake, restore the permission. Otherwise delete the rest: raftmq ctl purge queue CLIENTID";
     Expired, MessagesDroppedExpired, Chosen,
-        "their Message Expiry Interval passed before they were sent",
+        "their Message Expiry Interval or mqtt.max_queue_time passed before they were sent",
         "Find out why the client is offline or slow, or publish with a longer Message Expiry Interval.";
     LinkFull, MessagesDroppedLinkFull, Passing,
         "it published them with QoS 0, and the link to the node of a subscriber was full",

@@ -52,9 +52,11 @@ pub(super) fn convert(keys: &mut Keys<'_>, plan: &mut Plan) -> Vec<String> {
         format!("{QUEUE_SECONDS_DEFAULT}s"),
         "RMQTT's default for message_expiry_interval. With 0s, an offline client gets all its messages.",
     );
-    keys.report.taken(
-        "defaults: queued QoS 0 (mqtt.queue_qos0), expiry of queued messages (mqtt.max_queue_time)"
-            .to_owned(),
+    keys.report
+        .taken("defaults: queued QoS 0 (mqtt.queue_qos0)".to_owned());
+    keys.look(
+        "message_expiry_interval",
+        "by default, a message for an offline client expires after 5 minutes, as in RMQTT. To keep it, set mqtt.max_queue_time = \"0s\"",
     );
     if has_tables {
         mqtt.explain("listen", false, "Only the listeners below are open.");
