@@ -126,7 +126,8 @@ fn finding(cause: Cause, ways: &[(&str, WayIn<'_>)], logins: Logins) -> PluginNo
         return critical("", message, fix.to_owned());
     }
     let message = format!(
-        "authentication is configured, but {whom} can get in without it (listener {listeners})"
+        "authentication is configured, but {whom} can get in without it (listener {listeners}), unless a login plugin \
+         refuses them, or the cluster's accounts require a login"
     );
     let fix = "Set allow_anonymous = false, or for all listeners mqtt.require_login = true. If this is meant, set \
                allow_anonymous = true.";

@@ -259,7 +259,10 @@ async fn try_node(settings: Settings, rounds: usize, mut seed: Seed) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_lists_exactly_the_ways_in_that_real_clients_find() {
-    let mut seed = Seed::new();
+    let mut seed = match is_long() {
+        true => Seed::new(),
+        false => Seed::numbered(1),
+    };
     let either = seed.pick(&["off", "rmqtt"]);
     for _ in 0..if is_long() { 10 } else { 1 } {
         let nodes = [("off", false, 10), ("rmqtt", false, 10), (either, true, 4)];

@@ -308,7 +308,7 @@ impl Authenticator for Verifier {
 
     fn leniency(&self) -> Option<&'static str> {
         self.inquiry.reader.allows_any_text.then_some(
-            "rmqtt-auth-http takes an empty or unknown text with status 2xx for allow, as RMQTT does. If the server \
+            "rmqtt-auth-http takes an empty or unknown text with status 2xx for allow, unless its type is JSON, as RMQTT does. If the server \
              always says allow, set allow_any_text = false",
         )
     }
