@@ -95,7 +95,9 @@ pub async fn list(server: &Server, wish: Clients) -> Result<(), Failure> {
         ("_sort", shown(wish.sort.map(Sort::field))),
     ]);
     // A script that searches the output would take a past event for the present state.
-    let is_plain = conditions.len() == 1 && server.format() == Format::Text && rustix::termios::isatty(std::io::stdout());
+    let is_plain = conditions.len() == 1
+        && server.format() == Format::Text
+        && rustix::termios::isatty(std::io::stdout());
     let rows = wish.list.rows(server, "/clients", conditions).await?;
     let history = match one.as_deref().filter(|id| is_plain && !id.is_empty()) {
         Some(client_id) => client_history::fetch(server, client_id).await?,
