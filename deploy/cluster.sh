@@ -288,7 +288,8 @@ renew() { # [host]...
 
 # --- rollout --------------------------------------------------------------------------------------
 
-is_good() { grep -q '^the configuration is good' <<<"$1"; }
+# Docker can put the verdict into the middle of a line of standard error.
+is_good() { grep -q 'the configuration is good$' <<<"$1"; }
 
 # A node older than 0.5.0 accepts some ways in without a login, and cannot read the setting that confirms them.
 is_accepted_by_an_old_node() { # <report>

@@ -60,7 +60,9 @@ fn main() -> ExitCode {
                 if loaded.file.is_none() {
                     eprintln!("{}", cli::no_file_note());
                 }
-                notes.iter().for_each(|note| eprintln!("{note}"));
+                // One write, or Docker can put the verdict into the middle of a note.
+                let lines = String::from_iter(notes.iter().map(|note| format!("{note}\n")));
+                eprint!("{lines}");
                 // The status says whether the node starts, because scripts make its start depend on that.
                 cli::show(match notes.iter().any(|note| note.is_critical()) {
                     true => "the node would start, but its access control has a critical mistake\n",
