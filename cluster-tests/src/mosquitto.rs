@@ -101,6 +101,8 @@ impl Mosquitto {
     /// # Panics
     /// When it does not answer.
     pub async fn reload(&self) {
+        // Mosquitto listens before it has its signal handlers, and SIGHUP would end it then.
+        RawClient::connect(self.address, 4, "before-reload", true).await;
         self.signal(Signal::HUP);
         // Its one thread handles signals in each turn of its loop, and a new connection takes two turns.
         RawClient::connect(self.address, 4, "after-reload", true).await;
