@@ -154,7 +154,8 @@ impl<'s> Heirs<'s> {
             return of_topic.into();
         }
         let mut depends_on_topic = false;
-        let (mut ranks, table) = (<[Vec<GroupMember>; 5]>::default(), self.table);
+        let mut ranks = <[Vec<GroupMember>; 5]>::default();
+        let table = self.table;
         table.for_each_share_member(topic, |share, member| {
             let filter = group
                 .strip_prefix(&**share)

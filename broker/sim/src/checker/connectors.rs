@@ -28,7 +28,7 @@ pub(super) fn check(checker: &mut Checker<'_>) {
         .letters
         .iter()
         .filter(|letter| !(is_stranded(connector, letter) && is_row(letter)))
-        .map(|it| (it.sequence, it.item));
+        .map(|message| (message.sequence, message.item));
     for (sequence, item) in rows.chain(letters) {
         let (first, count) = items.entry(sequence).or_insert((item, 0));
         *count += 1;

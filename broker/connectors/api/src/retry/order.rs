@@ -26,11 +26,11 @@ pub const RECALLED_BYTES_MAX: usize = 128 << 20;
 /// Which dead letters a sender retries by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RetryPolicy {
-    /// None.
+    /// The sender retries no letter.
     Never,
-    /// Those that cannot replace a newer value.
+    /// The sender retries the letters that cannot replace a newer value.
     KeepNewer,
-    /// Also the overtaken ones.
+    /// The sender retries overtaken letters, too.
     Always,
 }
 

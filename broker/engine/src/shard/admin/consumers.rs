@@ -74,7 +74,11 @@ impl Inspector<'_> {
         connection: &Connection,
         found: &mut Vec<Consumer>,
     ) {
-        for (source, sent, is_denied) in entry.stream_readers.iter().flat_map(|it| it.own()) {
+        for (source, sent, is_denied) in entry
+            .stream_readers
+            .iter()
+            .flat_map(|readers| readers.own())
+        {
             let stream = self
                 .engine
                 .store

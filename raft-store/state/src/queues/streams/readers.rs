@@ -175,7 +175,8 @@ impl Readers {
         let at = shard.find(key).ok()?;
         let shard = Arc::make_mut(shard);
         let reader = Arc::make_mut(&mut shard.readers[at]);
-        let (before, bytes) = (position_of(reader), reader.bytes());
+        let before = position_of(reader);
+        let bytes = reader.bytes();
         let result = change(reader);
         self.bytes = self.bytes - bytes + reader.bytes();
         let after = position_of(reader);
