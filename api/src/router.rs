@@ -25,14 +25,26 @@ use crate::resources;
 ///
 /// A listener received from `later` replaces the current one. The old listener's connections are served to their end,
 /// including those in its accept queue. With `tls`, the server serves only TLS.
+///
+/// The calling runtime accepts connections, and answers `/live` and `/ready`. All other requests run on `queries`.
 pub async fn serve(
     listener: TcpListener,
     later: mpsc::Receiver<TcpListener>,
     tls: Option<Arc<Tls>>,
     api: Api,
+    queries: tokio::runtime::Handle,
     shutdown: impl Future<Output = ()>,
 ) {
-    server::serve(listener, later, tls, api.config(), router(api), shutdown).await;
+    server::serve(
+        listener,
+        later,
+        tls,
+        api.config(),
+        router(api),
+        queries,
+        shutdown,
+    )
+    .await;
 }
 
 /// The router with all routes and middleware.

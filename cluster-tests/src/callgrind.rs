@@ -20,7 +20,7 @@ const SLOW_START: Duration = Duration::from_secs(150);
 const SHARD: &str = "::end_turn";
 /// The name of the threads that share the doctor's periodic round. It costs as much as 600 deliveries, and falls into a
 /// count or not.
-const QUERY_THREADS: &str = "questions";
+const QUERY_THREADS: [&str; 2] = ["questions", "http"];
 
 /// How long the cost of idling is counted: a multiple of the intervals of the timers.
 const IDLE: Duration = Duration::from_secs(2);
@@ -179,8 +179,10 @@ impl CountedNodes {
         }
         let mut query_threads = Vec::new();
         for &id in &counted {
-            let numbers = threads_named(cluster.node(id), QUERY_THREADS).await;
-            query_threads.extend(numbers.into_iter().map(|number| (id, number)));
+            for name in QUERY_THREADS {
+                let numbers = threads_named(cluster.node(id), name).await;
+                query_threads.extend(numbers.into_iter().map(|number| (id, number)));
+            }
         }
         Self {
             cluster,

@@ -208,9 +208,6 @@ impl Node {
                 command
             }
         };
-        if !crate::is_long() {
-            command.env("TESTS_EQUAL_PRIORITY", "1");
-        }
         command.args(arguments).envs(self.settings.iter().cloned());
         command
             .stdout(log.try_clone().expect("a second handle"))

@@ -9,7 +9,6 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
-use futures::TryFutureExt;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -20,6 +19,8 @@ use super::foreign_pages::Port;
 use super::head;
 use super::metered::{self, Metered};
 use super::places::Place;
+use super::priority::Priority;
+use super::rate::UNLIMITED;
 use super::stall::Stall;
 use crate::{api::Api, config::ApiConfig};
 
@@ -51,18 +52,30 @@ impl ClientAddress {
     }
 }
 
+/// The server's knowledge of an accepted connection.
+pub(crate) struct Accepted {
+    pub(super) from: SocketAddr,
+    pub(super) port: Port,
+    pub(super) place: Arc<Place>,
+    pub(super) priority: Priority,
+}
+
 /// Serves one connection to its end.
 pub(crate) async fn run<S>(
     stream: S,
-    from: SocketAddr,
-    port: Port,
-    place: Arc<Place>,
+    accepted: Accepted,
     router: Router,
     config: &ApiConfig,
     mut stopped: watch::Receiver<bool>,
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
+    let Accepted {
+        from,
+        port,
+        place,
+        priority,
+    } = accepted;
     let address = ClientAddress(from.ip());
     let stream = Metered {
         stream: Stall::new(stream, config.write_timeout),
@@ -74,8 +87,16 @@ pub(crate) async fn run<S>(
         request.extensions_mut().insert(address);
         request.extensions_mut().insert(port);
         request.extensions_mut().insert(place.clone());
-        let response = tower::ServiceExt::oneshot(router.clone(), request);
-        Box::pin(response.map_ok(|response| metered::answer(response, place)))
+        let is_health_check = UNLIMITED.contains(&request.uri().path());
+        let priority = priority.clone();
+        let router = router.clone();
+        Box::pin(async move {
+            if !is_health_check {
+                priority.lower().await;
+            }
+            let response = tower::ServiceExt::oneshot(router, request).await;
+            response.map(|response| metered::answer(response, place))
+        })
     });
     let mut connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())

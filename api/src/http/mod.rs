@@ -19,6 +19,7 @@ pub(crate) mod metered;
 pub(crate) mod page;
 pub(crate) mod parameters;
 pub(crate) mod places;
+mod priority;
 mod proxy_header;
 pub(crate) mod rate;
 pub(crate) mod rows;

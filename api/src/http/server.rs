@@ -16,12 +16,14 @@ use raftmq_mqtt::budget::Part;
 use raftmq_tls::Tls;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_rustls::server::TlsStream;
 
-use super::connection;
+use super::connection::{self, Accepted};
 use super::foreign_pages::Port;
-use super::places::{Place, Places};
+use super::places::Places;
+use super::priority::Priority;
 use super::proxy_header;
 use crate::error::ApiError;
 use crate::{api::Api, config::ApiConfig};
@@ -52,6 +54,7 @@ pub(crate) async fn serve(
     tls: Option<Arc<Tls>>,
     config: Arc<ApiConfig>,
     router: Router,
+    queries: Handle,
     shutdown: impl Future<Output = ()>,
 ) {
     let limit = u32::try_from(config.max_connections.clamp(1, 1_000_000)).unwrap_or(u32::MAX);
@@ -68,6 +71,7 @@ pub(crate) async fn serve(
                  room: Option<OwnedSemaphorePermit>| {
         let (server, mut stopped) = (server.clone(), stopped.clone());
         let place = places.clone().enter(from);
+        let queries = queries.clone();
         tokio::spawn(async move {
             let place = tokio::select! {
                 biased;
@@ -75,7 +79,15 @@ pub(crate) async fn serve(
                 _ = stopped.wait_for(|stopped| *stopped) => return,
             };
             drop(room);
-            server.run(stream, from, port, place, stopped).await;
+            let priority = Priority::normal();
+            let accepted = Accepted {
+                from,
+                port,
+                place,
+                priority: priority.clone(),
+            };
+            let connection = async move { server.run(stream, accepted, stopped).await };
+            priority.run(connection, queries).await;
         });
     };
     let mut shutdown = pin!(shutdown);
@@ -163,16 +175,17 @@ impl Server {
     async fn run(
         &self,
         mut stream: TcpStream,
-        from: SocketAddr,
-        port: Port,
-        place: Arc<Place>,
+        mut accepted: Accepted,
         stopped: watch::Receiver<bool>,
     ) {
         let _ = stream.set_nodelay(true);
         let _ = raftmq_platform::os::limit_unsent(&stream, UNSENT_BYTES_MAX);
-        let (router, config, own) = (self.router.clone(), &*self.config, place.clone());
+        let router = self.router.clone();
+        let config = &*self.config;
+        let place = accepted.place.clone();
+        let from = accepted.from;
         // A proxy may pass on any host name.
-        let port = match port {
+        accepted.port = match accepted.port {
             Port::Loopback if self.is_proxy(from) => Port::Network,
             port => port,
         };
@@ -180,12 +193,13 @@ impl Server {
             let Some(from) = self.client(&mut stream, from, stopped.clone()).await else {
                 return;
             };
+            accepted.from = from;
             match &self.tls {
-                None => connection::run(stream, from, port, own, router, config, stopped).await,
+                None => connection::run(stream, accepted, router, config, stopped).await,
                 Some(tls) => {
                     let encrypted = self.handshake(tls, stream, from, stopped.clone()).await;
                     if let Some(stream) = encrypted {
-                        connection::run(stream, from, port, own, router, config, stopped).await;
+                        connection::run(stream, accepted, router, config, stopped).await;
                     }
                 }
             }

@@ -29,6 +29,7 @@ mod openapi;
 mod paging;
 mod peers;
 mod plugins;
+mod priority;
 mod prometheus;
 mod queues;
 mod rates;

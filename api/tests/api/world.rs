@@ -959,6 +959,11 @@ pub fn identity(node_id: u64) -> Arc<Identity> {
 
 impl Setup {
     pub async fn start(self) -> World {
+        self.start_with_queries_on(tokio::runtime::Handle::current())
+            .await
+    }
+
+    pub async fn start_with_queries_on(self, queries: tokio::runtime::Handle) -> World {
         let identity = identity(1);
         let deadline = self.config.peer_timeout;
         let peer = |(id, address): &(u64, String)| {
@@ -978,9 +983,16 @@ impl Setup {
         let address = listener.local_addr().unwrap();
         let (stop, stopped) = oneshot::channel();
         let (later, listeners) = tokio::sync::mpsc::channel(1);
-        let server = tokio::spawn(serve(listener, listeners, self.tls, api, async move {
-            let _ = stopped.await;
-        }));
+        let server = tokio::spawn(serve(
+            listener,
+            listeners,
+            self.tls,
+            api,
+            queries,
+            async move {
+                let _ = stopped.await;
+            },
+        ));
         let base = format!("http://{address}");
         World {
             base,

@@ -92,12 +92,17 @@ pub(super) fn tls(http: &HttpConfig) -> Result<Option<Arc<Tls>>, StartError> {
     Ok(Some(Arc::new(Tls::open(files)?)))
 }
 
-pub(super) async fn serve(api: Api, http: Http, engine: Arc<Engine>) {
+pub(super) async fn serve(
+    api: Api,
+    http: Http,
+    engine: Arc<Engine>,
+    queries: tokio::runtime::Handle,
+) {
     let mut ended = engine.ended.clone();
     let shutdown = async move {
         let _ = ended.wait_for(|end| *end).await;
     };
-    raftmq_api::serve(http.listener, http.later, http.tls, api, shutdown).await;
+    raftmq_api::serve(http.listener, http.later, http.tls, api, queries, shutdown).await;
 }
 
 pub(super) fn api(

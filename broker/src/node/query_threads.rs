@@ -1,6 +1,8 @@
 //! Low-priority threads for the queries of people and dashboards. Listing 100,000 clients takes a tenth of a second on
 //! every node. On the threads of Raft and links that would delay heartbeats and messages, and at normal priority it
 //! would take CPU time from the shards.
+//!
+//! One more thread, at normal priority, accepts the HTTP connections and answers the health checks of load balancers.
 
 use std::io;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -8,11 +10,14 @@ use tokio::runtime::{Builder, Handle, Runtime};
 /// One thread answers short queries while the other builds a long list.
 const THREADS: usize = 2;
 /// Niceness of these threads, from 0 to 19 (lowest priority). At 10, a waking shard preempts them at once. Under full
-/// load they still get about a tenth of a core, which is enough for the health checks of load balancers.
+/// load they still get about a tenth of a core.
 const NICENESS: i32 = 10;
 
-/// The query runtime. Dropping it stops the threads without waiting for their tasks.
-pub(super) struct QueryThreads(Option<Runtime>);
+/// The runtimes of the HTTP API. Dropping them stops the threads without waiting for their tasks.
+pub(super) struct QueryThreads {
+    queries: Option<Runtime>,
+    server: Option<Runtime>,
+}
 
 impl QueryThreads {
     /// Starts the threads.
@@ -20,25 +25,44 @@ impl QueryThreads {
     /// # Errors
     /// The operating system cannot create a thread.
     pub fn start() -> io::Result<QueryThreads> {
-        let runtime = Builder::new_multi_thread()
+        let queries = Builder::new_multi_thread()
             .worker_threads(THREADS)
             .thread_name("questions")
             .on_thread_start(give_way)
             .enable_all()
             .build()?;
-        Ok(QueryThreads(Some(runtime)))
+        let server = Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name("http")
+            .enable_all()
+            .build()?;
+        Ok(QueryThreads {
+            queries: Some(queries),
+            server: Some(server),
+        })
     }
 
-    /// A handle that spawns tasks on these threads.
+    /// A handle that spawns tasks on the low-priority threads.
     pub fn handle(&self) -> Handle {
-        let runtime = self.0.as_ref();
-        runtime.map_or_else(Handle::current, |runtime| runtime.handle().clone())
+        handle_of(self.queries.as_ref())
     }
+
+    /// A handle that spawns tasks on the thread of the HTTP server.
+    pub fn server_handle(&self) -> Handle {
+        handle_of(self.server.as_ref())
+    }
+}
+
+fn handle_of(runtime: Option<&Runtime>) -> Handle {
+    runtime.map_or_else(Handle::current, |runtime| runtime.handle().clone())
 }
 
 impl Drop for QueryThreads {
     fn drop(&mut self) {
-        if let Some(runtime) = self.0.take() {
+        for runtime in [self.queries.take(), self.server.take()]
+            .into_iter()
+            .flatten()
+        {
             runtime.shutdown_background();
         }
     }
@@ -63,6 +87,10 @@ mod tests {
             .handle()
             .spawn(async { rustix::process::getpriority_process(None).expect("a niceness") });
         assert_eq!(niceness.await.expect("an answer"), NICENESS);
+        let of_server = threads
+            .server_handle()
+            .spawn(async { rustix::process::getpriority_process(None) });
+        assert_eq!(of_server.await.expect("an answer"), Ok(own));
         let after = rustix::process::getpriority_process(None);
         assert_eq!(after.expect("a niceness"), own);
     }

@@ -22,7 +22,7 @@ use raftmq_engine::{Engine, Lifecycle, ListenSockets, Parts, permanent, store_co
 use raftmq_net::listener::open::{self, Opened};
 use raftmq_plugin_api::Note;
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
-use tokio::{net::TcpListener, runtime::Handle, sync::watch, task::JoinHandle};
+use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 use tonic::service::Routes;
 
 impl Node {
@@ -100,7 +100,7 @@ impl Node {
             http,
             ports.rpc,
             phase_seen,
-            query_threads.handle(),
+            &query_threads,
             connectors,
         )?;
         let import = upgrade::run(engine.clone(), config.node.data_dir.clone(), journal);
@@ -242,11 +242,12 @@ fn servers(
     http: Http,
     rpc: TcpListener,
     phase: watch::Receiver<Phase>,
-    query_threads: Handle,
+    threads: &QueryThreads,
     connectors: NodeConnectors,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
     let config = &loaded.config;
     let engine = lifecycle.engine();
+    let query_threads = threads.handle();
     let identity = Arc::new(Identity::new(config.node.id).dialing(engine.cluster_port.dialer()));
     let sampler = Arc::new(Sampler::new(engine.clone()));
     let node = LocalNode::new(
@@ -307,8 +308,12 @@ fn servers(
             _ = ended.wait_for(|end| *end) => {}
         }
     }));
-    let serving = http::serve(api, http, engine.clone());
-    servers.push(query_threads.spawn(permanent("the HTTP API", stopping, serving)));
+    let serving = http::serve(api, http, engine.clone(), query_threads);
+    servers.push(
+        threads
+            .server_handle()
+            .spawn(permanent("the HTTP API", stopping, serving)),
+    );
     Ok(servers)
 }
 

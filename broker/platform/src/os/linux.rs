@@ -73,13 +73,7 @@ pub fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
 }
 
 /// Sets the niceness of the calling thread only. The kernel caps it at 19, the lowest priority.
-///
-/// A debug build does nothing if `TESTS_EQUAL_PRIORITY` is set. Beside the nodes of other tests, such a thread would
-/// wait seconds for a few milliseconds of CPU time.
 pub fn set_thread_niceness(niceness: i32) -> io::Result<()> {
-    if cfg!(debug_assertions) && std::env::var_os("TESTS_EQUAL_PRIORITY").is_some() {
-        return Ok(());
-    }
     Ok(rustix::process::setpriority_process(None, niceness)?)
 }
 
