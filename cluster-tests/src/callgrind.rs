@@ -179,10 +179,8 @@ impl CountedNodes {
         }
         let mut query_threads = Vec::new();
         for &id in &counted {
-            for name in QUERY_THREADS {
-                let numbers = threads_named(cluster.node(id), name).await;
-                query_threads.extend(numbers.into_iter().map(|number| (id, number)));
-            }
+            let numbers = threads_named(cluster.node(id), &QUERY_THREADS).await;
+            query_threads.extend(numbers.into_iter().map(|number| (id, number)));
         }
         Self {
             cluster,
@@ -331,17 +329,20 @@ fn vgdb(node: &Node, words: &[&str]) -> impl Future<Output = String> + use<> {
 }
 
 /// Callgrind's numbers of a node's threads with this name.
-async fn threads_named(node: &Node, name: &str) -> Vec<u32> {
+async fn threads_named(node: &Node, names: &[&str]) -> Vec<u32> {
     let status = vgdb(node, &["v.info", "scheduler"]).await;
     // A thread's line is like "Thread 9: status = VgTs_WaitSys syscall 202 (lwpid 4711)".
     let number_if_named = |line: &str| {
         let (number, rest) = line.strip_prefix("Thread ")?.split_once(':')?;
         let task = rest.split_once("(lwpid ")?.1.strip_suffix(')')?;
         let found = std::fs::read_to_string(format!("/proc/{task}/comm")).ok()?;
-        number.parse().ok().filter(|_| found.trim_end() == name)
+        number
+            .parse()
+            .ok()
+            .filter(|_| names.contains(&found.trim_end()))
     };
     let numbers: Vec<u32> = status.lines().filter_map(number_if_named).collect();
-    assert!(!numbers.is_empty(), "no thread {name:?}: {status}");
+    assert!(!numbers.is_empty(), "no thread {names:?}: {status}");
     numbers
 }
 

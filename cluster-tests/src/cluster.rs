@@ -11,6 +11,7 @@ use crate::http::Http;
 use crate::members::Roles;
 use crate::node::{Addresses, Node};
 use crate::proxy::{Link, LinkState};
+use crate::timing::{Timing, await_production_turn};
 use crate::wait::eventually;
 use crate::{Connect, START};
 
@@ -24,18 +25,29 @@ const LINK_PORT: u16 = 24_000;
 pub struct Setup {
     nodes: u64,
     linked: bool,
+    timing: Timing,
     settings: Vec<(String, String)>,
 }
 
 impl Setup {
-    /// Members 1 to `nodes`, directly connected, with the default settings.
+    /// Members 1 to `nodes`, directly connected. The settings are the defaults, but the nodes wait longer for each other.
     #[must_use]
     pub fn nodes(nodes: u64) -> Self {
         Self {
             nodes,
             linked: false,
+            timing: Timing::of_this_run(),
             settings: Vec::new(),
         }
+    }
+
+    /// Keeps the default times of elections and leases, for a test of faults or of the defaults. Few such tests run at
+    /// once, so the first call of a test may block.
+    #[must_use]
+    pub fn production_timing(mut self) -> Self {
+        await_production_turn();
+        self.timing = Timing::Production;
+        self
     }
 
     /// Every node reaches every other through a [`Link`] of its own.
@@ -90,6 +102,9 @@ impl Setup {
                 rpc: address.port(port(RPC_PORT, id)),
             };
             let mut node = Node::new(id, at, peers(&address, &ids, id, self.linked), folder);
+            for (name, value) in self.timing.settings() {
+                node.set(name, value);
+            }
             self.settings
                 .iter()
                 .for_each(|(name, value)| node.set(name, value));
@@ -163,7 +178,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts `nodes` directly connected members with the default settings and waits until they serve.
+    /// Starts `nodes` directly connected members, as [`Setup::nodes`] describes them, and waits until they serve.
     ///
     /// # Panics
     /// When the nodes are not ready within [`START`].

@@ -49,6 +49,7 @@ mod shared;
 mod small_disk;
 mod stream;
 mod tail;
+mod timing;
 mod transports;
 mod wait;
 

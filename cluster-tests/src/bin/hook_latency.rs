@@ -25,6 +25,7 @@ async fn main() {
         .map_or(3, |text| text.parse().expect("a number"));
     let folder = tempfile::tempdir().expect("a folder");
     let cluster = Setup::nodes(3)
+        .production_timing()
         .set("RAFTMQ_PLUGINS_DIR", &folder.path().display().to_string())
         .build();
     let address = cluster.address().port(SERVER_PORT);

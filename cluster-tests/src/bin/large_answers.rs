@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use raftmq_cluster_tests::{Cluster, Crowd, Http, Way, percentiles};
+use raftmq_cluster_tests::{Cluster, Crowd, Http, Setup, Way, percentiles};
 use serde_json::{Value, json};
 
 /// Phases of each kind. They alternate, so that other load on the machine affects both kinds.
@@ -40,7 +40,7 @@ async fn main() -> ExitCode {
         clients: number(100_000),
         filters: number(10),
     };
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).production_timing().start().await;
     let begun = Instant::now();
     crowd.gather(&cluster).await;
     let gathered = begun.elapsed();

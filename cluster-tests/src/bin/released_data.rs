@@ -47,6 +47,7 @@ async fn main() {
 async fn without_expiry(nodes: u64) -> Cluster {
     let never = format!("{}s", u32::MAX);
     let setup = Setup::nodes(nodes)
+        .production_timing()
         .set("RAFTMQ_MQTT_MAX_SESSION_EXPIRY", &never)
         .set("RAFTMQ_MQTT_SESSION_EXPIRY_DEFAULT", &never);
     let cluster = setup.start().await;

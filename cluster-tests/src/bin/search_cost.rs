@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use raftmq_cluster_tests::{Cluster, Crowd, RawClient, SOON, packet};
+use raftmq_cluster_tests::{Cluster, Crowd, RawClient, SOON, Setup, packet};
 
 /// Each search is repeated for this long, because the kernel reports CPU time in steps of 10 ms.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -35,7 +35,7 @@ async fn main() {
         .skip(1)
         .map(|text| text.parse().expect("a number"));
     let clients = numbers.next().unwrap_or(200_000);
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).production_timing().start().await;
     Crowd {
         clients,
         filters: 2,

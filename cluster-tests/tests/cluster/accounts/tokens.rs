@@ -27,7 +27,7 @@ async fn status(http: &Http, token: &str) -> u16 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_closes_every_node_and_fails_everywhere_once_it_is_revoked() {
-    let mut cluster = Setup::nodes(3).linked().start().await;
+    let mut cluster = Setup::nodes(3).production_timing().linked().start().await;
     let apis: Vec<_> = cluster
         .nodes()
         .iter()

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftmq_cluster_tests::{Cluster, LinkState, RawClient, SOON, START, Setup, kind, packet};
+use raftmq_cluster_tests::{LinkState, RawClient, SOON, START, Setup, kind, packet};
 
 use super::{add_role, add_user, remove};
 use crate::streams::add_stream;
@@ -13,7 +13,7 @@ const MESSAGE_BYTES: usize = 64 << 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_thaws_delivers_nothing_to_a_user_that_was_removed_meanwhile() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).production_timing().start().await;
     add_role(&cluster, "all", "#").await;
     let user = add_user(&cluster, "ann", &["all"]).await;
     let mut subscribers = Vec::new();
@@ -40,7 +40,7 @@ async fn a_node_that_thaws_delivers_nothing_to_a_user_that_was_removed_meanwhile
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_cut_off_stops_the_history_of_a_reader() {
-    let cluster = Setup::nodes(3).linked().start().await;
+    let cluster = Setup::nodes(3).production_timing().linked().start().await;
     add_stream(&cluster, "s", "t").await;
     let publisher = cluster.connect(3, "publisher").open().await;
     for _ in 0..HISTORY_MESSAGES {

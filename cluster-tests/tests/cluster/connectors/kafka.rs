@@ -6,8 +6,8 @@ use super::{
     CONNECTORS, add_connector, connector_when, dead_letters, error_with, refusal_of, runner_of,
 };
 use raftmq_cluster_tests::{
-    Authority, Client, Cluster, KafkaRecord, MockKafka, NumberedStream, START, number_of, numbered,
-    rounds, within,
+    Authority, Client, Cluster, KafkaRecord, MockKafka, NumberedStream, START, Setup, number_of,
+    numbered, rounds, within,
 };
 use serde_json::{Value, json};
 use std::{
@@ -160,7 +160,7 @@ async fn each_record_is_published_in_the_order_of_its_key_through_kills() {
     let Some(kafka) = MockKafka::start(3).await else {
         return;
     };
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     kafka.produce("orders", &[], "old:before the start\n").await;
     let url = format!("kafka://{}/orders", kafka.server());
     cluster

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use raftmq_cluster_tests::{Cluster, HookServer, START, eventually};
+use raftmq_cluster_tests::{Cluster, HookServer, START, Setup, eventually};
 use serde_json::json;
 
 use super::{
@@ -14,7 +14,7 @@ use crate::streams::publish_numbers;
 
 /// Leaves the numbers 101 to 200 waiting for a target that hangs. Returns the node that runs the connector.
 async fn with_backlog() -> (Cluster, HookServer, u64) {
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).production_timing().start().await;
     let server = connected(&cluster, json!({})).await;
     let publisher = cluster.connect(1, "device").open().await;
     publish_numbers(&publisher, "t/1", 1..=100).await;

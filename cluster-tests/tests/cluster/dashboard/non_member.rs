@@ -1,6 +1,6 @@
 //! A node that is not a member reports the cluster's data as unknown, never as empty.
 
-use raftmq_cluster_tests::{Browser, Cluster, SOON, START, eventually, run_program};
+use raftmq_cluster_tests::{Browser, Cluster, SOON, START, Setup, eventually, run_program};
 
 use super::{base, view};
 
@@ -8,7 +8,7 @@ const UNKNOWN: &str = "unknown here";
 const JOIN: &str = "raftmq ctl join 2";
 
 async fn with_node_2_wiped() -> Cluster {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     cluster.node_mut(2).kill9();
     cluster.node_mut(2).wipe();
     cluster.node_mut(2).start();

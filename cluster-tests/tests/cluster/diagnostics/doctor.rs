@@ -68,7 +68,7 @@ async fn every_node_detects_a_stalled_member_of_a_share_group() {
 /// The leader reaches both followers, so it declares neither down. One follower reports that it cannot reach the other.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_that_stays_down_between_two_running_nodes_is_found() {
-    let cluster = Setup::nodes(3).linked().start().await;
+    let cluster = Setup::nodes(3).production_timing().linked().start().await;
     cluster.links_up().await;
     let overview = cluster.node(1).http().json("/api/v1/cluster").await;
     let leader = overview["leader_id"].as_u64().expect("a leader");

@@ -12,6 +12,7 @@ const ATTEMPTS: usize = 3;
 /// Sends messages of 8 kB into a blocked link between two followers, and expects a finding.
 async fn blocked_link_gives(messages: usize, code: &str, advice: &str) {
     let cluster = Setup::nodes(3)
+        .production_timing()
         .linked()
         .set("RAFTMQ_CLUSTER_LINK_WINDOW", "64KiB")
         .set("RAFTMQ_MQTT_MAX_PACKET_SIZE", "16KiB")
@@ -52,7 +53,7 @@ async fn a_stalled_link_is_found() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_table_of_a_node_that_the_leader_cannot_reach_is_not_compared() {
-    let cluster = Setup::nodes(3).linked().start().await;
+    let cluster = Setup::nodes(3).production_timing().linked().start().await;
     cluster.links_up().await;
     let roles = cluster.roles().await;
     let (asked, behind) = (roles.followers[0], roles.followers[1]);

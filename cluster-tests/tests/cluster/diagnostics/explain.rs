@@ -219,7 +219,9 @@ async fn a_message_for_a_session_of_a_killed_node_is_explained_and_delivered_els
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopped_node_is_named_and_the_rest_is_explained() {
-    let setup = Setup::nodes(3).set("RAFTMQ_HTTP_PEER_TIMEOUT", "1s");
+    let setup = Setup::nodes(3)
+        .production_timing()
+        .set("RAFTMQ_HTTP_PEER_TIMEOUT", "1s");
     let cluster = setup.start().await;
     cluster.links_up().await;
     let stopped = cluster.roles().await.followers[0];

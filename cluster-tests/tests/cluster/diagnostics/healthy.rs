@@ -184,6 +184,7 @@ async fn stays_quiet(pace: Pace) {
         return;
     };
     let cluster = Setup::nodes(3)
+        .production_timing()
         .set("RAFTMQ_CLUSTER_AUTO_DRAIN", "false")
         .start()
         .await;

@@ -54,7 +54,7 @@ async fn service(cluster: &Cluster, asked: u64) -> Value {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_starts_at_another_address_names_the_command() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     let old = cluster.node(2).rpc();
     let new = cluster.address().port(OTHER_RPC_PORT);
     cluster.node_mut(2).sigterm_and_wait(START).await;
@@ -85,7 +85,7 @@ async fn a_member_that_starts_at_another_address_names_the_command() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_the_leader_does_not_reach_names_the_command() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     cluster.node_mut(2).sigterm_and_wait(START).await;
     // Its list of peers names the old address: the node does not know that it has moved.
     let address = cluster.address().port(OTHER_RPC_PORT);
@@ -208,7 +208,7 @@ async fn a_name_that_does_not_resolve_is_the_one_finding() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_advice_for_a_removed_node_is_to_stop_it() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).production_timing().start().await;
     let answer = cluster
         .node(1)
         .http()
@@ -266,7 +266,7 @@ mod timed {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_total_outage_is_one_finding_with_the_nodes_to_start() {
-        let mut cluster = Cluster::start(3).await;
+        let mut cluster = Setup::nodes(3).production_timing().start().await;
         let whole = service(&cluster, 1).await;
         assert_eq!(
             (&whole["available"], &whole["serving"]),

@@ -183,7 +183,9 @@ async fn a_killed_node_is_named_everywhere_and_equal_again_after_its_restart() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_suspended_node_delays_no_request_beyond_the_deadline() {
-    let cluster = Setup::nodes(3).set("RAFTMQ_HTTP_PEER_TIMEOUT", PEER_TIMEOUT);
+    let cluster = Setup::nodes(3)
+        .production_timing()
+        .set("RAFTMQ_HTTP_PEER_TIMEOUT", PEER_TIMEOUT);
     let cluster = cluster.start().await;
     let stopped = cluster.roles().await.followers[0];
     let others = cluster.others(stopped);
@@ -214,7 +216,7 @@ async fn a_suspended_node_delays_no_request_beyond_the_deadline() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_of_three_says_that_there_is_no_quorum() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     cluster.node_mut(1).kill9();
     cluster.node_mut(2).kill9();
     cluster.not_ready(3, SOON).await;

@@ -216,7 +216,7 @@ async fn a_killed_node_is_named_and_its_events_resume_when_it_is_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_suspended_node_is_named() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).production_timing().start().await;
     let mut tail = Tail::listening(cluster.node(1).http_address(), "?node=3", 1).await;
     cluster.node(3).sigstop().await;
     let lost = tail.next(START).await.unwrap();

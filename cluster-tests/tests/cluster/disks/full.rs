@@ -12,7 +12,7 @@ const LEFT_BYTES: u64 = 8 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_disk_is_full_exits_and_restarts_with_all_acknowledged_data() {
-    let mut cluster = Setup::nodes(3).build();
+    let mut cluster = Setup::nodes(3).production_timing().build();
     let folder = tempfile::tempdir().expect("a temporary folder");
     let Some(disk) = SmallDisk::mount(&folder.path().join("disk"), DISK_BYTES) else {
         return;

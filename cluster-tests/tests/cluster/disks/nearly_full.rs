@@ -84,7 +84,7 @@ async fn a_nearly_full_disk_refuses_messages_that_need_storing_and_loses_nothing
 /// A message needs space on a majority of the disks, wherever its subscriber was connected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_space_refuses_messages_only_when_both_other_disks_are_nearly_full() {
-    let mut cluster = Setup::nodes(3).build();
+    let mut cluster = Setup::nodes(3).production_timing().build();
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut disks = Vec::new();
     for id in [1, 2] {
@@ -240,7 +240,7 @@ async fn a_nearly_full_disk_refuses_new_table_entries_with_in_memory_sessions() 
 /// Each node checks only its own disk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn other_nodes_accept_the_clients_that_a_full_node_refuses() {
-    let mut cluster = Setup::nodes(3).build();
+    let mut cluster = Setup::nodes(3).production_timing().build();
     let folder = tempfile::tempdir().expect("a temporary folder");
     let Some(disk) = SmallDisk::mount(&folder.path().join("disk"), DISK_BYTES) else {
         return;

@@ -3,7 +3,8 @@
 use std::ops::Range;
 
 use raftmq_cluster_tests::{
-    Cluster, Crowd, NumberedStream, RawClient, SOON, START, Will, eventually, numbered, packet,
+    Cluster, Crowd, NumberedStream, RawClient, SOON, START, Setup, Will, eventually, numbered,
+    packet,
 };
 use serde_json::json;
 
@@ -47,7 +48,7 @@ async fn applied_entries(cluster: &Cluster, node: u64) -> u64 {
 /// G3, G6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_queue_gets_each_broadcast_once_although_the_leader_dies_with_the_publisher() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     CROWD.gather(&cluster).await;
     let roles = cluster.roles().await;
     let (near, far) = (roles.followers[0], roles.followers[1]);

@@ -34,7 +34,11 @@ async fn with_messages_in_flight(cluster: &Cluster, node: u64, id: &str) -> RawC
 /// [MQTT-4.6.0-6]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_from_before_during_and_after_the_death_come_once_and_in_order() {
-    let mut cluster = Setup::nodes(3).set("RAFTMQ_MQTT_SHARDS", "2").start().await;
+    let mut cluster = Setup::nodes(3)
+        .production_timing()
+        .set("RAFTMQ_MQTT_SHARDS", "2")
+        .start()
+        .await;
     let ids = ["a", "b", "c", "d", "e", "f"];
     for id in ids.into_iter().chain(["waits"]) {
         subscribe_and_leave(cluster.connect(3, id), "stream").await;
@@ -58,7 +62,7 @@ async fn messages_from_before_during_and_after_the_death_come_once_and_in_order(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_session_gets_nothing_of_the_old_one_on_a_dead_node() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     let _old = with_messages_in_flight(&cluster, 3, "ends").await;
     let publisher = lose_node_three(&mut cluster).await;
     publish_all(&publisher, "ends", 1, 0..COUNT).await;
@@ -78,7 +82,7 @@ async fn a_new_session_gets_nothing_of_the_old_one_on_a_dead_node() {
 /// No member is reachable when the messages are published. Then one member ends, and the other gets its part, too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_share_group_whose_node_is_dead_gets_each_message_once() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     for id in ["ends", "stays"] {
         subscribe_and_leave(cluster.connect(3, id), "$share/group/shared").await;
     }
@@ -98,6 +102,7 @@ async fn a_share_group_whose_node_is_dead_gets_each_message_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queued_qos_0_messages_survive_the_node_and_come_once() {
     let mut cluster = Setup::nodes(3)
+        .production_timing()
         .set("RAFTMQ_MQTT_QUEUE_QOS0", "true")
         .start()
         .await;
@@ -126,7 +131,7 @@ async fn queued_qos_0_messages_survive_the_node_and_come_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_that_has_moved_twice_is_whole_without_its_last_node() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     let mut connections = vec![with_messages_in_flight(&cluster, 1, "moves").await];
     for node in [2, 3] {
         let (client, connack) =
@@ -161,7 +166,7 @@ mod timed {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn connack_comes_within_two_seconds_of_the_death_of_a_follower_or_the_leader() {
-        let mut cluster = Cluster::start(3).await;
+        let mut cluster = Setup::nodes(3).production_timing().start().await;
         for id in ["follower", "leader"] {
             cluster.start_all();
             cluster.all_ready().await;
@@ -182,7 +187,7 @@ mod timed {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn connack_comes_within_two_seconds_after_a_follower_or_the_leader_falls_silent() {
         for id in ["follower", "leader"] {
-            let cluster = Cluster::start(3).await;
+            let cluster = Setup::nodes(3).production_timing().start().await;
             let roles = cluster.roles().await;
             let silent = match id {
                 "leader" => roles.leader,

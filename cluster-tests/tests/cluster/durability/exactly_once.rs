@@ -1,7 +1,8 @@
 //! A node dies during a QoS 2 exchange, and its client resumes on another node.
 
 use raftmq_cluster_tests::{
-    Cluster, NumberedStream, RawClient, Receiver, SOON, START, kind, number_of, numbered, packet,
+    Cluster, NumberedStream, RawClient, Receiver, SOON, START, Setup, kind, number_of, numbered,
+    packet,
 };
 
 const DUP: u8 = 0b1000;
@@ -62,7 +63,7 @@ async fn receive(client: &mut RawClient, receiver: &mut Receiver, last: u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_publish_whose_node_dies_before_pubrec_reaches_each_subscriber_once() {
     const ID: u16 = 7;
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     let roles = cluster.roles().await;
     let (dies, one, other) = (roles.leader, roles.followers[0], roles.followers[1]);
     let mut connected = Vec::new();
@@ -115,7 +116,7 @@ async fn a_retained_and_a_delayed_message_count_once_when_they_are_repeated_else
         publish[0] |= flags;
         publish
     };
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     let mut client = subscriber(&cluster, 2, "subscriber").await;
     for (node, flags) in [(3, 0), (1, DUP)] {
         let mut publisher = connect(&cluster, node, "publisher").await;
@@ -169,7 +170,7 @@ async fn a_share_group_misses_nothing_that_was_sent_again() {
 /// [MQTT-4.3.3-10], [MQTT-4.4.0-1].
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn in_flight_messages_of_a_dead_node_are_not_sent_as_new_elsewhere() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     let mut receiver = Receiver::default();
     let mut client = subscriber(&cluster, 3, "subscriber").await;
     let mut publisher = connect(&cluster, 1, "publisher").await;

@@ -51,7 +51,9 @@ impl<T> Clone for Shared<T> {
 
 /// Nodes whose queues hold all messages of a long run.
 pub fn setup(nodes: u64) -> Setup {
-    Setup::nodes(nodes).set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "1000000")
+    Setup::nodes(nodes)
+        .production_timing()
+        .set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "1000000")
 }
 
 pub struct Load {

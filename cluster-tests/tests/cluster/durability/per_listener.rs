@@ -39,7 +39,12 @@ fn fast(cluster: &Cluster, node: u64, id: &str) -> Connect {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn puback_waits_for_a_second_node_unless_the_subscriber_is_in_memory() {
     // The lease outlasts the suspension of the followers.
-    let cluster = start(Setup::nodes(3).set("RAFTMQ_CLUSTER_LEASE", "5s")).await;
+    let cluster = start(
+        Setup::nodes(3)
+            .production_timing()
+            .set("RAFTMQ_CLUSTER_LEASE", "5s"),
+    )
+    .await;
     let roles = cluster.roles().await;
     let node = roles.leader;
     for (connect, topic) in [
@@ -79,7 +84,7 @@ async fn puback_waits_for_a_second_node_unless_the_subscriber_is_in_memory() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_of_a_dead_node_resumes_with_its_queue_on_either_kind_of_listener() {
-    let mut cluster = start(Setup::nodes(3)).await;
+    let mut cluster = start(Setup::nodes(3).production_timing()).await;
     for id in ["stays-fast", "becomes-durable"] {
         subscribe_and_leave(fast(&cluster, 3, id), "memory").await;
     }

@@ -19,7 +19,7 @@ async fn an_absent_client_gets_far_more_than_1_000_messages_by_default() {
         Some(_) => 500_000,
         None => 20_000,
     };
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).production_timing().start().await;
     subscribe_and_leave(cluster.connect(2, "worker"), "jobs").await;
     let publisher = cluster.connect(1, "publisher").v4().inflight(1_000);
     let publisher = publisher.open().await;

@@ -21,7 +21,7 @@ const QUOTA_EXCEEDED: u8 = 0x97;
 async fn start() -> Option<(TempDir, Vec<SmallDisk>, Cluster)> {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut disks = Vec::new();
-    let mut cluster = Setup::nodes(3).build();
+    let mut cluster = Setup::nodes(3).production_timing().build();
     for id in cluster.ids() {
         let disk = SmallDisk::mount(&folder.path().join(id.to_string()), DISK_BYTES)?;
         cluster.node_mut(id).set_data_dir(&disk.path().join("node"));

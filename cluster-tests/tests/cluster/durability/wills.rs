@@ -1,6 +1,6 @@
 //! Wills reach persistent subscribers once, also when nodes die, and before later messages of the same client.
 
-use raftmq_cluster_tests::{Client, Cluster, Connect, SOON, START, Will};
+use raftmq_cluster_tests::{Client, Cluster, Connect, SOON, START, Setup, Will};
 
 fn watcher(cluster: &Cluster, node: u64) -> Connect {
     let id = format!("watcher-{node}");
@@ -53,7 +53,7 @@ async fn the_wills_of_a_killed_node_wait_for_the_sessions_of_that_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_will_does_not_overtake_the_first_message_of_the_next_connection() {
     const ROUNDS: u64 = 30;
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     let roles = cluster.roles().await;
     let nodes = [roles.followers[0], roles.followers[1], roles.leader];
     let mut watcher = watcher(&cluster, nodes[1]).open().await;

@@ -35,6 +35,7 @@ impl Clocks {
         let library = libfaketime()?;
         let clocks = Clocks(tempfile::tempdir().expect("a folder"));
         let mut cluster = Setup::nodes(ahead_seconds.len() as u64)
+            .production_timing()
             .set("LD_PRELOAD", library.trim())
             .set("FAKETIME_DONT_FAKE_MONOTONIC", "1")
             .set("FAKETIME_FORCE_MONOTONIC_FIX", "0")

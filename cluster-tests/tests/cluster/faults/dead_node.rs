@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raftmq_cluster_tests::{Client, Cluster, SOON, Will, eventually, within};
+use raftmq_cluster_tests::{Client, Cluster, SOON, Setup, Will, eventually, within};
 use tokio::sync::watch;
 
 const CLIENTS: u64 = 10;
@@ -16,7 +16,7 @@ async fn clients_subscriptions_and_routes_of_a_killed_node_vanish_and_its_wills_
 }
 
 async fn dies(killed: u64) {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     let others = cluster.others(killed);
     let mut watchers = Vec::new();
     for &id in &others {
@@ -89,7 +89,7 @@ async fn vanish(cluster: &Cluster, killed: u64, others: &[u64]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_delayed_will_of_a_dead_node_is_published_by_the_rest_after_its_delay() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     let mut watcher = cluster.connect(1, "watcher").open().await;
     watcher.subscribed("will/late", 1).await;
     let will = Will {
@@ -138,7 +138,7 @@ mod timed {
     /// This includes messages that are being routed at the moment when the node is declared down.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn publishers_are_answered_though_the_node_of_a_subscriber_dies_and_stays_dead() {
-        let mut cluster = Cluster::start(3).await;
+        let mut cluster = Setup::nodes(3).production_timing().start().await;
         let kept = cluster.connect(3, "kept").persistent().open().await;
         kept.subscribed("stream", 1).await;
         let mortal = cluster.connect(3, "mortal").open().await;

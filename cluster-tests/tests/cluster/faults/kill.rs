@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use raftmq_cluster_tests::{Client, Cluster, NumberedStream, SOON, Seed, numbered, within};
+use raftmq_cluster_tests::{Client, NumberedStream, SOON, Seed, Setup, numbered, within};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscriptions_and_retained_messages_outlive_the_death_of_all_nodes() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     let mut seed = Seed::new();
     for id in cluster.ids() {
         let client = cluster
@@ -76,7 +76,7 @@ mod timed {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn service_resumes_within_three_seconds_when_the_leader_is_killed_under_load() {
-        let mut cluster = Cluster::start(3).await;
+        let mut cluster = Setup::nodes(3).production_timing().start().await;
         let roles = cluster.roles().await;
         let (one, other) = (roles.followers[0], roles.followers[1]);
         let mut subscriber = cluster.connect(other, "subscriber").open().await;

@@ -41,6 +41,7 @@ async fn publish_all(publisher: &Client, topic: &str, qos: u8, count: u64) {
 async fn a_slow_link_delays_and_changes_nothing_else() {
     // The heartbeat must exceed the round trip of 400 ms, and the dependent timeouts grow with it.
     let cluster = Setup::nodes(3)
+        .production_timing()
         .linked()
         .set("RAFTMQ_CLUSTER_HEARTBEAT", "600ms")
         .set("RAFTMQ_CLUSTER_ELECTION_MIN", "1800ms")
@@ -79,6 +80,7 @@ async fn fence_holds(cluster: &Cluster, at: u64, from: u64) {
 async fn a_stream_goes_on_in_order_over_links_that_break_again_and_again() {
     const MESSAGES: u64 = 3_000;
     let cluster = Setup::nodes(3)
+        .production_timing()
         .linked()
         .set("RAFTMQ_CLUSTER_LEASE", "5s")
         .set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "20000")
@@ -132,6 +134,7 @@ async fn is_full(cluster: &Cluster, from: u64, to: u64) {
 async fn a_full_link_blocks_only_publishers_whose_messages_need_it() {
     const MESSAGES: usize = 40;
     let cluster = Setup::nodes(3)
+        .production_timing()
         .linked()
         .set("RAFTMQ_CLUSTER_LINK_WINDOW", "1MiB")
         .start()

@@ -14,6 +14,7 @@ const NOTICES: Duration = Duration::from_secs(4);
 
 async fn cluster() -> Cluster {
     Setup::nodes(3)
+        .production_timing()
         .linked()
         .set("RAFTMQ_CLUSTER_PARTITION_GRACE", "6s")
         .start()
@@ -172,6 +173,7 @@ mod timed {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_client_is_closed_without_connack_within_the_connect_timeout() {
         let cluster = Setup::nodes(3)
+            .production_timing()
             .linked()
             .set("RAFTMQ_MQTT_CONNECT_TIMEOUT", "1s")
             .start()

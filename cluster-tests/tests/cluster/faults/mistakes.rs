@@ -317,7 +317,7 @@ async fn every_stored_message_arrives_after_each_corrected_mistake() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connected_clients_get_back_their_subscriptions_queues_positions_and_wills() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).production_timing().start().await;
     let ctl = Ctl::of(&cluster).await;
     let password = add_ann(&ctl).await;
     add_stream(&cluster, "s", "m/#").await;
@@ -387,7 +387,7 @@ async fn a_right_that_returns_after_the_grace_time_brings_nothing_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_doctor_names_a_small_node_and_its_limit_ends_with_it() {
-    let mut cluster = Setup::nodes(3).build();
+    let mut cluster = Setup::nodes(3).production_timing().build();
     cluster
         .node_mut(3)
         .set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "1500KiB");

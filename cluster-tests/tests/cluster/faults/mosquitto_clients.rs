@@ -90,7 +90,7 @@ async fn mosquitto_clients_wait_for_a_majority() {
     if needed_program("mosquitto_sub").is_none() {
         return;
     }
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     for id in [2, 3] {
         cluster.node_mut(id).kill9();
     }
@@ -106,7 +106,7 @@ async fn mosquitto_clients_wait_for_a_majority() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connect_completes_when_the_majority_is_back_in_time() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).production_timing().start().await;
     for id in [2, 3] {
         cluster.node(id).sigstop().await;
     }
@@ -127,6 +127,7 @@ async fn mosquitto_clients_survive_a_drain_and_a_stop() {
         return;
     }
     let mut cluster = Setup::nodes(3)
+        .production_timing()
         .set("RAFTMQ_MQTT_SEND_DISCONNECT_AT_STOP", "false")
         .start()
         .await;

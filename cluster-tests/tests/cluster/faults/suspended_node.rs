@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use raftmq_cluster_tests::{Cluster, SOON, START, Version, Will, eventually, within};
+use raftmq_cluster_tests::{Cluster, SOON, START, Setup, Version, Will, eventually, within};
 
 /// MQTT 5 §3.14.2.1: the client may retry.
 const SERVER_BUSY: u8 = 0x89;
@@ -20,7 +20,7 @@ async fn serves_again(cluster: &Cluster, id: u64, other: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_publish_waiting_in_a_suspended_node_misses_no_subscriber() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).production_timing().start().await;
     let stopped = cluster.roles().await.followers[0];
     let other = cluster.others(stopped)[0];
     let publisher = cluster.connect(stopped, "publisher").open().await;
@@ -44,7 +44,7 @@ mod timed {
     use super::*;
 
     async fn stopped(leads: bool) {
-        let cluster = Cluster::start(3).await;
+        let cluster = Setup::nodes(3).production_timing().start().await;
         let roles = cluster.roles().await;
         let stopped = if leads {
             roles.leader
@@ -117,7 +117,7 @@ mod long {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "long: scripts/test --long runs it"]
     async fn a_short_suspension_disconnects_no_client() {
-        let cluster = Cluster::start(3).await;
+        let cluster = Setup::nodes(3).production_timing().start().await;
         let stopped = cluster.roles().await.followers[0];
         let client = cluster.connect(stopped, "patient").open().await;
         cluster.node(stopped).sigstop().await;
@@ -139,7 +139,7 @@ mod long {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "long: scripts/test --long runs it"]
     async fn a_pause_of_any_node_causes_no_election_and_no_disconnect() {
-        let cluster = Cluster::start(3).await;
+        let cluster = Setup::nodes(3).production_timing().start().await;
         let leader = cluster.roles().await.leader;
         let term = async || {
             let overview = cluster

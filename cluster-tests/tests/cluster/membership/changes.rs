@@ -18,6 +18,7 @@ fn path(node: u64) -> String {
 /// Nodes 1 to 3 form a cluster and serve; node 4 is ready to be started, and to join.
 async fn three_and_a_newcomer() -> Cluster {
     let mut cluster = Setup::nodes(4)
+        .production_timing()
         .set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "100000")
         .build();
     let founders: Vec<_> = (1..=3)
@@ -241,7 +242,7 @@ async fn a_dead_node_is_removed_and_another_one_joins_under_its_id() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_lost_its_disk_is_replaced_by_an_empty_one() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     let kept = cluster.connect(2, "kept").persistent().open().await;
     kept.subscribed("kept", 1).await;
     let running = try_join(&cluster, 1, 2).await;
@@ -342,7 +343,7 @@ async fn the_leader_may_die_in_the_middle_of_a_change() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_serves_is_removed_and_its_clients_go_elsewhere() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).production_timing().start().await;
     let leader = cluster.roles().await.leader;
     let follower = cluster.others(leader)[0];
     let stays = cluster.others(leader)[1];

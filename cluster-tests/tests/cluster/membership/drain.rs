@@ -131,6 +131,7 @@ async fn publish_until(cluster: &Cluster, node: u64, topic: &str, drained: u64) 
 
 async fn moves_under_load(drained: u64, asked: u64) {
     let cluster = Setup::nodes(3)
+        .production_timing()
         .set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "100000")
         .start()
         .await;
@@ -353,7 +354,7 @@ mod timed {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_leader_transfers_leadership_while_its_clients_stay_without_long_delays() {
-        let cluster = Cluster::start(3).await;
+        let cluster = Setup::nodes(3).production_timing().start().await;
         cluster.links_up().await;
         let leader = cluster.roles().await.leader;
         let other = cluster.others(leader)[0];

@@ -22,6 +22,7 @@ impl Managed {
         let ran = run_program(&["cluster-ca", "--out", &path("tls")], &[]).await;
         assert_eq!(ran.code, Some(0), "{ran:?}");
         let mut cluster = Setup::nodes(5)
+            .production_timing()
             .set("RAFTMQ_RPC_TLS_CA", &path("tls/ca.crt"))
             .set("RAFTMQ_RPC_TLS_CERTIFICATE", &path("tls/tls.crt"))
             .set("RAFTMQ_RPC_TLS_KEY", &path("tls/tls.key"))

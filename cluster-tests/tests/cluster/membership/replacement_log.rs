@@ -6,7 +6,7 @@ use super::changes::{join, members_become};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_replacement_logs_one_error_which_names_the_join() {
-    let mut cluster = Setup::nodes(3).linked().start().await;
+    let mut cluster = Setup::nodes(3).production_timing().linked().start().await;
     let roles = cluster.roles().await;
     let (leader, lost, other) = (roles.leader, roles.followers[0], roles.followers[1]);
     cluster.node_mut(lost).kill9();

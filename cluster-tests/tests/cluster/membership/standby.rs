@@ -16,6 +16,7 @@ async fn put_on_standby(cluster: &Cluster, node: u64) {
 async fn a_frozen_drained_node_holds_up_no_answer_until_its_drain_ends() {
     // The frozen node stays up, so an answer that waited for it would not come.
     let cluster = Setup::nodes(3)
+        .production_timing()
         .set("RAFTMQ_CLUSTER_DOWN_AFTER", "1m")
         .start()
         .await;
@@ -54,6 +55,7 @@ async fn a_frozen_drained_node_holds_up_no_answer_until_its_drain_ends() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_far_node_on_standby_lists_and_reaches_each_new_subscriber() {
     let cluster = Setup::nodes(3)
+        .production_timing()
         .linked()
         .set("RAFTMQ_CLUSTER_LEASE", "5s")
         .start()
@@ -111,7 +113,7 @@ mod long {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "long: scripts/test --long runs it"]
     async fn a_drained_node_that_is_far_or_frozen_adds_no_latency() {
-        let cluster = Setup::nodes(3).linked().start().await;
+        let cluster = Setup::nodes(3).production_timing().linked().start().await;
         let limit = 2 * three_answers(&cluster, "near").await;
         cluster.set_links_of(3, LinkState::Delayed(Duration::from_millis(40)));
         assert!(three_answers(&cluster, "far").await > limit);
@@ -124,7 +126,7 @@ mod long {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "long: scripts/test --long runs it"]
     async fn a_pausing_leader_is_named_drained_and_taken_back() {
-        let cluster = Cluster::start(3).await;
+        let cluster = Setup::nodes(3).production_timing().start().await;
         let roles = cluster.roles().await;
         let sick = cluster.node(roles.leader);
         let healthy = cluster.node(roles.followers[0]).http();

@@ -41,7 +41,7 @@ async fn five_nodes_started_at_once_form_one_cluster() {
 
 /// The cluster does not form, and no node serves, until all listed members have answered.
 async fn one_comes_late(late: u64) {
-    let mut cluster = Setup::nodes(3).build();
+    let mut cluster = Setup::nodes(3).production_timing().build();
     let others = cluster.others(late);
     others.iter().for_each(|&id| cluster.node_mut(id).start());
     for &id in &others {
@@ -72,7 +72,7 @@ async fn the_last_listed_node_may_start_late() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_name_that_does_not_resolve_yet_is_tried_again() {
-    let mut cluster = Setup::nodes(3).build();
+    let mut cluster = Setup::nodes(3).production_timing().build();
     let good = cluster.node(1).peers().to_owned();
     let unknown = good.replace(
         &format!("3@{}", cluster.node(3).rpc()),

@@ -142,7 +142,7 @@ mod timed {
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
         #[ignore = "long: scripts/test --long runs it"]
         async fn snapshots_and_the_copy_for_a_new_node_hold_nobody_up() {
-            let mut cluster = Cluster::start(3).await;
+            let mut cluster = Setup::nodes(3).production_timing().start().await;
             let clients = 20_000;
             Crowd {
                 clients,

@@ -188,6 +188,7 @@ async fn a_change_of_the_streams_holds_on_every_node_when_its_command_returns() 
 async fn the_acknowledgement_waits_for_a_majority_also_with_sessions_in_memory() {
     const DELAY: Duration = Duration::from_millis(100);
     let setup = Setup::nodes(3)
+        .production_timing()
         .linked()
         .set("RAFTMQ_MQTT_SESSIONS", "memory");
     let cluster = setup.start().await;
@@ -208,6 +209,7 @@ async fn the_acknowledgement_waits_for_a_majority_also_with_sessions_in_memory()
 async fn qos_0_for_a_congested_log_is_dropped_and_counted_but_reaches_subscribers() {
     const COUNT: u64 = 24;
     let cluster = Setup::nodes(3)
+        .production_timing()
         .linked()
         .set("RAFTMQ_CLUSTER_LEASE", "10s")
         .start()

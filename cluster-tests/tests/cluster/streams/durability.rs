@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
-use raftmq_cluster_tests::{Cluster, RawClient, SOON, START, Sender, eventually};
+use raftmq_cluster_tests::{Cluster, RawClient, SOON, START, Sender, Setup, eventually};
 use serde_json::{Value, json};
 
 use super::{STREAMS, add_stream, add_stream_with, publish_numbers, read_all, wait_for_last};
@@ -69,7 +69,7 @@ async fn all_hold(cluster: &Cluster, numbers: impl Iterator<Item = u64>) {
 }
 
 async fn with_history() -> Cluster {
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).production_timing().start().await;
     add_stream_with(
         &cluster,
         json!({"name": "s", "topics": ["t"], "max_bytes": 256 << 10}),
@@ -168,7 +168,7 @@ async fn publish_until(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn qos_2_is_in_the_stream_once_after_a_kill_of_the_leader_and_of_all_nodes() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     add_stream(&cluster, "s", "t").await;
     let (mut sender, roles) = (Sender::new("t", 10), cluster.roles().await);
     let _first = publish_until(&cluster, roles.leader, &mut sender, 100).await;

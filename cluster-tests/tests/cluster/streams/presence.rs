@@ -30,7 +30,7 @@ async fn stories(cluster: &Cluster, node: u64) -> Value {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_connection_has_its_two_events_in_order_through_a_kill_and_a_freeze() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     let _older = cluster.connect(2, "older").open().await;
     add_stream(&cluster, "presence", ALL).await;
     let _killed = cluster.connect(2, "mover").persistent().open().await;

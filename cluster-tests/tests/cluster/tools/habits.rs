@@ -106,7 +106,7 @@ async fn a_denied_publish_is_logged_with_its_rule() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ctl_passes_over_nodes_that_are_dead_or_hang() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).production_timing().start().await;
     let _client = cluster.connect(3, "worker").open().await;
     let urls = [1, 2, 3].map(|node| cluster.node(node).http_address().to_string());
     let ctl = async |line: &[&str]| {

@@ -119,8 +119,8 @@ fn break_files(folder: &std::path::Path) -> Vec<(std::path::PathBuf, Vec<u8>)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_data_of_another_cluster_is_refused_by_its_members() {
-    let mut ours = Cluster::start(3).await;
-    let mut theirs = Cluster::start(3).await;
+    let mut ours = Setup::nodes(3).production_timing().start().await;
+    let mut theirs = Setup::nodes(3).production_timing().start().await;
     ours.node_mut(3).kill9();
     theirs.node_mut(3).kill9();
     let own = ours.node(3).data_dir().to_path_buf();

@@ -14,7 +14,11 @@ const NOTICED_WITHIN: Duration = Duration::from_secs(12);
 
 fn setup() -> Option<Setup> {
     needed_program("haproxy")?;
-    Some(Setup::nodes(3).set("RAFTMQ_MQTT_PROXY_PROTOCOL", "v2"))
+    Some(
+        Setup::nodes(3)
+            .production_timing()
+            .set("RAFTMQ_MQTT_PROXY_PROTOCOL", "v2"),
+    )
 }
 
 async fn is_there(client: &mut RawClient) {

@@ -67,7 +67,7 @@ pub async fn with_backup(archive: &Archive) -> Cluster {
 /// Node 1 is left, and has only its own journal. The refusals name the steps.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_of_three_directories_of_the_first_version_is_recovered() {
-    let mut cluster = Setup::nodes(3).build();
+    let mut cluster = Setup::nodes(3).production_timing().build();
     let released = Released::unpack(&versions()[0].join("3-sigkill.tar.gz"), &cluster);
     let dir = cluster.node(1).data_dir().display().to_string();
     let recover = ["recover", "--data-dir", &dir, "--yes"];
@@ -103,7 +103,7 @@ async fn one_of_three_directories_of_the_first_version_is_recovered() {
 async fn open_whole(nodes: u64, signal: &str) {
     for archive in archives(&format!("{nodes}-{signal}")) {
         println!("{}", archive.display());
-        let mut cluster = Setup::nodes(nodes).build();
+        let mut cluster = Setup::nodes(nodes).production_timing().build();
         let released = Released::unpack(&archive, &cluster);
         let sessions = released.sessions.iter().enumerate();
         let (early, late): (Vec<_>, Vec<_>) = sessions.partition(|(place, _)| place % 2 == 0);

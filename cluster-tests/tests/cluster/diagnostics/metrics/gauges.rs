@@ -226,7 +226,7 @@ async fn a_brief_peak_of_messages_is_recorded() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_for_a_suspended_node_count_as_in_flight_and_then_as_dropped() {
     const MESSAGES: u64 = 5;
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).production_timing().start().await;
     let roles = cluster.roles().await;
     let (from, to) = (roles.leader, roles.followers[0]);
     let mut subscriber = raw(&cluster, to, 4, "subscriber", true).await;

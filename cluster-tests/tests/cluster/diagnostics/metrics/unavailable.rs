@@ -8,6 +8,7 @@ use super::traffic::refused;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unavailable_node_counts_refused_clients() {
     let cluster = Setup::nodes(3)
+        .production_timing()
         .set("RAFTMQ_MQTT_SERVER_REFERENCE", "mqtt:1883")
         .start()
         .await;

@@ -69,7 +69,9 @@ async fn slow_flushes_cause_no_leader_change_and_a_dead_leader_is_replaced() {
     };
     let folder = tempfile::tempdir().expect("a folder");
     let library = slow_flushes(&compiler, folder.path());
-    let setup = Setup::nodes(3).set("LD_PRELOAD", &library);
+    let setup = Setup::nodes(3)
+        .production_timing()
+        .set("LD_PRELOAD", &library);
     let mut cluster = setup.start().await;
 
     let leader = cluster.roles().await.leader;
@@ -121,7 +123,7 @@ async fn a_leader_whose_disk_alone_is_slow_gives_way() {
     };
     let folder = tempfile::tempdir().expect("a folder");
     let library = slow_flushes(&compiler, folder.path());
-    let mut cluster = Setup::nodes(3).build();
+    let mut cluster = Setup::nodes(3).production_timing().build();
     // The first node forms the cluster, and leads it.
     cluster.node_mut(1).set("LD_PRELOAD", &library);
     cluster.start_all();

@@ -24,6 +24,7 @@ async fn reload(cluster: &Cluster, folders: &[TempDir; 3], id: u64, rules: &str)
 async fn start(rules: &str) -> (Cluster, [TempDir; 3]) {
     let folders = [(); 3].map(|()| tempfile::tempdir().expect("a folder"));
     let mut cluster = Setup::nodes(3)
+        .production_timing()
         .set("RAFTMQ_PLUGINS_DEFAULT_STARTUPS", ACL)
         .build();
     for (id, folder) in (1..).zip(&folders) {

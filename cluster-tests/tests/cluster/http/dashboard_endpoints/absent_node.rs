@@ -112,7 +112,9 @@ mod timed {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn every_endpoint_answers_in_time_without_a_node_and_says_which_is_missing() {
         let timeout = format!("{}s", PEER_TIMEOUT.as_secs());
-        let setup = Setup::nodes(3).set("RAFTMQ_HTTP_PEER_TIMEOUT", &timeout);
+        let setup = Setup::nodes(3)
+            .production_timing()
+            .set("RAFTMQ_HTTP_PEER_TIMEOUT", &timeout);
         let mut cluster = setup.start().await;
         cluster.links_up().await;
         let holder = cluster.connect(ABSENT, "holder").persistent().open().await;

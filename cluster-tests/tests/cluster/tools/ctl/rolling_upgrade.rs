@@ -75,7 +75,7 @@ async fn held_back(cluster: &Cluster, file: &str, why: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_message_is_lost_and_the_new_version_waits_for_the_last_node() {
-    let mut cluster = Setup::nodes(3).build();
+    let mut cluster = Setup::nodes(3).production_timing().build();
     for id in 1..=3 {
         start_old(cluster.node_mut(id));
     }
