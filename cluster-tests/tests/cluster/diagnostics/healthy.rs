@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use raftmq_cluster_tests::{
-    Browser, Cluster, Http, Page, RawClient, START, Setup, eventually, needed_program, packet,
+    Browser, Cluster, Http, Page, RawClient, START, Setup, eventually, leave_out, needed_program,
+    packet,
 };
 use serde_json::json;
 use tokio::process::{Child, Command};
@@ -20,11 +21,6 @@ use crate::dashboard::{dashboard, view};
 
 const JOBS: u32 = 1_500;
 const SECOND: Duration = Duration::from_secs(1);
-/// Parts of the findings, alerts and log targets that can be true of any test machine.
-const OF_THE_DISK: &str = "disk flush";
-/// Parts of the signals that starved nodes give beside other tests. The long test runs alone, and excuses only the disk.
-const OF_OVERLOAD: &str = "disk flush node link leader quorum notready clock not_compared queuesbehind queues_behind \
-    queues_stalled raftmq_store";
 
 struct Pace {
     batches: u32,
@@ -34,7 +30,6 @@ struct Pace {
     rest: Duration,
     /// The Message Expiry Interval of a price. The meters sleep three times as long.
     price_seconds: u8,
-    excuses: &'static str,
 }
 
 /// A subscriber with a clean session and a Receive Maximum of 1.
@@ -149,26 +144,18 @@ fn start_prometheus(program: &Path, folder: &Path, cluster: &Cluster) -> (Child,
     (child.expect("Prometheus"), Http::new(address))
 }
 
-impl Pace {
-    fn excuses(&self, name: &str) -> bool {
-        let name = name.to_lowercase();
-        self.excuses.split(' ').any(|part| name.contains(part))
-    }
-}
-
-async fn assert_no_finding(cluster: &Cluster, pace: &Pace) {
+async fn assert_no_finding(cluster: &Cluster) {
     let report = cluster.node(1).http().json("/api/v1/cluster/doctor").await;
     for finding in report["findings"].as_array().expect("findings") {
         let code = finding["code"].as_str().expect("a code");
         let is_calm = finding["severity"] == "notice" && code != "messages_lost";
-        assert!(is_calm || pace.excuses(code), "{finding}");
+        assert!(is_calm, "{finding}");
     }
 }
 
-/// The state of nodes and links is left to the findings.
 async fn assert_no_red_mark(page: &Page) {
     let marks = "[...document.querySelectorAll('.view .bad, #pulse .bad, .losing, .lost, [data-series=dropped] .now')]
-    .map((mark) => mark.textContent).filter((text) => /[1-9A-Z]/.test(text) && !/Down|Out of service|No connection/.test(text))";
+    .map((mark) => mark.textContent).filter((text) => /[1-9A-Z]/.test(text))";
     for (name, content) in [
         ("clients", "[data-client=meter-0]"),
         ("cluster", ".tiles dd"),
@@ -179,15 +166,20 @@ async fn assert_no_red_mark(page: &Page) {
     }
 }
 
+/// With less than a tenth free, `RaftmqDiskNearlyFull` is right, and the cluster is not healthy.
+fn is_disk_nearly_full() -> bool {
+    let disk = rustix::fs::statvfs(std::env::temp_dir()).expect("a file system");
+    disk.f_bavail < disk.f_blocks / 10
+}
+
 async fn stays_quiet(pace: Pace) {
+    if is_disk_nearly_full() {
+        return leave_out("the disk of temporary files is nearly full");
+    }
     let Some((program, browser)) = needed_program("prometheus").zip(Browser::start()) else {
         return;
     };
-    let cluster = Setup::nodes(3)
-        .production_timing()
-        .set("RAFTMQ_CLUSTER_AUTO_DRAIN", "false")
-        .start()
-        .await;
+    let cluster = Setup::nodes(3).production_timing().start().await;
     cluster.links_up().await;
     let (_server, url) = http_target(&cluster).await;
     add_connector(
@@ -223,28 +215,22 @@ async fn stays_quiet(pace: Pace) {
     };
     let watching = async {
         loop {
-            assert_no_finding(&cluster, &pace).await;
+            assert_no_finding(&cluster).await;
             assert_no_red_mark(&page).await;
             sleep(pace.rest / 4).await;
         }
     };
     tokio::select! { () = playing => {} () = devices(&cluster, &pace) => {} () = watching => {} }
-    assert_no_finding(&cluster, &pace).await;
+    assert_no_finding(&cluster).await;
     assert_no_red_mark(&page).await;
     // This includes the alerts that were only pending.
     let alerts = prometheus.json("/api/v1/label/alertname/values").await;
-    for alert in alerts["data"].as_array().expect("names") {
-        assert!(pace.excuses(&alert.to_string()), "{alert}");
-    }
+    assert_eq!(alerts["data"], json!([]));
     for (node, start) in cluster.nodes().iter().zip(log_starts) {
         let log = node.log_text().split_off(start);
         assert!(log.matches("were discarded").count() <= 20, "{log}");
-        for line in log.lines().filter(|line| !line.contains(" INFO ")) {
-            let target = line.split_whitespace().nth(2).unwrap_or_default();
-            assert!(
-                pace.excuses(target.trim_start_matches("raftmq::node")),
-                "{line}"
-            );
+        for line in log.lines() {
+            assert!(line.contains(" INFO "), "{line}");
         }
     }
 }
@@ -256,7 +242,6 @@ async fn ordinary_clients_cause_no_warning_no_red_mark_and_no_alert() {
         job: Duration::from_millis(8),
         rest: 2 * SECOND,
         price_seconds: 1,
-        excuses: OF_OVERLOAD,
     })
     .await;
 }
@@ -272,7 +257,6 @@ mod long {
             job: Duration::from_millis(100),
             rest: 45 * SECOND,
             price_seconds: 20,
-            excuses: OF_THE_DISK,
         })
         .await;
     }
