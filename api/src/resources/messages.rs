@@ -103,8 +103,9 @@ fn filter(parameters: &Parameters) -> Result<String, ApiError> {
         .map_or_else(|| parameters.required("topic"), Ok)?;
     let why = match topic::validate_filter(&filter) {
         Err(error) => format!("'topic' is no topic filter: {error}."),
-        Ok(()) if filter.starts_with("$share/") => {
-            "A watcher is no member of a share group. Leave out $share/GROUP/.".to_owned()
+        Ok(()) if topic::is_shared(&filter) => {
+            "A watcher is no member of a share group. Leave out $share/GROUP/ or $queue/."
+                .to_owned()
         }
         Ok(()) => return Ok(filter),
     };

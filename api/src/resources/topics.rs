@@ -25,6 +25,12 @@ pub(super) fn plain_filter(filter: &str) -> Result<&str, ApiError> {
         .map_err(|e| invalid("topic filter", filter, &e))
 }
 
+/// The topics to observe for a filter as a subscriber writes it, or 400. No message has `$share/GROUP/` or a similar prefix
+/// in its topic, so the observer would see nothing.
+pub(super) fn observed_filter(filter: &str) -> Result<String, ApiError> {
+    topic_filter(filter).map(|parsed| parsed.filter.to_owned())
+}
+
 fn invalid(what: &str, text: &str, error: &TopicError) -> ApiError {
     let shown = shortened(text, Keep::Chars(100), "");
     // curl and browsers cut a URL at `#`.

@@ -16,7 +16,6 @@ use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use futures::{FutureExt, StreamExt};
 use raftmq_api_types::Code;
-use raftmq_mqtt::topic;
 use raftmq_telemetry::event::{EventFilter, EventName, Told};
 
 use crate::api::{Api, Member};
@@ -115,10 +114,10 @@ fn filter(parameters: &Parameters) -> Result<EventFilter, ApiError> {
 /// The client and the topic filter.
 fn subject(parameters: &Parameters) -> Result<EventFilter, ApiError> {
     let topic = parameters.filter_to_read("topic");
-    if let Some(Err(error)) = topic.as_deref().map(topic::validate_filter) {
-        let message = format!("'topic' is no topic filter: {error}.");
-        return Err(ApiError::new(Code::InvalidTopic, message));
-    }
+    let topic = topic
+        .as_deref()
+        .map(super::topics::observed_filter)
+        .transpose()?;
     Ok(EventFilter {
         client_id: parameters.text("clientid"),
         topic,

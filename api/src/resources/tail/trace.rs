@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::Response;
 use raftmq_api_types::Code;
+use raftmq_mqtt::stream_filter;
 use raftmq_telemetry::event::{EventFilter, EventName};
 use serde_json::json;
 
@@ -59,6 +60,14 @@ async fn trace(State(api): State<Api>, parameters: Parameters) -> Result<Respons
             Code::InvalidParameter,
             "A trace needs 'clientid' or 'topic'.",
         ));
+    }
+    if filter
+        .topic
+        .as_deref()
+        .is_some_and(|topic| topic.starts_with(stream_filter::PREFIX))
+    {
+        let message = "The messages of a stream keep their topics. Trace those, or the client that reads the stream.";
+        return Err(ApiError::new(Code::InvalidTopic, message));
     }
     let seconds = parameters.number("seconds")?.unwrap_or(SECONDS);
     if !(1..=SECONDS_MAX).contains(&seconds) {

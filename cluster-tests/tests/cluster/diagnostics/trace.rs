@@ -69,6 +69,27 @@ async fn a_trace_has_the_fate_of_each_message_and_follows_its_client_to_another_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_trace_takes_the_filter_of_a_worker_or_refuses_it() {
+    let cluster = Cluster::start(1).await;
+    let worker = cluster.connect(1, "worker").open().await;
+    worker.subscribed("$share/g/jobs/#", 1).await;
+    let planner = cluster.connect(1, "planner").open().await;
+    for prefix in ["$share/g", "$queue", "$exclusive", "$limit/2"] {
+        let mut trace = trace(&cluster, &format!("topic={prefix}/jobs/%23")).await;
+        assert_eq!(planner.publish("jobs/1", 1, "job").await, Ok(0));
+        steps(&mut trace, &[("acknowledged", "worker", "QoS 1")]).await;
+    }
+    for filter in ["$share/g", "$stream/s", "$share/g/$stream/s"] {
+        let path = format!("/api/v1/trace?seconds=1&topic={filter}");
+        assert_eq!(
+            cluster.node(1).http().get(&path).await.status,
+            400,
+            "{filter}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_trace_needs_a_full_token_and_ends_by_itself() {
     let setup = Setup::nodes(1)
         .set("RAFTMQ_HTTP_BEARER_TOKEN", "full")
