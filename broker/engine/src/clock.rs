@@ -9,6 +9,7 @@ pub(crate) struct CoarseClock {
     pub now: Instant,
     /// Computed once per turn, because every message needs it.
     since_start_ms: u64,
+    wrapping_us: u32,
     /// The cluster's steady time and the machine's wall clock at `started`. The shard's timers and a new lease refresh
     /// them. They wrap if the clock was set back.
     steady_base_ms: u64,
@@ -24,6 +25,7 @@ impl CoarseClock {
             started: now,
             now,
             since_start_ms: 0,
+            wrapping_us: 0,
             steady_base_ms: steady_ms(),
             machine_base_ms: machine_clock_ms(),
             #[cfg(test)]
@@ -42,7 +44,9 @@ impl CoarseClock {
     #[inline(always)]
     fn set(&mut self, now: Instant) {
         self.now = now;
-        self.since_start_ms = self.now.duration_since(self.started).as_millis() as u64;
+        let since_start = self.now.duration_since(self.started);
+        self.since_start_ms = since_start.as_millis() as u64;
+        self.wrapping_us = since_start.as_micros() as u32;
     }
 
     pub fn refresh_wall(&mut self) {
@@ -77,6 +81,11 @@ impl CoarseClock {
     /// Milliseconds since the shard started, for keep alive. Wraps every 49 days.
     pub fn wrapping_ms(&self) -> u32 {
         self.since_start_ms() as u32
+    }
+
+    /// Microseconds since the shard started, for latencies. Wraps every 71 minutes.
+    pub fn wrapping_us(&self) -> u32 {
+        self.wrapping_us
     }
 
     /// Seconds since the shard started.

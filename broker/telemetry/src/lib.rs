@@ -7,6 +7,7 @@ pub mod arrivals;
 pub mod clock;
 pub mod counters;
 pub mod event;
+pub mod latency;
 pub mod log_limit;
 pub mod machine;
 pub mod platform;

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::error::{ClientWriteError, RaftError};
+use parking_lot::Mutex;
+use raftmq_telemetry::latency::Histogram;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -73,6 +75,7 @@ pub(crate) struct Merger {
     queue: mpsc::Sender<Submission>,
     closed: Arc<AtomicBool>,
     under_way: Arc<Semaphore>,
+    commit_times: Arc<Mutex<Histogram>>,
 }
 
 impl Merger {
@@ -83,14 +86,22 @@ impl Merger {
             raft,
             submissions: Submissions::new(receiver, limits),
             under_way: Arc::new(Semaphore::new(ENTRIES_UNDER_WAY)),
+            commit_times: Arc::default(),
         };
         let under_way = Arc::clone(&worker.under_way);
+        let commit_times = Arc::clone(&worker.commit_times);
         tokio::spawn(worker.run());
         Self {
+            commit_times,
             under_way,
             queue,
             closed: Arc::default(),
         }
+    }
+
+    /// The time of each entry that this node has committed as the leader.
+    pub(crate) fn commit_times(&self) -> Histogram {
+        *self.commit_times.lock()
     }
 
     /// Refuses further batches, because the leader is stepping down.
@@ -136,6 +147,7 @@ struct Worker {
     raft: Raft,
     submissions: Submissions,
     under_way: Arc<Semaphore>,
+    commit_times: Arc<Mutex<Histogram>>,
 }
 
 impl Worker {
@@ -147,10 +159,11 @@ impl Worker {
             };
             let merged = self.submissions.collect(first).await;
             let raft = self.raft.clone();
+            let commit_times = Arc::clone(&self.commit_times);
             let before = metrics.borrow().last_log_index;
             let writing = tokio::spawn(async move {
                 // Spawning would copy this large future several times.
-                Box::pin(write(raft, merged)).await;
+                Box::pin(write(raft, merged, &commit_times)).await;
                 drop(permit);
             });
             // Raft flushes all entries that wait before it reads its followers' answers, and sends them nothing until
@@ -231,7 +244,7 @@ impl Submissions {
     }
 }
 
-async fn write(raft: Raft, merged: Vec<Submission>) {
+async fn write(raft: Raft, merged: Vec<Submission>, commit_times: &Mutex<Histogram>) {
     let only_in_term = merged
         .first()
         .map_or(0, |submission| submission.only_in_term);
@@ -242,6 +255,7 @@ async fn write(raft: Raft, merged: Vec<Submission>) {
         [_] => entries.remove(0),
         _ => entries.concat().into(),
     };
+    let began = Instant::now();
     let committed = write_entry(
         &raft,
         Command {
@@ -250,6 +264,10 @@ async fn write(raft: Raft, merged: Vec<Submission>) {
         },
     )
     .await;
+    // A write that has timed out counts, too, or the worst times would be missing.
+    if !matches!(committed, Err(SubmitError::NotLeader(_))) {
+        commit_times.lock().record(began.elapsed());
+    }
     for reply in replies {
         let _ = reply.send(committed);
     }

@@ -1,6 +1,7 @@
 //! Diagnostics beyond the status: table hashes, configured peers that are not members, and disk latency.
 
 use raftmq_proto::v1::{Checkpoint, Op, op::Kind};
+use raftmq_telemetry::latency::Histogram;
 
 use super::Store;
 use crate::commands::checkpoints::NoTableHash;
@@ -83,6 +84,23 @@ impl Store {
     /// How long each member keeps the others waiting.
     pub fn delays(&self) -> Vec<raftmq_proto::v1::NodeDelay> {
         self.inner.service.leases.pings.delays()
+    }
+
+    /// The round trips to each other node.
+    pub fn round_trips(&self) -> Vec<(u64, Histogram)> {
+        self.inner.service.leases.pings.round_trips()
+    }
+
+    /// The commits of both Raft groups while this node was their leader.
+    pub fn commit_times(&self) -> Histogram {
+        let groups = [&self.inner.leader, &self.inner.queues.group.leader];
+        groups.iter().map(|link| link.merger.commit_times()).sum()
+    }
+
+    /// Tells the other nodes how many connections this one has, and how many more it can take.
+    pub fn report_capacity(&self, report: Vec<raftmq_proto::v1::Capacity>) {
+        let capacities = &self.inner.service.leases.pings.capacities;
+        capacities.set(self.inner.local.node_id, report);
     }
 
     /// Latency of log writes.

@@ -1,8 +1,10 @@
 //! Counters without contention: each shard writes only its own, and readers sum over the shards.
 
 use crate::ids::ShardId;
+use parking_lot::Mutex;
 use raftmq_mqtt::{publication::Origin, session::DropReason};
 use raftmq_telemetry::counters::{LossReason, Metric, Metrics};
+use raftmq_telemetry::latency::Histogram;
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering::Relaxed},
@@ -11,12 +13,18 @@ use std::sync::{
 /// The counters that one thread writes at a time.
 pub struct ShardCounters {
     metrics: [AtomicU64; Metric::COUNT],
+    /// From CONNECT to CONNACK. No other lock is taken under the lock of a histogram.
+    pub(crate) connect_times: Mutex<Histogram>,
+    /// From PUBLISH to an acknowledgement that has waited for the replicated queues.
+    pub(crate) durable_publish_times: Mutex<Histogram>,
 }
 
 impl Default for ShardCounters {
     fn default() -> Self {
         Self {
             metrics: std::array::from_fn(|_| AtomicU64::new(0)),
+            connect_times: Mutex::default(),
+            durable_publish_times: Mutex::default(),
         }
     }
 }
@@ -81,6 +89,22 @@ impl Counters {
     pub fn add_dropped(&self, reason: LossReason, n: u64) {
         self.add(MessagesDropped, n);
         self.add(reason.metric(), n);
+    }
+
+    /// The times from CONNECT to CONNACK on all shards.
+    pub fn connect_times(&self) -> Histogram {
+        self.shards
+            .iter()
+            .map(|shard| *shard.connect_times.lock())
+            .sum()
+    }
+
+    /// The times from PUBLISH to a durable acknowledgement on all shards.
+    pub fn durable_publish_times(&self) -> Histogram {
+        self.shards
+            .iter()
+            .map(|shard| *shard.durable_publish_times.lock())
+            .sum()
     }
 
     /// Sums over all threads, and computes the totals that the API shows beside their parts.

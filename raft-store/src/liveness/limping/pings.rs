@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use raftmq_proto::v1::{NodeDelay, PeerDelay, PingReply, PingRequest};
 use raftmq_proto::versions::WITH_STANDBY;
+use raftmq_telemetry::latency::Histogram;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -40,6 +41,7 @@ type Stream = (Exchanges<PingRequest, Streaming<PingReply>>, PingRequest);
 #[derive(Default)]
 struct Peer {
     waits: Waits,
+    round_trips: Histogram,
     /// When the latest ping was sent, and whether it is still unanswered.
     sent: Option<Moment>,
     is_pending: bool,
@@ -77,6 +79,15 @@ impl Pings {
             flush_us: micros(self.table.log.flush_times().last(SLOT)),
             peers: self.own_report(),
         }
+    }
+
+    /// The times of the answered pings, by node.
+    pub(crate) fn round_trips(&self) -> Vec<(u64, Histogram)> {
+        let peers = self.peers.lock();
+        peers
+            .iter()
+            .map(|(id, peer)| (*id, peer.round_trips))
+            .collect()
     }
 
     /// The delay of each member, for the operator.
@@ -226,6 +237,7 @@ impl Pings {
         peer.is_pending = false;
         peer.waits.add(sample, now);
         if let Some(reply) = reply {
+            peer.round_trips.record(sample.wait);
             peer.report = Some((now, reply.peers));
         }
         let excess = peer.waits.excess(sample.wait);

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use raftmq_telemetry::latency::Histogram;
+
 /// A new sample has the weight 1/`WEIGHT` in the moving average.
 const WEIGHT: u32 = 16;
 /// Length of a window. The maximum covers the current and the previous window.
@@ -16,6 +18,8 @@ pub struct FlushTimes {
     pub count: u64,
     /// Moving average; the last sixteen or so weigh most.
     pub average: Duration,
+    /// All writes since the start.
+    pub histogram: Histogram,
     span_began: Instant,
     slowest: Duration,
     slowest_before: Duration,
@@ -28,6 +32,7 @@ impl FlushTimes {
         Self {
             count: 0,
             average: Duration::ZERO,
+            histogram: Histogram::default(),
             span_began: now,
             slowest: Duration::ZERO,
             slowest_before: Duration::ZERO,
@@ -67,6 +72,7 @@ impl FlushTimes {
         };
         (self.latest[self.count as usize % ROW], self.latest_at) = (took, now);
         self.count += 1;
+        self.histogram.record(took);
         self.slowest = self.slowest.max(took);
     }
 

@@ -64,6 +64,7 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
         mut rest,
         peer,
         accepted_at_ms,
+        received_at,
         tickets,
         handshaking,
         reserved: _reserved,
@@ -135,6 +136,8 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
         Some(id) => {
             if !is_internal {
                 let mut shard = shard.lock();
+                let took = received_at.elapsed();
+                shard.counters.connect_times.lock().record(took);
                 // The plugins may have changed during the claim.
                 shard.subscriptions().end_revoked_login(key);
                 shard.subscriptions().review(key);

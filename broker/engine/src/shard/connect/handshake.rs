@@ -34,7 +34,7 @@ use raftmq_telemetry::{
     counters::{Metric, Stat},
 };
 use std::{net::SocketAddr, sync::Arc, time::Duration};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// A socket that has just been accepted.
 pub(crate) struct AcceptedSocket {
@@ -57,6 +57,8 @@ pub(crate) struct Connecting<T> {
     pub peer: SocketAddr,
     /// Unix milliseconds.
     pub accepted_at_ms: u64,
+    /// When CONNECT was complete.
+    pub received_at: Instant,
     pub tickets: Tickets,
     /// Counts the handshake in the gauge until CONNACK.
     pub handshaking: Counted,
@@ -82,6 +84,7 @@ impl<T> Connecting<T> {
             rest: self.rest,
             peer: self.peer,
             accepted_at_ms: self.accepted_at_ms,
+            received_at: self.received_at,
             tickets: self.tickets,
             handshaking: self.handshaking,
             reserved: self.reserved,
@@ -171,6 +174,7 @@ pub(super) async fn await_connecting(
         rest,
         peer,
         accepted_at_ms,
+        received_at: Instant::now(),
         tickets,
         handshaking,
         reserved,

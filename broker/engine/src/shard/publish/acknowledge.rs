@@ -19,6 +19,7 @@ use super::{
     },
 };
 use crate::{
+    clock::CoarseClock,
     metrics::counters::ShardCounters,
     shard::{
         output::Output,
@@ -40,7 +41,7 @@ pub(super) struct Acknowledger<'s> {
     output: &'s mut Output,
     sessions: &'s mut Sessions,
     counters: &'s ShardCounters,
-    now_ms: u32,
+    clock: &'s CoarseClock,
 }
 
 /// A publisher who can get neither an acknowledgement nor a refusal. The caller must disconnect it.
@@ -115,6 +116,13 @@ impl Acknowledger<'_> {
                 None
             }
             ReservedReply::Client { key, ticket } => {
+                if let (Some(since_us), Condition::Met) = (due.durable_since_us, due.outcome) {
+                    let took_us = self.clock.wrapping_us().wrapping_sub(since_us);
+                    self.counters
+                        .durable_publish_times
+                        .lock()
+                        .record_us(took_us);
+                }
                 self.complete(key, ticket, due.outcome, due.reason)
             }
         }
@@ -146,7 +154,7 @@ impl Acknowledger<'_> {
             }
             reason = NOT_STORED;
         }
-        connection.answered_at_ms = self.now_ms as u16;
+        connection.answered_at_ms = self.clock.wrapping_ms() as u16;
         inbound.complete(ticket, reason, &mut connection.wire());
         self.output.mark_dirty(self.sessions, key);
         None
@@ -163,7 +171,7 @@ impl Publishing<'_> {
             output: self.deliverer.output,
             sessions: self.deliverer.sessions,
             counters: self.counters,
-            now_ms: self.clock.wrapping_ms(),
+            clock: self.clock,
         }
     }
 
@@ -212,7 +220,7 @@ impl Publishing<'_> {
 
     /// Adds the condition that the record that was just staged is applied.
     pub(super) fn defer_to_queues(&mut self, ack: AckId) {
-        self.pending_acks.add_condition(ack);
+        self.pending_acks.add_record(ack, self.clock.wrapping_us());
         self.deliverer.records.wait(Wait::Ack(ack));
     }
 

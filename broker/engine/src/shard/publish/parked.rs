@@ -122,7 +122,7 @@ impl Publishing<'_> {
         ack: AckId,
         gate: Gate,
     ) {
-        self.pending_acks.add_condition(ack);
+        self.pending_acks.add_record(ack, self.clock.wrapping_us());
         self.deliverer.memory.parked_bytes += record.as_bytes().len();
         self.parked.push(
             publisher.key,

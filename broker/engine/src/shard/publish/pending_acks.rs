@@ -108,6 +108,8 @@ pub(super) struct PendingAck {
     /// The reason code to send if all conditions are met.
     pub reason: ReasonCode,
     pub outcome: Condition,
+    /// When the message arrived, by the shard's clock, if it has a record.
+    pub durable_since_us: Option<u32>,
 }
 
 /// All pending acknowledgements of this shard.
@@ -143,12 +145,26 @@ impl PendingAcks {
         }
     }
 
+    /// Adds the condition that a record is applied, and starts to time the acknowledgement.
+    #[inline]
+    pub(super) fn add_record(&mut self, ack: AckId, now_us: u32) {
+        if let Some(pending_ack) = self.acks.get_mut(ack.0) {
+            pending_ack.open_conditions += 1;
+            pending_ack.durable_since_us = Some(now_us);
+        }
+    }
+
     /// Adds the condition that the link confirms message number `position`.
     pub fn add_link(&mut self, ack: AckId, link: usize, position: u64) {
         self.add_condition(ack);
         if link >= self.by_link.len() {
             self.by_link.resize_with(link + 1, VecDeque::new);
         }
+        debug_assert!(
+            self.by_link[link]
+                .back()
+                .is_none_or(|(last, _)| *last <= position)
+        );
         self.by_link[link].push_back((position, ack));
     }
 
@@ -159,6 +175,7 @@ impl PendingAcks {
             open_conditions: 1,
             reason: ReasonCode::Success,
             outcome: Condition::Met,
+            durable_since_us: None,
         };
         OpenAck(AckId(self.acks.insert(pending_ack)))
     }
