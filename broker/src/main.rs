@@ -1,5 +1,5 @@
 //! The `raftmq` program: reads the command line and starts the right part. Exit statuses: 0 done, 1 failed while
-//! running, 2 wrong usage or configuration, 3 a difference for `ctl apply --check`.
+//! running, 2 wrong usage or configuration, 3 the answer of a check is no.
 
 use raftmq::{
     cli::{self, Job, Lifetime, Refusal, Serve},
@@ -28,13 +28,8 @@ fn main() -> ExitCode {
         Ok(Job::Manual(manual)) => report(manual.write()),
         Ok(Job::Develop(plan)) => report(dev::run(&plan)),
         Ok(Job::Health(question)) => report(health::run(&question)),
-        Ok(Job::Control(plan)) => match ctl::run(*plan, cli::check_connector) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(failure) => {
-                eprintln!("raftmq: {failure}");
-                ExitCode::from(failure.status())
-            }
-        },
+        Ok(Job::Control(plan)) => report_status(ctl::run(*plan, cli::check_connector)),
+        Ok(Job::CheckBackup(check)) => report_status(check.run()),
         Ok(Job::Verify(plan)) => report(verify::run(*plan)),
         Ok(Job::Export(export)) => report(export.run()),
         Ok(Job::Recover(recover)) => report(recover.run()),
@@ -79,6 +74,16 @@ fn report<E: std::fmt::Display>(result: Result<(), E>) -> ExitCode {
         Err(error) => {
             eprintln!("raftmq: {error}");
             ExitCode::FAILURE
+        }
+    }
+}
+
+fn report_status(result: Result<(), ctl::Failure>) -> ExitCode {
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => {
+            eprintln!("raftmq: {failure}");
+            ExitCode::from(failure.status())
         }
     }
 }

@@ -87,6 +87,7 @@ fn cluster_node<'a>(
         node_name: &node.name,
         version: &answer.version,
         protocol_version: answer.protocol_version,
+        protocol_in_use: answer.protocol_in_use,
         role: &answer.role,
         term: answer.term,
         last_log_index: answer.last_log_index,

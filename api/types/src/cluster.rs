@@ -49,6 +49,9 @@ pub struct ClusterNode<'a> {
     pub version: &'a str,
     /// The newest version of the protocol between nodes that the node speaks.
     pub protocol_version: u32,
+    /// The version of that protocol which the node's data needs. Absent: the node is older than 0.5.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub protocol_in_use: Option<u32>,
     pub role: &'a str,
     pub term: u64,
     pub last_log_index: u64,

@@ -22,7 +22,7 @@ const GROUPS: [(&str, &str); 6] = [
     ),
     (
         "maintenance and scaling",
-        "drain undrain rebalance join remove",
+        "drain undrain rebalance join remove can-run",
     ),
 ];
 

@@ -54,6 +54,8 @@ pub enum Job {
     Verify(Box<raftmq_tools::verify::Plan>),
     /// Write a backup from the data directory of a stopped node.
     Export(stopped::Export),
+    /// Check a backup file.
+    CheckBackup(ctl::CheckBackup),
     /// Make a stopped node a cluster of one.
     Recover(stopped::Recover),
     /// Convert another broker's configuration.
@@ -137,6 +139,8 @@ enum Command {
     Verify(verify::VerifyArgs),
     /// Write a backup from the data directory of a stopped node
     Export(stopped::Export),
+    /// Check a backup without a cluster, and print what it holds
+    CheckBackup(ctl::CheckBackup),
     /// Make a stopped node a new cluster of one, after the loss of the majority
     Recover(stopped::Recover),
     /// Set or delete a user's password in a file for the plugin rmqtt-auth-file
@@ -299,6 +303,7 @@ pub fn parse(
         Command::Ctl(args) => Ok(Job::Control(Box::new(args.plan(&environment)?))),
         Command::Verify(args) => args.job(&environment).map_err(Refusal::Usage),
         Command::Export(export) => Ok(Job::Export(export)),
+        Command::CheckBackup(check) => Ok(Job::CheckBackup(check)),
         Command::Recover(recover) => Ok(Job::Recover(recover)),
         Command::Scram(args) => args.job(),
         Command::Passwd(args) => Ok(Job::Passwd(args.change())),

@@ -150,6 +150,7 @@ impl LocalNode {
             peers_outside: peers_outside(engine),
             lost_protections: self.lost_protections().await,
             protocol_version: engine.store.peer_versions().own().newest_version,
+            protocol_in_use: Some(protocol_in_use(engine)),
             queues: Some(queue_view::state(engine)),
             memory: Some(budget_watch::state(engine)),
             backlog: Some(self.sampler.backlog()),
@@ -375,4 +376,8 @@ fn millis(duration: Duration) -> u64 {
 
 fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
+fn protocol_in_use(engine: &Engine) -> u32 {
+    engine.store.table().read().protocol_in_use()
 }

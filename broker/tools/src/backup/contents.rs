@@ -7,11 +7,11 @@ use serde::Serialize;
 use std::{
     fmt,
     fs::File,
-    io::{self, BufReader, Seek},
+    io::{self, BufReader, Read, Seek},
 };
 
 /// The number of items of each kind.
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, PartialEq, Serialize)]
 pub struct Contents {
     /// Persistent sessions.
     pub sessions: u64,
@@ -43,11 +43,22 @@ fn is_zero(count: &u64) -> bool {
 impl Contents {
     /// Checks the whole file, and leaves it at its start.
     pub fn of(mut input: &File) -> io::Result<Self> {
-        let mut contents = Self::default();
         input.rewind()?;
-        file::read(BufReader::new(input), |kind| contents.add(&kind))?;
+        let contents = Self::read(input)?;
         input.rewind()?;
         Ok(contents)
+    }
+
+    /// Checks a backup to its end, with one item in memory at a time.
+    pub fn read(input: impl Read) -> io::Result<Self> {
+        let mut contents = Self::default();
+        file::read(BufReader::new(input), |kind| contents.add(&kind))?;
+        Ok(contents)
+    }
+
+    /// Whether an import would restore nothing.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
     }
 
     /// Counts one item.

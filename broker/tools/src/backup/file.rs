@@ -22,6 +22,8 @@ const FORMAT_VERSION: u32 = 4;
 // The file contains frames, imported deliveries and entries of streams. A change of one of these layouts needs a new
 // format, and a reader for this one. All formats of the queues have the same deliveries.
 const _: () = assert!(FRAME_VERSION == 6 && QUEUES_FORMAT == 10 && STREAM_SEGMENT_FORMAT == 1);
+/// The size of a backup without items, in all formats. cluster.sh relies on it.
+const EMPTY_BYTES: usize = 20;
 const ITEM_BYTES_MAX: usize = 280 << 20;
 /// The id in the checksums of a backup's entries. A restored stream gets a new id.
 pub(super) const ENTRIES_ID: StreamId = StreamId(0);
@@ -189,6 +191,13 @@ impl<R: Read> Decoder<R> {
         let bytes = self.up_to(4)?.try_into().map_err(|_| damaged())?;
         Ok(u32::from_le_bytes(bytes))
     }
+}
+
+/// Whether this is a backup with more than its header and its end. It may be damaged, or have a newer format.
+pub(super) fn has_items(input: impl Read) -> io::Result<bool> {
+    let mut start = Vec::new();
+    input.take(EMPTY_BYTES as u64 + 1).read_to_end(&mut start)?;
+    Ok(start.starts_with(&MAGIC) && start.len() > EMPTY_BYTES)
 }
 
 /// Whether the item is a token of the HTTP API.

@@ -1,6 +1,6 @@
 //! A backup on its way to disk. Only its owner can read it, and it gets its name when it is complete.
 
-use super::Contents;
+use super::{Contents, file::has_items};
 use std::{
     fs::{self, File},
     io,
@@ -42,6 +42,13 @@ impl Partial {
     pub fn finish(self) -> io::Result<Contents> {
         self.file.sync_all()?;
         let contents = Contents::of(&self.file)?;
+        // A cluster that has lost its disks is empty, and its nightly backup still runs.
+        if contents.is_empty() && self.target.try_exists()? && has_items(File::open(&self.target)?)?
+        {
+            return Err(io::Error::other(
+                "the new backup is empty, so this one is kept. If the cluster should be empty, move the file away",
+            ));
+        }
         fs::rename(&self.path, &self.target)?;
         // A folder that the user may write but not list cannot be flushed.
         if let Ok(folder) = File::open(folder_of(&self.target)) {

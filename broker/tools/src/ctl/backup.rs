@@ -1,8 +1,8 @@
-//! `export` and `import`. Neither holds the file in memory.
+//! `export`, `import` and `raftmq check-backup`. None holds the file in memory.
 
 use super::{
     Failure,
-    output::{note, warn},
+    output::{note, print, warn},
     request::{Server, json, typed},
 };
 use crate::backup::{
@@ -52,6 +52,46 @@ pub struct Import {
     /// Start the expiry interval of each session again, so that none is skipped as expired
     #[arg(long)]
     restart_expiry: bool,
+}
+
+/// The arguments of `raftmq check-backup`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Needs no cluster, and writes no file.\n\
+    Exit status: 0 good, 1 unreadable, damaged or too new, 2 wrong usage, 3 complete but empty.")]
+pub struct CheckBackup {
+    /// A file that 'raftmq ctl export' or 'raftmq export' wrote. - is standard input
+    file: PathBuf,
+    /// Print the counts as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl CheckBackup {
+    /// Checks the whole file as an import does, and prints its counts.
+    ///
+    /// # Errors
+    /// The file cannot be imported, or is empty.
+    pub fn run(&self) -> Result<(), Failure> {
+        let contents = match self.file == Path::new(PIPE) {
+            true => {
+                Contents::read(io::stdin().lock()).map_err(about(Path::new("standard input")))?
+            }
+            false => File::open(&self.file)
+                .and_then(Contents::read)
+                .map_err(about(&self.file))?,
+        };
+        print(&match self.json {
+            true => format!("{}\n", serde_json::json!(contents)),
+            false if contents.is_empty() => contents.to_string(),
+            false => format!("{contents}the backup is good\n"),
+        })?;
+        match contents.is_empty() {
+            true => Err(Failure::Unfit(
+                "the backup is complete, but empty".to_owned(),
+            )),
+            false => Ok(()),
+        }
+    }
 }
 
 /// The counts of a report, in the order in which they are shown. The last four concern streams and connectors.

@@ -1,8 +1,8 @@
 //! All commands with their help, and the function that runs each.
 
 use super::{
-    Detail, Failure, accounts, apply, backup, bans, cleanup, clients, cluster, connectors, doctor,
-    drain, explain, kick, log, membership, nodes, plan, plugins, publish, rebalance,
+    Detail, Failure, accounts, apply, backup, bans, can_run, cleanup, clients, cluster, connectors,
+    doctor, drain, explain, kick, log, membership, nodes, plan, plugins, publish, rebalance,
     request::Server, routes, streams, sub, tail, top,
 };
 
@@ -115,6 +115,8 @@ pub enum Command {
         after_help = "Sessions are kept. The command waits for the end, but the nodes go on without it."
     )]
     Rebalance(rebalance::Rebalance),
+    /// Check that another release can open the cluster's data, before an upgrade or a rollback
+    CanRun(can_run::CanRun),
     /// Let a running node join the cluster, replace a lost node, or change the address of a node
     Join(membership::Join),
     /// Remove a node from the cluster for good
@@ -162,6 +164,7 @@ pub async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
         Command::Drain(wish) => drain::drain(server, wish).await,
         Command::Undrain(wish) => drain::undrain(server, wish).await,
         Command::Rebalance(wish) => rebalance::rebalance(server, wish).await,
+        Command::CanRun(release) => can_run::can_run(server, release).await,
         Command::Join(wish) => membership::join(server, wish).await,
         Command::Remove(wish) => membership::remove(server, wish).await,
     }

@@ -22,6 +22,9 @@ pub enum Failure {
     /// `apply --check` has found differences.
     #[error("the cluster differs from the files")]
     Differs,
+    /// A check has run, and its answer is no.
+    #[error("{0}")]
+    Unfit(String),
     /// The user was asked and did not agree.
     #[error("nothing was changed")]
     Declined,
@@ -34,7 +37,7 @@ impl Failure {
     /// The exit status of the program.
     pub fn status(&self) -> u8 {
         match self {
-            Failure::Differs => 3,
+            Failure::Differs | Failure::Unfit(_) => 3,
             _ => 1,
         }
     }

@@ -16,6 +16,7 @@ mod apply;
 mod arguments;
 mod backup;
 mod bans;
+mod can_run;
 mod choice;
 mod cleanup;
 mod client_history;
@@ -53,6 +54,7 @@ mod top;
 
 pub use apply::CheckConnector;
 pub use arguments::{Arguments, Environment, Mistake, without_the_word_node};
+pub use backup::CheckBackup;
 pub use commands::Command;
 pub use connectors::with_settings;
 pub use failure::Failure;

@@ -59,6 +59,8 @@ pub async fn with_backup(archive: &Archive) -> Cluster {
     let cluster = Cluster::start(1).await;
     let url = format!("http://{}", cluster.node(1).http_address());
     let backup = archive.backup().display().to_string();
+    let checked = run_program(&["check-backup", &backup], &[]).await;
+    assert_eq!(checked.code, Some(0), "{checked:?}");
     let ran = run_program(&["ctl", "--url", &url, "import", &backup], &[]).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
     cluster

@@ -1,7 +1,7 @@
-//! `export` from one cluster, and `import` into another.
+//! `export` from one cluster, and `import` into another; `check-backup` and `can-run`.
 
 use super::{ctl, json, shown};
-use raftmq_cluster_tests::{Cluster, RawClient, SOON, packet};
+use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, packet, program, run_program};
 
 async fn raw(cluster: &Cluster, id: &str) -> RawClient {
     RawClient::connect(cluster.node(1).mqtt(), 4, id, false)
@@ -99,4 +99,79 @@ async fn a_backup_restores_everything_once_and_a_cut_one_nothing() {
     publisher.publish("once", 2, "second").await.unwrap();
     let next = reader.next_frame(SOON).await.expect("a PUBLISH");
     assert!(next.body.ends_with(b"second"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_is_checked_without_a_cluster_and_no_empty_one_replaces_it() {
+    let mut cluster = Cluster::start(1).await;
+    let folder = tempfile::tempdir().unwrap();
+    let [good, empty] =
+        ["good", "empty"].map(|name| folder.path().join(name).display().to_string());
+    shown(
+        &cluster,
+        1,
+        &["publish", "a", "x", "--retain", "--qos", "1"],
+    )
+    .await;
+    let counts = shown(&cluster, 1, &["export", &good]).await;
+    let whole = std::fs::read(&good).unwrap();
+    shown(&cluster, 1, &["publish", "a", "", "--retain", "--qos", "1"]).await;
+    for _ in 0..2 {
+        shown(&cluster, 1, &["export", &empty]).await;
+    }
+    assert_eq!(
+        std::fs::read(&empty).unwrap().len(),
+        20,
+        "cluster.sh knows it by its size"
+    );
+    let running = ctl(&cluster, 1, &["export", &good]).await;
+    cluster.kill_all();
+    let data_dir = cluster.node(1).data_dir().to_str().unwrap();
+    let stopped = run_program(&["export", "--data-dir", data_dir, &good], &[]).await;
+    for ran in [running, stopped] {
+        assert!(
+            ran.code == Some(1) && ran.stderr.contains("this one is kept"),
+            "{ran:?}"
+        );
+    }
+    assert_eq!(std::fs::read(&good).unwrap(), whole);
+    assert_eq!(folder.path().read_dir().unwrap().count(), 2);
+
+    let mut piped = program(&["check-backup", "-"], &[("TMPDIR", "/missing")]);
+    let checked = piped
+        .stdin(std::fs::File::open(&good).unwrap())
+        .output()
+        .unwrap();
+    assert!(
+        checked.status.success() && checked.stdout.starts_with(counts.as_bytes()),
+        "{checked:?}"
+    );
+    std::fs::write(&good, &whole[..whole.len() - 1]).unwrap();
+    for (file, status, cause) in [(&good, 1, "incomplete"), (&empty, 3, "but empty")] {
+        let ran = run_program(&["check-backup", file], &[]).await;
+        assert!(
+            ran.code == Some(status) && ran.stderr.contains(cause),
+            "{ran:?}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_older_release_can_run_only_while_its_protocol_is_held() {
+    const HELD: &str = "RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION";
+    let mut cluster = Setup::nodes(1).set(HELD, "16").start().await;
+    shown(&cluster, 1, &["can-run", "raftmq 0.4.0"]).await;
+    assert_eq!(ctl(&cluster, 1, &["can-run", "0.3.0"]).await.code, Some(3));
+    assert_eq!(
+        json(&cluster, 1, &["cluster"]).await["nodes"][0]["protocol_in_use"],
+        16
+    );
+    cluster.node_mut(1).set(HELD, "255");
+    cluster.node_mut(1).restart();
+    cluster.all_ready().await;
+    assert_eq!(ctl(&cluster, 1, &["can-run", "0.4.0"]).await.code, Some(3));
+    let own = run_program(&["--version"], &[]).await.stdout;
+    shown(&cluster, 1, &["can-run", &own]).await;
+    cluster.kill_all();
+    assert_eq!(ctl(&cluster, 1, &["can-run", &own]).await.code, Some(1));
 }
