@@ -209,8 +209,10 @@ groups:
           description: From then on QoS 0 to that node is dropped, and publishers of QoS 1 and 2 wait.
 
       - alert: RaftmqCertificateExpires
-        # Automatic renewal replaces a certificate of 90 days when 30 are left, so this fires only once it is overdue.
-        expr: (raftmq_certificate_expiry_time_seconds - time()) / 86400 < 21
+        # Automatic renewal replaces a certificate while a third of its lifetime is left, so this fires only once it is overdue.
+        expr: >-
+          (raftmq_certificate_expiry_time_seconds - time()) / 86400 < 21
+          unless raftmq_certificate_expiry_time_seconds - time() > raftmq_certificate_lifetime_seconds / 4
         for: 5m
         labels:
           severity: ticket

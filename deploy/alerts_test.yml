@@ -121,6 +121,12 @@ tests:
         values: 1728000x10
       - series: raftmq_certificate_expiry_time_seconds{instance="m1:6060", file="later.pem"}
         values: 1900800x10
+      - series: raftmq_certificate_lifetime_seconds{instance="m1:6060", file="soon.pem"}
+        values: 7776000x10
+      - series: raftmq_certificate_expiry_time_seconds{instance="m1:6060", file="15-of-45-days.pem"}
+        values: 1296000x10
+      - series: raftmq_certificate_lifetime_seconds{instance="m1:6060", file="15-of-45-days.pem"}
+        values: 3888000x10
       - series: raftmq_certificate_reload_failed{instance="m1:6060", owner="listener tls"}
         values: 0 1x9
       - series: raftmq_certificate_reload_failed{instance="m2:6060", owner="listener tls"}

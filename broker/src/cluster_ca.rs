@@ -2,21 +2,23 @@
 //!
 //! The files have the names of a Kubernetes TLS secret.
 
+mod lifetime;
+
+use lifetime::valid_for;
+pub(crate) use lifetime::{Lifetime, apple_note};
 use raftmq_engine::{NODE_NAME, NodeVerifier};
-use raftmq_tls::TlsError;
+use raftmq_tls::{TlsError, is_issued_by};
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
+    Issuer, KeyPair, KeyUsagePurpose,
 };
 use std::{
     fs::{self, OpenOptions},
     io::{self, Write},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
-const DAY: Duration = Duration::from_secs(86_400);
 /// The CA outlasts every certificate that it signs.
 const CA_DAYS: u32 = 36_500;
 pub(crate) const PUBLIC_MODE: u32 = 0o644;
@@ -47,9 +49,8 @@ pub struct Request {
     /// Directory for ca.crt, ca.key, tls.crt and tls.key. A missing one is created
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// Days for which the nodes' certificate is valid: 1 to 10950
-    #[arg(long, value_name = "N", default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=10_950))]
-    days: u32,
+    #[command(flatten)]
+    lifetime: Lifetime,
     /// Keep the CA in the directory, and replace tls.crt and tls.key
     #[arg(long)]
     renew: bool,
@@ -71,12 +72,17 @@ pub enum Failure {
 /// # Errors
 /// A file exists already, or cannot be written. With `--renew`: the directory has no CA made by this command.
 pub fn run(request: &Request) -> Result<String, Failure> {
-    let Request { out, days, renew } = request;
+    let Request {
+        out,
+        lifetime,
+        renew,
+    } = request;
+    let days = lifetime.days_for(&out.join(CERTIFICATE));
     let (authority, instructions) = match renew {
         true => (Authority::open(out)?, AFTER_RENEWAL),
         false => (Authority::create(out)?, AFTER_CREATION),
     };
-    let signed = authority.sign_for_nodes(*days)?;
+    let signed = authority.sign_for_nodes(days)?;
     write(&out.join(KEY), &signed.key, SECRET_MODE)?;
     write(&out.join(CERTIFICATE), &signed.certificate, PUBLIC_MODE)?;
     Ok(format!(
@@ -113,6 +119,11 @@ impl Authority {
             issuer: Issuer::new(ca_params(&key), key),
             certificate: folder.join(CA_CERTIFICATE),
         }
+    }
+
+    /// Whether the file has a certificate of another CA. A renewal must not overwrite it, or its key.
+    pub fn is_foreign(&self, certificate: &Path) -> bool {
+        is_issued_by(certificate, &self.certificate) == Some(false)
     }
 
     /// The certificate for TLS between nodes. Fails if the CA's two files do not belong together.
@@ -203,13 +214,12 @@ fn ca_params(key: &KeyPair) -> CertificateParams {
     params
 }
 
-/// The period begins a day ago, because the clock of a node may be behind.
-fn valid_for(mut params: CertificateParams, days: u32) -> CertificateParams {
-    let now = date_time_ymd(1970, 1, 1)
-        + Duration::from_secs(raftmq_telemetry::clock::machine_clock_ms() / 1_000);
-    params.not_before = now - DAY;
-    params.not_after = now + DAY * days;
-    params
+/// Tells the operator why a renewal has left out a certificate of another CA.
+pub(crate) fn foreign_note(certificate: &Path) -> String {
+    format!(
+        "warning: {certificate:?} is from another CA, and was not renewed. Tools that trust ca.crt refuse it: move it and \
+         its key to the settings sni_certificate and sni_key, and renew again."
+    )
 }
 
 /// An existing file keeps its owner and mode, so that a node can still read it.
@@ -236,7 +246,7 @@ mod tests {
     fn creation(folder: &Path) -> Request {
         Request {
             out: folder.to_owned(),
-            days: 10,
+            lifetime: Lifetime::default(),
             renew: false,
         }
     }
@@ -264,6 +274,18 @@ mod tests {
         let error = run(&creation(&folder)).unwrap_err().to_string();
         assert!(error.contains("--renew"), "{error}");
         assert_eq!(contents(&folder), before);
+    }
+
+    #[test]
+    fn only_a_certificate_of_another_ca_is_foreign() {
+        let folder = tempfile::tempdir().unwrap();
+        let [own, other] = ["own", "other"].map(|name| folder.path().join(name));
+        run(&creation(&own)).unwrap();
+        run(&creation(&other)).unwrap();
+        let authority = Authority::open(&own).unwrap();
+        assert!(authority.is_foreign(&other.join(CERTIFICATE)));
+        assert!(!authority.is_foreign(&own.join(CERTIFICATE)));
+        assert!(!authority.is_foreign(&own.join("missing.crt")));
     }
 
     #[test]

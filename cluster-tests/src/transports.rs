@@ -104,7 +104,7 @@ impl Authority {
 
     /// Like `sign`, for a client's certificate that expires after `lifetime`.
     pub fn sign_for(&self, file: &str, lifetime: Duration) -> Certificate {
-        let mut params = CertificateParams::default();
+        let mut params = CertificateParams::new([file.to_owned()]).unwrap_or_default();
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         params.not_after = date_time_ymd(1970, 1, 1) + now + lifetime;
         self.issue(file, &params)

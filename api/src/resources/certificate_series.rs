@@ -14,6 +14,12 @@ pub(super) fn tell_certificates(exposition: &mut Exposition, node: &Labels, usag
             let mut labels = labels.clone();
             labels.push(("setting", certificate.setting.clone()));
             labels.push(("file", state.file.clone()));
+            exposition.gauge(
+                "raftmq_certificate_lifetime_seconds",
+                "The whole validity period of a certificate in use.",
+                labels.clone(),
+                (state.not_after_ms.saturating_sub(state.not_before_ms) / 1_000) as f64,
+            );
             let help = "When a certificate in use expires, seconds since 1970; of several CAs in a file, the first.";
             let seconds = (state.not_after_ms / 1_000) as f64;
             exposition.gauge(

@@ -245,7 +245,14 @@ fn tls(layers: &mut Layers) {
     let (given, missing) = match (&http.tls_certificate, &http.tls_key) {
         (Some(_), None) => ("http.tls_certificate", "http.tls_key"),
         (None, Some(_)) => ("http.tls_key", "http.tls_certificate"),
-        _ => return,
+        (None, None) if http.sni_certificate.is_some() => {
+            ("http.sni_certificate", "http.tls_certificate")
+        }
+        _ => match (&http.sni_certificate, &http.sni_key) {
+            (Some(_), None) => ("http.sni_certificate", "http.sni_key"),
+            (None, Some(_)) => ("http.sni_key", "http.sni_certificate"),
+            _ => return,
+        },
     };
     layers.contradiction(&[given], format!("{given}: needs {missing}, too"));
 }

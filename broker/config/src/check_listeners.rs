@@ -84,6 +84,17 @@ fn certificates(listener: &ListenerConfig) -> Faults {
             _ => {}
         }
     }
+    match (&listener.sni_certificate, &listener.sni_key) {
+        (Some(_), None) => found.push(("sni_certificate", "needs sni_key, too".to_owned())),
+        (None, Some(_)) => found.push(("sni_key", "needs sni_certificate, too".to_owned())),
+        (Some(_), _) if !listener.transport.has_tls() => {
+            found.push((
+                "sni_certificate",
+                format!("a listener of {kind:?} has none{FOR_TLS}"),
+            ));
+        }
+        _ => {}
+    }
     let has_records =
         listener.transport.has_tls() && listener.transport.socket() == SocketKind::Tcp;
     if listener.tls_max_record_size.is_some() && !has_records {

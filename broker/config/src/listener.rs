@@ -96,6 +96,11 @@ listener_settings! {
     tls_certificate: Option<PathBuf> = None;
     /// PEM file with the private key of the certificate, not encrypted.
     tls_key: Option<PathBuf> = None;
+    /// PEM file with a second certificate, such as `fullchain.pem` of Let's Encrypt. Clients that ask for one of its names
+    /// (SNI) get it instead of `tls_certificate`.
+    sni_certificate: Option<PathBuf> = None;
+    /// PEM file with the private key of `sni_certificate`, not encrypted.
+    sni_key: Option<PathBuf> = None;
     /// Oldest version of TLS that clients may use.
     tls_min_version: TlsVersion = TlsVersion::V1_2;
     /// Most bytes of data in one TLS record to a client, for devices with small buffers; for `tls` and `wss`. A client

@@ -260,6 +260,11 @@ settings! {
         tls_certificate: Option<PathBuf> = None;
         /// PEM file with the private key of the certificate, not encrypted.
         tls_key: Option<PathBuf> = None;
+        /// PEM file with a second certificate, such as `fullchain.pem` of Let's Encrypt. Clients that ask for one of its names
+        /// (SNI) get it instead of `tls_certificate`.
+        sni_certificate: Option<PathBuf> = None;
+        /// PEM file with the private key of `sni_certificate`, not encrypted.
+        sni_key: Option<PathBuf> = None;
         /// Requests per second from one client address (for IPv6: from one /64 network), with bursts of up to twice
         /// this number. Further requests get 429 (Too Many Requests). `/live` and `/ready` are not counted. All
         /// clients behind a proxy count as one address unless `proxy_trusted` names the proxy. `0` means no limit.

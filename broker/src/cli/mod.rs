@@ -367,8 +367,8 @@ fn develop(args: DevArgs, environment: Environment) -> Result<Job, Refusal> {
 
 /// Needs only the node's HTTP settings, so a health check does not have to repeat the node id.
 fn health(args: ConfigArgs, environment: Environment) -> Result<Job, Refusal> {
-    let config = config::read(&installed::completed(args.sources(environment)?).0)?;
-    Ok(Job::Health(health::Question::new(&config.http)))
+    let http = raftmq_tools::own_node::find(args.sources(environment)?)?.certain()?;
+    Ok(Job::Health(health::Question::new(&http)))
 }
 
 fn check(args: CheckArgs, environment: Environment) -> Result<Job, Refusal> {

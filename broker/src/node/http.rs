@@ -8,13 +8,19 @@ use super::{
     replicated::TableView,
     start_error::StartError,
 };
+use futures::future::OptionFuture;
 use raftmq_api::{Api, ApiConfig, ApiParts, Identity, PeerNode, Phase};
 use raftmq_config::{Compatibility, Config, HttpConfig};
 use raftmq_engine::Engine;
 use raftmq_plugins::PluginRegistry;
 use raftmq_telemetry::platform::Platform;
-use raftmq_tls::{Tls, TlsFiles};
-use std::{net::SocketAddr, path::Path, sync::Arc};
+use raftmq_tls::{ServerFiles, Tls, TlsFiles};
+use raftmq_tools::own_node::Announcement;
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 use tokio::{
     net::TcpListener,
     sync::{mpsc, watch},
@@ -82,14 +88,34 @@ impl Http {
 
 /// Reads certificate and key, if there are any, before a port is opened.
 pub(super) fn tls(http: &HttpConfig) -> Result<Option<Arc<Tls>>, StartError> {
-    let (Some(certificate), Some(key)) = (&http.tls_certificate, &http.tls_key) else {
+    let Some(default) = TlsFiles::of(http.tls_certificate.as_deref(), http.tls_key.as_deref())
+    else {
         return Ok(None);
     };
-    let files = TlsFiles {
-        certificate: certificate.clone(),
-        key: key.clone(),
-    };
-    Ok(Some(Arc::new(Tls::open(files)?)))
+    let sni = TlsFiles::of(http.sni_certificate.as_deref(), http.sni_key.as_deref());
+    Ok(Some(Arc::new(Tls::open(ServerFiles { default, sni })?)))
+}
+
+/// Tells the commands on this machine how to reach the API, until the node ends.
+pub(super) async fn announce(
+    data_dir: PathBuf,
+    address: SocketAddr,
+    tls: Option<Arc<Tls>>,
+    mut ended: watch::Receiver<bool>,
+) {
+    loop {
+        let (certificate, reloaded) = tls.as_deref().map(Tls::watch_certificate).unzip();
+        let folder = data_dir.clone();
+        let write = move || Announcement::write(&folder, address, certificate.as_deref());
+        let announcement = tokio::task::spawn_blocking(write).await;
+        if let Ok(Err(error)) = &announcement {
+            tracing::warn!(%error, "cannot note the HTTP API in the data directory: raftmq ctl and health go by the settings");
+        }
+        tokio::select! {
+            Some(()) = OptionFuture::from(reloaded) => {}
+            _ = ended.wait_for(|end| *end) => return,
+        }
+    }
 }
 
 pub(super) async fn serve(

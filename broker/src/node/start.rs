@@ -308,6 +308,12 @@ fn servers(
             _ = ended.wait_for(|end| *end) => {}
         }
     }));
+    servers.push(tokio::spawn(http::announce(
+        config.node.data_dir.clone(),
+        config.http.addr,
+        http.tls.clone(),
+        engine.ended.clone(),
+    )));
     let serving = http::serve(api, http, engine.clone(), query_threads);
     servers.push(
         threads

@@ -5,9 +5,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use rustls::pki_types::CertificateDer;
-use x509_cert::Certificate;
 use x509_cert::der::asn1::AnyRef;
 use x509_cert::der::{Decode, Tag, Tagged};
+use x509_cert::ext::pkix::AuthorityKeyIdentifier;
+use x509_cert::{Certificate, TbsCertificate};
 
 use super::TlsError;
 
@@ -22,6 +23,8 @@ pub struct Validity {
     pub subject: String,
     /// SHA-256 of the certificate, as `openssl x509 -fingerprint -sha256` prints it.
     pub fingerprint: String,
+    /// The name and key identifier of the CA that a client must trust. `None`: the certificate is self-signed.
+    pub authority: Option<String>,
 }
 
 impl Validity {
@@ -40,6 +43,7 @@ impl Validity {
         let none = || TlsError::new(file, "has no certificate");
         let mut validity = all.next().ok_or_else(none)?;
         for other in all {
+            validity.authority = other.authority.or(validity.authority);
             validity.not_before_ms = validity.not_before_ms.max(other.not_before_ms);
             validity.not_after_ms = validity.not_after_ms.min(other.not_after_ms);
         }
@@ -76,9 +80,38 @@ impl Validity {
             not_before_ms: ms(certificate.validity().not_before),
             not_after_ms: ms(certificate.validity().not_after),
             subject: certificate.subject().to_string(),
+            authority: authority(certificate),
             fingerprint: pairs.join(":"),
         }
     }
+}
+
+/// The issuer. A new CA often has the name of the old one, so the start of its key identifier follows.
+fn authority(certificate: &TbsCertificate) -> Option<String> {
+    let issuer = Some(certificate.issuer()).filter(|issuer| *issuer != certificate.subject())?;
+    let extension = certificate
+        .get_extension::<AuthorityKeyIdentifier>()
+        .ok()
+        .flatten();
+    let key = extension.and_then(|(_, key)| key.key_identifier?.as_bytes().first_chunk().copied());
+    Some(match key {
+        Some(key) => format!("{issuer} (key {:08X})", u32::from_be_bytes(key)),
+        None => issuer.to_string(),
+    })
+}
+
+/// Whether the first certificate of a file names a certificate in `authorities` as its issuer. Checks neither dates nor
+/// signatures. `None` if a file has no certificate.
+pub fn is_issued_by(certificate: &Path, authorities: &Path) -> Option<bool> {
+    let chain = crate::certificates(certificate).ok()?;
+    let issuer = Issued::read(chain.first()?)?.issuer;
+    let authorities = crate::certificates(authorities).ok()?;
+    Some(
+        authorities
+            .iter()
+            .filter_map(|der| Issued::read(der))
+            .any(|ca| ca.subject == issuer),
+    )
 }
 
 /// The fields that link a certificate of any version to its CA and its revocation lists, as the CA wrote them.

@@ -32,7 +32,11 @@ pub struct Setting<'a> {
 /// As [`client_config`].
 pub fn tls_config(authorities: Option<&Path>) -> Result<ClientConfig, String> {
     let (owner, name) = ("the command", "--ca");
-    client_config(Setting { owner, name }, authorities, ServerNames::Checked)
+    let mut verifier = server_verifier(Setting { owner, name }, authorities, ServerNames::Checked)?;
+    let subjects = authorities.map(|_| verifier.authorities.current().subjects());
+    verifier.hints =
+        subjects.filter(|subjects| (1..=OWN_AUTHORITIES_MAX).contains(&subjects.len()));
+    verified_by(Arc::new(verifier))
 }
 
 /// Configures HTTP/1.1 over TLS 1.2 or 1.3. Trusts the certificates of a PEM file, or else the system's trust store.
@@ -44,6 +48,14 @@ pub fn client_config(
     authorities: Option<&Path>,
     names: ServerNames,
 ) -> Result<ClientConfig, String> {
+    verified_by(Arc::new(server_verifier(setting, authorities, names)?))
+}
+
+fn server_verifier(
+    setting: Setting<'_>,
+    authorities: Option<&Path>,
+    names: ServerNames,
+) -> Result<ServerVerifier, String> {
     let (file, name) = (authorities.map(Path::to_owned), setting.name);
     let files = file.iter().cloned().collect();
     let followed = Followed::open(setting.owner, files, move |used| {
@@ -62,7 +74,11 @@ pub fn client_config(
         Some(_) => error.to_string(),
         None => format!("{}; name a file with {name}", error.why),
     })?;
-    verified_by(Arc::new(ServerVerifier { authorities, names }))
+    Ok(ServerVerifier {
+        authorities,
+        names,
+        hints: None,
+    })
 }
 
 /// Like [`client_config`], but encrypts without knowing who the server is, as PostgreSQL's `sslmode=require` does.

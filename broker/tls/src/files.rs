@@ -243,6 +243,14 @@ impl FileStamp {
 }
 
 impl TlsFiles {
+    /// The files of two settings, if both are given.
+    pub fn of(certificate: Option<&Path>, key: Option<&Path>) -> Option<Self> {
+        Some(Self {
+            certificate: certificate?.to_owned(),
+            key: key?.to_owned(),
+        })
+    }
+
     /// Both files.
     pub fn paths(&self) -> Vec<PathBuf> {
         vec![self.certificate.clone(), self.key.clone()]

@@ -9,6 +9,7 @@ mod files;
 mod followed;
 mod forms;
 mod revocations;
+mod sni;
 mod trust;
 mod verifiers;
 mod version_1;
@@ -17,16 +18,18 @@ use std::sync::Arc;
 
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::CertificateDer;
 use rustls::version::{TLS12, TLS13};
 use tokio_rustls::TlsAcceptor;
 
 pub use authorities::{Authorities, Side};
-pub use certificate::Validity;
+pub use certificate::{Validity, is_issued_by};
 pub use client::{
     Setting, client_certificate, client_config, tls_config, unverified_client_config,
 };
 pub use files::{TlsError, TlsFiles, certificates};
 pub use followed::{Followed, InUse, Loaded, Role, Usage, follow_files, in_use};
+pub use sni::{ServerCertificates, ServerFiles};
 pub use trust::{Distrust, Trust};
 pub use verifiers::{ClientVerifier, ServerNames};
 
@@ -41,7 +44,7 @@ pub struct TlsIdentity(Arc<Loaded<Identity>>);
 
 struct Identity {
     config: Arc<ServerConfig>,
-    validity: Validity,
+    certificates: Arc<ServerCertificates>,
 }
 
 impl Tls {
@@ -49,10 +52,11 @@ impl Tls {
     ///
     /// # Errors
     /// [`TlsError`]: which file, and what is wrong with it.
-    pub fn open(files: TlsFiles) -> Result<Self, TlsError> {
-        let own = files.clone();
-        let identity = Followed::open("the HTTP API", files.paths(), move |used| {
-            identity(&own, used)
+    pub fn open(files: impl Into<ServerFiles>) -> Result<Self, TlsError> {
+        let all: ServerFiles = files.into();
+        let files = all.default.clone();
+        let identity = Followed::open("the HTTP API", all.paths(), move |used| {
+            identity(&all, used)
         })?;
         Ok(Self { files, identity })
     }
@@ -77,7 +81,19 @@ impl Tls {
 
     /// The validity period and the subject of the current certificate.
     pub fn validity(&self) -> Validity {
-        self.identity.current().validity.clone()
+        self.identity.current().certificates.validity()
+    }
+
+    /// The certificate in force for clients that ask for no name, and a future that ends at the next reload.
+    pub fn watch_certificate(&self) -> (CertificateDer<'static>, impl Future<Output = ()> + use<>) {
+        let mut changes = self.identity.changes();
+        let certificate = changes
+            .borrow_and_update()
+            .certificates
+            .default_certificate();
+        (certificate, async move {
+            let _ = changes.changed().await;
+        })
     }
 
     /// The acceptor for the next connection.
@@ -86,24 +102,20 @@ impl Tls {
     }
 }
 
-fn identity(files: &TlsFiles, used: &mut Vec<InUse>) -> Result<Identity, TlsError> {
-    let (chain, key) = files.read()?;
-    let file = &files.certificate;
-    let validity = Validity::of(&chain, file)?;
-    used.push(InUse::new(
-        Role::Server,
-        "http.tls_certificate",
-        file,
-        validity.clone(),
-    ));
+fn identity(files: &ServerFiles, used: &mut Vec<InUse>) -> Result<Identity, TlsError> {
+    let certificates = Arc::new(files.read("http", used)?);
+    let file = &files.default.certificate;
     let mut config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_protocol_versions(&[&TLS13, &TLS12])
         .map_err(|error| TlsError::new(file, error.to_string()))?
         .with_no_client_auth()
-        .with_cert_resolver(files.paired(chain, key)?);
+        .with_cert_resolver(certificates.clone());
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     let config = Arc::new(config);
-    Ok(Identity { config, validity })
+    Ok(Identity {
+        config,
+        certificates,
+    })
 }
 
 #[cfg(test)]

@@ -128,6 +128,8 @@ pub enum ServerNames {
 pub(crate) struct ServerVerifier {
     pub authorities: Arc<Followed<Authorities>>,
     pub names: ServerNames,
+    /// The CAs that the client names to the server, so that a server with several certificates can choose.
+    pub hints: Option<Vec<DistinguishedName>>,
 }
 
 /// The common name counts only without alternative names (RFC 6125 §6.4.4). It does not count below a CA with name
@@ -162,6 +164,10 @@ fn verify_name(
 }
 
 impl ServerCertVerifier for ServerVerifier {
+    fn root_hint_subjects(&self) -> Option<&[DistinguishedName]> {
+        self.hints.as_deref()
+    }
+
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,

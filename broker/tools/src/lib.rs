@@ -6,4 +6,5 @@ pub mod convert;
 pub mod ctl;
 pub mod health;
 mod json_text;
+pub mod own_node;
 pub mod verify;

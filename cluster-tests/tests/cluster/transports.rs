@@ -8,6 +8,7 @@ mod listener_limits;
 mod load_balancer;
 mod mosquitto_clients;
 mod openssl;
+mod public_certificate;
 mod rumqttc_client;
 mod storms;
 mod version_1;

@@ -8,11 +8,15 @@ use crate::cluster::evidence::answered;
 use crate::node::{CertificateRole, CertificateState, TlsCertificate, TlsUsage};
 
 const DAY_MS: u64 = 86_400_000;
-/// Manual renewal takes some days. Automatic renewal should have happened by now: it replaces a 90-day certificate 30
-/// days before expiry.
+const HOUR_MS: u64 = 3_600_000;
+/// Manual renewal takes some days.
 const DAYS_WARNING: u64 = 30;
 /// This close to expiry, renewal is probably broken.
 const DAYS_CRITICAL: u64 = 7;
+/// The warning takes at most this share of the lifetime. certbot and cert-manager renew while a third or more is left.
+const PERCENT_WARNING: u64 = 25;
+/// The critical finding takes at most this share: 14 hours of a certificate of 6 days.
+const PERCENT_CRITICAL: u64 = 10;
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let found = answered(&evidence.nodes).flat_map(|(node, answer)| {
@@ -40,7 +44,7 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     found
 }
 
-/// Judges a certificate that the node trusts, or shows as a client. Nodes of all versions report the others.
+/// Judges a certificate that the node trusts, or shows as a client or by SNI. Nodes of all versions report the others.
 fn judged_other(node: u64, usage: &TlsUsage, certificate: &TlsCertificate) -> Option<Finding> {
     let (state, owner, setting) = (
         certificate.state.as_ref()?,
@@ -50,6 +54,10 @@ fn judged_other(node: u64, usage: &TlsUsage, certificate: &TlsCertificate) -> Op
     let trusted = format!("A certificate that {owner} trusts on node {node}");
     let is_between_nodes = setting == "rpc.tls_ca";
     let (whose, refuse) = match certificate.role() {
+        CertificateRole::Server if setting.ends_with(".sni_certificate") => (
+            format!("The SNI certificate of {owner} on node {node}"),
+            "clients that ask for its names refuse to connect",
+        ),
         CertificateRole::Server | CertificateRole::Unspecified => return None,
         CertificateRole::Client => (
             format!("The certificate of {owner} on node {node}"),
@@ -168,13 +176,21 @@ fn judged(owner: Owner, certificate: &CertificateState) -> Option<Finding> {
         );
         return Some(shown(finding, certificate, &owner).fixed_by(fix));
     }
-    let days = (not_after_ms - now_ms) / DAY_MS;
-    let severity = match days {
-        0..DAYS_CRITICAL => Severity::Critical,
-        DAYS_CRITICAL..DAYS_WARNING => Severity::Warning,
-        _ => return None,
+    let left_ms = not_after_ms - now_ms;
+    let lifetime_ms = not_after_ms - not_before_ms;
+    let is_within =
+        |days: u64, percent: u64| left_ms < (days * DAY_MS).min(lifetime_ms / 100 * percent);
+    let severity = if is_within(DAYS_CRITICAL, PERCENT_CRITICAL) {
+        Severity::Critical
+    } else if is_within(DAYS_WARNING, PERCENT_WARNING) {
+        Severity::Warning
+    } else {
+        return None;
     };
-    let message = format!("{whose} expires in {days} days.");
+    let message = match left_ms / DAY_MS {
+        0 | 1 => format!("{whose} expires in {} hours.", left_ms / HOUR_MS),
+        days => format!("{whose} expires in {days} days."),
+    };
     Some(shown(
         Finding::new(severity, "certificate_expires", message),
         certificate,
@@ -214,7 +230,7 @@ mod tests {
             node.http_certificate = Some(CertificateState {
                 file: "/etc/raftmq/cert.pem".into(),
                 subject: "CN=m2".into(),
-                not_before_ms: now_ms - 90 * DAY_MS,
+                not_before_ms: now_ms - 365 * DAY_MS,
                 not_after_ms: now_ms.saturating_add_signed(days * 86_400_000),
                 now_ms,
                 listener: String::new(),
@@ -237,6 +253,33 @@ mod tests {
         assert_eq!(ending_in(7), [warning]);
         assert_eq!(ending_in(6), [critical]);
         assert_eq!(ending_in(0), [critical]);
+    }
+
+    #[test]
+    fn a_short_lived_certificate_is_reported_only_when_its_renewal_is_overdue() {
+        for (lifetime_days, hours_left, expected) in [
+            (6, 6 * 24, None),
+            (6, 2 * 24, None),
+            (6, 35, Some(Severity::Warning)),
+            (6, 14, Some(Severity::Critical)),
+            (45, 14 * 24, None),
+            (45, 11 * 24, Some(Severity::Warning)),
+            (45, 4 * 24, Some(Severity::Critical)),
+            (90, 29 * 24, None),
+            (90, 22 * 24, Some(Severity::Warning)),
+        ] {
+            let state = CertificateState {
+                not_before_ms: DAY_MS,
+                not_after_ms: (1 + lifetime_days) * DAY_MS,
+                now_ms: (1 + lifetime_days) * DAY_MS - hours_left * HOUR_MS,
+                ..Default::default()
+            };
+            let severity = judged(node_itself(1), &state).map(|finding| finding.severity);
+            assert_eq!(
+                severity, expected,
+                "{hours_left} hours of {lifetime_days} days"
+            );
+        }
     }
 
     #[test]

@@ -1,8 +1,10 @@
 //! The options that all commands have, and the nodes that they name.
 
-use super::{Command, Format, Plan, own_node, plan::node};
+use super::{Command, Format, Plan, output::warn, plan::node};
+use crate::{health::Question, own_node};
 use clap::Args;
 use raftmq_api::client::{Address, Client, ClientError};
+use raftmq_config::Sources;
 use std::{ffi::OsString, path::PathBuf};
 
 /// The variables of the process.
@@ -88,8 +90,18 @@ impl Arguments {
         let urls = url.trim().trim_end_matches(',').split(',').map(str::trim);
         let clients: Result<Vec<_>, _> = match asks_own_node {
             true => {
-                let http = own_node::settings(self.configuration, environment)?;
-                own_node::client(&http, token.as_deref()).map(|own| vec![own])
+                let own_node::OwnNode { http, problems, .. } = own_node::find(Sources {
+                    file: self.configuration,
+                    environment: environment.clone(),
+                    ..Sources::default()
+                })?;
+                if problems.is_some() {
+                    warn("the node's settings cannot be read. 'raftmq check' says why");
+                }
+                let own_token = http.bearer_token.as_ref().map(|token| token.expose());
+                Question::new(&http)
+                    .client(token.as_deref().or(own_token))
+                    .map(|own| vec![own])
             }
             false => urls.map(client).collect(),
         };

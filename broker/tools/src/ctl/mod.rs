@@ -3,7 +3,7 @@
 //! Text output summarizes a response; `--json` prints the server's own JSON. Warnings, such as nodes that do not
 //! answer, go to standard error.
 //!
-//! - `commands`: their list. `arguments`, `plan`: the common options. `own_node`, `choice`: the node to ask. `request`, `encoding`: one request and its response.
+//! - `commands`: their list. `arguments`, `plan`: the common options. `choice`: the node to ask. `request`, `encoding`: one request and its response.
 //! - `output`: the terminal. `service`: whether the cluster serves. `confirmation`: confirmation before changes.
 //! - `accounts/`: users, groups, roles, tokens and their import, with their arguments.
 //! - `streams/`: the commands for streams, with their arguments. `event_source`: server-sent events.
@@ -38,7 +38,6 @@ mod membership;
 mod missing_nodes;
 mod nodes;
 pub mod output;
-mod own_node;
 mod plan;
 mod plugins;
 mod publish;

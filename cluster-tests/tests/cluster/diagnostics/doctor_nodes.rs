@@ -32,7 +32,12 @@ async fn a_certificate_outside_or_near_the_end_of_its_validity_is_found() {
     let now = date_time_ymd(1970, 1, 1) + SystemTime::UNIX_EPOCH.elapsed().expect("a clock");
     for (code, not_before, not_after, advice) in [
         ("certificate_expired", now - DAY * 9, now - DAY, "Renew"),
-        ("certificate_expires", now - DAY, now + DAY * 9, "Renew"),
+        (
+            "certificate_expires",
+            now - DAY * 81,
+            now + DAY * 9,
+            "Renew",
+        ),
         (
             "certificate_not_yet_valid",
             now + DAY,

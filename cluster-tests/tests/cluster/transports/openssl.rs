@@ -41,6 +41,22 @@ async fn openssl(folder: &Path, words: &str) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
+/// Writes a certificate like that of `openssl req -x509`, but near the end of a long life. OpenSSL 3.0 cannot backdate.
+fn write_aged(folder: &Path, name: &str, days_left: u64) {
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let mut params = rcgen::CertificateParams::default();
+    params
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, name);
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let now = rcgen::date_time_ymd(1970, 1, 1) + SystemTime::UNIX_EPOCH.elapsed().expect("a clock");
+    params.not_after = now + Duration::from_secs(days_left * 86_400);
+    let certificate = params.self_signed(&key).expect("a certificate");
+    fs::create_dir(folder).expect("a folder");
+    fs::write(folder.join("cert.pem"), certificate.pem()).expect("a file");
+    fs::write(folder.join("key.pem"), key.serialize_pem()).expect("a file");
+}
+
 /// Waits for a finding with this code that contains `text`.
 async fn finding(node: &Node, code: &str, text: &str) -> Value {
     eventually(code, START, async || {
@@ -75,18 +91,19 @@ async fn a_bridge_with_self_signed_certificates_notices_their_renewal_and_report
     );
     let (folder, mut other) = (files.path(), Setup::nodes(1).build());
     let address = at(other.node(1), TLS_PORT);
-    for (name, days) in [("server", 90), ("old", 5), ("new", 20)] {
-        fs::create_dir(folder.join(name)).expect("a folder");
-        let names = format!(
-            "-subj /CN={name} -addext subjectAltName=IP:{}",
-            address.ip()
-        );
-        let out = format!("-keyout {name}/key.pem -out {name}/cert.pem");
-        openssl(
-            folder,
-            &format!("req -x509 {NEW_KEY} -days {days} {names} {out}"),
-        )
-        .await;
+    fs::create_dir(folder.join("server")).expect("a folder");
+    let names = format!(
+        "-subj /CN=server -addext subjectAltName=IP:{}",
+        address.ip()
+    );
+    let out = "-keyout server/key.pem -out server/cert.pem";
+    openssl(
+        folder,
+        &format!("req -x509 {NEW_KEY} -days 90 {names} {out}"),
+    )
+    .await;
+    for (name, days) in [("old", 5), ("new", 20)] {
+        write_aged(&folder.join(name), name, days);
     }
     let path = |name: &str| folder.join(name).display().to_string();
     let (server, key, new) = (
@@ -157,6 +174,8 @@ async fn a_bridge_with_self_signed_certificates_notices_their_renewal_and_report
         .expect("a clock")
         .as_secs_f64();
     assert_eq!(((expiry - now) / 86_400.0).round() as i64, 20);
+    let lifetime = gauge(node, "raftmq_certificate_lifetime_seconds", "root_cert").await;
+    assert_eq!((lifetime / 86_400.0).round() as i64, 90);
     let printed = openssl(folder, "x509 -in new/cert.pem -noout -fingerprint -sha256").await;
     let (_, fingerprint) = printed.trim().split_once('=').expect("a fingerprint");
     let overview = node.http().json("/api/v1/cluster").await;

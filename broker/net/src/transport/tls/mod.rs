@@ -11,7 +11,8 @@ mod subject;
 
 use raftmq_config::{ClientCertificates, ListenerConfig, TlsVersion, TransportKind};
 use raftmq_tls::{
-    Authorities, ClientVerifier, Followed, InUse, Loaded, Role, TlsError, TlsFiles, Validity,
+    Authorities, ClientVerifier, Followed, InUse, Loaded, Role, ServerFiles, TlsError, TlsFiles,
+    Validity,
 };
 use rustls::{
     CertificateError, ServerConfig,
@@ -61,7 +62,14 @@ impl TlsSource {
             certificate: certificate.clone(),
             key: key.clone(),
         };
-        let mut paths = files.paths();
+        let all = ServerFiles {
+            default: files.clone(),
+            sni: TlsFiles::of(
+                listener.sni_certificate.as_deref(),
+                listener.sni_key.as_deref(),
+            ),
+        };
+        let mut paths = all.paths();
         paths.extend(
             [&listener.client_ca, &listener.client_crl]
                 .into_iter()
@@ -70,7 +78,7 @@ impl TlsSource {
         );
         let recipe = Recipe {
             name: name.to_owned(),
-            files: files.clone(),
+            files: all,
             listener: listener.clone(),
             alpn: alpn.iter().map(|name| name.as_bytes().to_vec()).collect(),
         };
@@ -141,19 +149,16 @@ impl InForce {
 /// The settings from which a listener's configuration is made.
 struct Recipe {
     name: String,
-    files: TlsFiles,
+    files: ServerFiles,
     listener: ListenerConfig,
     alpn: Vec<Vec<u8>>,
 }
 
 impl Recipe {
     fn read(&self, used: &mut Vec<InUse>) -> Result<InForce, TlsError> {
-        let (listener, file) = (&self.listener, &self.files.certificate);
-        let (chain, key) = self.files.read()?;
-        let validity = Validity::of(&chain, file)?;
-        let pair = self.files.paired(chain, key)?;
-        let setting = format!("listener.{}.tls_certificate", self.name);
-        used.push(InUse::new(Role::Server, &setting, file, validity.clone()));
+        let (listener, file) = (&self.listener, &self.files.default.certificate);
+        let certificates = self.files.read(&format!("listener.{}", self.name), used)?;
+        let validity = certificates.validity();
         let own_fault = |error: rustls::Error| TlsError::new(file, error.to_string());
         let versions = match listener.tls_min_version {
             TlsVersion::V1_2 => vec![&TLS13, &TLS12],
@@ -167,7 +172,7 @@ impl Recipe {
             Some(verifier) => builder.with_client_cert_verifier(verifier),
             None => builder.with_no_client_auth(),
         };
-        let mut config = builder.with_cert_resolver(pair);
+        let mut config = builder.with_cert_resolver(Arc::new(certificates));
         config.alpn_protocols = self.alpn.clone();
         config.ticketer = Ticketer::new().map_err(own_fault)?;
         let record_size = listener.tls_max_record_size;

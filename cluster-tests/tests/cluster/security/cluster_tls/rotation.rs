@@ -3,8 +3,9 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
+use std::time::Duration;
 
-use raftmq_cluster_tests::{Node, START, eventually};
+use raftmq_cluster_tests::{Authority, Node, START, eventually};
 use serde_json::json;
 
 use super::{FILES, assert_works, cluster_ca, findings, logged, start_with_tls};
@@ -17,11 +18,24 @@ fn swap(mount: &Path, version: &str) {
     fs::rename(mount.join("..new"), mount.join("..data")).expect("a swap");
 }
 
+/// Writes the files of a secret whose certificate has 20 days left of many years.
+fn write_expiring(folder: &Path) {
+    let authority = Authority::new("first");
+    let signed = authority.sign_for("raftmq-node", Duration::from_secs(20 * 86_400));
+    fs::create_dir(folder).expect("a folder");
+    for (file, (_, name)) in [authority.ca(), signed.certificate, signed.key]
+        .iter()
+        .zip(FILES)
+    {
+        fs::copy(file, folder.join(name)).expect("a copy");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shared_secret_is_replaced_and_a_node_returns_at_another_address() {
     let folder = tempfile::tempdir().expect("a folder");
     let mount = folder.path();
-    cluster_ca(&mount.join("first"), &["--days", "20"]).await;
+    write_expiring(&mount.join("first"));
     cluster_ca(&mount.join("second"), &[]).await;
     swap(mount, "first");
     for (_, name) in FILES {
