@@ -192,9 +192,9 @@ pub mod token_name;
 mod topic_guard;
 
 pub use access::{
-    Access, AccessRequest, AccessRules, Action, Judgement, Options, PasswordMark, Permission,
-    Principal, ReadFilter, Rule, RuleIndex, RulesOf, Share, Subject, TopicPattern, Unmatched,
-    Verdict, most_general_name,
+    Access, AccessRequest, AccessRules, Action, Judgement, NamePattern, Options, PasswordMark,
+    Permission, Principal, ReadFilter, Rule, RuleIndex, RulesOf, Share, Subject, TopicPattern,
+    Unmatched, Verdict, most_general_name,
 };
 pub use access_digest::AccessDigest;
 pub use accounts::{Accounts, LoginStamp};

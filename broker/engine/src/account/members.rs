@@ -113,8 +113,13 @@ impl<'e> MemberRules<'e> {
         let may_subscribe = self
             .roles_on_subscribing(account.as_ref(), member.filter)
             .unwrap_or_else(|| {
-                let request = AccessRequest::subscribe(member.filter, QoS::AtLeastOnce);
-                !self.file_denies(table, session, request.in_group(share))
+                // A rule can allow only some levels.
+                [QoS::AtLeastOnce, QoS::AtMostOnce, QoS::ExactlyOnce]
+                    .into_iter()
+                    .any(|qos| {
+                        let request = AccessRequest::subscribe(member.filter, qos);
+                        !self.file_denies(table, session, request.in_group(share))
+                    })
             });
         match roles_on_receiving(account.as_ref(), name) {
             _ if !may_subscribe => Admission::Denied,

@@ -1,6 +1,7 @@
 //! Names the rule that allows or denies a request, for the log and for a dry run.
 
-use super::{AccessRequest, AccessRules, Permission, Principal, Unmatched};
+use super::{Access, AccessRequest, AccessRules, Permission, Principal, Unmatched};
+use raftmq_mqtt::codec::QoS;
 use std::fmt;
 
 /// The origin of a list of rules.
@@ -84,13 +85,40 @@ impl fmt::Display for Judgement {
 }
 
 impl Judgement {
-    /// The first list with a matching rule decides.
+    /// The first list with a matching rule decides. A dry run has no QoS, and is allowed if any is, without RETAIN.
     pub fn new<'a>(
         lists: &[(RulesOf, Option<&AccessRules>)],
         who: &Principal<'_>,
         request: impl Into<AccessRequest<'a>>,
     ) -> Judgement {
         let request = request.into();
+        if request.qos.is_some() {
+            return Judgement::of_packet(lists, who, request);
+        }
+        let retain = matches!(request.access, Access::Publish(_)).then_some(false);
+        let with = |qos| {
+            Judgement::of_packet(
+                lists,
+                who,
+                AccessRequest {
+                    qos: Some(qos),
+                    retain,
+                    ..request
+                },
+            )
+        };
+        let all = [QoS::AtLeastOnce, QoS::AtMostOnce, QoS::ExactlyOnce].map(with);
+        all.iter()
+            .find(|judgement| !judgement.denies())
+            .unwrap_or(&all[0])
+            .clone()
+    }
+
+    fn of_packet(
+        lists: &[(RulesOf, Option<&AccessRules>)],
+        who: &Principal<'_>,
+        request: AccessRequest<'_>,
+    ) -> Judgement {
         let decided = lists.iter().find_map(|(of, rules)| {
             let (at, rule) = (*rules)?.deciding(who, &request)?;
             Some(Judgement::Rule {

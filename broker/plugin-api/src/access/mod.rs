@@ -11,6 +11,7 @@
 
 mod index;
 mod judgement;
+mod name_pattern;
 mod read_filter;
 mod request;
 #[cfg(test)]
@@ -18,6 +19,7 @@ mod tests;
 
 pub use index::RuleIndex;
 pub use judgement::{Judgement, RulesOf};
+pub use name_pattern::NamePattern;
 pub use read_filter::{ReadFilter, most_general_name};
 pub use request::{Access, AccessRequest, Options, Share};
 
@@ -134,6 +136,10 @@ pub struct Subject {
     pub password: Option<PasswordMark>,
     /// The exact client identifier.
     pub client_id: Option<String>,
+    /// An expression that the user name matches. A client without a user name never does.
+    pub user_pattern: Option<NamePattern>,
+    /// An expression that the client identifier matches.
+    pub client_pattern: Option<NamePattern>,
     /// A network that contains the client's address.
     pub network: Option<IpNet>,
     /// The name of the client's listener.
@@ -357,5 +363,13 @@ impl Subject {
             && self
                 .wildcard_in_name
                 .is_none_or(|wanted| has_wildcard() == wanted)
+            && self
+                .user_pattern
+                .as_ref()
+                .is_none_or(|pattern| pattern.matches(who.user_name))
+            && self
+                .client_pattern
+                .as_ref()
+                .is_none_or(|pattern| pattern.matches(Some(who.client_id)))
     }
 }

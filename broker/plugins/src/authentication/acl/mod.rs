@@ -109,6 +109,8 @@ impl Reading {
             [Action::All, action].contains(&rule.action)
                 && rule.subject == Subject::default()
                 && rule.topics.is_empty()
+                && rule.options.qos.is_none()
+                && rule.options.retain.is_none()
         })
     }
 
@@ -125,6 +127,8 @@ impl Reading {
             self.rules.iter().any(|rule| {
                 actions.contains(&rule.action)
                     && rule.topics.is_empty()
+                    && rule.options.qos.is_none()
+                    && rule.options.retain.is_none()
                     && subjects.contains(&rule.subject)
             })
         };

@@ -1,9 +1,9 @@
 //! Parses one rule: `["allow" or "deny", subject, action, [topics]]`.
 
 use ipnet::IpNet;
-use raftmq_mqtt::topic;
+use raftmq_mqtt::{codec::QoS, topic};
 use raftmq_plugin_api::{
-    Action, Options, PasswordMark, Permission, Rule, Share, Subject, TopicPattern,
+    Action, NamePattern, Options, PasswordMark, Permission, Rule, Share, Subject, TopicPattern,
 };
 use serde_json::{Value, json};
 use std::net::IpAddr;
@@ -66,10 +66,43 @@ pub(super) fn read(parts: &[&toml::Value]) -> Result<Rule, String> {
         options,
         superuser,
     };
-    if rule.options != Options::default() && rule.action != Action::Subscribe {
-        return Err("share and wildcard_in_filter go with the action \"subscribe\"".into());
-    }
+    check_conditions(&rule)?;
     Ok(rule)
+}
+
+/// Refuses a condition that the rule's action cannot test.
+fn check_conditions(rule: &Rule) -> Result<(), &'static str> {
+    let Rule {
+        subject,
+        options,
+        action,
+        ..
+    } = rule;
+    if (options.share.is_some() || options.wildcard_in_filter.is_some())
+        && *action != Action::Subscribe
+    {
+        return Err("share and wildcard_in_filter go with the action \"subscribe\"");
+    }
+    if options.qos.is_some()
+        && !matches!(action, Action::Publish | Action::Subscribe | Action::Both)
+    {
+        return Err("qos goes with the actions \"publish\", \"subscribe\" and \"pubsub\"");
+    }
+    if options.retain.is_some() && !matches!(action, Action::Publish | Action::Both) {
+        return Err("retain goes with the actions \"publish\" and \"pubsub\"");
+    }
+    if options.retain == Some(true) && rule.permission == Permission::Allow {
+        return Err("to allow only retained messages, deny retain = false first");
+    }
+    // The search for ways in without a login tries single names.
+    if (subject.user_pattern.is_some() || subject.client_pattern.is_some())
+        && matches!(action, Action::Connect | Action::All)
+    {
+        return Err(
+            "user_regex and clientid_regex cannot decide on CONNECT: give an action such as \"pubsub\"",
+        );
+    }
+    Ok(())
 }
 
 /// A warning if the rule names a share group in a topic, where it matches no member of the group.
@@ -100,7 +133,7 @@ fn subject_of(
     }
     let wrong = || {
         "whom is \"all\" or a table of user, password, superuser, clientid, ipaddr, protocol, listener, anonymous, \
-         wildcard_in_name, share and wildcard_in_filter, for example { user = \"admin\" }"
+         user_regex, clientid_regex, wildcard_in_name, qos, retain, share and wildcard_in_filter, for example { user = \"admin\" }"
             .to_owned()
     };
     let table = value.as_table().ok_or_else(wrong)?;
@@ -117,6 +150,12 @@ fn subject_of(
             }
             "superuser" => superuser = value.as_bool().ok_or_else(wrong)? && allows,
             "clientid" => subject.client_id = Some(text?.to_owned()),
+            "user_regex" => subject.user_pattern = Some(NamePattern::new(text?)?),
+            "clientid_regex" => subject.client_pattern = Some(NamePattern::new(text?)?),
+            "qos" => {
+                options.qos = Some(qos_levels(value).ok_or("qos is 0, 1 or 2, or a list of them")?)
+            }
+            "retain" => options.retain = Some(value.as_bool().ok_or("retain is true or false")?),
             "ipaddr" => subject.network = Some(network(text?)?),
             "listener" => subject.listener = Some(text?.to_owned()),
             "anonymous" => subject.anonymous = Some(value.as_bool().ok_or_else(wrong)?),
@@ -145,6 +184,15 @@ fn subject_of(
         return Err(wrong());
     }
     Ok((subject, options, superuser))
+}
+
+fn qos_levels(value: &toml::Value) -> Option<Vec<QoS>> {
+    let list = value.as_array().filter(|list| !list.is_empty());
+    let levels = list.map_or(std::slice::from_ref(value), Vec::as_slice);
+    levels
+        .iter()
+        .map(|level| QoS::from_number(level.as_integer()?.try_into().ok()?))
+        .collect()
 }
 
 fn share(value: &toml::Value) -> Result<Share, String> {

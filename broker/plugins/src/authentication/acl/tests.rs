@@ -60,6 +60,24 @@ fn an_invalid_rule_is_reported_with_its_line() {
         (r#"["allow", { usr = "x" }]"#, "whom"),
         (r#"["deny", { share = "+" }, "subscribe"]"#, "any group"),
         (r#"["allow", { share = true }]"#, "go with the action"),
+        (
+            r#"["allow", { user_regex = "a" }]"#,
+            "cannot decide on CONNECT",
+        ),
+        (
+            r#"["deny", { clientid_regex = "(?!a)" }, "pubsub"]"#,
+            "look-around",
+        ),
+        (r#"["deny", { qos = [] }, "pubsub"]"#, "0, 1 or 2"),
+        (r#"["deny", { qos = 2 }, "receive"]"#, "qos goes with"),
+        (
+            r#"["deny", { retain = true }, "subscribe"]"#,
+            "retain goes with",
+        ),
+        (
+            r#"["allow", { retain = true }, "publish"]"#,
+            "only retained",
+        ),
         (r#"["allow", { ipaddr = "x" }]"#, "network"),
         (r#"["allow", { password = "s3cret" }]"#, "go with a user"),
         (
@@ -110,6 +128,7 @@ fn gate(rules: &AccessRules, logins: Logins) -> Gate<'_> {
         logins,
         compatibility: Compatibility::Off,
         rules: Some(rules),
+        user: raftmq_plugin_api::ClusterUser::Absent,
     }
 }
 
