@@ -1,5 +1,10 @@
 //! Converts files in a temporary folder, and loads the result as a node does.
 
+#[path = "convert/emqx.rs"]
+mod emqx;
+#[path = "convert/go_auth.rs"]
+mod go_auth;
+
 use raftmq::node;
 use raftmq_config::{self as config, Config, QueueLength, Sources};
 use raftmq_tools::convert::{self, Members, Request};
@@ -28,6 +33,8 @@ impl Case {
         let request = Request {
             file: folder.path().join(files[0].0),
             out: Some(folder.path().join("out")),
+            more_files: Vec::new(),
+            no_match: None,
             check: false,
             force: false,
             nodes: None,
@@ -548,17 +555,18 @@ fn a_node_of_rmqtt_keeps_its_cluster_its_units_and_its_active_plugins() {
 
 #[test]
 fn a_plugin_of_rmqtt_without_a_counterpart_is_a_stop() {
-    for (plugin, part) in [
-        ("auth-http", "STOP plugins/rmqtt-auth-http.toml:2"),
-        ("bridge-egress-pulsar", "STOP rmqtt.toml:4"),
-    ] {
-        assert_has(
-            &of_rmqtt(&RMQTT.replace("http-api", plugin))
-                .run()
-                .expect_err(plugin),
-            part,
-        );
-    }
+    let case = of_rmqtt(&RMQTT.replace("http-api", "bridge-egress-pulsar"));
+    assert_has(&case.run().expect_err("a stop"), "STOP rmqtt.toml:4");
+}
+
+#[test]
+fn the_access_server_of_rmqtt_is_kept() {
+    let case = of_rmqtt(&RMQTT.replace("http-api", "auth-http"));
+    case.run().expect("converted");
+    assert_has(
+        &case.text("plugins/rmqtt-auth-http.toml"),
+        "http_acl_req.url",
+    );
 }
 
 fn check(file: PathBuf) -> Result<Vec<raftmq_plugin_api::Note>, String> {
@@ -693,10 +701,6 @@ fn the_file_of_another_broker_is_named_once() {
         (
             "allow_anonymous = true\nzone.external.idle_timeout = 15s",
             "EMQX",
-        ),
-        (
-            "%% our rules\n{allow, all, all,\n  [\"a/#\"]}.\n{deny, all}.",
-            "rules of EMQX",
         ),
         ("allow_anonymous = off\nplugins.vmq_passwd = on", "VerneMQ"),
         ("mqtt.listeners.tcp.default = 1883", "RabbitMQ"),

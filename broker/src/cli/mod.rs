@@ -125,7 +125,7 @@ enum Command {
     Check(CheckArgs),
     /// Print the configuration in effect, and the origin of each value
     Config(PrintArgs),
-    /// Convert the configuration of mosquitto or RMQTT
+    /// Convert the configuration of mosquitto or RMQTT, or the access rules of EMQX
     Convert(raftmq_tools::convert::Request),
     /// Ask the local node whether it is ready
     #[command(

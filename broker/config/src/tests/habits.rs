@@ -48,7 +48,7 @@ fn a_file_of_another_broker_gets_one_message() {
             "# mine\r\nlistener 1883\r\nallow_anonymous true\r\n",
             "raftmq convert",
         ),
-        ("node {\n  name = \"emqx@127.0.0.1\"\n}\n", "From EMQX"),
+        ("node {\n  name = \"emqx@127.0.0.1\"\n}\n", "from-emqx.md"),
         (
             "task.exec_workers = 4\nlistener.tcp.outer.addr = '0.0.0.0:1883'",
             "a file of RMQTT",

@@ -5,23 +5,26 @@
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | `mosquitto`, `rmqtt` | the converters |
+//! | `mosquitto`, `rmqtt`, `emqx` | the converters |
 //! | `source` | finds and reads their files |
 //! | `report` | findings with file and line, and the summary |
-//! | `plan`, `document` | the new files, independent of their node and folder |
+//! | `plan`, `document`, `rules` | the new files, independent of their node and folder |
 //! | `layout` | the folder and the ports of each node |
 //! | `output` | checks the result as `raftmq check` does, and writes it |
 
 mod document;
+mod emqx;
 mod layout;
 pub(crate) mod mosquitto;
 mod output;
 mod plan;
 mod report;
 mod rmqtt;
+mod rules;
 mod source;
 
 use crate::ctl::output::printable;
+pub use emqx::Permission;
 pub use layout::Members;
 use layout::Site;
 use raftmq_config::{ForeignFile, Loaded};
@@ -37,8 +40,13 @@ const USUAL_FOLDER: &str = "/etc/raftmq";
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Exit status: 0 converted, 1 stopped and nothing written, 2 wrong usage.")]
 pub struct Request {
-    /// mosquitto.conf, or RMQTT's main file (its name ends in .toml)
+    /// mosquitto.conf, RMQTT's main file (its name ends in .toml), or rules of EMQX: acl.conf, or a list from its API
     pub file: PathBuf,
+    /// EMQX: more files with rules, in the order of its authorization.sources
+    pub more_files: Vec<PathBuf>,
+    /// EMQX: its authorization.no_match. Needed unless the last rule matches everything
+    #[arg(long, value_name = "RESULT")]
+    pub no_match: Option<Permission>,
     /// Directory for the new files. No existing file is overwritten
     #[arg(long, value_name = "DIR", required_unless_present = "check")]
     pub out: Option<PathBuf>,
@@ -83,17 +91,26 @@ fn convert(request: &Request, check: Check, report: &mut Report) -> Result<Strin
     let is_toml = file
         .extension()
         .is_some_and(|end| end.eq_ignore_ascii_case("toml"));
+    let is_emqx = !is_toml && emqx::has_rules(&text);
+    if !is_emqx && (!request.more_files.is_empty() || request.no_match.is_some()) {
+        return Err(format!(
+            "several files and --no-match are for the rules of EMQX, and {} has none",
+            file.display()
+        ));
+    }
     let plan = match is_toml {
+        _ if is_emqx => emqx::convert(request, &text, report)?,
         true => rmqtt::convert(file, &text, report),
         false => mosquitto::convert(file, &text, report),
     };
     if report.has_stops()
         && !is_toml
+        && !is_emqx
         && let Some(kind) = ForeignFile::of(&text).filter(|kind| *kind != ForeignFile::Mosquitto)
     {
         *report = Report::default();
         return Err(format!(
-            "only files of mosquitto and RMQTT can be converted, and {} {}",
+            "only files of mosquitto and RMQTT, and the rules of EMQX, can be converted, and {} {}",
             file.display(),
             kind.advice()
         ));

@@ -2,6 +2,8 @@
 
 mod access;
 mod bridges;
+mod emqx;
+mod go_auth;
 mod listeners;
 mod rmqtt;
 mod share_groups;

@@ -68,10 +68,22 @@ pub(super) fn find(name: &str) -> Option<Directive> {
         "auth_opt_config_file" | "plugin_opt_config_file" => "plugin_opt_config_file",
         "auth_opt_password_file" | "plugin_opt_password_file" => "plugin_opt_password_file",
         "auth_opt_acl_file" | "plugin_opt_acl_file" => "plugin_opt_acl_file",
-        _ if name.starts_with("auth_opt_") || name.starts_with("plugin_opt_") => "plugin_opt_*",
+        _ if name.starts_with("auth_opt_") || name.starts_with("plugin_opt_") => {
+            plugin_option(name)
+        }
         _ => name,
     };
     all().find(|directive| directive.name == name)
+}
+
+/// The name of a plugin's option in the table. Both of its prefixes mean the same.
+fn plugin_option(name: &str) -> &'static str {
+    let name = name.replacen("plugin_opt_", "auth_opt_", 1);
+    match all().find(|directive| directive.name == name) {
+        Some(directive) => directive.name,
+        None if name.starts_with("auth_opt_http_") => "auth_opt_http_*",
+        None => "plugin_opt_*",
+    }
 }
 
 pub(super) fn all() -> impl Iterator<Item = Directive> {
@@ -130,6 +142,11 @@ const TABLE: &[(&str, Owner, Kind, Effect)] = &[
     ("allow_anonymous allow_zero_length_clientid", Security, Flag, Converted),
     ("password_file acl_file plugin", Security, File, Converted),
     ("plugin_opt_config_file plugin_opt_password_file plugin_opt_acl_file", Plugin, File, Converted),
+    ("auth_opt_backends auth_opt_cache auth_opt_acl_cache_seconds auth_opt_disable_superuser auth_opt_check_prefix \
+        auth_opt_use_clientid_as_username auth_opt_http_host auth_opt_http_port auth_opt_http_with_tls \
+        auth_opt_http_verify_peer auth_opt_http_getuser_uri auth_opt_http_superuser_uri auth_opt_http_aclcheck_uri \
+        auth_opt_http_method auth_opt_http_params_mode auth_opt_http_response_mode auth_opt_http_timeout \
+        auth_opt_http_user_agent auth_opt_http_register auth_opt_http_*", Plugin, Text, Converted),
     ("plugin_opt_* auth_plugin_deny_special_chars", Plugin, Text, Note("this concerns only a plugin of mosquitto")),
     ("auto_id_prefix", Security, Text, Converted),
     ("psk_file",

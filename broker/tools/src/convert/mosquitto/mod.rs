@@ -9,6 +9,7 @@
 //! | `sources` | the files and plugins that decide on access to a listener |
 //! | `security` | the users and rules of each listener |
 //! | `acl_file`, `dynamic_security`, `rules` | the two kinds of access rules, and the list that they become |
+//! | `go_auth` | an HTTP server in the place of users and rules |
 //! | `bridges` | bridges |
 
 pub(crate) mod acl_file;
@@ -17,6 +18,7 @@ mod directives;
 pub(crate) mod dynamic_security;
 mod endpoint;
 mod general;
+mod go_auth;
 pub(crate) mod keys;
 mod listeners;
 pub(crate) mod rules;
@@ -38,7 +40,10 @@ pub(super) fn convert(file: &Path, text: &str, report: &mut Report) -> Plan {
     plan.main.section("[node]").set("compatibility", "off");
     plan.protect_http_api();
     let mut listeners = listeners::convert(&scopes, &mut plan, report);
-    security::convert(&scopes, &mut listeners, &mut plan, report);
+    match go_auth::sole_source(&scopes, &listeners) {
+        Some(plugin) => go_auth::convert(plugin, &mut plan, report),
+        None => security::convert(&scopes, &mut listeners, &mut plan, report),
+    }
     listeners::add_to_plan(listeners, &mut plan, report);
     general::convert(&scopes.general, &mut plan, report);
     bridges::convert(&scopes, &mut plan, report);

@@ -84,15 +84,15 @@ impl<'s> Sources<'s> {
             line.stop(
                 report,
                 "RaftMQ cannot load plugins of mosquitto. Import its users (docs/accounts-import.md), or use \
-                 rmqtt-auth-jwt or rmqtt-auth-http. A server for go-auth needs changes for the latter: it has to \
-                 answer allow or deny, and is not asked about topics. With --force, its users and rules are missing",
+                 rmqtt-auth-jwt or rmqtt-auth-http. go-auth is converted if its backend http alone decides on all \
+                 listeners. With --force, its users and rules are missing",
             );
         }
     }
 }
 
 /// The name of the library that a line loads.
-fn file_of(line: &Line) -> &str {
+pub(super) fn file_of(line: &Line) -> &str {
     let path = match line.directive.name {
         "plugin_load" => first_word(&line.value).1,
         "plugin_use" => "",

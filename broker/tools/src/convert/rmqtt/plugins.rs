@@ -163,13 +163,6 @@ fn copy(name: &str, file: &Path, plan: &mut Plan, report: &mut Report) {
         plan.file(target, text.into_bytes());
         return;
     };
-    if document.remove("http_acl_req").is_some() {
-        keys.stop(
-            "http_acl_req.url",
-            "RaftMQ asks no server about each topic. Let the server send the rules with the \
-             login. With --force, only rmqtt-acl decides",
-        );
-    }
     if name == HTTP_API {
         // In the main file, each node can have its own port.
         document.remove("http_laddr");

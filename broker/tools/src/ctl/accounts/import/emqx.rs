@@ -9,6 +9,7 @@ use super::{
     restrictions::{Table, restricts},
 };
 use crate::{ctl::output::name, json_text};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
 use raftmq_plugins::passwords::{EmqxHash, check_hash};
 use serde_json::value::RawValue;
@@ -30,6 +31,9 @@ pub struct Hashing {
     /// EMQX: the iterations of pbkdf2
     #[arg(long, value_name = "NUMBER")]
     iterations: Option<u32>,
+    /// go-auth: its hasher_salt_encoding [default: base64]
+    #[arg(long, value_name = "ENCODING", value_parser = ["base64", "utf-8"], conflicts_with = "algorithm")]
+    salt_encoding: Option<String>,
 }
 
 /// The shortest digest in Base64. With `--algorithm`, such a text is no password.
@@ -84,7 +88,8 @@ impl Hashing {
         let algorithm = match self.algorithm.as_deref() {
             Some(algorithm) => algorithm,
             None if hash.starts_with('$') || cells::is_marked_hash(hash) => {
-                let hash = of_go_auth(hash).unwrap_or_else(|| hash.to_owned());
+                let hash = of_go_auth(hash, self.salt_encoding.as_deref())
+                    .unwrap_or_else(|| hash.to_owned());
                 check_hash(&hash)?;
                 return Ok(Secret::Hash(hash));
             }
@@ -112,9 +117,14 @@ impl Hashing {
 }
 
 /// Rewrites `PBKDF2$<function>$<iterations>$<salt>$<hash>` of mosquitto-go-auth, whose salt is Base64 by default.
-fn of_go_auth(hash: &str) -> Option<String> {
-    let parts = hash.strip_prefix("PBKDF2$")?;
-    Some(format!("$pbkdf2${}", parts.replace('=', "")))
+fn of_go_auth(hash: &str, salt_encoding: Option<&str>) -> Option<String> {
+    let (start, digest) = hash.strip_prefix("PBKDF2$")?.rsplit_once('$')?;
+    let (parameters, salt) = start.rsplit_once('$')?;
+    let salt = match salt_encoding {
+        Some("utf-8") => BASE64_STANDARD.encode(salt),
+        _ => salt.to_owned(),
+    };
+    Some(format!("$pbkdf2${parameters}${salt}${digest}").replace('=', ""))
 }
 
 pub fn read(text: &str, file: Origin, import: &Import, catalog: &mut Catalog) {
