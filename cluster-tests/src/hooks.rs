@@ -43,6 +43,8 @@ pub enum HookReply {
     Status(u16),
     /// The same, with these seconds in `Retry-After`.
     RetryAfter(u16, u32),
+    /// 200 with this body.
+    Text(&'static str),
     /// 200 after this time.
     Late(Duration),
     /// The end of the connection.
@@ -258,11 +260,15 @@ where
             (Some(HookReply::RetryAfter(status, seconds)), _) => {
                 (status, format!("retry-after: {seconds}\r\n"))
             }
-            (Some(HookReply::Late(_)), _) => (200, String::new()),
+            (Some(HookReply::Late(_) | HookReply::Text(_)), _) => (200, String::new()),
             (Some(HookReply::Close), _) => (SILENT, String::new()),
         };
         // Some real servers quote the request in an error, secrets included.
-        let quoted = if status == 200 { "" } else { &request.head };
+        let quoted = match reply {
+            Some(HookReply::Text(text)) => text,
+            _ if status == 200 => "",
+            _ => &request.head,
+        };
         let length = quoted.len();
         let answer = format!(
             "HTTP/1.1 {status} Status\r\n{header}location: /moved\r\ncontent-length: {length}\r\n\r\n{quoted}"

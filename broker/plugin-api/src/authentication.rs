@@ -148,6 +148,12 @@ pub trait Authenticator: Send + Sync {
         true
     }
 
+    /// Whether a server may be refusing all clients without a user name, although the settings let it pass them on.
+    /// That doubt ends with the first such client that it passes on.
+    fn may_refuse_all_anonymous(&self) -> bool {
+        false
+    }
+
     /// A setting with which the plugin admits clients without a clear proof, in words for the operator.
     fn leniency(&self) -> Option<&'static str> {
         None

@@ -76,6 +76,13 @@ impl Extensions {
         all.any(|accounts| stamp.is_of(accounts.plugin()) && accounts.stamp(client) != Some(stamp))
     }
 
+    /// See [`Authenticator::may_refuse_all_anonymous`].
+    pub fn may_refuse_all_anonymous(&self) -> bool {
+        self.authenticators
+            .iter()
+            .any(|plugin| plugin.may_refuse_all_anonymous())
+    }
+
     /// Whether the node has access rules or guards.
     #[inline]
     pub fn restricts_topics(&self) -> bool {

@@ -2,6 +2,7 @@
 
 mod authentication;
 mod bans;
+mod closed_elsewhere;
 mod cluster_tls;
 mod http_api;
 mod mistakes;

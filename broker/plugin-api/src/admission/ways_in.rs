@@ -35,6 +35,8 @@ pub struct WayIn<'a> {
     pub rule: Option<(usize, &'a Rule)>,
     /// Whether the listener has authentication, and no setting confirms this way around it.
     pub is_mistake: bool,
+    /// Whether the way exists only if a login server passes its clients on, which it has not done so far.
+    pub depends_on_server: bool,
 }
 
 impl Entrance {
@@ -119,6 +121,9 @@ impl Entrance {
                         kind,
                         rule: numbered,
                         is_mistake: has_authentication && !search.is_confirmed(),
+                        depends_on_server: rule.is_none()
+                            && gate.asks_plugins(kind, None)
+                            && extensions.may_refuse_all_anonymous(),
                     });
                 }
             }

@@ -11,7 +11,7 @@ use super::{
     overlay::Override,
     startup::{self, Deployment},
     unused_files,
-    ways_in::WaysIn,
+    ways_in::{LoginPolicy, WaysIn},
 };
 use raftmq_plugin_api::{AccessDigest, Extensions, ExtensionsCell, Note, Plugin};
 use raftmq_proto::v1::{AccountPolicy, PluginNotice, PluginNoticeKind, PluginRow};
@@ -57,28 +57,37 @@ struct Plugins {
     logged: Vec<PluginNotice>,
     /// Cached, because the search takes time with thousands of rules.
     ways_in: WaysIn,
-    /// The version of the extensions that `ways_in` reflects.
-    searched_version: Option<u64>,
-    /// Whether the cluster's accounts require a login, which closes all of `ways_in`.
-    is_login_required: bool,
+    searched: Option<SearchInput>,
+    policy: LoginPolicy,
+}
+
+/// All that the ways in depend on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct SearchInput {
+    /// The version of the extensions.
+    version: u64,
+    policy: LoginPolicy,
+    may_refuse_all_anonymous: bool,
 }
 
 impl Plugins {
     fn mistakes(&mut self, deployment: &Deployment, cell: &ExtensionsCell) -> Vec<PluginNotice> {
         let version = cell.version();
         let extensions = cell.current();
-        if self.searched_version.replace(version) != Some(version) {
-            self.ways_in = WaysIn::new(&deployment.entrances, &extensions);
+        let input = SearchInput {
+            version,
+            policy: self.policy,
+            may_refuse_all_anonymous: extensions.may_refuse_all_anonymous(),
+        };
+        if self.searched.replace(input) != Some(input) {
+            self.ways_in = WaysIn::new(&deployment.entrances, &extensions, self.policy);
         }
         let survey = Survey {
             deployment,
             entries: &self.entries,
             commands: &self.commands,
             extensions: &extensions,
-            ways_in: match self.is_login_required {
-                true => &[],
-                false => &self.ways_in.mistakes,
-            },
+            ways_in: &self.ways_in.mistakes,
         };
         survey.mistakes()
     }
@@ -121,8 +130,8 @@ impl PluginRegistry {
             commands,
             logged: Vec::new(),
             ways_in: WaysIn::default(),
-            searched_version: None,
-            is_login_required: false,
+            searched: None,
+            policy: LoginPolicy::before_start(&deployment.data_dir),
         };
         plugins.logged = plugins.mistakes(&deployment, &cell);
         for mistake in &plugins.logged {
@@ -201,7 +210,10 @@ impl PluginRegistry {
 
     /// Takes the policy of the cluster's accounts into account in later [notices](Self::notices).
     pub async fn follow_policy(&self, policy: &AccountPolicy) {
-        self.plugins.lock().await.is_login_required = policy.requires_login;
+        self.plugins.lock().await.policy = match policy.requires_login {
+            true => LoginPolicy::Required,
+            false => LoginPolicy::Optional,
+        };
     }
 
     /// Mistakes in access control, and warnings about the plugins' files and about failing plugins. Logs new mistakes.

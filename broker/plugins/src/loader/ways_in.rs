@@ -1,4 +1,7 @@
 //! Words the ways in without a verified login: a note for each listener, and a finding for each unconfirmed cause.
+//!
+//! The files do not show all that closes a way: the cluster's accounts can require logins, and a login server can refuse
+//! anonymous clients. While that is unknown, a way gets a warning, because scripts stop a roll-out at a critical finding.
 
 use super::{mistakes::critical, startup::ACCESS_RULES};
 use raftmq_config::quoted;
@@ -6,10 +9,39 @@ use raftmq_plugin_api::{
     Action, Entrance, Extensions, LoginKind, Logins, Note, Rule, Subject, WayIn,
 };
 use raftmq_proto::v1::PluginNotice;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::ErrorKind,
+    path::Path,
+};
 
 /// At most this many causes get a finding of their own, because a file can have a rule for each device.
 const FINDINGS_MAX: usize = 10;
+
+/// The policy of the cluster's accounts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LoginPolicy {
+    /// The node has data, and has not read them yet.
+    Unknown,
+    Required,
+    Optional,
+}
+
+impl LoginPolicy {
+    /// The policy for `raftmq check`, and before the store opens. A new cluster requires no logins.
+    pub fn before_start(data_dir: &Path) -> LoginPolicy {
+        let has_data = match data_dir.read_dir() {
+            Ok(entries) => entries
+                .flatten()
+                .any(|entry| entry.file_name() != "lost+found"),
+            Err(error) => error.kind() != ErrorKind::NotFound,
+        };
+        match has_data {
+            true => LoginPolicy::Unknown,
+            false => LoginPolicy::Optional,
+        }
+    }
+}
 
 /// The ways into all listeners.
 #[derive(Default)]
@@ -23,27 +55,59 @@ pub(super) struct WaysIn {
 enum Cause {
     /// The listener demands a user name, and believes every one.
     UncheckedNames,
+    /// The listener demands a user name, and the rule with this number admits every client without one.
+    OverridingRule(usize),
+    /// Like `OpenDefault`, unless the login server refuses the clients.
+    LeftToServer,
     /// The listener has authentication, but `allow_anonymous` has its default.
     OpenDefault,
     /// The rule with this number.
     Rule(usize),
 }
 
+impl Cause {
+    fn of(way: &WayIn<'_>, entrance: &Entrance) -> Cause {
+        let overrides = |rule: &Rule| {
+            entrance.refuses_anonymous()
+                && way.kind == LoginKind::Anonymous
+                && rule.subject.client_id.is_none()
+                && rule.subject.network.is_none()
+                && rule.subject.protocol_version.is_none()
+        };
+        match way.rule {
+            Some((number, rule)) if overrides(rule) => Cause::OverridingRule(number),
+            Some((number, _)) => Cause::Rule(number),
+            None if entrance.refuses_anonymous() => Cause::UncheckedNames,
+            None if way.depends_on_server => Cause::LeftToServer,
+            None => Cause::OpenDefault,
+        }
+    }
+
+    /// The condition under which the ways are closed after all. Files that contradict each other leave no doubt.
+    fn doubt(self, policy: LoginPolicy) -> Option<&'static str> {
+        match (self, policy) {
+            (Cause::LeftToServer, _) => Some("unless the login server refuses them"),
+            (Cause::OpenDefault | Cause::Rule(_), LoginPolicy::Unknown) => {
+                Some("unless the cluster's accounts require a login, which raftmq ctl doctor knows")
+            }
+            _ => None,
+        }
+    }
+}
+
 impl WaysIn {
-    pub fn new(entrances: &[Entrance], extensions: &Extensions) -> WaysIn {
+    pub fn new(entrances: &[Entrance], extensions: &Extensions, policy: LoginPolicy) -> WaysIn {
+        if policy == LoginPolicy::Required {
+            return WaysIn::default();
+        }
         let mut notes = Vec::new();
         let mut by_cause = BTreeMap::<_, Vec<_>>::new();
         for entrance in entrances {
             let ways = entrance.ways_in(extensions);
             notes.extend(listing(entrance, &ways));
             for way in ways.into_iter().filter(|way| way.is_mistake) {
-                let cause = match way.rule {
-                    Some((number, _)) => Cause::Rule(number),
-                    None if entrance.refuses_anonymous() => Cause::UncheckedNames,
-                    None => Cause::OpenDefault,
-                };
                 by_cause
-                    .entry(cause)
+                    .entry(Cause::of(&way, entrance))
                     .or_default()
                     .push((entrance.name.as_str(), way));
             }
@@ -54,11 +118,18 @@ impl WaysIn {
                 .filter_map(|plugin| plugin.leniency())
                 .map(Note::info),
         );
-        let first = by_cause.iter().take(FINDINGS_MAX);
-        let mut mistakes: Vec<_> = first
-            .map(|(cause, ways)| finding(*cause, ways, Logins::of(extensions)))
-            .collect();
-        if by_cause.len() > FINDINGS_MAX {
+        let mut mistakes = Vec::new();
+        for (cause, ways) in by_cause.iter().take(FINDINGS_MAX) {
+            let found = finding(*cause, ways, Logins::of(extensions));
+            match cause.doubt(policy) {
+                Some(doubt) => notes.push(Note::warning(format!(
+                    "{}, {doubt}. {}",
+                    found.message, found.fix
+                ))),
+                None => mistakes.push(found),
+            }
+        }
+        if by_cause.len() > FINDINGS_MAX && policy == LoginPolicy::Optional {
             let message = format!(
                 "more rules admit clients without a login: {}",
                 by_cause.len() - FINDINGS_MAX
@@ -126,8 +197,7 @@ fn finding(cause: Cause, ways: &[(&str, WayIn<'_>)], logins: Logins) -> PluginNo
         return critical("", message, fix.to_owned());
     }
     let message = format!(
-        "authentication is configured, but {whom} can get in without it (listener {listeners}), unless a login plugin \
-         refuses them, or the cluster's accounts require a login"
+        "authentication is configured, but {whom} can get in without it (listener {listeners})"
     );
     let fix = "Set allow_anonymous = false, or for all listeners mqtt.require_login = true. If this is meant, set \
                allow_anonymous = true.";

@@ -98,6 +98,14 @@ const CASES: &[Case] = &[
     (
         "plugins.default_startups = ['rmqtt-auth-http']",
         &[SERVER],
+        "",
+    ),
+    (
+        "plugins.default_startups = ['rmqtt-auth-http']",
+        &[(
+            SERVER.0,
+            "deny_if_error = false\nhttp_auth_req.url = 'http://127.0.0.1:1/'",
+        )],
         "without a user name can get in",
     ),
     (
@@ -209,7 +217,7 @@ fn check_calls_each_opening_critical_and_accepts_the_configuration() {
 }
 
 /// The messages of the doctor's findings of this severity.
-async fn found(http: &Http, severity: &str) -> String {
+pub(super) async fn found(http: &Http, severity: &str) -> String {
     let doctor = http.json("/api/v1/cluster/doctor").await;
     let findings = doctor["findings"].as_array().expect("a list").iter();
     let of_the_machine = |finding: &&Value| {

@@ -23,7 +23,8 @@ use health::Health;
 use raftmq_config::Compatibility;
 use raftmq_plugin_api::{
     AUTHENTICATION_TIME_MAX, AccessRules, AnonymousClients, Authenticator, Credentials, Decision,
-    Denial, Extensions, Grant, IgnoredSettings, Mistake, Plugin, Prepared, Principal, file,
+    Denial, Extensions, Grant, IgnoredSettings, LoginKind, Mistake, Plugin, Prepared, Principal,
+    file,
 };
 use request::{Asker, RequestSettings};
 use serde::{Deserialize, Serialize};
@@ -31,7 +32,10 @@ use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
     path::PathBuf,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, SystemTime},
 };
 use tokio::{runtime::Handle, sync::Semaphore, time::timeout};
@@ -172,6 +176,7 @@ impl File {
                 dialect: self.dialect,
                 allows_any_text: self.allows_any_text(compatibility),
             },
+            has_passed_anonymous: AtomicBool::new(false),
             health: Health::new(request.server_name()),
         })
     }
@@ -292,6 +297,8 @@ struct Inquiry {
     /// Whether a declined client is left to the rules and the default.
     falls_through: bool,
     reader: AnswerParser,
+    /// Whether the server has left a client without a user name to the rules and the default.
+    has_passed_anonymous: AtomicBool,
     health: Health,
 }
 
@@ -304,6 +311,11 @@ struct Verifier {
 impl Authenticator for Verifier {
     fn may_pass_on(&self, _: &Principal<'_>) -> bool {
         self.inquiry.may_pass_on()
+    }
+
+    fn may_refuse_all_anonymous(&self) -> bool {
+        matches!(self.inquiry.without_answer, WithoutAnswer::Deny)
+            && !self.inquiry.has_passed_anonymous.load(Ordering::Relaxed)
     }
 
     fn leniency(&self) -> Option<&'static str> {
@@ -343,7 +355,11 @@ impl Inquiry {
                 if !matches!(answer, Answer::Broken(_)) {
                     self.health.answered();
                 }
-                self.decision(answer, SystemTime::now())
+                let decision = self.decision(answer, SystemTime::now());
+                if about.login_kind == LoginKind::Anonymous && matches!(decision, Decision::Pass) {
+                    self.has_passed_anonymous.store(true, Ordering::Relaxed);
+                }
+                decision
             }
             Err(problem) => self.without_answer(&problem),
         }

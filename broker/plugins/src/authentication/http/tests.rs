@@ -1,7 +1,6 @@
 //! Tests against a mock HTTP server.
 
 use super::*;
-use raftmq_plugin_api::LoginKind;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
