@@ -92,6 +92,17 @@ pub struct Credentials {
     pub listener: Arc<str>,
     /// 3, 4 or 5.
     pub protocol_version: u8,
+    /// The names in the client's certificate.
+    pub certificate: CertificateNames,
+}
+
+/// The names in a verified certificate. They are empty without one.
+#[derive(Clone, Default)]
+pub struct CertificateNames {
+    /// The common name of the subject.
+    pub common_name: String,
+    /// The whole subject, as in RFC 4514.
+    pub subject: String,
 }
 
 /// The decision of an authenticator.
@@ -102,6 +113,8 @@ pub enum Decision {
     Unanswered,
     /// The client is refused, unless a later authenticator, a rule's password or its certificate verifies it.
     Declined(Denial),
+    /// Like `Declined`, but a certificate does not admit the client.
+    NeedsSecret(Denial),
     /// The client may connect.
     Admit(Grant),
     /// The client is refused.
@@ -190,8 +203,10 @@ pub async fn decide(
         for authenticator in authenticators {
             match authenticator.decide(credentials.clone()).await {
                 Decision::Pass => {}
-                Decision::Unanswered if matches!(undecided, Decision::Declined(_)) => {}
-                doubt @ (Decision::Unanswered | Decision::Declined(_)) => undecided = doubt,
+                Decision::Unanswered if !matches!(undecided, Decision::Pass) => {}
+                doubt @ (Decision::Unanswered
+                | Decision::Declined(_)
+                | Decision::NeedsSecret(_)) => undecided = doubt,
                 decision => return decision,
             }
         }

@@ -198,11 +198,11 @@ pub use access::{
 };
 pub use access_digest::AccessDigest;
 pub use accounts::{Accounts, LoginStamp};
-pub use admission::{Admission, Basis, Entrance, Gate, Rejection, WayIn};
+pub use admission::{Admission, Basis, ClusterUser, Entrance, Evidence, Gate, Rejection, WayIn};
 pub use agreement::{Agreement, FileReport, Fingerprint, RuleText};
 pub use authentication::{
-    AUTHENTICATION_TIME_MAX, AnonymousClients, Authenticator, Credentials, Decision, Denial, Grant,
-    LoginError, LoginKind, Logins, PasswordChecker, decide,
+    AUTHENTICATION_TIME_MAX, AnonymousClients, Authenticator, CertificateNames, Credentials,
+    Decision, Denial, Grant, LoginError, LoginKind, Logins, PasswordChecker, decide,
 };
 pub use auto_subscription::AutoSubscription;
 pub use backlog::{Backlog, LetterChange, LetterState, StoredPublish};

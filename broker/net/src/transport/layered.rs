@@ -9,13 +9,14 @@
 
 use super::{
     short_read::ShortRead,
-    tls::{InForce, Records, Shaken, Voucher},
+    tls::{InForce, Named, Records, Shaken, Voucher, named},
     websocket::{
         Control, Decoder,
         frame::{self, NORMAL_CLOSURE},
     },
 };
 use parking_lot::Mutex;
+use raftmq_config::CertificateName;
 use raftmq_mqtt::codec;
 use std::{
     io::{self, ErrorKind},
@@ -330,6 +331,18 @@ impl Layered {
             in_force.renew(voucher, tls.state().peer_certificates().unwrap_or_default());
         *time_left = time_left.saturating_sub(began.elapsed());
         !is_admitted
+    }
+
+    /// See [`Transport::certificate_name`](super::Transport::certificate_name).
+    pub fn certificate_name(&self, from: CertificateName) -> Named {
+        let layers = self.layers.lock();
+        named(
+            layers
+                .tls
+                .as_ref()
+                .and_then(|tls| tls.state().peer_certificates()),
+            from,
+        )
     }
 }
 

@@ -245,6 +245,14 @@ impl Transport {
         }
     }
 
+    /// A name in the client's certificate. A QUIC connection has none here, because its TLS ends on another thread.
+    pub fn certificate_name(&self, from: raftmq_config::CertificateName) -> tls::Named {
+        match self {
+            Transport::Layered(layered) => layered.certificate_name(from),
+            _ => tls::Named::Nobody,
+        }
+    }
+
     /// Reads raw bytes from the socket without decoding them.
     ///
     /// # Errors

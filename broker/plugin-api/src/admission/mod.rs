@@ -1,11 +1,8 @@
 //! Decides whether a CONNECT is admitted, and on what basis.
 //!
-//! [`Gate::admit`] is a pure function of the settings, the rules and the decision of the login plugins. The engine
+//! [`Gate::admit`] is a pure function of the settings, the rules and the [`Evidence`] of the login. The engine
 //! calls it for real clients. [`Entrance::ways_in`] calls it for invented ones, on behalf of `raftmq check`,
 //! `raftmq convert` and the doctor. `docs/security.md` shows the decision as a table.
-//!
-//! Users of the cluster and enhanced authentication verify a secret or a certificate themselves, and leave nothing to
-//! decide.
 
 mod ways_in;
 
@@ -30,12 +27,45 @@ pub struct Gate<'a> {
     pub compatibility: Compatibility,
     /// The rules of `rmqtt-acl`.
     pub rules: Option<&'a AccessRules>,
+    /// The state of the client's user name in the cluster's accounts.
+    pub user: ClusterUser,
+}
+
+/// The state of a user name in the cluster's accounts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClusterUser {
+    /// The accounts do not know the name.
+    Absent,
+    /// They had such a user.
+    Removed,
+    /// The user may log in.
+    Active,
+    /// The user may not log in.
+    Disabled,
+    /// The user may log in only with another client identifier.
+    BoundElsewhere,
+}
+
+/// The result of checking a client's credentials.
+pub enum Evidence {
+    /// The basis on which the client has proved to be the cluster's user of its name, if it has.
+    OfAccount(Option<Basis>),
+    /// Enhanced authentication has proved the user name.
+    OfMethod(Grant),
+    /// The decision of the login plugins.
+    OfPlugins(Decision),
+}
+
+impl From<Decision> for Evidence {
+    fn from(decision: Decision) -> Evidence {
+        Evidence::OfPlugins(decision)
+    }
 }
 
 /// The evidence on which a client is admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Basis {
-    /// A login plugin or a rule has verified a password or token.
+    /// An account, a login plugin or a rule has verified a password or token.
     Secret,
     /// A verified certificate names the client.
     Certificate,
@@ -53,7 +83,7 @@ pub struct Admission<'a> {
     pub grant: Grant,
     /// The rule that has admitted the client, if any.
     pub rule: Option<&'a Rule>,
-    /// Set unless a login plugin has admitted the client. With it as [`Gate::logins`], and [`Decision::Pass`], a gate
+    /// Set if a rule or the default has admitted the client. With it as [`Gate::logins`], and [`Decision::Pass`], a gate
     /// judges the same login under other rules.
     pub undecided: Option<Logins>,
 }
@@ -71,6 +101,14 @@ pub enum Rejection {
     UnknownUser,
     /// Logins are required, and nothing has verified this one.
     Unverified,
+    /// The name is that of a user of the cluster, and something other than its account has checked the client.
+    NameOfClusterUser,
+    /// See [`ClusterUser::Removed`].
+    RemovedUser,
+    /// See [`ClusterUser::Disabled`].
+    DisabledUser,
+    /// See [`ClusterUser::BoundElsewhere`].
+    BoundElsewhere,
 }
 
 impl<'a> Gate<'a> {
@@ -83,7 +121,7 @@ impl<'a> Gate<'a> {
         self.logins != Logins::Absent && !needs_no_login
     }
 
-    /// Decides on a client, given the decision of the login plugins.
+    /// Decides on a client.
     ///
     /// # Errors
     /// The client is refused.
@@ -91,20 +129,44 @@ impl<'a> Gate<'a> {
         &self,
         who: &Principal<'_>,
         kind: LoginKind,
+        evidence: impl Into<Evidence>,
+    ) -> Result<Admission<'a>, Rejection> {
+        use ClusterUser::{Absent, Active, BoundElsewhere, Disabled, Removed};
+        match (evidence.into(), self.user) {
+            // Only a client with the right password learns the state of the account.
+            (Evidence::OfAccount(None), _) => Err(Rejection::ByPlugin(Denial::BadCredentials)),
+            (Evidence::OfAccount(Some(basis)), Active) => Ok(verified(basis, Grant::default())),
+            (Evidence::OfAccount(_), Disabled) => Err(Rejection::DisabledUser),
+            (Evidence::OfAccount(_), BoundElsewhere) => Err(Rejection::BoundElsewhere),
+            (Evidence::OfAccount(_), Absent | Removed) => Err(Rejection::UnknownUser),
+            (_, Active | Disabled | BoundElsewhere) => Err(Rejection::NameOfClusterUser),
+            (Evidence::OfMethod(grant), Absent) => Ok(verified(Basis::Secret, grant)),
+            (Evidence::OfMethod(_), Removed) => Err(Rejection::RemovedUser),
+            (Evidence::OfPlugins(decision), Absent) => {
+                self.admit_after_plugins(who, kind, decision)
+            }
+            // The certificate of a removed user stays valid, so only another password can bring the name back.
+            (Evidence::OfPlugins(decision), Removed) => {
+                Some(self.admit_after_plugins(who, kind, decision)?)
+                    .filter(|admission| admission.basis == Basis::Secret)
+                    .ok_or(Rejection::RemovedUser)
+            }
+        }
+    }
+
+    fn admit_after_plugins(
+        &self,
+        who: &Principal<'_>,
+        kind: LoginKind,
         decision: Decision,
     ) -> Result<Admission<'a>, Rejection> {
+        let is_certified = kind == LoginKind::Certified;
         match decision {
-            Decision::Admit(grant) => Ok(Admission {
-                basis: match kind {
-                    LoginKind::Certified => Basis::Certificate,
-                    LoginKind::Anonymous | LoginKind::Named => Basis::Secret,
-                },
-                grant,
-                rule: None,
-                undecided: None,
-            }),
+            Decision::Admit(grant) if is_certified => Ok(verified(Basis::Certificate, grant)),
+            Decision::Admit(grant) => Ok(verified(Basis::Secret, grant)),
             Decision::Deny(denial) => Err(Rejection::ByPlugin(denial)),
-            Decision::Declined(denial) => {
+            Decision::NeedsSecret(denial) if is_certified => Err(Rejection::ByPlugin(denial)),
+            Decision::Declined(denial) | Decision::NeedsSecret(denial) => {
                 let strict = Gate {
                     logins: Logins::Declined,
                     ..*self
@@ -190,10 +252,77 @@ impl<'a> Gate<'a> {
     }
 }
 
+fn verified<'a>(basis: Basis, grant: Grant) -> Admission<'a> {
+    Admission {
+        basis,
+        grant,
+        rule: None,
+        undecided: None,
+    }
+}
+
 fn basis_of(rule: &Rule) -> Basis {
     match (&rule.subject.password, rule.subject.network) {
         (Some(_), _) => Basis::Secret,
         (None, Some(_)) => Basis::Address,
         (None, None) => Basis::Nothing,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::TEST_CLIENT;
+
+    #[test]
+    fn each_kind_of_evidence_meets_each_state_of_the_user() {
+        use Rejection::{
+            BoundElsewhere, ByPlugin, DisabledUser, NameOfClusterUser, RemovedUser, UnknownUser,
+        };
+        let secret = Ok(Basis::Secret);
+        let taken = Err(NameOfClusterUser);
+        for (user, expected) in [
+            (
+                ClusterUser::Absent,
+                [Err(UnknownUser), secret, secret, Ok(Basis::Certificate)],
+            ),
+            (
+                ClusterUser::Removed,
+                [Err(UnknownUser), Err(RemovedUser), secret, Err(RemovedUser)],
+            ),
+            (ClusterUser::Active, [secret, taken, taken, taken]),
+            (
+                ClusterUser::Disabled,
+                [Err(DisabledUser), taken, taken, taken],
+            ),
+            (
+                ClusterUser::BoundElsewhere,
+                [Err(BoundElsewhere), taken, taken, taken],
+            ),
+        ] {
+            let gate = Gate {
+                anonymous: AnonymousClients::Allowed,
+                requires_login: false,
+                logins: Logins::PassedOn,
+                compatibility: Compatibility::Off,
+                rules: None,
+                user,
+            };
+            let basis = |kind, evidence: Evidence| {
+                gate.admit(&TEST_CLIENT, kind, evidence)
+                    .map(|admission| admission.basis)
+            };
+            let found = [
+                basis(LoginKind::Named, Evidence::OfAccount(Some(Basis::Secret))),
+                basis(LoginKind::Named, Evidence::OfMethod(Grant::default())),
+                basis(LoginKind::Named, Decision::Admit(Grant::default()).into()),
+                basis(LoginKind::Certified, Decision::Pass.into()),
+            ];
+            assert_eq!(found, expected, "{user:?}");
+            assert_eq!(
+                basis(LoginKind::Named, Evidence::OfAccount(None)),
+                Err(ByPlugin(Denial::BadCredentials))
+            );
+        }
     }
 }

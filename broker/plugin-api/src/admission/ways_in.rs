@@ -3,7 +3,7 @@
 //! For each allow rule, and for the default, the search invents clients without a password and asks [`Gate::admit`]. A
 //! few clients suffice: rules compare names for equality, so a name that no rule has passes the most earlier rules.
 
-use super::{Basis, Gate, basis_of};
+use super::{Basis, ClusterUser, Gate, basis_of};
 use crate::{Decision, Extensions, LoginKind, Logins, Principal, Rule, Subject};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use raftmq_config::{
@@ -90,6 +90,7 @@ impl Entrance {
             },
             compatibility: self.compatibility,
             rules: extensions.access.as_ref(),
+            user: ClusterUser::Absent,
         };
         let numbered = (1..).zip(gate.rules.iter().flat_map(|access| &access.rules));
         let (with_password, unverified): (Vec<_>, Vec<_>) = numbered

@@ -55,6 +55,8 @@ pub(crate) struct RuleReader<'a> {
     pub unknown_fields: UnknownFields,
     /// The values for `${client_attrs.NAME}`.
     pub attributes: &'a Value,
+    /// The value for `${cert_common_name}`.
+    pub common_name: &'a str,
     pub client_id: &'a str,
 }
 
@@ -133,9 +135,20 @@ impl RuleReader<'_> {
         let mut topic = topic
             .replace("${clientid}", "%c")
             .replace("${username}", "%u");
-        for (name, value) in self.attributes.as_object().into_iter().flatten() {
-            let mark = format!("${{client_attrs.{name}}}");
-            let value = value.as_str().unwrap_or_default();
+        let attributes = self
+            .attributes
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(name, value)| {
+                (
+                    format!("${{client_attrs.{name}}}"),
+                    value.as_str().unwrap_or_default(),
+                )
+            });
+        for (mark, value) in
+            attributes.chain([("${cert_common_name}".to_owned(), self.common_name)])
+        {
             if placeholder::fits(value) && !value.contains(['%', '$']) {
                 topic = topic.replace(&mark, value);
             } else if permission == Permission::Deny && !value.is_empty() && topic.contains(&mark) {
@@ -216,6 +229,7 @@ mod tests {
         let reader = RuleReader {
             unknown_fields: compatibility.into(),
             attributes: &json!({"site": "north", "wild": "#"}),
+            common_name: "",
             client_id: "c",
         };
         reader.read(acl)

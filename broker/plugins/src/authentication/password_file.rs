@@ -411,12 +411,16 @@ mod tests {
             login_kind: LoginKind::new(false, user_name),
             peer: ([10, 0, 0, 1], 5).into(),
             protocol_version: 5,
+            certificate: Default::default(),
         })
     }
 
     fn outcome(decision: Decision) -> &'static str {
         match decision {
-            Decision::Pass | Decision::Unanswered | Decision::Declined(_) => "pass",
+            Decision::Pass
+            | Decision::Unanswered
+            | Decision::Declined(_)
+            | Decision::NeedsSecret(_) => "pass",
             Decision::Admit(grant) if grant.superuser => "superuser",
             Decision::Admit(_) => "admit",
             Decision::Deny(Denial::BadCredentials) => "bad credentials",

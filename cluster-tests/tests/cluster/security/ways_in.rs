@@ -4,6 +4,7 @@
 //! The node and `check` share one function, so a fault in it would mislead both. Therefore the test also holds each
 //! admission against the promises of `docs/security.md`.
 
+mod certificates;
 mod site;
 
 use raftmq_cluster_tests::{Http, RawClient, SOON, Seed, Setup, is_long, packet, run_program};
@@ -65,12 +66,7 @@ async fn start_login_server() -> SocketAddr {
     address
 }
 
-async fn gets_in(
-    listener: SocketAddr,
-    client: Stranger,
-    password: Option<&str>,
-    answer: usize,
-) -> bool {
+fn connect_packet(client: Stranger, password: Option<&str>) -> Vec<u8> {
     let flags = 0x02 | client.user.map_or(0, |_| 0x80) | password.map_or(0, |_| 0x40);
     let mut body = [packet::string("MQTT"), vec![4, flags, 0, 60]].concat();
     body.extend(
@@ -79,15 +75,26 @@ async fn gets_in(
             .flatten()
             .flat_map(packet::string),
     );
+    packet::framed(0x10, &body)
+}
+
+async fn open_through_proxy(listener: SocketAddr, client: Stranger, answer: usize) -> TcpStream {
     let header = format!(
         "PROXY TCP4 {} 127.0.0.1 {} 1883\r\n",
         ADDRESSES[client.address],
         FIRST_PORT + answer
     );
-    let mut connection = RawClient::open(listener).await;
-    connection
-        .send(&[header.into_bytes(), packet::framed(0x10, &body)].concat())
-        .await;
+    let mut socket = TcpStream::connect(listener).await.expect("a connection");
+    socket.set_nodelay(true).expect("an open socket");
+    socket
+        .write_all(header.as_bytes())
+        .await
+        .expect("an open socket");
+    socket
+}
+
+async fn gets_in(mut connection: RawClient, client: Stranger, password: Option<&str>) -> bool {
+    connection.send(&connect_packet(client, password)).await;
     let connack = connection.next_frame(SOON).await.expect("CONNACK");
     connack.connack_code() == 0
 }
@@ -130,7 +137,8 @@ impl Case<'_> {
         for client in Stranger::all(self.listener) {
             let wrong = client.user.and(seed.pick(&[None, Some("wrong")]));
             for (password, answer) in [(None, 0), (wrong, seed.below(ANSWERS.len()))] {
-                if gets_in(address, client, password, answer).await {
+                let connection = RawClient::over(open_through_proxy(address, client, answer).await);
+                if gets_in(connection, client, password).await {
                     let answer = ANSWERS[answer];
                     assert_eq!(
                         self.broken_promise(&client, answer.2),
@@ -225,7 +233,9 @@ async fn try_node(settings: Settings, rounds: usize, mut seed: Seed) {
     let server = start_login_server().await;
     let mut cluster = Setup::nodes(1).build();
     let addresses = [25_000, 25_001].map(|port| cluster.address().port(port));
-    let variables = settings.variables(folder.path(), addresses);
+    let mut variables = settings.variables(folder.path(), addresses);
+    let tls = certificates::TlsListener::new(cluster.address().port(25_002));
+    variables.extend(tls.variables());
     for (name, value) in &variables {
         cluster.node_mut(1).set(name, value);
     }
@@ -245,6 +255,11 @@ async fn try_node(settings: Settings, rounds: usize, mut seed: Seed) {
         );
         let checked = run_program(&["check"], &environment).await;
         assert!(!checked.stdout.is_empty(), "{checked:?}");
+        assert!(
+            !checked.stderr.contains("listener tls admits"),
+            "{checked:?}"
+        );
+        tls.compare(&settings, &plugins, &mut seed).await;
         for (listener, name) in LISTENERS.iter().enumerate() {
             let case = Case {
                 settings: &settings,

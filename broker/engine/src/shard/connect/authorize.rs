@@ -18,7 +18,7 @@ use crate::{
         connection::reauthenticate::Authentication,
         policy::{
             access::ClientIdentity,
-            login::{LoginCheck, gate_of},
+            login::{LoginCheck, certificate_names, gate_of},
             retain_limits::retain_available,
         },
     },
@@ -29,7 +29,10 @@ use raftmq_net::{
     engine_settings::EngineSettings,
     listener::Listener,
 };
-use raftmq_plugin_api::{Credentials, Decision, Denial, Grant, LoginKind, Rejection, decide};
+use raftmq_plugin_api::{
+    CertificateNames, Credentials, Decision, Denial, Evidence, Extensions, Grant, LoginKind,
+    Rejection, decide,
+};
 use raftmq_telemetry::counters::Metric;
 use std::{net::SocketAddr, time::Duration};
 
@@ -132,9 +135,10 @@ pub(in crate::shard) async fn authorize(
         });
     }
     let engine = shard.lock().engine.clone();
+    let extensions = Shard::enter(shard).extensions.get().clone();
     let (admitted, authentication) = match request.authentication_method.take() {
         None => (
-            log_in(shard, &engine, request, peer, connect_stream).await?,
+            log_in(shard, &engine, &extensions, request, peer, connect_stream).await?,
             None,
         ),
         Some(name) => {
@@ -144,10 +148,10 @@ pub(in crate::shard) async fn authorize(
             let (method, data) = (outcome.method, outcome.proven.data);
             let authentication = Box::new(Authentication::new(method));
             let proof = Proof { method, data };
-            let mut identity = ClientIdentity::new(request, peer, listener, outcome.proven.grant);
-            identity.check = LoginCheck::ProvedName;
+            let gate = gate_of(listener, &extensions);
+            let evidence = Evidence::OfMethod(outcome.proven.grant);
             let admitted =
-                table_login::admit_other(&engine, &request.client_id, listener, identity)?;
+                table_login::admit_other(&engine, gate, request, peer, listener, evidence)?;
             (admitted, Some((authentication, proof)))
         }
     };
@@ -174,6 +178,7 @@ pub(in crate::shard) async fn authorize(
 async fn log_in(
     shard: &ShardRef,
     engine: &Engine,
+    extensions: &Extensions,
     request: &ConnectRequest,
     peer: SocketAddr,
     connect_stream: ConnectStream<'_>,
@@ -188,8 +193,9 @@ async fn log_in(
         listener,
         rest,
     };
+    let gate = gate_of(listener, extensions);
     if let Some(user) =
-        table_login::log_in(engine, request, peer, listener, Some(connect_stream)).await?
+        table_login::log_in(engine, gate, request, peer, listener, Some(connect_stream)).await?
     {
         return Ok(user);
     }
@@ -198,8 +204,20 @@ async fn log_in(
         listener,
         rest,
     };
-    let identity = authenticate(shard, engine, request, peer, connect_stream).await?;
-    table_login::admit_other(engine, &request.client_id, listener, identity)
+    let kind = table_login::kind_of(request);
+    let password = request.password.as_ref().map(|password| &password.0[..]);
+    let decision = match gate.asks_plugins(kind, password) {
+        true => ask_plugins(extensions, request, peer, connect_stream).await?,
+        false => Decision::Pass,
+    };
+    let admitted = table_login::admit_other(engine, gate, request, peer, listener, decision.into());
+    if admitted.is_err() && kind == LoginKind::Anonymous {
+        shard
+            .lock()
+            .counters
+            .add(Metric::ClientAuthAnonymousError, 1);
+    }
+    admitted
 }
 
 /// [MQTT-3.1.3-5], [MQTT-3.1.4-2], 3.1.1 [MQTT-3.1.3-8], 3.1.1 [MQTT-3.1.3-9]
@@ -254,51 +272,27 @@ fn own_client() -> Grant {
     }
 }
 
-/// Asks the login plugins, and lets the listener's gate decide.
-async fn authenticate(
-    shard: &ShardRef,
-    engine: &Engine,
+async fn ask_plugins(
+    extensions: &Extensions,
     request: &ConnectRequest,
     peer: SocketAddr,
     connect_stream: ConnectStream<'_>,
-) -> Result<ClientIdentity, Refusal> {
-    let listener = connect_stream.listener;
-    let extensions = Shard::enter(shard).extensions.get().clone();
-    let login_kind = LoginKind::new(request.is_certified, request.user_name.as_deref());
-    let mut gate = gate_of(listener, &extensions);
-    let password = request.password.as_ref().map(|password| &password.0[..]);
-    let decision = match gate.asks_plugins(login_kind, password) {
-        false => Decision::Pass,
-        true => {
-            let credentials = credentials(request, login_kind, peer, listener);
-            // Dropping the decision gives up the client's place among those that wait for a plugin.
-            tokio::select! {
-                biased;
-                decision = decide(&extensions.authenticators, credentials) => decision,
-                () = Box::pin(abandoned(connect_stream)) => return Err(Refusal::hung_up()),
-            }
-        }
+) -> Result<Decision, Refusal> {
+    let credentials = Credentials {
+        certificate: certificate_names(connect_stream.stream),
+        ..credentials(
+            request,
+            table_login::kind_of(request),
+            peer,
+            connect_stream.listener,
+        )
     };
-    gate.requires_login |= engine
-        .store
-        .table()
-        .read()
-        .accounts()
-        .policy()
-        .requires_login;
-    let mut identity = ClientIdentity::new(request, peer, listener, Grant::default());
-    let admission = gate.admit(&identity.who(&request.client_id), login_kind, decision);
-    if admission.is_err() && login_kind == LoginKind::Anonymous {
-        shard
-            .lock()
-            .counters
-            .add(Metric::ClientAuthAnonymousError, 1);
+    // Dropping the decision gives up the client's place among those that wait for a plugin.
+    tokio::select! {
+        biased;
+        decision = decide(&extensions.authenticators, credentials) => Ok(decision),
+        () = Box::pin(abandoned(connect_stream)) => Err(Refusal::hung_up()),
     }
-    identity.admit(
-        login_kind,
-        admission.map_err(|rejection| refusal_of(rejection, request))?,
-    );
-    Ok(identity)
 }
 
 /// Returns when the client has closed the connection, and its login is no longer worth waiting for.
@@ -325,6 +319,7 @@ pub(super) fn credentials(
         login_kind,
         peer,
         protocol_version: request.version.level(),
+        certificate: CertificateNames::default(),
     }
 }
 
@@ -356,7 +351,7 @@ fn is_client_id_of_3_1(request: &ConnectRequest, settings: &EngineSettings) -> b
     !request.is_assigned && characters <= settings.client_id_chars_max_3_1
 }
 
-fn refusal_of(rejection: Rejection, request: &ConnectRequest) -> Refusal {
+pub(super) fn refusal_of(rejection: Rejection, request: &ConnectRequest) -> Refusal {
     let why = match (rejection, request.user_name.as_deref().unwrap_or_default()) {
         (Rejection::ByPlugin(denial), _) => return refused_by_plugin(denial),
         (Rejection::ByRules, _) => return refused_by_plugin(Denial::NotAuthorized),
@@ -364,6 +359,12 @@ fn refusal_of(rejection: Rejection, request: &ConnectRequest) -> Refusal {
             "clients without a user name may not connect (mqtt.allow_anonymous)"
         }
         (Rejection::UnknownUser, _) => "no authentication plugin knows the user",
+        (Rejection::NameOfClusterUser, _) => {
+            "a user of the cluster logs in only with its own password or certificate"
+        }
+        (Rejection::RemovedUser, _) => "the user has been removed",
+        (Rejection::DisabledUser, _) => "the user is disabled",
+        (Rejection::BoundElsewhere, _) => "the user is bound to another client identifier",
         (Rejection::Unverified, "") => {
             "the client has no user name, and every client needs a login"
         }

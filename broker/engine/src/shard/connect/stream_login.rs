@@ -26,7 +26,7 @@ use raftmq_net::{
     listener::Listener,
 };
 use raftmq_plugin_api::{
-    Denial, Extensions, Gate, Grant, LoginError, LoginKind, Logins, ReadFilter, Rejection, decide,
+    Denial, Extensions, Gate, LoginError, LoginKind, Logins, ReadFilter, decide,
 };
 use raftmq_store::table::accounts::Request;
 use std::{
@@ -84,14 +84,24 @@ impl StreamLogin {
         );
         let mut request = request_of(&engine, user, password);
         bans::check_in(&engine, &request, peer)?;
-        let admitted = match table_login::log_in(&engine, &request, peer, &listener, None).await? {
+        let extensions = engine.extensions.current();
+        let gate = Gate {
+            requires_login: true,
+            logins: Logins::of(&extensions),
+            ..gate_of(&listener, &extensions)
+        };
+        let admitted = match table_login::log_in(&engine, gate, &request, peer, &listener, None)
+            .await?
+        {
             Some(admitted) => {
                 table_login::note_login(&engine, &admitted.identity).await;
                 admitted
             }
             None => {
-                let identity = ask_plugins(&engine, &request, peer, &listener).await?;
-                table_login::admit_other(&engine, &request.client_id, &listener, identity)?
+                let credentials = credentials(&request, LoginKind::Named, peer, &listener);
+                let decision = decide(&extensions.authenticators, credentials).await;
+                table_login::admit_other(&engine, gate, &request, peer, &listener, decision.into())
+                    .map_err(without_cause)?
             }
         };
         request.password = None;
@@ -238,28 +248,10 @@ fn request_of(engine: &Engine, user: String, password: Vec<u8>) -> ConnectReques
     }
 }
 
-async fn ask_plugins(
-    engine: &Engine,
-    request: &ConnectRequest,
-    peer: SocketAddr,
-    listener: &Listener,
-) -> Result<ClientIdentity, Refusal> {
-    let (extensions, kind) = (engine.extensions.current(), LoginKind::Named);
-    let decision = decide(
-        &extensions.authenticators,
-        credentials(request, kind, peer, listener),
-    )
-    .await;
-    let gate = Gate {
-        requires_login: true,
-        logins: Logins::of(&extensions),
-        ..gate_of(listener, &extensions)
-    };
-    let mut identity = ClientIdentity::new(request, peer, listener, Grant::default());
-    match gate.admit(&identity.who(&request.client_id), kind, decision) {
-        Ok(admission) => identity.admit(kind, admission),
-        Err(Rejection::ByPlugin(denial)) => return Err(refused_by_plugin(denial)),
-        Err(_) => return Err(refused_by_plugin(Denial::BadCredentials)),
+/// The answer does not tell whether a user exists.
+fn without_cause(refusal: Refusal) -> Refusal {
+    match refusal.reason {
+        ReasonCode::NotAuthorized => refused_by_plugin(Denial::BadCredentials),
+        _ => refusal,
     }
-    Ok(identity)
 }

@@ -1,13 +1,13 @@
 //! Applies the table's accounts to a CONNECT.
 //!
-//! A user of the table decides for good, before any plugin. Other clients are checked here after the plugins have admitted
-//! them. The claim carries the login, so the table refuses it if the accounts have changed against it meanwhile. A change
+//! The password of a user of the table is checked here, and no plugin is asked. The gate then decides, as on all other
+//! clients. The claim carries the login, so the table refuses it if the accounts have changed against it meanwhile. A change
 //! after the claim is noticed before CONNACK.
 
 use super::{
     Claimant,
     auth_exchange::ConnectStream,
-    authorize::{Authorized, Refusal, abandoned, credentials, refused_by_plugin},
+    authorize::{Authorized, Refusal, abandoned, credentials, refusal_of, refused_by_plugin},
 };
 use crate::{
     account::Account,
@@ -16,9 +16,12 @@ use crate::{
 };
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_net::{connect_request::ConnectRequest, listener::Listener};
-use raftmq_plugin_api::{AUTHENTICATION_TIME_MAX, Denial, Grant, LoginKind, PasswordMark, secret};
+use raftmq_plugin_api::{
+    AUTHENTICATION_TIME_MAX, Basis, ClusterUser, Denial, Evidence, Gate, Grant, LoginKind,
+    PasswordMark, secret,
+};
 use raftmq_proto::{v1, versions::WITH_LOGIN_NOTES};
-use raftmq_store::table::accounts::Login;
+use raftmq_store::table::accounts::{Accounts, Login};
 use raftmq_telemetry::clock::steady_ms;
 use std::{net::SocketAddr, sync::Arc};
 
@@ -36,6 +39,7 @@ fn not_authorized(why: &str) -> Refusal {
 /// Returns `None` if the table has no user with the client's name. A slow check ends if `connect_stream` closes.
 pub(super) async fn log_in(
     engine: &Engine,
+    gate: Gate<'_>,
     request: &ConnectRequest,
     peer: SocketAddr,
     listener: &Listener,
@@ -45,7 +49,7 @@ pub(super) async fn log_in(
         return Ok(None);
     };
     let mut identity;
-    let (mut account, accounts_version, obstacle, slow_hashes) = {
+    let (mut account, accounts_version, gate, basis, checked) = {
         let table = engine.store.table().read();
         let accounts = table.accounts();
         let Some((login, permissions)) = accounts.login_and_permissions(name) else {
@@ -53,39 +57,76 @@ pub(super) async fn log_in(
         };
         identity = ClientIdentity::new(request, peer, listener, Grant::default());
         let holder = identity.account_holder(&request.client_id, listener);
-        let mut account = Account::new(holder, Some(login), permissions);
-        let mut slow_hashes = Vec::new();
-        if !(login.by_certificate && request.is_certified) {
-            match check_quickly(login, identity.password.as_deref()) {
-                Ok(version) => account.set_login_version(version),
-                Err(slow) if slow.is_empty() => {
-                    return Err(refused_by_plugin(Denial::BadCredentials));
-                }
-                Err(slow) => slow_hashes = slow,
-            }
-        }
-        let obstacle = match login.client_id {
-            _ if login.disabled => Some("the user is disabled"),
-            "" => None,
-            bound => (bound != request.client_id)
-                .then_some("the user is bound to another client identifier"),
+        let account = Account::new(holder, Some(login), permissions);
+        let (basis, checked) = match login.by_certificate && request.is_certified {
+            true => (Basis::Certificate, Ok(login.version)),
+            false => (
+                Basis::Secret,
+                check_quickly(login, identity.password.as_deref()),
+            ),
         };
-        (account, accounts.version(), obstacle, slow_hashes)
+        (
+            account,
+            accounts.version(),
+            with_accounts(gate, accounts, request),
+            basis,
+            checked,
+        )
     };
-    if !slow_hashes.is_empty() {
-        let checking = check_slowly(engine, slow_hashes, request, peer, listener, connect_stream);
-        account.set_login_version(Box::pin(checking).await?);
+    let login_version = match checked {
+        Ok(version) => Some(version),
+        Err(slow) if slow.is_empty() => None,
+        Err(slow) => {
+            Box::pin(check_slowly(
+                engine,
+                slow,
+                request,
+                peer,
+                listener,
+                connect_stream,
+            ))
+            .await?
+        }
+    };
+    let evidence = Evidence::OfAccount(login_version.map(|_| basis));
+    gate.admit(
+        &identity.who(&request.client_id),
+        kind_of(request),
+        evidence,
+    )
+    .map_err(|rejection| refusal_of(rejection, request))?;
+    if let Some(version) = login_version {
+        account.set_login_version(version);
     }
     identity.check = LoginCheck::Table;
     identity.set_account(Some(account));
-    // Only a client with the right password learns the state of the account.
-    match obstacle {
-        Some(why) => Err(not_authorized(why)),
-        None => check_prefix(Admitted {
-            identity,
-            accounts_version,
-        })
-        .map(Some),
+    check_prefix(Admitted {
+        identity,
+        accounts_version,
+    })
+    .map(Some)
+}
+
+pub(super) fn kind_of(request: &ConnectRequest) -> LoginKind {
+    LoginKind::new(request.is_certified, request.user_name.as_deref())
+}
+
+/// Adds the policy of the accounts, and the state of the client's user name.
+fn with_accounts<'g>(gate: Gate<'g>, accounts: &Accounts, request: &ConnectRequest) -> Gate<'g> {
+    let name = request.user_name.as_deref().unwrap_or_default();
+    let user = match accounts.login(name) {
+        Some(login) if login.disabled => ClusterUser::Disabled,
+        Some(login) if login.client_id.is_empty() || login.client_id == request.client_id => {
+            ClusterUser::Active
+        }
+        Some(_) => ClusterUser::BoundElsewhere,
+        None if !name.is_empty() && accounts.was_removed(name) => ClusterUser::Removed,
+        None => ClusterUser::Absent,
+    };
+    Gate {
+        requires_login: gate.requires_login || accounts.policy().requires_login,
+        user,
+        ..gate
     }
 }
 
@@ -140,7 +181,7 @@ fn check_quickly(login: Login<'_>, password: Option<&PasswordMark>) -> Result<u6
     Err(slow)
 }
 
-/// Checks a password that a person chose, on other threads. Returns its login version.
+/// Checks a password that a person chose, on other threads. Returns its login version, or `None` if it is wrong.
 async fn check_slowly(
     engine: &Engine,
     hashes: SlowHashes,
@@ -148,17 +189,17 @@ async fn check_slowly(
     peer: SocketAddr,
     listener: &Listener,
     connect_stream: Option<ConnectStream<'_>>,
-) -> Result<u64, Refusal> {
+) -> Result<Option<u64>, Refusal> {
     let checker = engine.entrance.password_checker.as_ref();
     let checker = checker.ok_or_else(|| refused_by_plugin(Denial::Unavailable))?;
     let credentials = Arc::new(credentials(request, LoginKind::Named, peer, listener));
     let checking = async {
         for (hash, version) in hashes {
             if checker.check(&hash, credentials.clone()).await? {
-                return Ok(version);
+                return Ok(Some(version));
             }
         }
-        Err(Denial::BadCredentials)
+        Ok(None)
     };
     tokio::select! {
         biased;
@@ -169,23 +210,29 @@ async fn check_slowly(
     }
 }
 
-/// Applies the accounts to a client that a plugin, a rule or the default has admitted.
+/// Lets the gate decide on a client that the login plugins or enhanced authentication have checked.
 pub(super) fn admit_other(
     engine: &Engine,
-    client_id: &str,
+    gate: Gate<'_>,
+    request: &ConnectRequest,
+    peer: SocketAddr,
     listener: &Listener,
-    mut identity: ClientIdentity,
+    evidence: Evidence,
 ) -> Result<Admitted, Refusal> {
+    let client_id = &request.client_id;
+    let kind = kind_of(request);
+    let is_of_method = matches!(evidence, Evidence::OfMethod(_));
+    let mut identity = ClientIdentity::new(request, peer, listener, Grant::default());
     let table = engine.store.table().read();
     let accounts = table.accounts();
-    let user_name = identity.user_name.as_deref().unwrap_or_default();
-    if accounts.login(user_name).is_some() {
-        return Err(not_authorized(
-            "a user of the cluster logs in only with its own password or certificate",
-        ));
-    }
-    if let Some(why) = identity.check.refusal(accounts, user_name) {
-        return Err(not_authorized(why));
+    let admission =
+        with_accounts(gate, accounts, request).admit(&identity.who(client_id), kind, evidence);
+    identity.admit(
+        kind,
+        admission.map_err(|rejection| refusal_of(rejection, request))?,
+    );
+    if is_of_method {
+        identity.check = LoginCheck::ProvedName;
     }
     identity.set_account(identity.find_account(accounts, client_id, listener));
     check_prefix(Admitted {

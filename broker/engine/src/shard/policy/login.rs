@@ -6,10 +6,15 @@ use super::{
     streams::{StreamAccess, TopicCheck},
 };
 use crate::account::{Account, AccountHolder};
+use raftmq_config::CertificateName;
 use raftmq_mqtt::codec::QoS;
-use raftmq_net::listener::Listener;
+use raftmq_net::{
+    listener::Listener,
+    transport::{Transport, tls::Named},
+};
 use raftmq_plugin_api::{
-    AccessRequest, Admission, Basis, Decision, Extensions, Gate, LoginKind, Logins,
+    AccessRequest, Admission, Basis, CertificateNames, ClusterUser, Decision, Extensions, Gate,
+    LoginKind, Logins,
 };
 use raftmq_proto::v1;
 use raftmq_store::table::accounts::Accounts;
@@ -31,25 +36,33 @@ pub(crate) enum LoginCheck {
 }
 
 impl LoginCheck {
-    /// Why the accounts refuse a client that is no user of the table, if they do.
-    pub fn refusal(self, accounts: &Accounts, user_name: &str) -> Option<&'static str> {
+    /// Whether a change of the accounts has ended the login of a client that is no user of the table.
+    fn is_withdrawn(self, accounts: &Accounts, user_name: &str) -> bool {
         let needs_known_name = matches!(self, LoginCheck::Unchecked | LoginCheck::ProvedName);
-        if self == LoginCheck::Unchecked && accounts.policy().requires_login {
-            Some("every client needs a login (raftmq ctl accounts require)")
-        } else if user_name.is_empty() {
-            None
-        } else if needs_known_name && accounts.was_removed(user_name) {
-            Some("the user has been removed")
-        } else {
-            let login = accounts.login(user_name);
-            login
-                .filter(|login| login.disabled)
-                .map(|_| "the user is disabled")
-        }
+        let has_lost_name = || {
+            (needs_known_name && accounts.was_removed(user_name))
+                || accounts
+                    .login(user_name)
+                    .is_some_and(|login| login.disabled)
+        };
+        (self == LoginCheck::Unchecked && accounts.policy().requires_login)
+            || (!user_name.is_empty() && has_lost_name())
     }
 }
 
-/// The gate of a listener, without the policy of the cluster's accounts.
+/// The names in the certificate of a connection's client.
+pub(in crate::shard) fn certificate_names(stream: &Transport) -> CertificateNames {
+    let name = |from| match stream.certificate_name(from) {
+        Named::Name(name) => name,
+        Named::Nobody | Named::Unfit => String::new(),
+    };
+    CertificateNames {
+        common_name: name(CertificateName::CommonName),
+        subject: name(CertificateName::Subject),
+    }
+}
+
+/// The gate of a listener, without the cluster's accounts.
 pub(in crate::shard) fn gate_of<'a>(listener: &Listener, extensions: &'a Extensions) -> Gate<'a> {
     Gate {
         anonymous: listener.settings.allow_anonymous.into(),
@@ -60,6 +73,7 @@ pub(in crate::shard) fn gate_of<'a>(listener: &Listener, extensions: &'a Extensi
         },
         compatibility: listener.settings.compatibility,
         rules: extensions.access.as_ref(),
+        user: ClusterUser::Absent,
     }
 }
 
@@ -218,7 +232,7 @@ impl ClientIdentity {
         self.is_withdrawn |= new.and_then(Account::login_version) != self.login_version()
             || mount_point != self.mount_point(listener)
             || new.is_some_and(Account::is_unfit)
-            || (!self.is_table_user() && self.check.refusal(accounts, user_name).is_some());
+            || (!self.is_table_user() && self.check.is_withdrawn(accounts, user_name));
         let has_changed = !self.is_withdrawn && new != self.account.as_deref();
         if has_changed {
             self.set_account(account);

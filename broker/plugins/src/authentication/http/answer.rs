@@ -18,7 +18,7 @@
 use super::{Dialect, emqx};
 use crate::authentication::granted_rules::{RuleReader, UnknownFields};
 use raftmq_config::Compatibility;
-use raftmq_plugin_api::{Denial, Rule};
+use raftmq_plugin_api::{Credentials, Denial, Rule};
 use raftmq_telemetry::log_limit::LogLimit;
 use reqwest::{
     StatusCode,
@@ -97,10 +97,10 @@ impl AnswerParser {
         status: StatusCode,
         headers: &HeaderMap,
         body: &[u8],
-        client_id: &str,
+        client: &Credentials,
     ) -> Result<Answer, String> {
         if self.dialect == Dialect::Emqx5 {
-            return self.meant(emqx::translated(status, body)?, client_id);
+            return self.meant(emqx::translated(status, body)?, client);
         }
         let as_in_rmqtt = self.compatibility == Compatibility::Rmqtt;
         // These two statuses concern the request, not the client's credentials.
@@ -112,7 +112,7 @@ impl AnswerParser {
                 if self.allows_any_text && is_free_text(headers, body, &spoken.result) {
                     spoken.result = "allow".to_owned();
                 }
-                self.meant(spoken, client_id)
+                self.meant(spoken, client)
             }
             _ if status.is_redirection() => Err(format!(
                 "it answers {status}; only 307 and 308 to the same scheme, host and port are followed, because \
@@ -126,7 +126,8 @@ impl AnswerParser {
         }
     }
 
-    fn meant(&self, spoken: ParsedAnswer, client_id: &str) -> Result<Answer, String> {
+    fn meant(&self, spoken: ParsedAnswer, client: &Credentials) -> Result<Answer, String> {
+        let client_id = &*client.client_id;
         let word = spoken.result.trim().to_ascii_lowercase();
         match &*word {
             "deny" => return Ok(Answer::Deny(Denial::BadCredentials)),
@@ -156,6 +157,7 @@ impl AnswerParser {
                 Dialect::Rmqtt => self.compatibility.into(),
             },
             attributes: &spoken.client_attrs,
+            common_name: &client.certificate.common_name,
             client_id,
         };
         let rules = acl.map(|acl| reader.read(&acl));
@@ -218,7 +220,7 @@ fn time(seconds: f64) -> Result<SystemTime, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{super::tests::credentials, *};
 
     const OWN: AnswerParser = AnswerParser {
         compatibility: Compatibility::Off,
@@ -232,7 +234,7 @@ mod tests {
     };
 
     fn read(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Result<Answer, String> {
-        OWN.read(status, headers, body, "c")
+        OWN.read(status, headers, body, &credentials())
     }
 
     fn read_ok(body: &str) -> Result<Answer, String> {
@@ -345,7 +347,7 @@ mod tests {
     fn in_rmqtt_mode_free_text_admits_but_other_json_and_refusals_do_not() {
         let read = |status, body: &str| {
             let status = StatusCode::from_u16(status).expect("a status");
-            RMQTT.read(status, &HeaderMap::new(), body.as_bytes(), "c")
+            RMQTT.read(status, &HeaderMap::new(), body.as_bytes(), &credentials())
         };
         let allow = || Ok(Answer::Allow(Allowed::default()));
         for (status, body) in [(200, ""), (200, "ok"), (200, "allow"), (204, "")] {
@@ -367,7 +369,7 @@ mod tests {
         for body in ["", "0", "true", "\"ok\"", r#"{"result":"ok"}"#] {
             assert!(
                 RMQTT
-                    .read(StatusCode::OK, &json, body.as_bytes(), "c")
+                    .read(StatusCode::OK, &json, body.as_bytes(), &credentials())
                     .is_err(),
                 "{body}"
             );

@@ -377,7 +377,7 @@ impl Inquiry {
             body.extend_from_slice(&piece);
         }
         let (status, headers) = (response.status(), response.headers());
-        self.reader.read(status, headers, &body, &about.client_id)
+        self.reader.read(status, headers, &body, about)
     }
 
     fn without_answer(&self, problem: &str) -> Decision {
@@ -385,7 +385,7 @@ impl Inquiry {
         match self.without_answer {
             WithoutAnswer::Deny => Decision::Deny(Denial::Unavailable),
             WithoutAnswer::Pass if self.may_pass_on() => Decision::Unanswered,
-            WithoutAnswer::Pass => Decision::Declined(Denial::Unavailable),
+            WithoutAnswer::Pass => Decision::NeedsSecret(Denial::Unavailable),
         }
     }
 
@@ -393,6 +393,7 @@ impl Inquiry {
         match answer {
             Answer::Ignore => Decision::Pass,
             Answer::Declined if self.falls_through => Decision::Pass,
+            Answer::Declined if !self.may_pass_on() => Decision::NeedsSecret(Denial::NotAuthorized),
             Answer::Declined => Decision::Declined(Denial::NotAuthorized),
             Answer::Broken(problem) => match self.without_answer(&problem) {
                 Decision::Deny(denial) => Decision::Declined(denial),

@@ -88,7 +88,7 @@ const OWN: AuthHttp = AuthHttp {
     anonymous: AnonymousClients::Refused,
 };
 
-fn credentials() -> Credentials {
+pub(super) fn credentials() -> Credentials {
     Credentials {
         listener: "mqtt".into(),
         client_id: "client".into(),
@@ -97,6 +97,7 @@ fn credentials() -> Credentials {
         login_kind: LoginKind::Named,
         peer: ([127, 0, 0, 1], 7).into(),
         protocol_version: 4,
+        certificate: Default::default(),
     }
 }
 
@@ -345,7 +346,7 @@ async fn a_server_for_emqx_5_works_only_by_the_setting() {
         Decision::Admit(grant) if grant.superuser => "superuser",
         Decision::Admit(_) => "user",
         Decision::Pass | Decision::Unanswered => "pass",
-        Decision::Declined(_) => "declined",
+        Decision::Declined(_) | Decision::NeedsSecret(_) => "declined",
         Decision::Deny(_) => "refused",
     };
     for (status, body, expected) in [

@@ -92,7 +92,7 @@ impl TokenChecker {
             Ok(_) => return Decision::Deny(Denial::BadCredentials),
             Err(denial) => return Decision::Deny(denial),
         };
-        match self.grant(&claims, &of.client_id) {
+        match self.grant(&claims, of) {
             Ok(grant) => Decision::Admit(grant),
             Err(problem) => {
                 let client_id = &of.client_id;
@@ -135,12 +135,13 @@ impl TokenChecker {
         })
     }
 
-    fn grant(&self, claims: &Claims, client_id: &str) -> Result<Grant, String> {
+    fn grant(&self, claims: &Claims, of: &Credentials) -> Result<Grant, String> {
         let acl = claims.get("acl").filter(|acl| !acl.is_null());
         let reader = RuleReader {
             unknown_fields: self.compatibility.into(),
             attributes: claims.get("client_attrs").unwrap_or(&Value::Null),
-            client_id,
+            common_name: &of.certificate.common_name,
+            client_id: &of.client_id,
         };
         let rules = acl.map(|acl| reader.read(acl));
         let rules = rules.transpose()?;

@@ -16,6 +16,7 @@ pub(crate) fn credentials(user_name: Option<&str>, password: Option<&str>) -> Cr
         login_kind: LoginKind::new(false, user_name),
         peer: ([127, 0, 0, 1], 1).into(),
         protocol_version: 5,
+        certificate: Default::default(),
     }
 }
 

@@ -15,6 +15,7 @@ pub fn client(user_name: &str, password: &str) -> Credentials {
         login_kind: LoginKind::Named,
         peer: ([10, 0, 0, 1], 5).into(),
         protocol_version: 5,
+        certificate: Default::default(),
     }
 }
 

@@ -50,9 +50,9 @@ pub enum Condition {
 
 #[derive(Debug)]
 pub struct Rule {
-    permission: &'static str,
+    pub permission: &'static str,
     pub conditions: Vec<Condition>,
-    action: &'static str,
+    pub action: &'static str,
 }
 
 impl Rule {

@@ -180,7 +180,10 @@ impl Loaded {
         match raftmq_plugin_api::decide(&extensions.authenticators, credentials).await {
             Decision::Admit(_) => Ok(()),
             Decision::Deny(denial) => Err(denial),
-            Decision::Pass | Decision::Unanswered | Decision::Declined(_) => panic!("no decision"),
+            Decision::Pass
+            | Decision::Unanswered
+            | Decision::Declined(_)
+            | Decision::NeedsSecret(_) => panic!("no decision"),
         }
     }
 
