@@ -45,6 +45,31 @@ async fn nodes_show_the_machine_of_each_node() {
 }
 
 #[tokio::test]
+async fn a_growing_queue_is_never_longer_than_max_mqueue() {
+    for (queue_grows, queue, expected) in [
+        (true, 5, 1_000),
+        (true, 1_005, 1_005),
+        (false, 1_005, 1_000),
+    ] {
+        let mut client = row(1, "full");
+        client.queue_grows = queue_grows;
+        client.queue = queue;
+        let setup = Setup {
+            local: Arc::new(TestNode::with_rows(vec![client.clone()])),
+            ..Setup::default()
+        };
+        setup
+            .view
+            .sessions
+            .lock()
+            .unwrap()
+            .insert("full".into(), session(client));
+        let shown = setup.start().await.get("/api/v1/clients/full").await.json();
+        assert_eq!(shown["max_mqueue"], expected, "{shown}");
+    }
+}
+
+#[tokio::test]
 async fn a_connected_client_has_the_fields_of_both_generations() {
     let mut client = row(1, "example1");
     client.will = Some(raftmq_api::node::WillRow {

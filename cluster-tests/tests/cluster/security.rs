@@ -11,3 +11,4 @@ mod opened;
 mod passwords;
 mod sessions;
 mod ways_in;
+mod wrong_port;

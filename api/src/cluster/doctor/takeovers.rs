@@ -16,7 +16,7 @@ const TAKEOVERS: u64 = 10;
 const NAMED_MAX: usize = 10;
 
 const FIX: &str = "Give each device an identifier of its own. raftmq ctl clients CLIENTID --history shows \
-    their addresses.";
+    their addresses. Behind nginx, first set proxy_half_close on, or one sleeping device looks like two.";
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let mut rows: BTreeMap<&str, Vec<&TakeoverCount>> = BTreeMap::new();

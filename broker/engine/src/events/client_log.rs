@@ -3,7 +3,8 @@
 
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_telemetry::log_limit::LogLimits;
-use std::{net::SocketAddr, time::Instant};
+use rustc_hash::FxBuildHasher;
+use std::{hash::BuildHasher, net::SocketAddr, time::Instant};
 
 /// A refused or disconnected client, with the reason.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +23,8 @@ pub(crate) struct RefusedClient<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     Refused(Option<u8>),
+    /// With the hash of the reason, so that a port scan on one listener does not hide a device on another.
+    WrongPort(u64),
     Closed(Option<u8>),
 }
 
@@ -39,6 +42,12 @@ impl ClientLog {
             refused_client,
             now,
         );
+    }
+
+    /// Logs a client that speaks the protocol of another listener.
+    pub fn wrong_port(&self, refused_client: RefusedClient<'_>, now: Instant) {
+        let kind = Kind::WrongPort(FxBuildHasher.hash_one(refused_client.reason));
+        self.line(kind, refused_client, now);
     }
 
     /// Logs a connection that the broker closed.
@@ -75,7 +84,9 @@ impl ClientLog {
         }
         match (kind, refused_client.code.is_some_and(is_expected)) {
             (Kind::Refused(_), true) => line!(info, "a client was refused"),
-            (Kind::Refused(_), false) => line!(warn, "a client was refused"),
+            (Kind::Refused(_), false) | (Kind::WrongPort(_), _) => {
+                line!(warn, "a client was refused")
+            }
             (Kind::Closed(_), true) => line!(info, "the broker closed a connection"),
             (Kind::Closed(_), false) => line!(warn, "the broker closed a connection"),
         }
@@ -91,6 +102,9 @@ impl ClientLog {
                     code = code(byte),
                     "more clients were refused for the same reason"
                 ),
+                Kind::WrongPort(_) => {
+                    tracing::info!(count, "more clients were refused for the same reason")
+                }
                 Kind::Closed(byte) => tracing::info!(
                     count,
                     code = code(byte),

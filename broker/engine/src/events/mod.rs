@@ -101,6 +101,12 @@ impl EventSink {
         self.tell_refused(node_id, refused_client);
     }
 
+    /// Like `refused`, for one of the few reasons that name a wrong protocol.
+    pub(crate) fn refused_on_wrong_port(&self, node_id: u64, refused_client: RefusedClient<'_>) {
+        self.client_log.wrong_port(refused_client, Instant::now());
+        self.tell_refused(node_id, refused_client);
+    }
+
     /// Reports a refused client to the listeners only, for callers that log it themselves.
     pub(crate) fn tell_refused(&self, node_id: u64, refused_client: RefusedClient<'_>) {
         if !self.is_heard() {

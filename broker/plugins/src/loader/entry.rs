@@ -224,6 +224,10 @@ impl Entry {
         if !remarks.is_empty() {
             attributes["remarks"] = remarks.into();
         }
+        // Such a plugin is not `immutable`, because it can be reloaded.
+        if let Some(why) = self.plugin.needed_because() {
+            attributes["cannot_be_unloaded"] = why.into();
+        }
         if !self.overrides.is_empty() {
             let variables = self.overrides.iter().map(Override::variable);
             attributes["environment"] = variables.collect::<Vec<_>>().into();

@@ -3,7 +3,7 @@
 //! The thread that accepted the socket reads the CONNECT and hands the connection to the shard that
 //! owns the client identifier; from then on it never moves.
 
-use super::wrong_port::Protocol;
+use super::wrong_port::{self, Protocol};
 use super::{
     establish,
     identity::{Unwelcome, certified, identified},
@@ -265,8 +265,10 @@ impl Ingress<'_> {
                 .is_some_and(|first| PacketType::of(*first) != Some(PacketType::Connect))
             {
                 let why = "the first packet is not CONNECT [MQTT-3.1.0-1]";
-                let mismatch = Protocol::Mqtt.mismatch(bytes);
-                self.tell_refused(peer, mismatch.as_deref().unwrap_or(why), None);
+                match Protocol::Mqtt.mismatch(bytes) {
+                    Some(why) => wrong_port::report(self.engine, peer, &why),
+                    None => self.tell_refused(peer, why, None),
+                }
                 return None;
             }
             if let Ok(Some(total)) = codec::packet_len(bytes, size_max)
@@ -383,6 +385,7 @@ impl Ingress<'_> {
         match closed {
             Closed::Gone => {}
             Closed::Refused(why) => self.tell_refused(peer, why, None),
+            Closed::WrongPort(why) => wrong_port::report(self.engine, peer, why),
             Closed::Logged(why) => {
                 let refused_client = unnamed(peer, why, None);
                 self.engine.record_refusal(refused_client);
@@ -403,7 +406,11 @@ impl Ingress<'_> {
 }
 
 /// A client whose CONNECT has not been read.
-fn unnamed(address: SocketAddr, reason: &str, code: Option<ReasonCode>) -> RefusedClient<'_> {
+pub(super) fn unnamed(
+    address: SocketAddr,
+    reason: &str,
+    code: Option<ReasonCode>,
+) -> RefusedClient<'_> {
     RefusedClient {
         client_id: "",
         username: None,

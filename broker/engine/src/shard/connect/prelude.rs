@@ -37,6 +37,8 @@ pub(in crate::shard) enum Closed {
     Gone,
     /// The client does not use the protocol that the listener expects.
     Refused(String),
+    /// The client speaks the protocol of another kind of listener.
+    WrongPort(String),
     /// The client was refused, and the refusal has its own log line.
     Logged(String),
 }
@@ -134,7 +136,7 @@ async fn expect_protocol(opened: &mut Opened, expected: Protocol) -> Result<(), 
     }
     expected
         .mismatch(&opened.bytes)
-        .map_or(Ok(()), |why| Err(Closed::Refused(why)))
+        .map_or(Ok(()), |why| Err(Closed::WrongPort(why)))
 }
 
 async fn over_tls(

@@ -1,7 +1,10 @@
 //! Names the protocol of a client that has chosen the wrong port. A parser's own error would hide that cause.
 
+use super::handshake::unnamed;
+use crate::engine::Engine;
 use raftmq_config::ProxyProtocol;
 use raftmq_net::proxy_protocol;
+use std::net::SocketAddr;
 
 /// A protocol that a listener can expect at the start of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +53,15 @@ impl Protocol {
             )
         })
     }
+}
+
+/// Reports a refusal for a [mismatch](Protocol::mismatch).
+pub(super) fn report(engine: &Engine, peer: SocketAddr, why: &str) {
+    let refused_client = unnamed(peer, why, None);
+    engine.record_refusal(refused_client);
+    engine
+        .events
+        .refused_on_wrong_port(engine.node_id, refused_client);
 }
 
 #[cfg(test)]
