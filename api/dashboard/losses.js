@@ -32,6 +32,7 @@ const LOSSES = {
   session_ended: "the session ended while the messages were queued",
   session_expired: "the session expired while the messages were queued",
   set_aside: "the client's connection has ended three times on the message, which has a control character",
+  unchecked: "the access server gave no valid answer",
   shard_full: "this node has too much to do",
   link_full: "the link to another node is full",
   publisher_moved: "the message was late, and its publisher has connected to another node",

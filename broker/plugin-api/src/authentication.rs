@@ -132,6 +132,10 @@ pub struct Grant {
     pub until: Option<SystemTime>,
     /// The client is disconnected when the plugin's [`Accounts`](crate::Accounts) no longer give this stamp.
     pub stamp: Option<LoginStamp>,
+    /// Precedes all topics of the client, after the listener's mount point. Usually empty.
+    pub topic_prefix: String,
+    /// Values for the requests to an [`AccessServer`](crate::AccessServer).
+    pub attributes: crate::LoginAttributes,
 }
 
 /// The reason why a client is refused.

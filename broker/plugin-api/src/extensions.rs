@@ -27,7 +27,9 @@ pub struct Extensions {
     pub accounts: Vec<Arc<dyn Accounts>>,
     /// Access rules; `None` if `rmqtt-acl` is not loaded.
     pub access: Option<AccessRules>,
-    /// The same rules for the other nodes.
+    /// The server that decides on topics before `access`.
+    pub access_server: Option<Arc<dyn crate::AccessServer>>,
+    /// The rules of `access` for the other nodes.
     pub rule_text: Option<crate::RuleText>,
     /// The subjects whose rules are meant to admit clients without a login: `confirm_without_login` of `rmqtt-acl`.
     pub confirmed_subjects: Vec<crate::Subject>,

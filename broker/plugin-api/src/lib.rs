@@ -163,6 +163,7 @@
 
 mod access;
 mod access_digest;
+mod access_server;
 mod accounts;
 mod admission;
 mod agreement;
@@ -197,6 +198,9 @@ pub use access::{
     Unmatched, Verdict, most_general_name,
 };
 pub use access_digest::AccessDigest;
+pub use access_server::{
+    AccessServer, AskedClient, LoginAttributes, Outage, ServerAnswer, ServerVerdict,
+};
 pub use accounts::{Accounts, LoginStamp};
 pub use admission::{Admission, Basis, ClusterUser, Entrance, Evidence, Gate, Rejection, WayIn};
 pub use agreement::{Agreement, FileReport, Fingerprint, RuleText};

@@ -54,7 +54,9 @@ impl Node {
 
 /// Whether a client without a password may do everything.
 fn is_open(extensions: &Extensions) -> bool {
-    extensions.authenticators.is_empty() && !extensions.restricts_topics()
+    extensions.authenticators.is_empty()
+        && !extensions.restricts_topics()
+        && extensions.access_server.is_none()
 }
 
 fn publishing(address: SocketAddr, user: Option<&str>) -> Vec<String> {

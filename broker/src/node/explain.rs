@@ -175,8 +175,8 @@ impl LocalNode {
         let (publisher, topic) = (question.publisher.clone(), question.topic.clone());
         let shard = shard_of(&publisher, self.engine.mailboxes.len());
         let asked = self.engine.mailboxes[shard.index()]
-            .ask(move |shard| shard.inspector().publish_decision(&publisher, &topic));
-        asked.await.flatten()
+            .ask(move |shard| shard.inspector().ask_about_publish(&publisher, &topic));
+        Some(asked.await??.await)
     }
 
     /// The persistent subscribers whose nodes are down, still without the state of their queues.

@@ -24,6 +24,11 @@ pub(super) fn told(judgement: Judgement, what: &str) -> AclVerdict {
             role: role.clone().unwrap_or_default(),
             ..verdict
         },
+        Judgement::Server { allows: None, why } => not_checked(why),
+        Judgement::Server { .. } => AclVerdict {
+            source: "rmqtt-auth-http".to_owned(),
+            ..verdict
+        },
         Judgement::Rule { number, of, .. } => AclVerdict {
             rule: u32::try_from(*number).ok(),
             source: match of {
@@ -83,6 +88,12 @@ pub(super) fn of_absent_publisher(
     {
         return told(judgement, "PUBLISH");
     }
+    if let (Some(server), None) = (&extensions.access_server, &of_roles) {
+        return not_checked(&format!(
+            "the access server {} decides. Name a connected client",
+            server.name()
+        ));
+    }
     if account.is_none() && !extensions.authenticators.is_empty() {
         return not_checked(
             "a login plugin is active: it adds rules when a client connects, and a dry run does not ask it. Name a connected client",
@@ -139,7 +150,10 @@ pub(super) fn without_account(engine: &Engine, verdict: AclVerdict) -> AclVerdic
 
 /// The verdict for an offline subscriber.
 pub(super) fn of_absent_subscriber(extensions: &Extensions) -> AclVerdict {
-    match !extensions.restricts_topics() && extensions.authenticators.is_empty() {
+    match !extensions.restricts_topics()
+        && extensions.authenticators.is_empty()
+        && extensions.access_server.is_none()
+    {
         true => allowed("there are no access rules"),
         false => not_checked(
             "the client is offline: the address and the rules that it will have are not known",

@@ -131,6 +131,9 @@ fn refusal(refusal: SubscribeRefusal) -> NodeError {
     match refusal {
         SubscribeRefusal::UnknownClient => NodeError::UnknownClient,
         SubscribeRefusal::Offline => NodeError::ClientOffline,
+        SubscribeRefusal::Unanswered => {
+            NodeError::NotServing("the access server gives no valid answer; try again".to_owned())
+        }
         SubscribeRefusal::NotReplicated => {
             NodeError::NotServing("the change could not be replicated; try again".to_owned())
         }

@@ -224,7 +224,7 @@ impl Absent<'_> {
         }
     }
 
-    /// Rules from a login are unknown here. They remove a denied subscription when the client returns.
+    /// Rules from a login and the access server apply later. They suspend a denied subscription when the client returns.
     fn may_subscribe(&self, [for_rules, for_roles]: [&str; 2], share: &str, qos: QoS) -> bool {
         let attributes = &self.attributes;
         let peer = attributes.peer_address.parse::<SocketAddr>();
@@ -239,7 +239,11 @@ impl Absent<'_> {
         let lists = [(RulesOf::Node, self.extensions.access.as_ref())];
         let request = AccessRequest::subscribe(for_rules, qos).in_group(share);
         let of_roles = Account::judgement(self.account.as_ref(), Request::Subscribe(for_roles));
-        let by_rules = || attributes.superuser || !Judgement::new(&lists, &who, request).denies();
+        let by_rules = || {
+            attributes.superuser
+                || self.extensions.access_server.is_some()
+                || !Judgement::new(&lists, &who, request).denies()
+        };
         self.extensions.refusal(&who, &request).is_none()
             && of_roles.map_or_else(by_rules, |it| !it.denies())
     }

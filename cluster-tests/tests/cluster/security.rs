@@ -1,5 +1,6 @@
 //! Logins, bans, the protection of the HTTP API, and TLS between nodes.
 
+mod access_server;
 mod authentication;
 mod bans;
 mod closed_elsewhere;

@@ -184,7 +184,10 @@ impl<'e> MemberRules<'e> {
         let mut plugins = self.own.authenticators.iter();
         let may_have_own_rules =
             !session.is_of_table_user() && plugins.any(|plugin| plugin.may_grant_rules());
-        if may_have_own_rules || may_be_promoted(&self.own, &client) {
+        if may_have_own_rules
+            || self.own.access_server.is_some()
+            || may_be_promoted(&self.own, &client)
+        {
             return false;
         }
         let who = principal(&session.client_id, &client).filter(|who| access.can_judge_absent(who));

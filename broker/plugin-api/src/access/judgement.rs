@@ -29,6 +29,13 @@ pub enum Judgement {
         /// The rule or the default, as a sentence.
         why: String,
     },
+    /// The access server decides.
+    Server {
+        /// The result; `None` if the server gives no valid answer.
+        allows: Option<bool>,
+        /// The server and its answer, as a sentence.
+        why: String,
+    },
     /// No rule matches, and the default is to allow.
     Unmatched,
     /// No rule matches, and the node's rules deny by default.
@@ -54,7 +61,9 @@ impl fmt::Display for Judgement {
             Judgement::Superuser => {
                 return f.write_str("the client is a superuser: access rules do not hold for it");
             }
-            Judgement::Account { why, .. } => return f.write_str(why),
+            Judgement::Account { why, .. } | Judgement::Server { why, .. } => {
+                return f.write_str(why);
+            }
             Judgement::Unmatched => return f.write_str("no rule matches"),
             Judgement::NotAllowed => {
                 return f.write_str(
@@ -143,6 +152,10 @@ impl Judgement {
             self,
             Judgement::Guard(_)
                 | Judgement::Account { allows: false, .. }
+                | Judgement::Server {
+                    allows: None | Some(false),
+                    ..
+                }
                 | Judgement::Reserved
                 | Judgement::NotAllowed
                 | Judgement::Rule {

@@ -11,7 +11,9 @@
 
 use raftmq_config::Compatibility;
 use raftmq_mqtt::{codec::QoS, topic};
-use raftmq_plugin_api::{Action, Options, Permission, Rule, Subject, TopicPattern, placeholder};
+use raftmq_plugin_api::{
+    Action, LoginAttributes, Options, Permission, Rule, Subject, TopicPattern, placeholder,
+};
 use raftmq_telemetry::log_limit::LogLimit;
 use serde_json::{Value, json};
 use std::time::Instant;
@@ -157,6 +159,17 @@ impl RuleReader<'_> {
         }
         Ok(topic)
     }
+}
+
+/// The texts and numbers among the `client_attrs` of an answer or a token.
+pub(crate) fn login_attributes(client_attrs: &Value) -> LoginAttributes {
+    let fields = client_attrs.as_object().into_iter().flatten();
+    let texts = fields.filter_map(|(name, value)| match value {
+        Value::String(text) => Some((name.clone(), text.clone())),
+        Value::Number(number) => Some((name.clone(), number.to_string())),
+        _ => None,
+    });
+    texts.collect()
 }
 
 /// Disables an allow rule. It stays in the list, so that the later rules keep their numbers.

@@ -120,7 +120,7 @@ const MISTAKES: [(&str, &str); 65] = [
         "rmqtt-auth-http",
         "http_auth_req = { url = 'http://a', method = 'head' }",
     ),
-    ("rmqtt-auth-http", "http_acl_req.url = 'http://a'"),
+    ("rmqtt-auth-http", "http_acl_req.url = 'ftp://a'"),
     ("rmqtt-auth-http", "http_retries = 3"),
     ("rmqtt-auth-jwt", "hmac_secret = ''"),
     ("rmqtt-auth-jwt", "hmac_secret = 5"),

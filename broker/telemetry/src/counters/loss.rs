@@ -109,6 +109,9 @@ reasons! {
     TooLarge, MessagesDroppedTooLarge, Grave,
         "they are larger than the client accepts",
         "Raise the Maximum Packet Size that the client announces in CONNECT.";
+    Unchecked, MessagesDroppedUnchecked, Passing,
+        "it published them with QoS 0, and the access server gave no valid answer",
+        "raftmq ctl doctor names the server. With QoS 1, the client keeps its messages until the server answers.";
 }
 
 impl LossReason {

@@ -129,6 +129,8 @@ named_indices! {
         MessagesDroppedSlowReader = "messages.dropped.slow_reader",
         /// Messages dropped because they were larger than the client's Maximum Packet Size.
         MessagesDroppedTooLarge = "messages.dropped.too_large",
+        /// QoS 0 messages dropped because the access server gave no valid answer.
+        MessagesDroppedUnchecked = "messages.dropped.unchecked",
         /// Messages published for which there was no subscription.
         MessagesNonsubscribed = "messages.nonsubscribed",
         /// See the enum.

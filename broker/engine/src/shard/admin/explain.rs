@@ -4,6 +4,7 @@
 use super::Inspector;
 use crate::account::{Account, request_of};
 use crate::shard::policy::streams::StreamAccess;
+use futures::future::BoxFuture;
 use raftmq_mqtt::{
     codec::QoS,
     stream_filter::StreamFilter,
@@ -59,6 +60,20 @@ impl Inspector<'_> {
     pub fn publish_decision(&self, client_id: &str, topic: &str) -> Option<Judgement> {
         let key = self.sessions.find(client_id)?;
         self.policy(key).judgement(Access::Publish(topic).into())
+    }
+
+    /// Like `publish_decision`, but asks the access server if that has a say.
+    pub fn ask_about_publish(
+        &self,
+        client_id: &str,
+        topic: &str,
+    ) -> Option<BoxFuture<'static, Judgement>> {
+        match self.policy(self.sessions.find(client_id)?).dry_run(topic) {
+            Some(asking) => Some(asking),
+            None => Some(Box::pin(std::future::ready(
+                self.publish_decision(client_id, topic)?,
+            ))),
+        }
     }
 
     /// Whether the access rules make a reader of a stream skip a topic. `None` if the client is not connected here.

@@ -59,6 +59,8 @@ pub enum SubscribeRefusal {
     Offline,
     /// The table could not be changed.
     NotReplicated,
+    /// The access server gives no valid answer.
+    Unanswered,
 }
 
 impl std::ops::Add for DrainLoad {
@@ -211,6 +213,7 @@ pub async fn subscribe(
 ) -> Result<Vec<bool>, SubscribeRefusal> {
     let key = Shard::enter(&shard).inspector().online(&client_id)?;
     let engine = shard.lock().engine.clone();
+    ask_access_server(&shard, key, &filters, qos).await?;
     let options = SubscriptionOptions {
         qos,
         ..SubscriptionOptions::default()
@@ -236,6 +239,33 @@ pub async fn subscribe(
         .subscriptions()
         .finish_subscribe(request, &each);
     Ok(codes.iter().map(|code| !code.is_failure()).collect())
+}
+
+async fn ask_access_server(
+    shard: &ShardRef,
+    key: SessionKey,
+    filters: &[String],
+    qos: QoS,
+) -> Result<(), SubscribeRefusal> {
+    let (server, questions, now) = {
+        let mut shard = Shard::enter(shard);
+        let now = shard.clock.now;
+        let inspector = shard.inspector();
+        let policy = inspector.policy(key);
+        let Some(questioner) = policy.questioner() else {
+            return Ok(());
+        };
+        let filters = filters.iter().map(|filter| (filter.as_str(), qos));
+        (
+            questioner.server.clone(),
+            policy.open_questions(filters, now),
+            now,
+        )
+    };
+    server
+        .ask(&questions, now)
+        .await
+        .map_err(|_| SubscribeRefusal::Unanswered)
 }
 
 /// Unsubscribes for a connected client. Returns whether the subscription existed.

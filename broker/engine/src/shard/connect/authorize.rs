@@ -2,6 +2,7 @@
 //! and the authentication plugins, and validates the will.
 
 use super::{
+    ask_server,
     auth_exchange::{self, ConnectStream},
     bans,
     table_login::{self, Admitted},
@@ -120,6 +121,7 @@ pub(in crate::shard) async fn authorize(
     connect_stream: ConnectStream<'_>,
 ) -> Result<Authorized, Refusal> {
     let listener = connect_stream.listener;
+    let stream = connect_stream.stream;
     mount_will(request, &listener.settings);
     clear_ignored_retain(shard, request);
     check(shard, request, &listener.settings)?;
@@ -160,11 +162,20 @@ pub(in crate::shard) async fn authorize(
         return Err(Refusal::new(ReasonCode::NotAuthorized, why));
     }
     let Admitted {
-        identity,
+        mut identity,
         accounts_version,
     } = admitted;
     prefix_will(request, &identity, &listener.settings)?;
     rewrite_will(shard, request);
+    let now = shard.lock().clock.now;
+    identity.follow_server(
+        &request.client_id,
+        listener,
+        &extensions,
+        || certificate_names(stream),
+        now,
+    );
+    ask_server::about_will(shard, &extensions, request, &identity).await?;
     check_will_access(shard, request, &identity)?;
     sign_will(request, &identity, &listener.settings);
     Ok(Authorized {

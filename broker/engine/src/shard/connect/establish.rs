@@ -6,6 +6,7 @@
 //! replicated queue. Others are offered to the session entry, which is created before the claim is proposed.
 
 use super::{
+    ask_server,
     auth_exchange::ConnectStream,
     authorize::{self, Authorized, Refusal},
     bans, claim,
@@ -248,6 +249,7 @@ async fn win_session(
     };
     let mut authorized = authorize::authorize(shard, request, peer, connect_stream).await?;
     drop(login);
+    ask_server::about_session(shard, request, &authorized.identity).await?;
     hold.until_serving(&engine, request.version, stream, rest)
         .await?;
     let identity = &authorized.identity;
@@ -327,6 +329,8 @@ async fn win_session(
         }
     };
     let claimed = queue_claim::claim_queue(shard, key, request, &won, &listener.settings).await;
+    // The old connection or the API may have added a subscription before the claim.
+    let claimed = claimed.and(ask_server::about_session(shard, request, identity).await);
     // A node that is declared down loses its claims, and returns with a new life. Nothing would close a connection of the
     // old life later, so no await may follow this check.
     let claimed = claimed.and_then(|()| match engine.life() == life {

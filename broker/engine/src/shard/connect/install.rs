@@ -131,6 +131,7 @@ impl Installer<'_> {
             });
             role_limits::apply(entry, self.engine, self.clock.now);
             // The caller suspends the denied parts, after CONNACK.
+            entry.follow_server(self.engine, self.extensions, self.clock.now);
             entry.begin_review(
                 key,
                 self.engine,

@@ -16,6 +16,7 @@
 //! | `bans` | banned clients |
 //! | `table_login` | the table's users, and its demand for logins |
 //! | `auth_exchange` | enhanced authentication with AUTH packets |
+//! | `ask_server` | asks the access server about the will and the stored subscriptions |
 //! | `other_user` | refuses a client whose identifier has a session of another user |
 //! | `old_connection` | waits for the last packets of the client's previous connection |
 //! | `hear_out` | the old node's side of that wait |
@@ -29,6 +30,7 @@
 
 pub(super) mod accept;
 mod acceptor;
+mod ask_server;
 pub(super) mod auth_exchange;
 pub(super) mod authorize;
 mod bans;

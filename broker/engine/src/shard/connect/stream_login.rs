@@ -32,7 +32,7 @@ use raftmq_store::table::accounts::Request;
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,
-    time::{Duration, UNIX_EPOCH},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
 impl From<Refusal> for LoginError {
@@ -139,6 +139,14 @@ impl StreamLogin {
                 "it has expired, or was revoked".to_owned(),
             ));
         }
+        // The server has allowed this login nothing, so only roles and the rules of the login can.
+        identity.follow_server(
+            client_id,
+            &self.listener,
+            &extensions,
+            Default::default,
+            Instant::now(),
+        );
         let mount_point = identity.mount_point(&self.listener).to_owned();
         let topics = match filter {
             None if mount_point.is_empty() => String::new(),

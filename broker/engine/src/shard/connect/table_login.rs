@@ -230,6 +230,7 @@ pub(super) fn admit_other(
     identity.admit(
         kind,
         admission.map_err(|rejection| refusal_of(rejection, request))?,
+        listener,
     );
     if is_of_method {
         identity.check = LoginCheck::ProvedName;

@@ -9,6 +9,7 @@
 //! | `back_pressure` | pauses publishers that need a full link, or the congested log of the queues |
 //! | `role_limits` | the connection's part of its user's message rate and queue bytes |
 //! | `read_barrier` | keeps a PUBLISH behind a SUBSCRIBE that reached another shard first |
+//! | `server_wait` | lets a PUBLISH or SUBSCRIBE wait for the access server |
 //! | `reauthenticate` | AUTH packets after CONNACK |
 //! | `trace` | the packets of a connection, for an operator who traces it |
 //! | `write` | writes the out-buffers at the end of a turn |
@@ -20,6 +21,7 @@ pub(super) mod read_barrier;
 pub(super) mod read_loop;
 pub(super) mod reauthenticate;
 pub(super) mod role_limits;
+mod server_wait;
 pub(super) mod state;
 pub(super) mod trace;
 mod write;

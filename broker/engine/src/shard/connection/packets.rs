@@ -19,6 +19,8 @@ pub(in crate::shard) enum Next {
     Pause,
     /// Retry this packet after the read barrier.
     ReadBarrier,
+    /// Retry this packet when the access server has answered. The connection is paused already.
+    AwaitServer,
     /// Retry this packet when the link with this index is no longer full.
     PauseFor(usize),
     /// Retry this packet when the client's rate limit allows it.
@@ -107,7 +109,11 @@ impl PacketHandler<'_> {
             deliverer.output.turn.charge_staged(recorded_bytes - before);
             match next {
                 Next::More => used += frame.total_len,
-                later @ (Next::Pause | Next::ReadBarrier | Next::PauseFor(_) | Next::Throttle) => {
+                later @ (Next::Pause
+                | Next::ReadBarrier
+                | Next::AwaitServer
+                | Next::PauseFor(_)
+                | Next::Throttle) => {
                     return (used, later);
                 }
                 end => return (used + frame.total_len, end),
@@ -148,6 +154,8 @@ impl PacketHandler<'_> {
                 }
                 match self.publishing.publish_packet(key, publish, client_id) {
                     Ok(()) => Next::More,
+                    Err(NotPublished::Dropped) => Next::More,
+                    Err(NotPublished::AwaitsServer) => Next::AwaitServer,
                     Err(NotPublished::NeedsReadBarrier) => Next::ReadBarrier,
                     Err(NotPublished::Refused(reason)) => {
                         self.counters.add(Metric::ClientPublishError, 1);
@@ -171,6 +179,9 @@ impl PacketHandler<'_> {
                 Next::Pause
             }
             Packet::Subscribe(subscribe) => {
+                if let Some(next) = self.ask_server_about(key, subscribe) {
+                    return next;
+                }
                 self.charge_filters(key, subscribe.filters.iter().count());
                 self.subscriptions().subscribe_packet(key, subscribe)
             }
@@ -189,7 +200,7 @@ impl PacketHandler<'_> {
     }
 
     /// Charges the checks of a request's filters, and the client identifier in its command.
-    fn charge_filters(&mut self, key: SessionKey, count: usize) {
+    pub(super) fn charge_filters(&mut self, key: SessionKey, count: usize) {
         let id_bytes = self.entry(key).map_or(0, |entry| entry.client_id.len());
         let turn = &mut self.deliverer().output.turn;
         turn.charge(count * LOOKUP_COST);
@@ -212,7 +223,7 @@ impl PacketHandler<'_> {
         self.requests_of(key) >= max
     }
 
-    fn requests_of(&self, key: SessionKey) -> u16 {
+    pub(super) fn requests_of(&self, key: SessionKey) -> u16 {
         let entry = self.entry(key);
         let connection = entry.and_then(|entry| entry.connection.as_deref());
         connection.map_or(0, |connection| connection.requests)

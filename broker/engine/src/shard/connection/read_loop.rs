@@ -304,7 +304,7 @@ impl PacketHandler<'_> {
         connection.partial = partial;
         match next {
             Next::More if connection.is_throttled(now) => self.throttle(key, id),
-            Next::More => {}
+            Next::More | Next::AwaitServer => {}
             Next::Throttle => self.throttle(key, id),
             Next::Defer => self.defer(key, id),
             Next::Pause => self.pause(key, id, None),

@@ -93,7 +93,7 @@ pub(crate) struct Connection {
     pub is_deferred: bool,
     /// Reading is paused.
     pub paused: bool,
-    /// The connection stays paused until the read barrier completes, even if other causes of a pause end.
+    /// The connection stays paused until the read barrier completes or the access server answers, whatever else ends.
     pub is_at_read_barrier: bool,
     /// A read barrier has completed since the last read from this socket.
     pub has_passed_read_barrier: bool,

@@ -1,6 +1,9 @@
 //! Applies the roles and the plugins' rules to a client: permissions to publish, subscribe and retain, and topic rewriting.
 
-use super::{Policy, login::LoginCheck, retain_limits::NotRetained, shown_names::ShownNames};
+use super::{
+    Policy, login::LoginCheck, login_extras::LoginExtras, retain_limits::NotRetained,
+    shown_names::ShownNames,
+};
 use crate::{
     account::{Account, concerns_control, request_of},
     control_topics::is_control,
@@ -12,17 +15,12 @@ use raftmq_mqtt::{
 use raftmq_net::{connect_request::ConnectRequest, listener::Listener};
 use raftmq_plugin_api::{
     AccessRequest, AccessRules, Extensions, Grant, Judgement, LoginKind, LoginStamp, Logins,
-    PasswordMark, Principal, ReadFilter, RulesOf, Unmatched, Verdict,
+    PasswordMark, Principal, ReadFilter, RulesOf, ServerVerdict, Unmatched, Verdict,
 };
 use raftmq_proto::v1::ClientAttributes;
 use raftmq_store::table::accounts::Request;
 use raftmq_telemetry::{counters::Metric, log_limit::LogLimit};
-use std::{
-    borrow::Cow,
-    net::SocketAddr,
-    sync::Arc,
-    time::{Instant, SystemTime},
-};
+use std::{borrow::Cow, net::SocketAddr, sync::Arc, time::Instant};
 
 /// Rate-limited across all shards, because a client can send any number of denied filters.
 static DENIED_FILTERS: LogLimit = LogLimit::new(10);
@@ -39,8 +37,7 @@ pub(crate) struct ClientIdentity {
     pub(in crate::shard) password: Option<Box<PasswordMark>>,
     protocol_version: u8,
     pub(super) rules: Option<Arc<AccessRules>>,
-    /// Boxed, because few logins expire, and each connection has an identity.
-    until: Option<Box<SystemTime>>,
+    pub(super) extras: Option<Box<LoginExtras>>,
     /// Set if one of the client's names has a token.
     pub(super) shown_names: Option<Box<ShownNames>>,
     pub(super) stamp: Option<LoginStamp>,
@@ -61,22 +58,24 @@ impl ClientIdentity {
         grant: Grant,
     ) -> ClientIdentity {
         let password = request.password.as_ref();
-        ClientIdentity {
+        let mut identity = ClientIdentity {
             user_name: request.user_name.as_deref().map(Into::into),
             peer,
-            superuser: grant.superuser,
+            superuser: false,
             listener: listener.name.clone(),
             password: password.map(|password| Box::new(PasswordMark::new(&password.0))),
             protocol_version: request.version.level(),
-            rules: grant.rules,
-            until: grant.until.map(Box::new),
+            rules: None,
+            extras: None,
             shown_names: ShownNames::of(request),
-            stamp: grant.stamp,
+            stamp: None,
             undecided_as: None,
             check: LoginCheck::Unchecked,
             is_withdrawn: false,
             account: None,
-        }
+        };
+        identity.grant(grant, listener);
+        identity
     }
 
     /// An offline client as the table knows it: without its password, and without the rules of its login.
@@ -90,7 +89,7 @@ impl ClientIdentity {
             password: None,
             protocol_version: u8::try_from(attributes.protocol_version).ok()?,
             rules: None,
-            until: None,
+            extras: None,
             shown_names: None,
             stamp: None,
             undecided_as: None,
@@ -114,20 +113,8 @@ impl ClientIdentity {
     /// Whether any rule or guard can deny the client a topic.
     pub fn is_restricted(&self, extensions: &Extensions) -> bool {
         self.account.is_some()
+            || self.mount_point_of_login().is_some()
             || self.has_rules(extensions) && !(self.superuser && extensions.guards.is_empty())
-    }
-
-    /// Replaces the grant after a re-authentication.
-    pub fn renew(&mut self, grant: Grant) {
-        self.superuser = grant.superuser;
-        self.rules = grant.rules;
-        self.until = grant.until.map(Box::new);
-        self.stamp = grant.stamp;
-    }
-
-    /// Whether the client's login has expired.
-    pub fn is_over(&self, now: SystemTime) -> bool {
-        self.until.as_deref().is_some_and(|until| now >= *until)
     }
 
     /// The principal that access rules match against.
@@ -160,7 +147,7 @@ impl ClientIdentity {
         }
         match self.judge(client_id, extensions.access.as_ref(), request) {
             AccessDecision::Allowed => true,
-            AccessDecision::DeniedBy(_) => false,
+            AccessDecision::DeniedBy(_) | AccessDecision::DeniedByServer => false,
             AccessDecision::NoMatch => !request.access.is_to_system(),
         }
     }
@@ -174,7 +161,7 @@ impl ClientIdentity {
         }
     }
 
-    /// The client's own rules come first, then the node's.
+    /// The client's own rules come first, then the kept answer of the access server, then the node's rules.
     pub(super) fn judge<'r>(
         &'r self,
         client_id: &str,
@@ -185,16 +172,23 @@ impl ClientIdentity {
             return AccessDecision::Allowed;
         }
         let who = self.who(client_id);
-        for rules in [self.rules.as_deref(), nodes].into_iter().flatten() {
-            match rules.verdict(&who, *request) {
-                Verdict::Allowed => return AccessDecision::Allowed,
-                Verdict::Denied => return AccessDecision::DeniedBy(rules),
-                Verdict::NoMatch => {}
-            }
+        let own = AccessDecision::of(self.rules.as_deref(), &who, request);
+        if !matches!(own, AccessDecision::NoMatch) {
+            return own;
         }
-        match nodes.filter(|rules| rules.unmatched == Unmatched::Denied) {
-            Some(rules) => AccessDecision::DeniedBy(rules),
-            None => AccessDecision::NoMatch,
+        let of_server = match self.server_access() {
+            Some(server) => server.cache().verdict(request),
+            None => Some(ServerVerdict::Ignore),
+        };
+        match of_server {
+            Some(ServerVerdict::Allow) => AccessDecision::Allowed,
+            Some(ServerVerdict::Deny) | None => AccessDecision::DeniedByServer,
+            Some(verdict) => match AccessDecision::of(nodes, &who, request) {
+                AccessDecision::NoMatch if verdict == ServerVerdict::Declined => {
+                    AccessDecision::DeniedByServer
+                }
+                decision => decision,
+            },
         }
     }
 
@@ -216,6 +210,28 @@ impl ClientIdentity {
         if self.superuser {
             return Judgement::Superuser;
         }
+        match (
+            self.judgement_of_rules(client_id, extensions, request),
+            self.server_access(),
+        ) {
+            (
+                judgement @ Judgement::Rule {
+                    of: RulesOf::Client,
+                    ..
+                },
+                _,
+            )
+            | (judgement, None) => judgement,
+            (of_node, Some(server)) => server.judgement(&request, of_node),
+        }
+    }
+
+    pub(super) fn judgement_of_rules(
+        &self,
+        client_id: &str,
+        extensions: &Extensions,
+        request: AccessRequest<'_>,
+    ) -> Judgement {
         let lists = [
             (RulesOf::Client, self.rules.as_deref()),
             (RulesOf::Node, extensions.access.as_ref()),
@@ -245,7 +261,10 @@ impl ClientIdentity {
     }
 
     fn has_rules(&self, extensions: &Extensions) -> bool {
-        extensions.restricts_topics() || self.rules.is_some() || self.account.is_some()
+        extensions.restricts_topics()
+            || self.rules.is_some()
+            || self.account.is_some()
+            || self.server_access().is_some()
     }
 }
 
@@ -253,7 +272,28 @@ impl ClientIdentity {
 pub(super) enum AccessDecision<'r> {
     Allowed,
     DeniedBy(&'r AccessRules),
+    DeniedByServer,
     NoMatch,
+}
+
+impl<'r> AccessDecision<'r> {
+    /// The decision of one list, with its default.
+    #[inline]
+    pub fn of(
+        rules: Option<&'r AccessRules>,
+        who: &Principal<'_>,
+        request: &AccessRequest<'_>,
+    ) -> Self {
+        rules.map_or(AccessDecision::NoMatch, |rules| {
+            match rules.verdict(who, *request) {
+                Verdict::Allowed => AccessDecision::Allowed,
+                Verdict::NoMatch if rules.unmatched == Unmatched::Allowed => {
+                    AccessDecision::NoMatch
+                }
+                Verdict::Denied | Verdict::NoMatch => AccessDecision::DeniedBy(rules),
+            }
+        })
+    }
 }
 
 /// Whether the packet declares a UTF-8 payload that is not valid UTF-8 (§3.3.2.3.2).
@@ -448,40 +488,12 @@ impl Policy<'_> {
             .map(|(client_id, of)| of.judge(client_id, access, &request))
             .is_some_and(|judgement| match judgement {
                 AccessDecision::DeniedBy(rules) => rules.disconnects_publishers,
+                AccessDecision::DeniedByServer => self
+                    .extensions
+                    .access_server
+                    .as_ref()
+                    .is_some_and(|server| server.disconnects_publishers()),
                 _ => false,
             })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::time::Duration;
-
-    #[test]
-    fn a_new_login_replaces_the_rights_and_the_expiry_of_the_old_one() {
-        let end = SystemTime::UNIX_EPOCH + Duration::from_secs(60);
-        let mut identity = ClientIdentity {
-            user_name: None,
-            peer: ([127, 0, 0, 1], 1).into(),
-            superuser: true,
-            listener: "tcp".into(),
-            password: None,
-            protocol_version: 5,
-            rules: None,
-            until: Some(Box::new(end)),
-            shown_names: None,
-            stamp: None,
-            undecided_as: None,
-            check: LoginCheck::Unchecked,
-            is_withdrawn: false,
-            account: None,
-        };
-        let to_system = AccessRequest::publish("$SYS/brokers", QoS::AtMostOnce, false);
-        assert!(identity.allows("a", &Extensions::default(), &to_system));
-        assert!(!identity.is_over(end - Duration::from_secs(1)) && identity.is_over(end));
-        identity.renew(Grant::default());
-        assert!(!identity.allows("a", &Extensions::default(), &to_system));
-        assert!(!identity.is_over(end));
     }
 }

@@ -79,8 +79,8 @@ pub(in crate::shard) fn gate_of<'a>(listener: &Listener, extensions: &'a Extensi
 
 impl ClientIdentity {
     /// Takes over the result of the gate.
-    pub fn admit(&mut self, kind: LoginKind, admission: Admission<'_>) {
-        self.renew(admission.grant);
+    pub fn admit(&mut self, kind: LoginKind, admission: Admission<'_>, listener: &Listener) {
+        self.grant(admission.grant, listener);
         self.undecided_as = admission.undecided.map(|logins| (kind, logins));
         self.check = match admission.basis {
             Basis::Secret => LoginCheck::Plugin,
@@ -93,7 +93,7 @@ impl ClientIdentity {
     pub fn last_login(&self) -> LastLogin {
         LastLogin {
             stamp: self.stamp,
-            has_own_rules: self.rules.is_some(),
+            has_own_rules: self.rules.is_some() || self.mount_point_of_login().is_some(),
             is_will_denied: false,
         }
     }
@@ -169,16 +169,26 @@ impl ClientIdentity {
         self.account.as_ref()?.login_version()
     }
 
-    /// The mount point of the listener, followed by the topic prefix of the client's role.
+    /// The mount point of the listener, followed by the topic prefixes of the client's login and role.
     pub fn mount_point<'a>(&'a self, listener: &'a Listener) -> &'a str {
         let account = self.account.as_deref();
-        account.map_or(&listener.settings.mount_point, Account::mount_point)
+        account.map_or_else(
+            || self.mount_point_before_roles(listener),
+            Account::mount_point,
+        )
     }
 
-    /// The mount point, if it includes a role's topic prefix.
+    fn mount_point_before_roles<'a>(&'a self, listener: &'a Listener) -> &'a str {
+        self.mount_point_of_login()
+            .unwrap_or(&listener.settings.mount_point)
+    }
+
+    /// The mount point, if it includes a topic prefix.
     pub fn prefixed_mount_point(&self) -> Option<&str> {
-        let account = self.account.as_deref().filter(|it| it.has_prefix())?;
-        Some(account.mount_point())
+        let account = self.account.as_deref().filter(|it| it.has_prefix());
+        account
+            .map(Account::mount_point)
+            .or(self.mount_point_of_login())
     }
 
     pub fn set_account(&mut self, account: Option<Account>) {
@@ -208,7 +218,7 @@ impl ClientIdentity {
         AccountHolder {
             client_id,
             user_name: self.user_name.as_deref().unwrap_or_default(),
-            mount_point: &listener.settings.mount_point,
+            mount_point: self.mount_point_before_roles(listener),
             is_superuser: self.superuser,
         }
     }
@@ -228,7 +238,10 @@ impl ClientIdentity {
             account.set_login_version(own);
         }
         let new = account.as_ref();
-        let mount_point = new.map_or(&*listener.settings.mount_point, Account::mount_point);
+        let mount_point = new.map_or(
+            self.mount_point_before_roles(listener),
+            Account::mount_point,
+        );
         self.is_withdrawn |= new.and_then(Account::login_version) != self.login_version()
             || mount_point != self.mount_point(listener)
             || new.is_some_and(Account::is_unfit)

@@ -3,9 +3,11 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `access` | access rules and topic rewriting of the plugins |
+//! | `answer_cache`, `questions`, `server_access` | the access server: its answers, the requests that it decides, and its outages |
 //! | `births` | stored certificates of Sparkplug, which outlive their plugin |
 //! | `disk_full` | refusals while the disk is nearly full |
 //! | `login` | the client's login and roles from the table's accounts |
+//! | `login_extras` | the parts of a login that few clients have |
 //! | `p2p` | the messages that address one client |
 //! | `reading` | the topics that a client may receive |
 //! | `retain_limits` | the limits for retained messages |
@@ -15,13 +17,17 @@
 //! | `votes` | whether a majority of the nodes confirms a denial |
 
 pub(super) mod access;
+mod answer_cache;
 mod births;
 pub(super) mod disk_full;
 pub(super) mod login;
+mod login_extras;
 mod p2p;
+pub(super) mod questions;
 pub(super) mod reading;
 pub(super) mod retain_limits;
 pub(super) mod rights;
+pub(super) mod server_access;
 mod shown_names;
 pub(super) mod stream_topics;
 pub(super) mod streams;

@@ -136,7 +136,7 @@ impl Rights {
             .automatic
             .iter()
             .any(|(given, group)| given == filter && group == share);
-        let qos = qos_of(options & QOS_BITS);
+        let qos = qos_of_options(options);
         let stream = StreamFilter::parse(filter).and_then(Result::ok);
         let stream = stream.filter(|_| table.streams_version() != 0);
         // The position of any other reader is only in its task, which waits for the topics to return.
@@ -207,6 +207,10 @@ fn access_to<'a>(stream: StreamFilter<'a>, share: &'a str, qos: QoS) -> StreamAc
         share,
         qos,
     }
+}
+
+pub(super) fn qos_of_options(options: u8) -> QoS {
+    qos_of(options & QOS_BITS)
 }
 
 fn qos_of(number: u8) -> QoS {

@@ -167,6 +167,9 @@ impl<'a> ReaderRules<'a> {
                     .for_each(|pattern| add("", pattern.text()));
             }
         }
+        if let Some(server) = self.identity.server_access() {
+            filters.extend(server.cache().pinned_filters());
+        }
         filters
     }
 }

@@ -62,12 +62,15 @@ impl StreamAccess<'_> {
         });
         let of_rules = || {
             let decision = identity.judge(client_id, extensions.access.as_ref(), &request);
-            !matches!(decision, AccessDecision::DeniedBy(_))
+            matches!(decision, AccessDecision::Allowed | AccessDecision::NoMatch)
         };
         let is_guarded = extensions
             .refusal(&identity.who(client_id), &request)
             .is_some();
         if is_guarded || !of_roles.unwrap_or_else(of_rules) {
+            return None;
+        }
+        if self.is_filter_denied_by_server(client_id, identity, extensions) {
             return None;
         }
         let allows_all = !self.topics.is_empty()
@@ -76,6 +79,28 @@ impl StreamAccess<'_> {
             true => TopicCheck::Receiving,
             false => TopicCheck::SubscribingAndReceiving,
         })
+    }
+
+    /// The server is not asked about each message, so the reader would skip topics that it may have.
+    fn is_filter_denied_by_server(
+        &self,
+        client_id: &str,
+        identity: &ClientIdentity,
+        extensions: &Extensions,
+    ) -> bool {
+        let topics = if self.topics.is_empty() {
+            "#"
+        } else {
+            self.topics
+        };
+        identity.server_access().is_some()
+            && identity
+                .verdict_of_roles(Request::Subscribe(topics))
+                .is_none()
+            && matches!(
+                identity.judge(client_id, extensions.access.as_ref(), &self.request(topics)),
+                AccessDecision::DeniedByServer
+            )
     }
 
     /// Like `check`, for the session's present connection.

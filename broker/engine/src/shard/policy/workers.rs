@@ -214,6 +214,8 @@ impl StreamAccess<'_> {
             mount_point,
         };
         let of_plugins = match extensions.restricts_topics() || identity.rules.is_some() {
+            // Like a guard, the server can tell any two clients apart.
+            _ if identity.server_access().is_some() => None,
             true => rules.of_plugins(
                 extensions,
                 &AccessRequest::subscribe("job", self.qos).in_group(self.share),

@@ -69,6 +69,7 @@ impl Publishing<'_> {
         {
             return Ok(self.refuse_name(key, publish)?);
         }
+        self.consult_server(key, publish)?;
         let Some(publisher) = self
             .deliverer
             .sessions

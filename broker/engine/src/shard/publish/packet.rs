@@ -23,6 +23,10 @@ pub(in crate::shard) enum NotPublished {
     Refused(ReasonCode),
     /// The PUBLISH must wait at the read barrier first.
     NeedsReadBarrier,
+    /// The PUBLISH waits for the access server.
+    AwaitsServer,
+    /// The message has QoS 0, and is counted as lost.
+    Dropped,
 }
 
 impl From<ReasonCode> for NotPublished {
@@ -62,6 +66,9 @@ impl Publishing<'_> {
                 true => Ok(self.refuse_name(key, publish)?),
                 false => Err(ReasonCode::TopicNameInvalid.into()),
             };
+        }
+        if self.extensions.access_server.is_some() {
+            self.consult_server(key, publish)?;
         }
         let route = self.pledged_route_of_packet(key, publish)?;
         self.check_publish(key, publish)?;

@@ -26,7 +26,7 @@ const BLOCKED_QUIC_BYTES: usize = 256 << 10;
 /// The heap memory of one session entry, or of several, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::shard) struct Weight {
-    /// Incomplete packets and topic aliases.
+    /// Incomplete packets, topic aliases, and the answers of the access server.
     pub input: u64,
     /// The out-buffer.
     pub output: u64,
@@ -61,6 +61,10 @@ fn input_bytes(connection: &Connection) -> usize {
     let inbound = connection.inbound_aliases.as_ref();
     let outbound = connection.outbound_aliases.as_ref();
     connection.partial.capacity()
+        + connection
+            .identity
+            .server_access()
+            .map_or(0, |server| server.heap_bytes())
         + inbound.map_or(0, |aliases| aliases.heap_bytes())
         + outbound.map_or(0, |aliases| aliases.heap_bytes())
 }
@@ -149,6 +153,11 @@ impl Memory {
         let is_tight = self.room_bytes == 0;
         let own = all.weigh(|entry| {
             let connection = entry.connection.as_deref_mut().filter(|_| is_tight);
+            if let Some(connection) = &connection
+                && let Some(server) = connection.identity.server_access()
+            {
+                server.shrink(connection.messages_in);
+            }
             if let Some(connection) = connection.filter(|it| it.out.is_empty()) {
                 connection.out = Vec::new();
             }

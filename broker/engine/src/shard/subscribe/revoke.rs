@@ -84,6 +84,7 @@ impl Subscriptions<'_> {
 
     fn review_anew(&mut self, key: SessionKey) {
         if let Some(entry) = self.deliverer.sessions.get_mut(key) {
+            entry.follow_server(self.engine, self.extensions, self.clock.now);
             let verdict =
                 entry.begin_review(key, self.engine, self.extensions, self.deliverer.records);
             self.deliverer.hand_on_denied_jobs(key);

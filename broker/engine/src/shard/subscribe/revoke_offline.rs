@@ -220,12 +220,15 @@ fn judge_absent(
     }
     let user = table.accounts().login(&attributes.username);
     let is_disabled = is_table_user && user.is_some_and(|user| user.disabled);
+    // The access server decides before the node's rules, and is asked at the next CONNECT. Guards and roles still apply.
+    identity.superuser |= extensions.access_server.is_some();
     let who = identity.who(client_id);
     let stamp = login.and_then(|login| login.stamp);
     let loses_will = session.will().is_some()
         && (is_disabled || stamp.is_some_and(|stamp| extensions.revokes(&who, stamp)));
     let may_have_own_rules = match login {
         _ if is_table_user => false,
+        _ if extensions.access_server.is_some() => true,
         Some(login) => login.has_own_rules,
         None => extensions
             .authenticators

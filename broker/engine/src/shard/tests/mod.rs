@@ -3,6 +3,7 @@
 //! No other task of a shard runs during a turn. So a test can put events into an exact order, which real processes
 //! reach only by chance.
 
+mod access_server;
 mod accounts;
 mod caches;
 mod connections;

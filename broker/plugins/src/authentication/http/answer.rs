@@ -15,10 +15,10 @@
 //!
 //! After an error, `deny_if_error` decides whether the client is refused.
 
-use super::{Dialect, emqx};
-use crate::authentication::granted_rules::{RuleReader, UnknownFields};
+use super::{Dialect, emqx, go_auth::ResponseMode};
+use crate::authentication::granted_rules::{RuleReader, UnknownFields, login_attributes};
 use raftmq_config::Compatibility;
-use raftmq_plugin_api::{Credentials, Denial, Rule};
+use raftmq_plugin_api::{Credentials, Denial, LoginAttributes, Rule};
 use raftmq_telemetry::log_limit::LogLimit;
 use reqwest::{
     StatusCode,
@@ -29,7 +29,7 @@ use serde_json::Value;
 use std::time::{Duration, Instant, SystemTime};
 
 /// Texts that admit no client even with `allow_any_text`.
-const REFUSALS: [&str; 7] = [
+pub(super) const REFUSALS: [&str; 7] = [
     "denied",
     "false",
     "null",
@@ -59,6 +59,7 @@ pub(super) struct Allowed {
     pub superuser: bool,
     pub expire_at: Option<SystemTime>,
     pub rules: Option<Vec<Rule>>,
+    pub attributes: LoginAttributes,
 }
 
 #[derive(Deserialize)]
@@ -81,10 +82,12 @@ pub(super) struct ParsedAnswer {
 }
 
 /// Parses responses.
+#[derive(Clone, Copy)]
 pub(super) struct AnswerParser {
     pub compatibility: Compatibility,
     pub dialect: Dialect,
     pub allows_any_text: bool,
+    pub response_mode: ResponseMode,
 }
 
 impl AnswerParser {
@@ -102,10 +105,14 @@ impl AnswerParser {
         if self.dialect == Dialect::Emqx5 {
             return self.meant(emqx::translated(status, body)?, client);
         }
+        if self.dialect == Dialect::GoAuth {
+            return Ok(match self.response_mode.is_yes(status, body)? {
+                true => Answer::Allow(Allowed::default()),
+                false => Answer::Declined,
+            });
+        }
         let as_in_rmqtt = self.compatibility == Compatibility::Rmqtt;
-        // These two statuses concern the request, not the client's credentials.
-        let is_refusal = status.is_client_error()
-            && ![StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
+        let is_refusal = is_refusal(status);
         match status {
             _ if status.is_success() => {
                 let mut spoken = spoken(headers, body)?;
@@ -154,7 +161,7 @@ impl AnswerParser {
         let reader = RuleReader {
             unknown_fields: match self.dialect {
                 Dialect::Emqx5 => UnknownFields::Ignore,
-                Dialect::Rmqtt => self.compatibility.into(),
+                Dialect::Rmqtt | Dialect::GoAuth => self.compatibility.into(),
             },
             attributes: &spoken.client_attrs,
             common_name: &client.certificate.common_name,
@@ -163,6 +170,7 @@ impl AnswerParser {
         let rules = acl.map(|acl| reader.read(&acl));
         Ok(Answer::Allow(Allowed {
             superuser: spoken.superuser.unwrap_or_default(),
+            attributes: login_attributes(&spoken.client_attrs),
             expire_at: spoken.expire_at.map(time).transpose()?,
             rules: rules
                 .transpose()
@@ -171,21 +179,30 @@ impl AnswerParser {
     }
 }
 
-/// Whether the answer is neither JSON nor a word with a meaning of its own. RMQTT takes such a text for `allow`.
-fn is_free_text(headers: &HeaderMap, body: &[u8], result: &str) -> bool {
-    let content_type = headers
+/// Whether the status is about the client. 408 and 429 concern only this attempt.
+pub(super) fn is_refusal(status: StatusCode) -> bool {
+    status.is_client_error()
+        && ![StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status)
+}
+
+/// The content type in lower case; empty if there is none.
+pub(super) fn content_type(headers: &HeaderMap) -> String {
+    let value = headers
         .get(CONTENT_TYPE)
         .map_or(&[][..], HeaderValue::as_bytes);
-    let is_json = String::from_utf8_lossy(content_type)
-        .to_ascii_lowercase()
-        .contains("json")
+    String::from_utf8_lossy(value).to_ascii_lowercase()
+}
+
+/// Whether the answer is neither JSON nor a word with a meaning of its own. RMQTT takes such a text for `allow`.
+pub(super) fn is_free_text(headers: &HeaderMap, body: &[u8], result: &str) -> bool {
+    let is_json = content_type(headers).contains("json")
         || matches!(body.trim_ascii().first(), Some(b'{' | b'['));
     let mut words = ["deny", "ignore"].into_iter().chain(REFUSALS);
     !is_json && !words.any(|word| word.eq_ignore_ascii_case(result.trim()))
 }
 
 /// Parses the body, a JSON object or a keyword. Its `superuser` field overrides the header.
-fn spoken(headers: &HeaderMap, body: &[u8]) -> Result<ParsedAnswer, String> {
+pub(super) fn spoken(headers: &HeaderMap, body: &[u8]) -> Result<ParsedAnswer, String> {
     let body = body.trim_ascii();
     let is_true =
         |value: &HeaderValue| value == "1" || value.as_bytes().eq_ignore_ascii_case(b"true");
@@ -226,11 +243,13 @@ mod tests {
         compatibility: Compatibility::Off,
         dialect: Dialect::Rmqtt,
         allows_any_text: false,
+        response_mode: ResponseMode::Status,
     };
     const RMQTT: AnswerParser = AnswerParser {
         compatibility: Compatibility::Rmqtt,
         dialect: Dialect::Rmqtt,
         allows_any_text: true,
+        response_mode: ResponseMode::Status,
     };
 
     fn read(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Result<Answer, String> {

@@ -9,7 +9,11 @@
 //!
 //! EMQX refuses a client that all its authenticators ignore, so `ignore` declines the client.
 
-use super::answer::ParsedAnswer;
+use super::{
+    answer::{ParsedAnswer, content_type, is_refusal},
+    endpoint::Response,
+};
+use raftmq_plugin_api::ServerVerdict;
 use reqwest::{StatusCode, Url};
 use serde_json::{Value, json};
 
@@ -18,7 +22,7 @@ pub(super) fn translated(status: StatusCode, body: &[u8]) -> Result<ParsedAnswer
     let fields = match status.as_u16() {
         200 => fields(body).ok_or("its answer is neither a JSON object nor a form")?,
         204 => json!({"result": "allow"}),
-        code @ 400..500 if code != 408 && code != 429 => Value::Null,
+        _ if is_refusal(status) => Value::Null,
         _ => return Err(format!("it answers {status}")),
     };
     let result = fields["result"]
@@ -39,6 +43,23 @@ pub(super) fn translated(status: StatusCode, body: &[u8]) -> Result<ParsedAnswer
         acl: granted("acl").cloned(),
         client_attrs: fields["client_attrs"].clone(),
     })
+}
+
+/// The meaning of a 2xx response about a topic. EMQX reads only JSON and forms, and only with status 200.
+pub(super) fn verdict(response: &Response) -> ServerVerdict {
+    let content_type = content_type(&response.headers);
+    let is_read = content_type.is_empty()
+        || ["application/json", "application/x-www-form-urlencoded"]
+            .iter()
+            .any(|known| content_type.starts_with(known));
+    let fields = fields(&response.body).unwrap_or_default();
+    match (response.status.as_u16(), fields["result"].as_str()) {
+        (204, _) => ServerVerdict::Allow,
+        (200, Some("allow")) if is_read => ServerVerdict::Allow,
+        (200, Some("deny")) => ServerVerdict::Deny,
+        (200, Some("ignore")) => ServerVerdict::Ignore,
+        _ => ServerVerdict::Declined,
+    }
 }
 
 fn fields(body: &[u8]) -> Option<Value> {

@@ -1,12 +1,15 @@
-//! Tracks outages of the login server. An outage is logged once a minute, and the doctor reports it until it ends.
+//! Tracks outages of a server. An outage is logged once a minute, and the doctor reports it until it ends.
 
+use super::request::Purpose;
 use parking_lot::Mutex;
 use raftmq_telemetry::log_limit::LogLimit;
 use std::time::Instant;
 
 pub(super) struct Health {
     /// The server's scheme, host and port.
-    server: String,
+    pub server: String,
+    /// The word before "server" in messages.
+    role: &'static str,
     /// `None`: the last response was valid.
     outage: Mutex<Option<Outage>>,
     lines: LogLimit,
@@ -20,9 +23,13 @@ struct Outage {
 }
 
 impl Health {
-    pub fn new(server: String) -> Health {
+    pub fn new(server: String, purpose: Purpose) -> Health {
         Health {
             server,
+            role: match purpose {
+                Purpose::Login => "login",
+                Purpose::Access | Purpose::Superuser => "access",
+            },
             outage: Mutex::new(None),
             lines: LogLimit::new(1),
             recoveries: LogLimit::new(1),
@@ -44,11 +51,12 @@ impl Health {
         };
         if self.lines.admit(Instant::now()).is_some() {
             let server = &*self.server;
+            let role = self.role;
             tracing::warn!(
                 server,
                 problem,
                 clients,
-                "the login server of rmqtt-auth-http gives no valid answer"
+                "the {role} server of rmqtt-auth-http gives no valid answer"
             );
         }
     }
@@ -59,10 +67,11 @@ impl Health {
         let ended = outage.filter(|_| self.recoveries.admit(Instant::now()).is_some());
         if let Some(Outage { clients, .. }) = ended {
             let server = &*self.server;
+            let role = self.role;
             tracing::info!(
                 server,
                 clients,
-                "the login server of rmqtt-auth-http answers again"
+                "the {role} server of rmqtt-auth-http answers again"
             );
         }
     }
@@ -75,9 +84,9 @@ impl Health {
             problem,
             clients,
         } = outage.as_ref()?;
-        let server = &self.server;
+        let Health { server, role, .. } = self;
         Some(format!(
-            "the login server {server} has given no valid answer since {since:.0}, for {clients} clients: {problem}"
+            "the {role} server {server} has given no valid answer since {since:.0}, for {clients} requests: {problem}"
         ))
     }
 }
@@ -88,12 +97,12 @@ mod tests {
 
     #[test]
     fn an_outage_lasts_until_the_server_responds() {
-        let health = Health::new("http://127.0.0.1/auth".into());
+        let health = Health::new("http://127.0.0.1/auth".into(), Purpose::Login);
         assert_eq!(health.trouble(), None);
         health.failed("one");
         health.failed("it answers 500");
         let trouble = health.trouble().expect("trouble");
-        for word in ["http://127.0.0.1/auth", "2 clients", "it answers 500"] {
+        for word in ["http://127.0.0.1/auth", "2 requests", "it answers 500"] {
             assert!(trouble.contains(word), "{trouble}");
         }
         health.answered();

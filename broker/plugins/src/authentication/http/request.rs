@@ -1,28 +1,43 @@
-//! Builds the HTTP request that authenticates a client.
+//! Builds the HTTP requests.
 
-use super::Dialect;
+use super::{
+    Dialect, File,
+    endpoint::REQUESTS_MAX,
+    go_auth,
+    placeholders::{Facts, with_sample},
+};
 use crate::loader::http_client::{
     self, Connections, Trust, read_headers, shown_url, without_values,
 };
-use raftmq_plugin_api::{Credentials, Mistake, placeholder};
+use raftmq_plugin_api::Mistake;
 use reqwest::{Client, RequestBuilder, Url, header::CONTENT_TYPE};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 const IDLE_CONNECTIONS_MAX: usize = 16;
 /// How long an idle connection stays open.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
 
-const EMQX_PLACEHOLDERS: [(&str, Option<&str>); 5] = [
-    ("${clientid}", Some("%c")),
-    ("${username}", Some("%u")),
-    ("${password}", Some("%P")),
-    ("${peerhost}", Some("%a")),
-    ("${peerport}", Some("%p")),
-];
+/// The question of a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Login,
+    Access,
+    Superuser,
+}
 
-/// `http_auth_req`.
+impl Purpose {
+    fn setting(self) -> &'static str {
+        match self {
+            Purpose::Login => "http_auth_req",
+            Purpose::Access => "http_acl_req",
+            Purpose::Superuser => "http_super_req",
+        }
+    }
+}
+
+/// The table of one request.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RequestSettings {
@@ -57,6 +72,10 @@ pub(super) struct Asker {
     client: Client,
     method: reqwest::Method,
     url: Url,
+    /// The URL as written, if it has placeholders.
+    url_template: Option<String>,
+    dialect: Dialect,
+    purpose: Purpose,
     parameters: Parameters,
     values: BTreeMap<String, String>,
 }
@@ -77,28 +96,38 @@ impl RequestSettings {
         })
     }
 
-    /// The parameters with the plugin's own placeholders.
-    fn values(&self, dialect: Dialect) -> Result<BTreeMap<String, String>, Mistake> {
-        let mut values = self.params.clone();
-        if dialect == Dialect::Rmqtt {
-            return Ok(values);
-        }
-        for value in values.values_mut() {
-            *value = placeholder::filled(value, &EMQX_PLACEHOLDERS).unwrap_or_default();
-        }
-        if values
-            .values()
-            .chain(self.headers.values())
-            .chain([&self.url])
-            .any(|text| text.contains("${"))
-        {
-            let known = EMQX_PLACEHOLDERS.map(|(name, _)| name).join(", ");
+    fn check_placeholders(&self, dialect: Dialect, purpose: Purpose) -> Result<(), Mistake> {
+        if dialect == Dialect::GoAuth && !self.params.is_empty() {
             return Err(Mistake::new(
                 "params",
-                format!("only params can have placeholders, and only {known}"),
+                "the parameters of go-auth are fixed",
             ));
         }
-        Ok(values)
+        if dialect != Dialect::Emqx5 {
+            return Ok(());
+        }
+        for text in self.params.values() {
+            with_sample(text, purpose, "").map_err(|problem| Mistake::new("params", problem))?;
+        }
+        if self.headers.values().any(|text| text.contains("${")) {
+            return Err(Mistake::new(
+                "headers",
+                "only params and the url can have placeholders",
+            ));
+        }
+        let server = |sample| {
+            let url = with_sample(&self.url, purpose, sample)
+                .and_then(|url| http_client::server_url(&url));
+            url.map(|url| url.origin())
+                .map_err(|problem| Mistake::new("url", problem))
+        };
+        match server("a")? == server("b")? {
+            true => Ok(()),
+            false => Err(Mistake::new(
+                "url",
+                "only its path and its query can have placeholders",
+            )),
+        }
     }
 
     fn parameters(&self, dialect: Dialect) -> Result<Parameters, Mistake> {
@@ -107,8 +136,9 @@ impl RequestSettings {
         let content_type = self.headers.iter().find(is_content_type);
         let essence = content_type.and_then(|(_, value)| value.split(';').next());
         match (self.method, essence.map(str::trim)) {
-            (Method::Get, _) => Ok(Parameters::Query),
-            (_, None) if dialect == Dialect::Emqx5 => Ok(Parameters::Json),
+            // go-auth sends a body even with GET.
+            (Method::Get, _) if dialect != Dialect::GoAuth => Ok(Parameters::Query),
+            (_, None) if dialect != Dialect::Rmqtt => Ok(Parameters::Json),
             (_, None | Some("application/x-www-form-urlencoded")) => Ok(Parameters::Form),
             (_, Some("application/json")) => Ok(Parameters::Json),
             _ => Err(Mistake::new(
@@ -120,19 +150,19 @@ impl RequestSettings {
 }
 
 impl Asker {
-    /// `more` holds additional headers for every request. `authorities` is the CA file for an HTTPS server.
-    ///
     /// # Errors
     /// A setting is invalid.
     pub fn new(
+        file: &File,
         settings: &RequestSettings,
-        more: &BTreeMap<String, String>,
-        authorities: Option<&Path>,
-        timeout: Duration,
-        dialect: Dialect,
+        purpose: Purpose,
     ) -> Result<Asker, Mistake> {
-        let within_request = |mistake: Mistake| mistake.within("http_auth_req");
-        let mut headers = read_headers(more).map_err(|m| m.within("http_headers"))?;
+        let dialect = file.dialect;
+        let within_request = |mistake: Mistake| mistake.within(purpose.setting());
+        settings
+            .check_placeholders(dialect, purpose)
+            .map_err(within_request)?;
+        let mut headers = read_headers(&file.http_headers).map_err(|m| m.within("http_headers"))?;
         let own = read_headers(&settings.headers);
         headers.extend(own.map_err(|m| within_request(m.within("headers")))?);
         // The encoding of the body sets the content type.
@@ -141,12 +171,17 @@ impl Asker {
         let url = url.map_err(|problem| within_request(Mistake::new("url", problem)))?;
         let client = http_client::client(&Connections {
             headers,
-            timeout,
-            idle_max: IDLE_CONNECTIONS_MAX,
+            timeout: file.timeout()?,
+            // Requests about topics come all the time, and would use up the local ports.
+            idle_max: if purpose == Purpose::Login {
+                IDLE_CONNECTIONS_MAX
+            } else {
+                REQUESTS_MAX
+            },
             idle_time_max: IDLE_TIME_MAX,
-            trust: Trust::of("rmqtt-auth-http", [&url], authorities)?,
+            trust: Trust::of("rmqtt-auth-http", [&url], file.tls_ca.as_deref())?,
         })
-        .map_err(|problem| Mistake::new("http_auth_req", problem))?;
+        .map_err(|problem| Mistake::new(purpose.setting(), problem))?;
         Ok(Asker {
             client,
             method: match settings.method {
@@ -156,38 +191,38 @@ impl Asker {
             },
             url,
             parameters: settings.parameters(dialect).map_err(within_request)?,
-            values: settings.values(dialect).map_err(within_request)?,
+            values: settings.params.clone(),
+            url_template: Some(settings.url.clone())
+                .filter(|url| dialect == Dialect::Emqx5 && url.contains("${")),
+            dialect,
+            purpose,
         })
     }
 
-    /// Builds the request for this client.
-    pub fn request(&self, about: &Credentials) -> RequestBuilder {
-        let values = self.filled(about);
-        let request = self.client.request(self.method.clone(), self.url.clone());
-        match self.parameters {
-            Parameters::Query => request.query(&values),
-            Parameters::Form => request.form(&values),
-            Parameters::Json => request.json(&values),
-        }
+    /// `None` if the facts do not fit into the URL.
+    pub fn request(&self, facts: &Facts<'_>) -> Option<RequestBuilder> {
+        let values = match self.dialect {
+            Dialect::GoAuth => go_auth::parameters(facts, self.purpose),
+            dialect => Value::from_iter(
+                self.values
+                    .iter()
+                    .map(|(name, text)| (name, facts.parameter(text, dialect))),
+            ),
+        };
+        self.request_with(facts, &values)
     }
 
-    fn filled(&self, about: &Credentials) -> BTreeMap<&str, String> {
-        let ip = about.peer.ip().to_canonical().to_string();
-        let port = about.peer.port().to_string();
-        let protocol = about.protocol_version.to_string();
-        let password = about.password.as_deref().unwrap_or_default();
-        let password = String::from_utf8_lossy(password);
-        // A value that the client did not send becomes an empty string.
-        let values = [
-            ("%c", Some(&*about.client_id)),
-            ("%u", Some(about.user_name.as_deref().unwrap_or_default())),
-            ("%P", Some(&*password)),
-            ("%a", Some(&*ip)),
-            ("%p", Some(&*port)),
-            ("%r", Some(&*protocol)),
-        ];
-        let fill = |text: &str| placeholder::filled(text, &values).unwrap_or_default();
-        let all = self.values.iter();
-        all.map(|(name, text)| (&**name, fill(text))).collect()
+    /// Like `request`, with other parameters.
+    pub fn request_with(&self, facts: &Facts<'_>, values: &Value) -> Option<RequestBuilder> {
+        let url = match &self.url_template {
+            Some(template) => Url::parse(&facts.url(template)?).ok()?,
+            None => self.url.clone(),
+        };
+        let request = self.client.request(self.method.clone(), url);
+        Some(match self.parameters {
+            Parameters::Query => request.query(values),
+            Parameters::Form => request.form(values),
+            Parameters::Json => request.json(values),
+        })
     }
 }

@@ -1,6 +1,12 @@
 //! Tests against a mock HTTP server.
 
-use super::*;
+mod exchanges;
+
+use super::{
+    endpoint::{ANSWER_BYTES_MAX, REQUESTS_MAX},
+    *,
+};
+use raftmq_plugin_api::{Credentials, Decision, Denial, LoginKind};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -315,7 +321,10 @@ async fn invalid_settings_are_refused() {
             &format!("{url}\nhttp_auth_req.headers.content-type = 'text/plain'"),
             "content type",
         ),
-        (&format!("{url}\nhttp_acl_req.url = 'x'"), "\"acl\""),
+        (
+            &format!("{url}\nhttp_acl_req.url = 'x'"),
+            "http_acl_req.url",
+        ),
         (&format!("{url}\nhttp_auth = 1"), "http_auth"),
     ] {
         let problem = prepare(wrong).err().expect(wrong);

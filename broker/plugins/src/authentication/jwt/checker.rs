@@ -5,7 +5,7 @@ use super::{
     jwks::{PublishedKeys, Unverified},
     token::{Claims, Key},
 };
-use crate::authentication::granted_rules::RuleReader;
+use crate::authentication::granted_rules::{RuleReader, login_attributes};
 use futures::future::BoxFuture;
 use jsonwebtoken::{AlgorithmFamily, dangerous::insecure_decode};
 use raftmq_config::Compatibility;
@@ -156,7 +156,8 @@ impl TokenChecker {
             superuser: claims.get("superuser") == Some(&Value::Bool(true)),
             rules: rules.map(Arc::new),
             until: expiry.filter(|_| self.disconnects_expired),
-            stamp: None,
+            attributes: login_attributes(reader.attributes),
+            ..Grant::default()
         })
     }
 }
