@@ -12,6 +12,24 @@ pub(super) fn rewrite(schema: &mut Schema) {
     bounded(schema);
     plain_enum(schema);
     whole_variants(schema);
+    default_as_text(schema);
+}
+
+/// Moves a field's default into its description. openapi-typescript makes a field with a `default` required. Other
+/// generators send the default, which in a PATCH overwrites the stored value.
+fn default_as_text(schema: &mut Schema) {
+    let Some(default) = schema
+        .remove("default")
+        .filter(|default| !default.is_null())
+    else {
+        return;
+    };
+    let description = schema
+        .get("description")
+        .and_then(Value::as_str)
+        .unwrap_or_default();
+    let description = format!("{description} Default: `{default}`.");
+    schema.insert("description".into(), description.trim().into());
 }
 
 /// Adds an explicit maximum to unsigned integer formats, which not every tool knows.

@@ -310,3 +310,21 @@ async fn an_answer_that_the_document_does_not_describe_is_found() {
         assert!(contract.hold("get_routes", &reply).is_err(), "{what}");
     }
 }
+
+#[tokio::test]
+async fn no_default_is_null_and_no_body_has_one() {
+    let (_world, contract) = contract().await;
+    let document = &contract.document;
+    walk(document, &mut |value| {
+        assert_ne!(value.get("default"), Some(&Value::Null), "{value}")
+    });
+    let bodies = all(document).map(|(_, _, operation)| &operation["requestBody"]);
+    for schemas in bodies.chain([&document["components"]["schemas"]]) {
+        walk(schemas, &mut |value| {
+            let fields = value["properties"].as_object().into_iter().flatten();
+            for (name, field) in fields {
+                assert_eq!(field.get("default"), None, "{name}");
+            }
+        });
+    }
+}
