@@ -138,9 +138,7 @@ pub struct SubscriberFate<'a> {
     pub qos: u8,
     pub no_local: bool,
     pub retain_as_published: bool,
-    #[serde(skip_deserializing)]
-    #[schemars(!skip_deserializing)]
-    pub subscription_ids: &'a [u32],
+    pub subscription_ids: Vec<u32>,
     /// `null`: its node does not say.
     pub online: Option<bool>,
     pub inflight: Option<u64>,

@@ -346,7 +346,7 @@ impl<'a> Scene<'a> {
             qos,
             no_local: options & verdict::NO_LOCAL != 0,
             retain_as_published: options & verdict::RETAIN_AS_PUBLISHED != 0,
-            subscription_ids: &subscriber.subscription_ids,
+            subscription_ids: subscriber.subscription_ids.clone(),
             online: live.map(|live| live.connected),
             inflight: live.map(|live| live.inflight),
             inflight_max: live.map(|live| live.inflight_max),

@@ -10,6 +10,9 @@ const QOS_BITS: u32 = 0b11;
 pub(super) const NO_LOCAL: u32 = 1 << 2;
 pub(super) const RETAIN_AS_PUBLISHED: u32 = 1 << 3;
 
+const SEVERAL_IDENTIFIERS: &str = "; it has several subscription identifiers, and some clients, such as Node-RED, drop \
+    it then (remedy: mqtt.subscription_identifier_available = false)";
+
 /// The QoS that the subscription was granted.
 pub(super) fn granted_qos(options: u32) -> u8 {
     u8::try_from(options & QOS_BITS).unwrap_or(0)
@@ -73,10 +76,15 @@ type Reason = (Outcome, &'static str, String);
 impl Publication<'_> {
     pub(super) fn verdict(&self, subscriber: &Subscriber<'_>) -> Verdict {
         let qos = self.qos.min(granted_qos(subscriber.table.options));
-        let (outcome, reason, why) = self
+        let (outcome, reason, mut why) = self
             .not_meant(subscriber)
             .or_else(|| self.not_forwarded(subscriber, qos))
             .unwrap_or_else(|| taken(subscriber.live, qos));
+        if subscriber.table.subscription_ids.len() > 1
+            && matches!(outcome, Outcome::Sent | Outcome::Queued)
+        {
+            why += SEVERAL_IDENTIFIERS;
+        }
         Verdict {
             outcome,
             reason,

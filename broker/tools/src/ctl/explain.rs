@@ -169,6 +169,13 @@ fn line(subscriber: &SubscriberFate<'_>, page: Page) -> String {
         name(subscriber.clientid),
         subscriber.node_id
     );
+    let who = match subscriber.outcome {
+        // The reason names the clients that drop such a message.
+        Outcome::Sent if subscriber.subscription_ids.len() > 1 => {
+            format!("{who}: {}", subscriber.why)
+        }
+        _ => who,
+    };
     verdict(subscriber.outcome, &who, &subscriber.why, page)
 }
 
