@@ -4,6 +4,7 @@
 //! named where the checker makes it.
 
 mod connectors;
+mod lost_wills;
 mod presence;
 mod streams;
 
@@ -275,6 +276,7 @@ impl<'a> Checker<'a> {
 
     /// The first arrival of each message counts, because QoS 1 may repeat.
     fn order(&mut self, reader: ClientIndex, deliveries: &[Delivery], since_ms: u64) {
+        lost_wills::check(self, reader, deliveries);
         // Exception: the repeat of a refused message can follow newer ones. So can that of a dropped one.
         let may_be_late = self.may_have_refused() || self.roles[reader].work == Work::ReadLossy;
         let (mut seen, mut latest) = (BTreeSet::new(), BTreeMap::new());

@@ -270,6 +270,7 @@ impl Cluster {
             self.network.cut_power(id);
         }
         self.network.end_process(id);
+        self.history.note_death(id);
         process.end();
     }
 

@@ -75,7 +75,10 @@ pub struct Sent {
 
 #[derive(Clone, Debug, Default)]
 pub struct Connection {
+    pub node: usize,
     pub opened_at_ms: u64,
+    /// The end of the node's process, if that has ended the connection.
+    pub node_died_at_ms: Option<u64>,
     pub login: Option<Login>,
     /// The time of CONNACK.
     pub answered_at_ms: u64,
@@ -296,6 +299,18 @@ impl Periods {
 impl History {
     pub fn of(&mut self, client: ClientIndex) -> &mut Record {
         self.clients.entry(client).or_default()
+    }
+
+    pub fn note_death(&mut self, node: usize) {
+        for connection in self
+            .clients
+            .values_mut()
+            .flat_map(|record| &mut record.connections)
+        {
+            if connection.node == node && connection.is_accepted && !connection.has_ended {
+                connection.node_died_at_ms.get_or_insert(now_ms());
+            }
+        }
     }
 
     pub fn violation(&mut self, text: String) {

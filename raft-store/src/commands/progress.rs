@@ -14,6 +14,8 @@ use tokio::sync::watch;
 pub(crate) struct Progress {
     own: watch::Sender<u64>,
     peers: Mutex<BTreeMap<u64, u64>>,
+    /// For each peer, the applied index and the ended incarnation of its latest report.
+    ended: Mutex<BTreeMap<u64, (u64, u64)>>,
 }
 
 impl Progress {
@@ -21,6 +23,7 @@ impl Progress {
         Self {
             own: watch::Sender::new(0),
             peers: Mutex::default(),
+            ended: Mutex::default(),
         }
     }
 
@@ -47,6 +50,23 @@ impl Progress {
         let grown = index > *known;
         *known = index.max(*known);
         grown
+    }
+
+    /// Like [`Progress::set_peer`]. A claim that this report lets pass the fence also finds the end of the peer's life.
+    pub(crate) fn note_report(&self, node_id: u64, index: u64, ended_incarnation: u64) -> bool {
+        let mut ended = self.ended.lock();
+        let known = ended.entry(node_id).or_default();
+        *known = (index, ended_incarnation).max(*known);
+        drop(ended);
+        self.set_peer(node_id, index)
+    }
+
+    /// The latest life of a peer that has lost its clients; 0 if it is not known.
+    pub(crate) fn ended_incarnation(&self, node_id: u64) -> u64 {
+        self.ended
+            .lock()
+            .get(&node_id)
+            .map_or(0, |(_, incarnation)| *incarnation)
     }
 
     pub(crate) fn peers(&self) -> BTreeMap<u64, u64> {

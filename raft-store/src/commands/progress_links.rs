@@ -129,7 +129,11 @@ impl ProgressLinks {
                 large: report.large,
             };
             self.settled.set(member.node_id, reach);
-            if self.progress.set_peer(member.node_id, report.applied_index) {
+            if self.progress.note_report(
+                member.node_id,
+                report.applied_index,
+                report.ended_incarnation,
+            ) {
                 self.fence.advance();
             }
         }

@@ -38,6 +38,8 @@ pub(crate) struct LocalNode {
     pub(crate) wanted: tokio::sync::watch::Sender<Option<WantedMembers>>,
     cluster_id: OnceLock<String>,
     incarnation: AtomicU64,
+    /// The life that disconnects its clients because the node stops; 0: none.
+    closing: AtomicU64,
     /// The last life that this process has announced; 0: none.
     announced: AtomicU64,
     /// The table shows the present life as up.
@@ -77,6 +79,7 @@ impl LocalNode {
                 .cluster_id
                 .map_or_else(OnceLock::new, OnceLock::from),
             incarnation: AtomicU64::new(identity.incarnation),
+            closing: AtomicU64::new(0),
             announced: AtomicU64::new(0),
             doubt: Doubt::default(),
             peer_timings: PeerTimings::default(),
@@ -120,6 +123,16 @@ impl LocalNode {
 
     pub(crate) fn incarnation(&self) -> u64 {
         self.incarnation.load(Ordering::Acquire)
+    }
+
+    /// The latest life that has lost its clients.
+    pub(crate) fn ended_incarnation(&self) -> u64 {
+        let previous = self.incarnation().saturating_sub(1);
+        previous.max(self.closing.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn begin_closing(&self) {
+        self.closing.store(self.incarnation(), Ordering::Release);
     }
 
     /// Begins a new life, later than `after`; it is not up yet.

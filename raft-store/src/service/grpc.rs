@@ -97,11 +97,13 @@ impl RaftRpc for RaftService {
         self.parts.admission.member(request.into_inner().header)?;
         // A slow peer gets fewer reports, not old ones.
         let reports = WatchStream::new(self.parts.settled.follow_own());
-        Ok(Response::new(Box::pin(reports.map(|own| {
+        let local = Arc::clone(&self.parts.local);
+        Ok(Response::new(Box::pin(reports.map(move |own| {
             Ok(proto::ProgressReport {
                 applied_index: own.applied,
                 settled_index: own.settled,
                 large: own.large,
+                ended_incarnation: local.ended_incarnation(),
             })
         }))))
     }

@@ -297,6 +297,10 @@ impl ServiceParts {
             .map(|(node_id, applied_index)| proto::NodeProgress {
                 node_id,
                 applied_index,
+                ended_incarnation: match node_id == self.local.node_id {
+                    true => self.local.ended_incarnation(),
+                    false => self.progress.ended_incarnation(node_id),
+                },
             })
             .collect();
         Ok(proto::LeaseReply {

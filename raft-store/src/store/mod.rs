@@ -2,6 +2,7 @@
 
 mod diagnostics;
 mod leader_contact;
+mod lost_wills;
 mod members;
 mod open;
 mod protocol;

@@ -202,6 +202,7 @@ impl Client {
         let connections = &mut history.of(self.index).connections;
         let number = connections.len() as u32;
         connections.push(Connection {
+            node,
             opened_at_ms: now_ms(),
             login,
             ..Connection::default()

@@ -214,7 +214,9 @@ impl Renewal {
             .iter()
             .filter(|node| node.node_id != self.local.node_id)
         {
-            grown |= self.progress.set_peer(node.node_id, node.applied_index);
+            grown |=
+                self.progress
+                    .note_report(node.node_id, node.applied_index, node.ended_incarnation);
         }
         if grown {
             self.fence.advance();

@@ -8,19 +8,30 @@ use std::sync::Arc;
 
 use super::{Epoch, NodeId, Session, Table};
 
-/// The node and the claim of a connection.
-pub(super) type ConnectionKey = (NodeId, Epoch);
+/// The traits of a connection that the index follows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct ConnectionKey {
+    node: NodeId,
+    epoch: Epoch,
+    has_will: bool,
+}
 
 #[derive(Clone, Default)]
 pub(super) struct Connections {
     /// Has no empty map.
     by_node: BTreeMap<NodeId, BTreeMap<Epoch, Arc<str>>>,
+    /// The number of connections with a will.
+    wills: BTreeMap<NodeId, usize>,
 }
 
 impl Session {
     /// Its key in [`Connections`]; `None` while it is offline.
     pub(super) fn connection(&self) -> Option<ConnectionKey> {
-        self.connected.then_some((self.node, self.epoch))
+        self.connected.then_some(ConnectionKey {
+            node: self.node,
+            epoch: self.epoch,
+            has_will: self.will.is_some(),
+        })
     }
 }
 
@@ -32,17 +43,28 @@ impl Connections {
         after: Option<ConnectionKey>,
         client_id: &Arc<str>,
     ) {
-        if let Some((node, epoch)) = before
+        if let Some(ConnectionKey {
+            node,
+            epoch,
+            has_will,
+        }) = before
             && let Some(clients) = self.by_node.get_mut(&node)
         {
             clients.remove(&epoch);
+            *self.wills.entry(node).or_default() -= usize::from(has_will);
             if clients.is_empty() {
                 self.by_node.remove(&node);
             }
         }
-        if let Some((node, epoch)) = after {
+        if let Some(ConnectionKey {
+            node,
+            epoch,
+            has_will,
+        }) = after
+        {
             let clients = self.by_node.entry(node).or_default();
             clients.insert(epoch, client_id.clone());
+            *self.wills.entry(node).or_default() += usize::from(has_will);
         }
     }
 
@@ -66,6 +88,12 @@ impl Connections {
 }
 
 impl Table {
+    /// Whether a connection of this node has a will.
+    pub fn has_wills_on(&self, node: NodeId) -> bool {
+        let wills = &self.sessions.connections.wills;
+        wills.get(&node).is_some_and(|count| *count > 0)
+    }
+
     /// Whether the connection of this claim has not ended.
     pub fn has_connection(&self, epoch: Epoch) -> bool {
         let mut nodes = self.sessions.connections.by_node.values();

@@ -89,7 +89,7 @@ pub use delayed::DelayedMessage;
 pub use direction::Direction;
 pub use ids::{Epoch, Incarnation, NodeId, SessionId};
 pub use listing::{Listed, Piece, Place, Scope};
-pub use outbox::{Outgoing, OutgoingKind};
+pub use outbox::{Outgoing, OutgoingKind, WillPosition};
 pub use outcome::{
     Applied, Countable, EndReason, Ended, LostClient, Outcome, Previous, Refusal, Restored,
     Subscribed, TableEvent,

@@ -38,7 +38,26 @@ pub enum OutgoingKind {
     Presence,
 }
 
+/// A point in the sequence of published wills.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WillPosition {
+    /// The log entry of the last will; 0: there was none since the table was loaded.
+    pub index: u64,
+    /// The place of the last will that has entered the outbox; 0: none.
+    pub place: u64,
+}
+
 impl Table {
+    /// The position behind all published wills.
+    pub fn last_will(&self) -> WillPosition {
+        self.outbox.last_will
+    }
+
+    /// A position behind all published wills of the connections that have ended with their node.
+    pub fn last_lost_will(&self) -> WillPosition {
+        self.outbox.last_lost_will
+    }
+
     /// The messages of the outbox that follow `place`, in order.
     pub fn outbox_after(&self, place: u64) -> impl Iterator<Item = &Outgoing> {
         let messages = &self.outbox.messages;
@@ -59,6 +78,9 @@ pub(super) struct Outbox {
     messages: Chunked<Outgoing>,
     /// The place of each client's latest will.
     wills: BTreeMap<String, u64>,
+    /// No snapshot has these two, and no command depends on them.
+    pub last_will: WillPosition,
+    last_lost_will: WillPosition,
     bytes: u64,
 }
 
@@ -78,6 +100,7 @@ impl Outbox {
         let place = self.last_place().saturating_add(1);
         if kind == OutgoingKind::Will {
             self.wills.insert(message.client_id.clone(), place);
+            self.last_will.place = place;
         }
         // The many wills of a dead node mostly have the same targets, and then share them.
         let targets = match self.messages.iter().next_back() {
@@ -94,6 +117,11 @@ impl Outbox {
             kind,
             targets,
         });
+    }
+
+    /// Call this after ending connections of a node's past life.
+    pub fn note_lost_connections(&mut self) {
+        self.last_lost_will = self.last_will;
     }
 
     /// Removes the messages up to and including a place.

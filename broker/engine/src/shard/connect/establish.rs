@@ -11,7 +11,7 @@ use super::{
     authorize::{self, Authorized, Refusal},
     bans, claim,
     handshake::{self, Connecting, HandedOver, send_refusal},
-    old_connection, other_user, queue_claim,
+    lost_wills, old_connection, other_user, queue_claim,
     wait_until_serving::ServingWait,
 };
 use crate::{
@@ -144,6 +144,7 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
                 shard.subscriptions().review(key);
                 shard.subscriptions().auto_subscribe(key);
             }
+            lost_wills::delay_publishes(&shard, key, id);
             scheduler::spawn_bounded(read_loop::drive(shard, key, id, stream, tickets));
         }
         None => {
@@ -328,6 +329,7 @@ async fn win_session(
             return Err(not_claimed(&error));
         }
     };
+    lost_wills::delay_connack(shard).await;
     let claimed = queue_claim::claim_queue(shard, key, request, &won, &listener.settings).await;
     // The old connection or the API may have added a subscription before the claim.
     let claimed = claimed.and(ask_server::about_session(shard, request, identity).await);

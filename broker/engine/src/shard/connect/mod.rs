@@ -21,6 +21,7 @@
 //! | `old_connection` | waits for the last packets of the client's previous connection |
 //! | `hear_out` | the old node's side of that wait |
 //! | `claim` | the command that claims the client identifier in the table |
+//! | `lost_wills` | waits for the wills of a dead node |
 //! | `queue_claim` | claims the replicated queue of a persistent session |
 //! | `ownership` | updates the session entry when a claim is won or lost |
 //! | `install` | attaches the connection to its session |
@@ -41,6 +42,7 @@ pub(super) mod handshake;
 pub(super) mod hear_out;
 mod identity;
 mod install;
+mod lost_wills;
 pub(super) mod old_connection;
 mod other_user;
 mod ownership;

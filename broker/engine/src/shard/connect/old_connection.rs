@@ -9,7 +9,7 @@
 //! Messages of the old connection that arrive after the claim are refused (G6). So a connection that has just ended is
 //! heard out, too. `hear_out` has the old node's side.
 
-use super::wait_until_serving::until_closed;
+use super::{lost_wills::LostWills, wait_until_serving::until_closed};
 use crate::{
     engine::Engine,
     scheduler,
@@ -50,6 +50,7 @@ pub(in crate::shard) struct Arrivals {
     /// For each client with waiting CONNECTs: the highest arrival number, and the count of those CONNECTs.
     waiting: HashMap<Arc<str>, (u64, u32)>,
     last_arrival: u64,
+    pub(super) lost_wills: LostWills,
 }
 
 impl Arrivals {

@@ -118,6 +118,11 @@ async fn await_will(shard: &ShardRef, engine: &Engine, client_id: &str) {
     let Some(place) = engine.store.table().read().last_outgoing_will(client_id) else {
         return;
     };
+    await_carried(shard, engine, place).await;
+}
+
+/// Waits until the table's outbox up to this place precedes the shard's next records.
+pub(super) async fn await_carried(shard: &ShardRef, engine: &Engine, place: u64) {
     let is_carried = || engine.store.queues().read().carried(TABLE_LOG) >= place;
     let deadline = Instant::now() + WILL_TIMEOUT;
     while !is_carried() {

@@ -182,6 +182,7 @@ impl Run<'_> {
         for client_id in client_ids {
             self.go_offline(&client_id, end.at_ms, reason, EndReason::NodeDown);
         }
+        self.table.outbox.note_lost_connections();
     }
 
     /// If the node has a new data directory, marks the previous one as removed so that it cannot rejoin.

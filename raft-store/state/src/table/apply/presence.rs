@@ -50,11 +50,11 @@ impl Run<'_> {
     }
 
     fn announce_to_all(&mut self, client_id: &str, change: Change<'_>, now_ms: u64) {
-        let Some((_, epoch)) = self
+        let Some(epoch) = self
             .table
             .sessions
             .get(client_id)
-            .and_then(|session| session.connection())
+            .and_then(|session| session.connected.then_some(session.epoch))
         else {
             return;
         };

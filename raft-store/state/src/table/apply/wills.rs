@@ -106,6 +106,11 @@ impl Run<'_> {
         let turn = self.index.wrapping_add(self.applied.events.len() as u64);
         let mut due = self.table.due_will(message.clone(), turn);
         self.put_will_into_outbox(&mut due, user);
+        self.table.outbox.last_will.index = self.index;
+        // A takeover can end such a connection before its slice.
+        if will.delay_seconds == 0 && !self.table.is_node_up(node) {
+            self.table.outbox.note_lost_connections();
+        }
         self.applied.events.push(TableEvent::WillDue(due));
         let what = Countable::WillPublished(message);
         match self.is_restart {
