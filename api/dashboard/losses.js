@@ -21,6 +21,7 @@ const LOSSES = {
   queue_full: "the client's queue is full",
   slow_reader: "the client reads too slowly",
   too_large: "the message is larger than the client accepts",
+  unknown_alias: "the client resent the message with a topic alias of its previous connection",
   expired: "the message expired in the queue",
   evicted: "access rules withheld the message, and live messages needed its memory",
   no_room: "the queues are short of memory, and this one is among the largest",
@@ -42,7 +43,7 @@ const LOSSES = {
 export const causeOf = (reason) => LOSSES[reason] ?? reason.replaceAll("_", " ");
 
 /** The reasons for which a subscriber misses messages that it expects: `Gravity::Grave` in the broker. */
-const GRAVE = ["evicted", "no_room", "not_bridged", "not_stored", "queue_full", "session_expired", "set_aside", "too_large"];
+const GRAVE = ["evicted", "no_room", "not_bridged", "not_stored", "queue_full", "session_expired", "set_aside", "too_large", "unknown_alias"];
 
 /**
  * The time of the last unwanted loss among the samples, or `undefined`.

@@ -251,7 +251,8 @@ fn own_packet<'a>(
 /// Replaces the topic name with an alias. The first use of an alias carries both, so the packet grows, and it must
 /// still respect the client's Maximum Packet Size [MQTT-3.1.2-24].
 fn alias(packet: &mut OutgoingPublish<'_>, aliases: &mut OutboundAliases, max_packet_size: u32) {
-    if !OutboundAliases::shortens(packet.topic) {
+    // MQTT.js stores a QoS 2 message until PUBREL, and then passes it on without resolving its alias.
+    if packet.qos == QoS::ExactlyOnce || !OutboundAliases::shortens(packet.topic) {
         return;
     }
     if let Some(known) = aliases.known(packet.topic) {

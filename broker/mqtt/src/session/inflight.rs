@@ -39,9 +39,8 @@ impl Inflight {
         Inflight::new(packet_id, number, InflightState::Published(waiting.into()))
     }
 
-    /// Retransmits the PUBLISH [MQTT-3.3.1-1] or the PUBREL. Returns `false` if the delivery ends because the packet is
-    /// too large for this connection. An oversized QoS 2 delivery continues with PUBREL instead, because the client may
-    /// hold its identifier.
+    /// Retransmits the PUBLISH [MQTT-3.3.1-1] or the PUBREL. Returns `false` if the delivery leaves the window,
+    /// because the packet is too large for this connection.
     pub(super) fn repeat(
         &mut self,
         wire: &mut Wire<'_>,
@@ -61,16 +60,11 @@ impl Inflight {
         let Err(reason) = write(waiting, id, again, wire, now_ms, scratch) else {
             return true;
         };
-        let is_kept = waiting.qos == QoS::ExactlyOnce;
-        done(match is_kept {
-            true => Pumped::Forgone(reason, waiting),
-            false => Pumped::Dropped(reason, waiting),
+        done(match waiting.qos {
+            QoS::ExactlyOnce => Pumped::Forgone(reason, id, waiting),
+            _ => Pumped::Dropped(reason, waiting),
         });
-        if is_kept {
-            self.state = InflightState::Released;
-            wire.pubrel(id, ReasonCode::Success);
-        }
-        is_kept
+        false
     }
 }
 

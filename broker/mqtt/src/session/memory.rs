@@ -23,6 +23,11 @@ impl Session {
 }
 
 impl Outbound {
+    /// Whether the session's own limits certainly allow twice as many messages as the `queued` ones.
+    pub fn has_ample_room(&self, queued: usize) -> bool {
+        self.queue.has_ample_room(queued)
+    }
+
     /// The length of the queued frames.
     pub fn queued_bytes(&self) -> usize {
         self.queue.frame_bytes()

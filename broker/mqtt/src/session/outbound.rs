@@ -79,8 +79,8 @@ pub enum Pumped<'a> {
     Sent(u16, &'a Waiting),
     /// Not delivered.
     Dropped(DropReason, &'a Waiting),
-    /// A QoS 2 retransmission that is too large for this connection. PUBREL ends the delivery instead.
-    Forgone(DropReason, &'a Waiting),
+    /// A QoS 2 retransmission that is left out. The client may hold this identifier until [`Outbound::release`].
+    Forgone(DropReason, u16, &'a Waiting),
 }
 
 /// The session's deliveries. Holds no heap memory while empty, after [`Outbound::free_idle_memory`].

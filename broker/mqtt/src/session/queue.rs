@@ -167,6 +167,12 @@ impl Queue {
             || (self.frame_bytes() >= LARGE_BYTES && last.is_some_and(is_scarce))
     }
 
+    /// See [`Outbound::has_ample_room`](super::Outbound::has_ample_room).
+    pub fn has_ample_room(&self, queued: usize) -> bool {
+        self.bytes_max == 0
+            && (self.limits.grows || queued < self.messages_max(QoS::AtLeastOnce) / 2)
+    }
+
     fn messages_max(&self, qos: QoS) -> usize {
         self.limits.queue_messages_max as usize + self.window_places_for(qos)
     }

@@ -8,7 +8,11 @@ use super::{
     Delivery, DropReason, InflightState, Outbound, Pumped, Waiting, Wire,
     inflight::{Inflight, Repeat, write, write_borrowed},
 };
-use crate::{codec::QoS, fanout::Scratch, publication::Publication};
+use crate::{
+    codec::{QoS, ReasonCode},
+    fanout::Scratch,
+    publication::Publication,
+};
 
 /// The queue assigns a packet identifier again only after more deliveries than this.
 const ID_REUSE_DISTANCE: u64 = 32_768;
@@ -18,6 +22,18 @@ impl Outbound {
     pub fn restore(&mut self, packet_id: u16, number: u64, state: InflightState) {
         self.inflight
             .push_back(Inflight::new(packet_id, number, state));
+    }
+
+    /// Sends PUBREL for a [forgone](Pumped::Forgone) delivery, which then waits for PUBCOMP.
+    pub fn release(&mut self, packet_id: u16, number: u64, wire: &mut Wire<'_>) {
+        let at = self
+            .inflight
+            .partition_point(|delivery| delivery.number < number);
+        self.inflight.insert(
+            at,
+            Inflight::new(packet_id, number, InflightState::Released),
+        );
+        wire.pubrel(packet_id, ReasonCode::Success);
     }
 
     /// Whether the next delivery of the queue can be sent now [MQTT-3.3.4-9].

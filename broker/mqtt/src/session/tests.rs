@@ -480,10 +480,12 @@ fn a_retransmission_too_large_for_the_new_connection_is_dropped_and_frees_its_id
         let too_large = DropReason::TooLarge;
         dropped += usize::from(matches!(
             pumped,
-            Pumped::Dropped(reason, _) | Pumped::Forgone(reason, _) if reason == too_large
+            Pumped::Dropped(reason, _) | Pumped::Forgone(reason, 2, _) if reason == too_large
         ));
     });
     assert_eq!(dropped, 2);
+    assert!(wire.out.is_empty(), "no PUBREL without PUBREC");
+    session.outbound.release(2, 0, &mut wire);
     assert_eq!(peer.sent(), [0x62, 2, 0, 2]);
     assert!(peer.session.outbound.pubcomp(2).is_some());
     assert_eq!(peer.session.outbound.inflight_len(), 0);

@@ -214,6 +214,9 @@ impl Engine {
         let (dropped, replica) = (&mut self.dropped, &mut self.replica);
         let outbound = &mut self.session.outbound;
         outbound.repeat(wire, now_ms, scratch, &mut note(dropped, replica));
+        for (packet_id, number) in replica.forgone.drain(..) {
+            outbound.release(packet_id, number, wire);
+        }
         while let Some((id, next)) = replica.unread()
             && outbound.can_send(id, next.number(), next.qos(), wire)
         {
@@ -364,7 +367,7 @@ impl Engine {
 fn note(dropped: &mut Vec<(DropReason, u32)>, replica: &mut Replica) -> impl FnMut(Pumped<'_>) {
     move |pumped| {
         replica.record(pumped);
-        if let Pumped::Dropped(reason, waiting) | Pumped::Forgone(reason, waiting) = pumped {
+        if let Pumped::Dropped(reason, waiting) | Pumped::Forgone(reason, _, waiting) = pumped {
             dropped.push((reason, number_of(waiting)));
         }
     }

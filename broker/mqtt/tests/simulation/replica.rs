@@ -19,6 +19,8 @@ pub struct Replica {
     pub unreleased: BTreeSet<u16>,
     /// The last delivery that the client may have seen.
     pub read_upto: u64,
+    /// Packet identifier and number of the deliveries that need a PUBREL.
+    pub forgone: Vec<(u16, u64)>,
     pub last_number: u64,
     last_packet_id: u16,
 }
@@ -70,7 +72,10 @@ impl Replica {
         match pumped {
             Pumped::Sent(..) => {}
             Pumped::Dropped(_, waiting) => self.done(waiting.number()),
-            Pumped::Forgone(_, waiting) => self.received(waiting.number()),
+            Pumped::Forgone(_, packet_id, waiting) => {
+                self.received(waiting.number());
+                self.forgone.push((packet_id, waiting.number()));
+            }
         }
     }
 }

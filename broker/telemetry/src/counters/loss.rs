@@ -112,6 +112,9 @@ reasons! {
     Unchecked, MessagesDroppedUnchecked, Passing,
         "it published them with QoS 0, and the access server gave no valid answer",
         "raftmq ctl doctor names the server. With QoS 1, the client keeps its messages until the server answers.";
+    UnknownAlias, MessagesDroppedUnknownAlias, Grave,
+        "it resent them with only a topic alias of its previous connection, so they were refused",
+        "Set mqtt.topic_alias_max = 0, or topic_alias_max = 0 for the listener of this client.";
 }
 
 impl LossReason {

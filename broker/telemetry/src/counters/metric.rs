@@ -131,6 +131,8 @@ named_indices! {
         MessagesDroppedTooLarge = "messages.dropped.too_large",
         /// QoS 0 messages dropped because the access server gave no valid answer.
         MessagesDroppedUnchecked = "messages.dropped.unchecked",
+        /// Messages refused because their publisher resent them with only a topic alias of its previous connection.
+        MessagesDroppedUnknownAlias = "messages.dropped.unknown_alias",
         /// Messages published for which there was no subscription.
         MessagesNonsubscribed = "messages.nonsubscribed",
         /// See the enum.

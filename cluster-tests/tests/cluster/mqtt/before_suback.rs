@@ -54,7 +54,7 @@ async fn all_frames(client: &mut RawClient) -> Vec<Frame> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_arrives_before_the_subscription_is_committed() {
+async fn a_message_from_before_the_commit_of_the_subscription_follows_its_suback() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.roles().await.leader;
     let address = cluster.node(leader).mqtt();
@@ -79,16 +79,15 @@ async fn a_message_arrives_before_the_subscription_is_committed() {
     publisher
         .send(&packet::publish(4, "early/bird", 0, 0, b"worm"))
         .await;
-    for subscriber in &mut subscribers {
-        let frame = subscriber.next_frame(SOON).await.expect("a message");
-        assert_eq!(frame.kind(), PUBLISH, "{frame:?}");
-    }
+    publisher.send(&packet::PINGREQ).await;
+    frames_until(&mut publisher, PINGRESP).await;
     for other in cluster.others(leader) {
         cluster.node(other).sigcont();
     }
     for subscriber in &mut subscribers {
-        let rest = frames_until(subscriber, SUBACK).await;
-        assert_eq!(count(&rest, PUBLISH), 0, "it comes once: {rest:?}");
+        assert_eq!(count(&frames_until(subscriber, SUBACK).await, PUBLISH), 0);
+        frames_until(subscriber, PUBLISH).await;
+        assert_eq!(all_frames(subscriber).await, [], "it comes once");
     }
 }
 

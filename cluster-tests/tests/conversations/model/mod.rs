@@ -49,6 +49,7 @@ pub struct Session {
     pub node: u64,
     pub is_connected: bool,
     outlives: bool,
+    is_resumed: bool,
     /// The connection has a Receive Maximum, so retained messages can wait for its window.
     is_narrow: bool,
     connection: u64,
@@ -161,6 +162,7 @@ impl Model {
         let session = self.sessions.entry(client_id.to_owned()).or_default();
         session.node = node;
         session.is_connected = true;
+        session.is_resumed = session.connection != 0;
         session.connection = self.connections;
         session.outlives = connect.outlives;
         session.is_narrow = connect.receive_maximum.is_some();
@@ -425,6 +427,7 @@ impl Model {
             .published
             .remove(&packet_id);
         let (first, codes): (u8, &[u8]) = match (first, published) {
+            (0x62, _) if self.sessions[client_id].is_resumed => (0x70, &[0]),
             (0x62, Some((_, true))) => (0x70, &[0]),
             (0x62, Some((_, false))) => (0x70, &[0, 0x92]),
             (0x62, None) => (0x70, &[0x92]),

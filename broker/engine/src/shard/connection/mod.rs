@@ -11,10 +11,13 @@
 //! | `read_barrier` | keeps a PUBLISH behind a SUBSCRIBE that reached another shard first |
 //! | `server_wait` | lets a PUBLISH or SUBSCRIBE wait for the access server |
 //! | `reauthenticate` | AUTH packets after CONNACK |
+//! | `holds` | the output that must not be written yet |
+//! | `suback_order` | keeps the messages of a new subscription behind its SUBACK |
 //! | `trace` | the packets of a connection, for an operator who traces it |
 //! | `write` | writes the out-buffers at the end of a turn |
 
 pub(super) mod back_pressure;
+mod holds;
 pub(super) mod packets;
 mod partial;
 pub(super) mod read_barrier;
@@ -23,6 +26,7 @@ pub(super) mod reauthenticate;
 pub(super) mod role_limits;
 mod server_wait;
 pub(super) mod state;
+pub(super) mod suback_order;
 pub(super) mod trace;
 mod write;
 

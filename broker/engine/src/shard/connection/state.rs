@@ -3,7 +3,7 @@
 use crate::{
     metrics::gauges::Counted,
     shard::{
-        connection::{reauthenticate::Authentication, trace::Tracer},
+        connection::{holds::Holds, reauthenticate::Authentication, trace::Tracer},
         deliver::{set_aside::Suspect, stored::StoredReplay},
         policy::access::ClientIdentity,
     },
@@ -19,7 +19,7 @@ use raftmq_net::{
     listener::{Listener, client_rate::ClientRate},
     transport::Transport,
 };
-use std::{collections::VecDeque, sync::Arc, task::Waker, time::Instant};
+use std::{sync::Arc, task::Waker, time::Instant};
 
 /// Enough for an acknowledgement of each packet identifier in both directions. So a client may write a whole window
 /// before it reads.
@@ -111,19 +111,10 @@ pub(crate) struct Extras {
     pub tracer: Option<Box<Tracer>>,
     /// The patrols that have found a backlog since the last PUBACK or PUBREC.
     pub silent_patrols: u8,
+    /// A planned end waits for the answers that are due. Reading stays paused.
+    pub is_closing: bool,
     /// The overflow of `messages_in` and `messages_out`.
     carried: (u64, u64),
-}
-
-/// The offsets in an out-buffer where writing must wait for the replicated queues, ascending.
-#[derive(Default)]
-pub(crate) struct Holds(VecDeque<Hold>);
-
-/// Holds back the out-buffer from offset `from` until the proposal `position` is applied. There is at most one hold
-/// per proposal. Held bytes count as unsent, so the limit of the out-buffer also bounds the holds.
-struct Hold {
-    from: usize,
-    position: u64,
 }
 
 /// The result of a write.
@@ -131,7 +122,7 @@ struct Hold {
 pub(crate) enum Written {
     /// Everything is sent.
     All,
-    /// The rest waits for the replicated queues, or for the lease.
+    /// The rest waits for the replicated queues, for a SUBACK, or for the lease.
     Held,
     /// The socket would block.
     Blocked,
@@ -175,6 +166,10 @@ impl Connection {
 
     pub fn suspect(&self) -> Option<&Suspect> {
         self.extras.as_ref()?.suspect.as_ref()
+    }
+
+    pub fn is_closing(&self) -> bool {
+        self.extras.as_ref().is_some_and(|extras| extras.is_closing)
     }
 
     pub fn is_traced(&self) -> bool {
@@ -253,62 +248,9 @@ impl Connection {
             .then(|| self.keep_alive_timeout_ms.saturating_sub(silence_ms))
     }
 
-    /// Holds back `out` from offset `from` until the proposal `position` is applied.
-    pub fn hold(&mut self, from: usize, position: u64) {
-        if from >= self.out.len() {
-            return;
-        }
-        let Holds(holds) = &mut **self.holds.get_or_insert_default();
-        if holds.back().is_none_or(|last| last.position < position) {
-            holds.push_back(Hold { from, position });
-        }
-    }
-
-    /// Holds back all further output, and the output that waits for the replicated queues.
-    pub fn withhold(&mut self) {
-        let first = self.holds.as_ref().and_then(|holds| holds.0.front());
-        self.withheld_from = first.map_or(self.out.len(), |hold| hold.from) as u32;
-    }
-
-    pub fn release(&mut self) {
-        self.withheld_from = u32::MAX;
-    }
-
-    pub fn is_withheld(&self) -> bool {
-        self.withheld_from != u32::MAX
-    }
-
-    pub fn has_withheld_output(&self) -> bool {
-        (self.withheld_from as usize) < self.out.len()
-    }
-
-    /// Discards the output that still waits, so that a final DISCONNECT can be sent at once.
-    pub fn drop_held(&mut self, applied: u64) {
-        let end = self.writable_end(applied);
-        self.out.truncate(end);
-        self.holds = None;
-        self.release();
-    }
-
-    #[inline(always)]
-    fn writable_end(&mut self, applied: u64) -> usize {
-        let end = self.first_held(applied).unwrap_or(self.out.len());
-        end.min(self.withheld_from as usize)
-    }
-
-    /// Ends the holds up to the proposal `applied`. Returns the offset of the first remaining one.
-    #[inline(always)]
-    fn first_held(&mut self, applied: u64) -> Option<usize> {
-        let Holds(holds) = self.holds.as_deref_mut()?;
-        while holds.front()?.position <= applied {
-            holds.pop_front();
-        }
-        holds.front().map(|hold| hold.from)
-    }
-
     /// Frees the out-buffer if it is empty.
     pub fn free_idle_memory(&mut self) {
-        if self.out.is_empty() {
+        if self.out.is_empty() && !self.awaits_suback() {
             (self.out, self.holds) = (Vec::new(), None);
         }
     }
@@ -338,9 +280,6 @@ impl Connection {
         }
         if sent > self.out.len() / 2 {
             self.out.drain(..sent);
-            for hold in self.holds.iter_mut().flat_map(|holds| &mut holds.0) {
-                hold.from -= sent;
-            }
             self.forget_sent();
         }
         Ok(match is_done {
@@ -357,7 +296,10 @@ impl Connection {
         if let Some(tracer) = self.extras.as_mut().and_then(|it| it.tracer.as_mut()) {
             tracer.forget(self.sent as usize);
         }
-        self.sent = 0;
+        let sent = std::mem::take(&mut self.sent);
+        if let Some(holds) = &mut self.holds {
+            holds.forget(sent as usize);
+        }
     }
 
     /// Sends the out-buffer, which has only the head of a packet, and the payload. Buffers the bytes that the socket
@@ -386,9 +328,9 @@ impl Connection {
         }
     }
 
-    /// Resumes reading, unless the connection waits at the read barrier.
+    /// Resumes reading, unless the connection is closing, or waits at the read barrier.
     pub fn unpause(&mut self) {
-        if self.is_at_read_barrier {
+        if self.is_closing() || self.is_at_read_barrier {
             return;
         }
         self.paused = false;

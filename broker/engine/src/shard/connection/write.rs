@@ -48,7 +48,14 @@ impl Writer<'_> {
         match connection.write(self.deliverer.records.applied()) {
             // The return of the lease schedules the next write.
             Ok(Written::Held) if connection.is_withheld() => {}
-            Ok(Written::Held) => self.deliverer.records.hold(key),
+            Ok(Written::Held) => {
+                if connection.awaits_records() {
+                    self.deliverer.records.hold(key);
+                }
+                if connection.awaits_suback() {
+                    self.protect_queue(key);
+                }
+            }
             Ok(Written::All) => {
                 let (capacity, has_pending) = (connection.out.capacity(), entry.has_pending());
                 if capacity > LARGE_OUT_BYTES {
@@ -72,6 +79,28 @@ impl Writer<'_> {
                 Disconnector::new(self.releases, self.deliverer.reborrow(), self.engine)
                     .lost(key, &why);
             }
+        }
+    }
+
+    /// Sends the messages that wait for a SUBACK, if the queue behind them could soon drop others.
+    #[cold]
+    fn protect_queue(&mut self, key: SessionKey) {
+        let Some(entry) = self.deliverer.sessions.get_mut(key) else {
+            return;
+        };
+        let queued = entry.queue_len();
+        let memory = &self.deliverer.memory;
+        let has_memory = memory.has_plenty_for_queues && memory.has_room_for(0);
+        if queued == 0 || (has_memory && entry.session.outbound.has_ample_room(queued)) {
+            return;
+        }
+        let order = entry
+            .connection
+            .as_mut()
+            .and_then(|connection| connection.suback_order());
+        if let Some(order) = order.filter(|order| order.kept_bytes() > 0) {
+            order.give_way();
+            self.write(key);
         }
     }
 

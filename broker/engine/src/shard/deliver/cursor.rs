@@ -6,7 +6,7 @@
 //! 2. A full queue protects only one window of QoS 2 messages. So when such a delivery ends without PUBREC, the
 //!    connection reads no further until the queue knows that.
 
-use super::output_hold::OutputHold;
+use super::{output_hold::OutputHold, reserved::Reserved};
 use crate::engine::Engine;
 use crate::shard::{
     records::{RecordBuffer, Wait},
@@ -43,6 +43,7 @@ pub(crate) struct Cursor {
     has_completed_any: Cell<bool>,
     /// The urgency of `Done`, by the state of the queue at the last reading.
     pub(super) done_urgency: Urgency,
+    pub(super) reserved: Option<Box<Reserved>>,
 }
 
 impl Cursor {
@@ -58,6 +59,7 @@ impl Cursor {
             withheld_in: 0,
             has_completed_any: Cell::new(false),
             done_urgency: Urgency::Lazy,
+            reserved: None,
         })
     }
 
@@ -154,15 +156,18 @@ impl Cursor {
         self.stall(key, records);
     }
 
-    /// Records a QoS 2 delivery that PUBREL ends without its PUBLISH. Applies both rules.
+    /// Records a QoS 2 delivery that is never resent, and reserves its identifier. Applies rule 2.
     pub(super) fn forgo(
         &mut self,
         key: SessionKey,
+        packet_id: u16,
         number: u64,
         records: &mut RecordBuffer,
-        hold: &mut OutputHold,
     ) {
-        hold.received(self, number, records);
+        let claim = self.claim;
+        records.push(&Record::Received { claim, number });
+        let reserved = self.reserved.get_or_insert_default();
+        reserved.numbers.insert(packet_id, number);
         self.stall(key, records);
     }
 
@@ -179,7 +184,6 @@ impl Cursor {
         key: SessionKey,
         pumped: Pumped<'_>,
         records: &mut RecordBuffer,
-        hold: &mut OutputHold,
     ) {
         match pumped {
             Pumped::Sent(0, delivery) => self.done(delivery.number(), records),
@@ -187,7 +191,9 @@ impl Cursor {
             Pumped::Dropped(_, delivery) => {
                 self.skip(key, delivery.number(), delivery.qos(), records)
             }
-            Pumped::Forgone(_, delivery) => self.forgo(key, delivery.number(), records, hold),
+            Pumped::Forgone(_, packet_id, delivery) => {
+                self.forgo(key, packet_id, delivery.number(), records)
+            }
         }
     }
 }
@@ -218,6 +224,9 @@ impl SessionEntry {
         reason: ReasonCode,
         records: &mut RecordBuffer,
     ) -> Option<Acknowledged> {
+        if self.has_reserved_ids() && self.release_reserved(packet_id, reason, records) {
+            return None;
+        }
         let connection = self.connection.as_deref_mut()?;
         connection.end_silence();
         OutputHold::around(connection, records, |connection, records, hold| {
@@ -241,13 +250,23 @@ impl SessionEntry {
     }
 
     #[inline]
-    pub(in crate::shard) fn pubrel(&mut self, packet_id: u16, records: &mut RecordBuffer) {
+    pub(in crate::shard) fn pubrel(
+        &mut self,
+        packet_id: u16,
+        records: &mut RecordBuffer,
+        engine: &Engine,
+    ) {
         let Some(connection) = self.connection.as_deref_mut() else {
             return;
         };
         let reason = self.session.inbound.release(packet_id);
+        // An earlier connection can have released the identifier, and lost its PUBCOMP.
+        let answer = match reason.is_failure() && is_resumed(engine, &self.client_id) {
+            true => ReasonCode::Success,
+            false => reason,
+        };
         OutputHold::around(connection, records, |connection, records, hold| {
-            connection.wire().pubcomp(packet_id, reason);
+            connection.wire().pubcomp(packet_id, answer);
             if let (Some(cursor), ReasonCode::Success) = (&self.cursor, reason) {
                 hold.released(cursor, packet_id, records);
             }
@@ -262,6 +281,14 @@ impl SessionEntry {
             cursor.done(number, records);
         }
     }
+}
+
+#[cold]
+fn is_resumed(engine: &Engine, client_id: &str) -> bool {
+    let table = engine.store.table().read();
+    table
+        .session(client_id)
+        .is_some_and(|session| session.session_present)
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use raftmq_telemetry::counters::LossReason;
 
 /// The result of offering a message.
 pub(in crate::shard) enum Enqueued {
-    /// Sent, and the connection became dirty. The caller must schedule its write.
+    /// Sent or queued, and the connection became dirty. The caller must schedule its write.
     Dirty,
     /// Sent or queued.
     Taken,
@@ -100,7 +100,14 @@ pub(in crate::shard) fn offer(
                 Enqueued::Dirty
             }
         }
-        Offer::Queued => Enqueued::Taken,
+        Offer::Queued => match entry.connection.as_deref_mut() {
+            // The writer decides whether the messages ahead of this one can still wait.
+            Some(connection) if connection.awaits_suback() && !connection.dirty => {
+                connection.dirty = true;
+                Enqueued::Dirty
+            }
+            _ => Enqueued::Taken,
+        },
         Offer::Displaced(waiting) => Enqueued::Displaced(waiting),
         Offer::Dropped(reason) => Enqueued::Dropped(reason),
     }
@@ -114,9 +121,12 @@ fn send_without_copy(
     message: &Fanout<'_, '_>,
     delivery: Delivery<'_>,
 ) -> bool {
-    let Some(connection) =
-        connection.filter(|it| it.out.is_empty() && !it.is_withheld() && !it.is_traced())
-    else {
+    let Some(connection) = connection.filter(|connection| {
+        connection.out.is_empty()
+            && !connection.is_withheld()
+            && !connection.is_traced()
+            && !connection.awaits_suback()
+    }) else {
         return false;
     };
     let payload = session

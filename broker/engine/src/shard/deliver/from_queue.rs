@@ -5,7 +5,6 @@
 use super::{
     Deliverer,
     cursor::Cursor,
-    output_hold::OutputHold,
     retained::{Replay, passes_replay},
     send_queued::Dequeued,
     set_aside::text_of,
@@ -47,7 +46,6 @@ struct Reading<'s> {
     extensions: &'s Extensions,
     engine: &'s Engine,
     records: &'s mut RecordBuffer,
-    hold: &'s mut OutputHold,
     scratch: &'s mut Scratch,
     dequeued: &'s mut Dequeued,
     queues: &'s Queues,
@@ -119,29 +117,26 @@ impl Deliverer<'_> {
         };
         let has_account_news = self.engine.has_account_news(self.id);
         let is_wary = self.engine.strikes.is_wary(self.clock.steady_ms());
-        OutputHold::around(connection, self.records, |connection, records, hold| {
-            read(&mut Reading {
-                key,
-                client_id: &entry.client_id,
-                cursor,
-                session: &mut entry.session,
-                connection,
-                replay: &mut entry.replay,
-                votes: None,
-                extensions: self.extensions,
-                engine: self.engine,
-                read_filter: entry.read_filter.as_deref(),
-                records,
-                hold,
-                scratch: self.fanout,
-                dequeued: &mut dequeued,
-                queues: &queues,
-                queue,
-                now_ms: self.clock.steady_ms(),
-                reports_acks,
-                has_account_news,
-                strikes: is_wary.then(|| (&*self.engine.strikes, &*entry.client_id)),
-            });
+        read(&mut Reading {
+            key,
+            client_id: &entry.client_id,
+            cursor,
+            session: &mut entry.session,
+            connection,
+            replay: &mut entry.replay,
+            votes: None,
+            extensions: self.extensions,
+            engine: self.engine,
+            read_filter: entry.read_filter.as_deref(),
+            records: self.records,
+            scratch: self.fanout,
+            dequeued: &mut dequeued,
+            queues: &queues,
+            queue,
+            now_ms: self.clock.steady_ms(),
+            reports_acks,
+            has_account_news,
+            strikes: is_wary.then(|| (&*self.engine.strikes, &*entry.client_id)),
         });
         cursor.unread = match cursor.has_more {
             true => queue.after(cursor.read_upto).len(),
@@ -185,19 +180,19 @@ impl Reading<'_> {
             self.now_ms,
             self.scratch,
             |pumped| {
-                self.cursor
-                    .record(self.key, pumped, self.records, self.hold);
+                self.cursor.record(self.key, pumped, self.records);
                 self.dequeued.add(pumped);
             },
         );
     }
 
     /// The state of a delivery that an earlier connection began. An expired message is resent only if it was certainly
-    /// sent [MQTT-4.3.3-7], [MQTT-3.3.2-5]. Otherwise PUBREL frees a QoS 2 identifier that the client may hold.
+    /// sent [MQTT-4.3.3-7], [MQTT-3.3.2-5]. Otherwise a QoS 2 identifier stays reserved, because the client may hold it.
     fn unacknowledged(&mut self, delivery: &queues::Delivery) -> Option<InflightState> {
         let waiting = self.load(delivery)?;
         if !self.may_read(&waiting) {
-            return self.withhold(&waiting, delivery);
+            self.withhold(&waiting, delivery);
+            return None;
         }
         let has_expired = self.has_expired(delivery);
         let reason = match self.is_set_aside(|| waiting.message().publication()) {
@@ -205,17 +200,13 @@ impl Reading<'_> {
             false if has_expired && delivery.stage != Stage::Sent => DropReason::Expired,
             false => return Some(InflightState::Published(waiting.into())),
         };
-        let (pumped, state) = match waiting.qos() {
-            QoS::ExactlyOnce => (
-                Pumped::Forgone(reason, &waiting),
-                Some(InflightState::Released),
-            ),
-            _ => (Pumped::Dropped(reason, &waiting), None),
+        let pumped = match waiting.qos() {
+            QoS::ExactlyOnce => Pumped::Forgone(reason, delivery.packet_id, &waiting),
+            _ => Pumped::Dropped(reason, &waiting),
         };
-        self.cursor
-            .record(self.key, pumped, self.records, self.hold);
+        self.cursor.record(self.key, pumped, self.records);
         self.dequeued.add(pumped);
-        state
+        None
     }
 
     /// Passes a delivery that the client may not read. The queue keeps it if no majority confirms the denial, if it is
@@ -253,18 +244,14 @@ impl Reading<'_> {
     }
 
     /// Passes a begun delivery that this connection may not read. One with QoS 2 ends, because it must not come twice.
-    fn withhold(
-        &mut self,
-        waiting: &Waiting,
-        delivery: &queues::Delivery,
-    ) -> Option<InflightState> {
-        if waiting.qos() != QoS::ExactlyOnce {
-            self.pass_denied(waiting, delivery);
-            return None;
+    fn withhold(&mut self, waiting: &Waiting, delivery: &queues::Delivery) {
+        match waiting.qos() {
+            QoS::ExactlyOnce => {
+                self.cursor
+                    .forgo(self.key, delivery.packet_id, delivery.number, self.records)
+            }
+            _ => self.pass_denied(waiting, delivery),
         }
-        self.cursor
-            .forgo(self.key, waiting.number(), self.records, self.hold);
-        Some(InflightState::Released)
     }
 
     fn send(&mut self) {
@@ -273,8 +260,7 @@ impl Reading<'_> {
             self.now_ms,
             self.scratch,
             &mut |pumped| {
-                self.cursor
-                    .record(self.key, pumped, self.records, self.hold);
+                self.cursor.record(self.key, pumped, self.records);
                 self.dequeued.add(pumped);
             },
         );
@@ -314,8 +300,7 @@ impl Reading<'_> {
                     false => DropReason::SetAside,
                 };
                 let pumped = Pumped::Dropped(reason, &waiting);
-                self.cursor
-                    .record(self.key, pumped, self.records, self.hold);
+                self.cursor.record(self.key, pumped, self.records);
                 self.dequeued.add(pumped);
                 continue;
             }
@@ -326,8 +311,7 @@ impl Reading<'_> {
                 self.now_ms,
                 self.scratch,
                 |pumped| {
-                    self.cursor
-                        .record(self.key, pumped, self.records, self.hold);
+                    self.cursor.record(self.key, pumped, self.records);
                     self.dequeued.add(pumped);
                 },
             );

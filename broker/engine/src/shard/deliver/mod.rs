@@ -11,6 +11,7 @@
 //! | `cursor` | a connection's progress in the replicated queue of its persistent session |
 //! | `from_queue` | sends from that queue |
 //! | `output_hold` | keeps PUBREL and PUBCOMP back until their record is applied |
+//! | `reserved` | the identifiers of QoS 2 deliveries that cannot be resent |
 //! | `paced` | messages of streams, while the client takes them |
 //! | `passed` | messages that came through the queues' log for sessions without a queue |
 //! | `retained` | retained messages for new subscriptions |
@@ -36,6 +37,7 @@ mod output_hold;
 mod paced;
 mod passed;
 mod replay_order;
+mod reserved;
 pub(super) mod retained;
 mod scarce;
 mod send_queued;

@@ -48,7 +48,7 @@ impl Dequeued {
                 self.count_sent(waiting.message().origin());
                 (packet_id, waiting, None)
             }
-            Pumped::Dropped(reason, waiting) | Pumped::Forgone(reason, waiting) => {
+            Pumped::Dropped(reason, waiting) | Pumped::Forgone(reason, _, waiting) => {
                 self.dropped[reason as usize] += 1;
                 (0, waiting, Some(drop_name(reason)))
             }

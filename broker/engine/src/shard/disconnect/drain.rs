@@ -1,32 +1,33 @@
 //! Disconnects clients at an operator's request. Their sessions are released as after any other disconnection.
 
-use super::{Disconnector, end::End};
+use super::{Disconnector, planned::Plan};
 use crate::shard::report::reasons;
 use raftmq_mqtt::codec::ReasonCode;
 
 impl Disconnector<'_> {
-    /// Disconnects up to `count` clients, and returns how many it disconnected.
+    /// Begins to disconnect up to `count` more clients, and returns their number.
     pub(crate) fn disconnect_for_drain(&mut self, count: usize) -> usize {
-        let connected = self
-            .deliverer
-            .sessions
-            .iter()
-            .filter(|(_, s)| s.connection.is_some());
+        let connected = self.deliverer.sessions.iter().filter(|(_, entry)| {
+            entry
+                .connection
+                .as_ref()
+                .is_some_and(|connection| !connection.is_closing())
+        });
         let keys: Vec<_> = connected.map(|(key, _)| key).take(count).collect();
         let engine = self.engine;
-        for key in &keys {
+        self.close_when_answered(keys.iter().map(|key| {
             let server_reference = engine
                 .draining
                 .next_server(&engine.store, engine.node_id.into());
-            self.end_connection(*key, End::Redirected { server_reference });
-        }
+            (*key, Plan::Redirect { server_reference })
+        }));
         keys.len()
     }
 
     /// Sends a client to another node, if it is still connected.
     pub(crate) fn redirect_client(&mut self, client_id: &str, server_reference: Option<String>) {
         if let Some(key) = self.deliverer.sessions.find(client_id) {
-            self.end_connection(key, End::Redirected { server_reference });
+            self.close_when_answered([(key, Plan::Redirect { server_reference })]);
         }
     }
 

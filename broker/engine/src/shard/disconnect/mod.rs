@@ -5,6 +5,7 @@
 //! | `end` | ends a connection, and releases its session in the table |
 //! | `offline` | removes the entries that offline sessions do not need |
 //! | `drain` | sends clients to other nodes when an operator drains this one |
+//! | `planned` | sends the answers that are due before a stop, a drain or a rebalance closes a connection |
 //! | `largest` | disconnects the clients that hold the most memory, when it is used up |
 //! | `releases` | the releases that the table has not decided yet |
 //! | `flapping` | reports broken connections to `rmqtt-flapping-detect` |
@@ -14,6 +15,7 @@ pub(super) mod end;
 mod flapping;
 mod largest;
 mod offline;
+pub(super) mod planned;
 pub(super) mod releases;
 
 use super::{

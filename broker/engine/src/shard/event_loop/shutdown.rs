@@ -1,17 +1,17 @@
 //! Ends all connections at once: the node stops, or the cluster has declared it down.
 
-use crate::shard::Shard;
+use crate::shard::{Shard, disconnect::planned::Plan};
 use raftmq_mqtt::codec::ReasonCode;
 
 impl Shard {
     /// Disconnects all clients because the node is stopping. The node's own `NodeDown` releases their sessions.
     pub(super) fn stop(&mut self) {
         self.stopping = true;
+        self.engine.store.begin_closing();
         self.flush();
-        for key in self.sessions.keys() {
-            self.disconnector()
-                .drop_connection(key, ReasonCode::ServerShuttingDown);
-        }
+        let connected = self.sessions.connected_keys().into_iter();
+        self.disconnector()
+            .close_when_answered(connected.map(|key| (key, Plan::Stop)));
     }
 
     /// Closes all connections after the cluster declared this running node down, and discards the session

@@ -196,6 +196,7 @@ impl Shard {
             role_limits::apply(entry, &self.engine, self.clock.now);
             let has_new_window = tick_window(entry, now_ms);
             hung.extend(entry.count_silence().then_some(key));
+            let has_reserved_ids = entry.has_reserved_ids();
             let is_under_review = entry.reviewed_rights().is_some();
             let Some(connection) = entry.connection.as_deref_mut() else {
                 continue;
@@ -224,6 +225,9 @@ impl Shard {
                 .has_timed_out(key, connection.keep_alive_ms_left(now_ms))
             {
                 self.close_for_keep_alive(key);
+            }
+            if has_reserved_ids {
+                self.deliverer().age_reserved_ids(key);
             }
             if has_new_window {
                 self.deliverer().send_pending(key);

@@ -43,7 +43,10 @@ impl Publishing<'_> {
         publish: &Publish<'_>,
         client_id: &mut Option<Arc<str>>,
     ) -> Result<(), NotPublished> {
-        let named = self.unaliased_name(key, publish)?;
+        let named = match self.unaliased_name(key, publish) {
+            Ok(named) => named,
+            Err(reason) => return Ok(self.refuse_alias(key, publish, reason)?),
+        };
         let written = named.as_deref().unwrap_or(publish.topic);
         let Ok((name, delay_seconds)) = self.undelayed_name(written) else {
             return Ok(self.refuse_name(key, publish)?);
@@ -155,6 +158,44 @@ impl Publishing<'_> {
         let name = aliases.resolve(alias, publish.topic, maximum)?;
         self.deliverer.output.turn.charge_staged(name.len());
         Ok(Some(name))
+    }
+
+    /// Handles a PUBLISH whose alias is not valid. Paho for Java resends a message with only the alias of its previous
+    /// connection, and would do so after each disconnect. So such a message is refused alone. Paho gives it up after 0x80
+    /// (Unspecified error), but not after a more exact code.
+    #[cold]
+    fn refuse_alias(
+        &mut self,
+        key: SessionKey,
+        publish: &Publish<'_>,
+        reason: ReasonCode,
+    ) -> Result<(), ReasonCode> {
+        let client_id = self
+            .deliverer
+            .sessions
+            .get(key)
+            .ok_or(reason)?
+            .client_id
+            .clone();
+        let table = self.engine.store.table().read();
+        // The client also resends if its session has expired here, or if the maximum of aliases is lower by now.
+        let may_resend = table
+            .session(&client_id)
+            .is_some_and(|session| !session.clean_start);
+        drop(table);
+        if !(may_resend
+            && publish.dup
+            && publish.qos != QoS::AtMostOnce
+            && publish.topic.is_empty())
+        {
+            return Err(reason);
+        }
+        if self.accept_packet_id(key, publish)? == PacketIdUse::Known {
+            return Ok(());
+        }
+        self.deliverer
+            .count_loss(&client_id, None, LossReason::UnknownAlias, 1);
+        self.refuse_publish(key, publish, ReasonCode::UnspecifiedError)
     }
 
     pub(super) fn expiry(&self, seconds: Option<u32>) -> Option<Expiry> {

@@ -26,7 +26,7 @@ impl Publishing<'_> {
     /// Frees the packet identifier, and answers with PUBCOMP [MQTT-4.3.3-11].
     pub(in crate::shard) fn pubrel(&mut self, key: SessionKey, packet_id: u16) {
         if let Some(entry) = self.deliverer.sessions.get_mut(key) {
-            entry.pubrel(packet_id, self.deliverer.records);
+            entry.pubrel(packet_id, self.deliverer.records, self.engine);
             self.deliverer.mark_dirty(key);
         }
     }

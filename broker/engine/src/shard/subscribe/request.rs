@@ -64,6 +64,7 @@ impl Subscriptions<'_> {
         let (table, pending) = (self.engine.store.table(), request.pending_subscriptions());
         let pending = self.engine.pending.begin(table, &client_id, epoch, pending);
         self.request_begun(key);
+        self.keep_messages(&request, subscribe.packet_id);
         self.propose(op, Continuation::Subscribe(request, pending));
         Next::More
     }

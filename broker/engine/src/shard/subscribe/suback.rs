@@ -5,7 +5,7 @@ use super::{
     flow::{CheckedFilter, Request},
 };
 use crate::shard::{
-    connection::{packets::Next, state::Connection},
+    connection::{packets::Next, state::Connection, suback_order::Kept},
     sessions::SessionKey,
 };
 use raftmq_mqtt::{
@@ -13,6 +13,10 @@ use raftmq_mqtt::{
     topic,
 };
 use raftmq_store::table::Subscribed;
+
+/// A SUBSCRIBE within this time after CONNACK or an acknowledgement continues a series of blocking calls. It covers the
+/// round trip of a slow network.
+const SERIES_PAUSE_MS_MAX: u16 = 500;
 
 impl Request {
     /// Refuses all remaining filters, because the table did not accept the command.
@@ -78,6 +82,29 @@ impl Subscriptions<'_> {
             .close(key, ReasonCode::PacketTooLarge, why);
     }
 
+    /// Makes the request's messages wait for its SUBACK. A client in a series of calls takes no messages before their
+    /// end, so those of its earlier subscriptions wait, too.
+    pub(super) fn keep_messages(&mut self, request: &Request, packet_id: PacketId) {
+        let Some(connection) = self
+            .deliverer
+            .sessions
+            .connection_of(request.key, request.connection)
+        else {
+            return;
+        };
+        let pause_ms = (self.clock.wrapping_ms() as u16).wrapping_sub(connection.answered_at_ms);
+        let granted = request
+            .entries
+            .iter()
+            .flat_map(|filter| &filter.subscription);
+        // The filters have the mount point, but the topics in the out-buffer do not.
+        let kept = match pause_ms <= SERIES_PAUSE_MS_MAX || connection.recipient.mount_bytes > 0 {
+            true => Kept::All,
+            false => Kept::Matching(granted.map(|granted| granted.filter.clone()).collect()),
+        };
+        connection.await_suback(packet_id.get(), kept);
+    }
+
     /// Returns `false` if the connection has ended, or ends because SUBACK is too large.
     pub(super) fn send_suback(
         &mut self,
@@ -92,6 +119,7 @@ impl Subscriptions<'_> {
         else {
             return false;
         };
+        connection.answered_at_ms = self.clock.wrapping_ms() as u16;
         let suback = SubAck {
             packet_id,
             diagnostics: diagnostics(connection, request, codes),

@@ -11,6 +11,7 @@ mod crowds;
 mod failures;
 mod guards;
 mod jobs;
+mod libraries;
 mod messages;
 mod operator;
 mod queued_qos_0;

@@ -31,7 +31,7 @@ async fn completes_and_gets_the_fresh_message(client: &mut RawClient, packet_id:
 }
 
 /// A message that was sent is repeated [MQTT-4.3.3-7], and one that was not is dropped [MQTT-3.3.2-5]. If only a dead
-/// node knew which of the two holds, PUBREL frees the identifier.
+/// node knew which of the two holds, the identifier waits for PUBREC outside the window [MQTT-4.3.3-4].
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_expired_qos_2_message_is_repeated_only_if_it_is_known_to_have_been_sent() {
     let mut cluster = Cluster::start(3).await;
@@ -60,5 +60,12 @@ async fn an_expired_qos_2_message_is_repeated_only_if_it_is_known_to_have_been_s
     completes_and_gets_the_fresh_message(&mut back, sent.packet_id).await;
 
     let mut back = narrow(&cluster, 2, "stranded").await;
-    completes_and_gets_the_fresh_message(&mut back, in_doubt.packet_id).await;
+    assert_eq!(Published::read(&next(&mut back).await).payload, b"fresh");
+    let pubrel = asked(
+        &mut back,
+        &packet::acknowledgement(0x50, in_doubt.packet_id),
+        6,
+    )
+    .await;
+    assert_eq!(pubrel.body[..], in_doubt.packet_id.to_be_bytes());
 }

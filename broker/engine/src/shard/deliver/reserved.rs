@@ -1,0 +1,91 @@
+//! The packet identifiers of QoS 2 deliveries that a resumed session cannot get again.
+//!
+//! Such a message has expired, is denied, is set aside, or is too large. The client may still work on it, and then PUBREL
+//! must wait for its PUBREC [MQTT-4.3.3-4]. Or its PUBREC was lost, and only PUBREL frees the identifier. So the
+//! identifier is reserved for a while. It takes no place in the window.
+
+use super::{Deliverer, output_hold::OutputHold};
+use crate::shard::{
+    records::RecordBuffer,
+    sessions::{SessionEntry, SessionKey},
+};
+use raftmq_mqtt::codec::ReasonCode;
+use std::collections::BTreeMap;
+
+/// The patrols, one a second, after which PUBREL comes without PUBREC. A longer time suits longer jobs, but a client
+/// whose PUBREC was lost waits as long.
+const PATROLS_MAX: u8 = 60;
+
+/// The reserved identifiers of one connection. They were in flight together, so `mqtt.max_inflight` limits them.
+#[derive(Default)]
+pub(super) struct Reserved {
+    /// The number of each delivery, by its packet identifier.
+    pub numbers: BTreeMap<u16, u64>,
+    patrols: u8,
+}
+
+impl SessionEntry {
+    #[inline(always)]
+    pub(in crate::shard) fn has_reserved_ids(&self) -> bool {
+        self.cursor
+            .as_ref()
+            .is_some_and(|cursor| cursor.reserved.is_some())
+    }
+
+    /// Answers a PUBREC with this reason code. Returns `false` if its identifier is not reserved.
+    #[cold]
+    pub(super) fn release_reserved(
+        &mut self,
+        packet_id: u16,
+        reason: ReasonCode,
+        records: &mut RecordBuffer,
+    ) -> bool {
+        let (Some(cursor), Some(connection)) = (&mut self.cursor, &mut self.connection) else {
+            return false;
+        };
+        let reserved = cursor.reserved.as_mut();
+        let Some(number) = reserved.and_then(|reserved| reserved.numbers.remove(&packet_id)) else {
+            return false;
+        };
+        cursor
+            .reserved
+            .take_if(|reserved| reserved.numbers.is_empty());
+        if reason.is_failure() {
+            cursor.done(number, records);
+            return true;
+        }
+        OutputHold::around(connection, records, |connection, _, hold| {
+            self.session
+                .outbound
+                .release(packet_id, number, &mut connection.wire());
+            hold.require(cursor);
+        });
+        true
+    }
+}
+
+impl Deliverer<'_> {
+    /// Counts a patrol, and ends the reservations after the last one.
+    pub(in crate::shard) fn age_reserved_ids(&mut self, key: SessionKey) {
+        let Some(entry) = self.sessions.get_mut(key) else {
+            return;
+        };
+        let Some(reserved) = entry
+            .cursor
+            .as_mut()
+            .and_then(|cursor| cursor.reserved.as_mut())
+        else {
+            return;
+        };
+        reserved.patrols += 1;
+        if reserved.patrols < PATROLS_MAX {
+            return;
+        }
+        let mut all = Vec::from_iter(reserved.numbers.clone());
+        all.sort_unstable_by_key(|(_, number)| *number);
+        for (packet_id, _) in all {
+            entry.release_reserved(packet_id, ReasonCode::Success, self.records);
+        }
+        self.mark_dirty(key);
+    }
+}
