@@ -12,10 +12,14 @@ use super::deltas::{Book, values};
 use super::traffic::{asked, connect_v5, published, raw, refused, subscribed, took};
 
 /// Counters that need special settings or faults, each with the file whose test asserts it.
-const ELSEWHERE: [(&str, &str); 27] = [
+const ELSEWHERE: [(&str, &str); 28] = [
     ("messages.dropped.unchecked", "security/access_server.rs"),
     ("messages.dropped.evicted", "faults/mistakes/kept.rs"),
     ("messages.dropped.set_aside", "sessions/set_aside.rs"),
+    (
+        "messages.dropped.unknown_alias",
+        "upgrade/everyday/uses/libraries.txt",
+    ),
     ("messages.skipped", "streams/reading.rs"),
     ("messages.withheld", "diagnostics/not_arriving.rs"),
     (

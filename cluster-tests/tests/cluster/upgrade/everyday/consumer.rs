@@ -286,7 +286,7 @@ impl Connection {
     }
 }
 
-fn skip_properties(packet: &mut impl Buf) {
+pub(super) fn skip_properties(packet: &mut impl Buf) {
     let mut length = 0;
     for shift in [0, 7, 14, 21] {
         let byte = packet.get_u8();

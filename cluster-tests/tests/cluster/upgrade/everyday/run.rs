@@ -15,6 +15,8 @@ use super::consumer::{Consumer, Subscription};
 use super::outcome::Outcome;
 use super::publisher::publish;
 use super::releases::Program;
+use super::repeaters::Repeaters;
+use super::scripted::Scripted;
 use super::site::Site;
 use super::table::{Row, Step};
 use super::targets::Targets;
@@ -91,6 +93,8 @@ async fn run_row(program: &Program, row: &Row, machine: Machine) -> Result<Outco
         passwords: BTreeMap::new(),
         subscriptions: BTreeMap::new(),
         consumers: BTreeMap::new(),
+        scripted: Scripted::default(),
+        repeaters: None,
         output: String::new(),
     };
     for step in &row.steps {
@@ -117,6 +121,8 @@ struct Run {
     /// By client identifier, also for clients that sleep.
     subscriptions: BTreeMap<String, Subscription>,
     consumers: BTreeMap<String, Consumer>,
+    scripted: Scripted,
+    repeaters: Option<Repeaters>,
     /// The output of the latest command.
     output: String,
 }
@@ -133,6 +139,24 @@ impl Run {
                 let batch = publish(self.broker_of(step), step).await?;
                 self.traffic.batches.insert(step.word(1).into(), batch);
             }
+            "open" => self.scripted.open(self.broker_of(step), step).await?,
+            "crowd" => self.scripted.open_crowd(self.broker_of(step), step).await?,
+            "send" => self.scripted.send(step).await,
+            "reads" => self.scripted.reads(step).await?,
+            "repeaters" => {
+                let spare = self.site.cluster.node(1).mqtt();
+                self.repeaters = Some(Repeaters::start(self.broker_of(step), spare, step).await?);
+            }
+            "moved" => {
+                let batch = self
+                    .repeaters
+                    .take()
+                    .expect("a step `repeaters`")
+                    .moved()
+                    .await?;
+                self.traffic.batches.insert(step.word(1).into(), batch);
+            }
+            "node" => self.site.signal(step).await,
             "user" => {
                 let password = self.site.add_user(step).await?;
                 self.passwords.insert(step.word(1).into(), password);

@@ -63,6 +63,21 @@ impl Site {
         self.start_nodes().await;
     }
 
+    /// Takes the step `node`, which does not wait for the cluster.
+    pub async fn signal(&mut self, step: &Step) {
+        let node = self.cluster.node_mut(step.argument(1));
+        for action in &step.words[2..] {
+            match action.as_str() {
+                "kill" => node.kill9(),
+                "stop" => node.sigterm(),
+                "start" => node.start(),
+                "freeze" => node.sigstop().await,
+                "thaw" => node.sigcont(),
+                _ => panic!("{step}: {action} is no action"),
+            }
+        }
+    }
+
     /// The folder with the plugin files of a node.
     pub fn folder_of(&self, id: u64) -> PathBuf {
         self.folder.path().join(id.to_string())

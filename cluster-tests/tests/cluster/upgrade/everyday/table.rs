@@ -108,7 +108,7 @@ impl Row {
 
 impl Step {
     /// Splits at spaces, except between single quotes.
-    fn parse(line: &str) -> Self {
+    pub fn parse(line: &str) -> Self {
         let mut words = Vec::new();
         for (index, part) in line.split('\'').enumerate() {
             match index % 2 {
