@@ -17,6 +17,14 @@ conformance`; the same test without it fails when a statement that binds the ser
 *client* in place of a test: the statement binds clients only, and a server cannot break it; code and tests are named
 where the broker checks it all the same, or keeps to it itself. *does not arise*: it binds servers that do what this one
 never does. An id means one thing in 5.0 and another in 3.1.1. No statement concerns the reader of a standard only.
+
+RaftMQ deviates in three cases, so that a [client library](client-libraries.md) can resume its session:
+
+| case | the standard | RaftMQ |
+| --- | --- | --- |
+| Without Clean Start, a PUBLISH with DUP has no topic and an unknown alias | DISCONNECT 0x82 or 0x94 (§3.3.4) | refuses only that message, with 0x80. A QoS 2 message that it has already succeeds |
+| A resumed session sends PUBREL for an unknown identifier | PUBCOMP 0x92 (§3.7.2.1) | Success |
+| A QoS 2 delivery [cannot be resent](guarantees.md#other-limits) | resend it (4.4.0-1), and send PUBREL only after PUBREC (4.3.3-4) | waits for PUBREC. After a minute, or on a further connection, PUBREL frees the identifier without it |
 ";
 
 /// The whole page.
