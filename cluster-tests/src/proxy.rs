@@ -17,6 +17,9 @@ const CHUNKS_MAX: usize = 1_024;
 /// Size of one chunk, bytes.
 const CHUNK_BYTES: usize = 16 << 10;
 
+/// A choked link holds chunks from this size on. Heartbeats and the reports of a node are smaller.
+const CHOKED_BYTES: usize = 12 << 10;
+
 /// The behaviour of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkState {
@@ -29,6 +32,8 @@ pub enum LinkState {
     /// Keeps and accepts connections, but forwards nothing. The held data is delivered when the link reopens, as TCP
     /// would retransmit it.
     BlackHole,
+    /// Like a black hole for each connection from its first large chunk on, as with a wrong MTU.
+    Choked,
 }
 
 /// A TCP proxy by which one node reaches another. Ends when dropped.
@@ -135,6 +140,9 @@ async fn write_chunks(
     while let Some((due, chunk)) = chunks.recv().await {
         tokio::time::sleep_until(due).await;
         wait_until(&mut state, |state| state != LinkState::BlackHole).await;
+        if chunk.len() >= CHOKED_BYTES {
+            wait_until(&mut state, |state| state != LinkState::Choked).await;
+        }
         if to.write_all(&chunk).await.is_err() {
             return;
         }

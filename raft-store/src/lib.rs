@@ -77,9 +77,9 @@ pub use operation_errors::{ConnectorError, StreamError};
 pub use queue_log::{
     Proposer, QueueLog, QueueObserver, QueuesStatus, RecordsLost, RecordsProposal, Urgency,
 };
-pub use raftmq_state::{Slice, queues, streams, table};
+pub use raftmq_state::{Slice, health, queues, streams, table};
 pub use service::RaftService;
-pub use status::{ClusterStatus, LOG_DOUBTED, MemberStatus, Readiness, Role};
+pub use status::{ClusterStatus, MemberStatus, Readiness, Role};
 pub use stopped::{LogEnd, RecoverableDir, Recovered, StoppedDir, StoppedError, StoppedNode};
 pub use storage::identity::{Identity, IdentityError};
 pub use storage::log::{FlushTimes, LogOpenError, is_panic_handled};

@@ -74,9 +74,6 @@ pub struct ClusterStatus {
     pub members: Vec<MemberStatus>,
 }
 
-/// The beginning of the reason of a node that waits for other nodes because it may have gone back in time.
-pub const LOG_DOUBTED: &str = "the data directory of this node is a copy, or has lost entries";
-
 /// Whether this node may serve clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Readiness {

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::{BoxFuture, join_all};
 use raftmq_api_types::{Code, Finding};
+use raftmq_store::health::{NodeHealth, NodeState};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use self::bookmarks::Bookmarks;
@@ -42,16 +43,12 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// Checks that the node admits new clients: the listeners are up, the node is not draining, and the replicated
-    /// state is `ready`.
-    ///
-    /// # Errors
-    /// The reason, as text.
-    pub fn admits(self, ready: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+    /// The health of the process. While it neither starts nor stops, that is the health of the `member`.
+    pub fn health(self, member: impl FnOnce() -> NodeHealth) -> NodeHealth {
         match self {
-            Phase::Starting => Err("The listeners are not up yet.".to_owned()),
-            Phase::Draining => Err("The node is draining.".to_owned()),
-            Phase::Serving => ready(),
+            Phase::Starting => NodeHealth::new(NodeState::Starting, "the listeners are not up yet"),
+            Phase::Draining => NodeHealth::new(NodeState::Stopping, "this node is shutting down"),
+            Phase::Serving => member(),
         }
     }
 }

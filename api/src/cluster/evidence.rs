@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use raftmq_api_types::{NOT_ASKED, NOT_JOINED};
-use raftmq_proto::versions::REMEDY;
 
 use crate::api::{Api, Member};
-use crate::node::{InspectReply, MemberState, Node, NodeDelay, NodeError};
+use crate::node::{InspectReply, MemberState, Node, NodeDelay, NodeError, VitalsReply};
 
 /// Timeout for resolving a host name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
+/// Why a node that is no member of a cluster knows nothing of the others.
+const NOT_ASKED: &str = "not asked: the asking node is not part of a cluster";
+
 /// One node of the cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct NodeEvidence {
@@ -24,6 +25,29 @@ pub(crate) struct NodeEvidence {
 }
 
 impl NodeEvidence {
+    /// The evidence in a node's vitals. It is enough for a view, but not for the doctor.
+    pub(crate) fn of_vitals(
+        api: &Api,
+        member: &Member,
+        answer: Result<&VitalsReply, &NodeError>,
+    ) -> Self {
+        let answer = answer.map(|vitals| InspectReply {
+            not_ready: vitals.not_ready.clone(),
+            health: vitals.health.clone(),
+            term: vitals.term,
+            leader: vitals.leader_id.unwrap_or(0),
+            members: vitals.members.clone(),
+            queues: vitals.queues.clone(),
+            ..Default::default()
+        });
+        Self {
+            id: member.id,
+            name: member.name.clone(),
+            answer: answer.map_err(|error| silence(api, error)),
+            clock: None,
+        }
+    }
+
     /// "host:port", where the asked node reaches it.
     pub(crate) fn address(&self) -> &str {
         let address = self.name.split_once('@');
@@ -92,6 +116,17 @@ pub(crate) async fn collect(api: &Api) -> Vec<NodeEvidence> {
     join_all(api.members().into_iter().map(|member| inspect(api, member))).await
 }
 
+/// Like [`collect`], with a question that needs neither the disks nor the shards.
+pub(crate) async fn collect_vitals(api: &Api) -> Vec<NodeEvidence> {
+    let answers = api
+        .ask_all(|node| Box::pin(async move { node.vitals().await }))
+        .await;
+    answers
+        .iter()
+        .map(|(member, answer)| NodeEvidence::of_vitals(api, member, answer.as_ref()))
+        .collect()
+}
+
 /// Like [`collect`], and also looks up the names of the silent nodes. That can wait for a name server.
 pub(crate) async fn collect_for_doctor(api: &Api) -> Vec<NodeEvidence> {
     let look_up = |mut node: NodeEvidence| async move {
@@ -112,10 +147,7 @@ async fn inspect(api: &Api, member: Member) -> NodeEvidence {
     let answer = api.ask(&member, |node| Box::pin(question(node))).await;
     let (clock, answer) = match answer {
         Ok((clock, answer)) => (clock, Ok(answer)),
-        Err(error) => {
-            let is_member = api.knows_its_cluster().is_ok();
-            (None, Err(silence(is_member, error.to_string())))
-        }
+        Err(error) => (None, Err(silence(api, &error))),
     };
     NodeEvidence {
         id: member.id,
@@ -125,16 +157,16 @@ async fn inspect(api: &Api, member: Member) -> NodeEvidence {
     }
 }
 
-fn silence(asker_is_member: bool, reason: String) -> Silence {
-    let cause = match asker_is_member {
-        false => SilenceCause::AskerNotJoined,
-        true if reason.contains(NOT_JOINED) => SilenceCause::NotJoined,
-        true if reason.contains(REMEDY) => SilenceCause::OtherProtocol,
-        true => SilenceCause::NoAnswer,
+fn silence(api: &Api, error: &NodeError) -> Silence {
+    let cause = match error {
+        _ if api.knows_its_cluster().is_err() => SilenceCause::AskerNotJoined,
+        NodeError::NotJoined(_) => SilenceCause::NotJoined,
+        NodeError::Incompatible(_) => SilenceCause::OtherProtocol,
+        _ => SilenceCause::NoAnswer,
     };
     let reason = match cause {
         SilenceCause::AskerNotJoined => NOT_ASKED.to_owned(),
-        _ => reason,
+        _ => error.to_string(),
     };
     Silence {
         cause,
@@ -215,8 +247,13 @@ pub(crate) fn leadership(nodes: &[NodeEvidence]) -> Leadership {
 /// The members of the cluster as the leader sees them, or else as another node does.
 pub(crate) fn members(nodes: &[NodeEvidence]) -> &[MemberState] {
     let leader = leadership(nodes).leader;
-    let told = answered(nodes)
-        .max_by_key(|(node, answer)| (Some(node.id) == leader, answer.members.len(), answer.term));
+    let told = answered(nodes).max_by_key(|(node, answer)| {
+        (
+            Some(node.id) == leader && !answer.members.is_empty(),
+            answer.members.len(),
+            answer.term,
+        )
+    });
     told.map_or(&[], |(_, answer)| &answer.members)
 }
 

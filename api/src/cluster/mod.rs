@@ -6,8 +6,8 @@
 //! | [`connectors`] | the connectors with the reports of their nodes |
 //! | [`reach`] | testing a connector's target from each node; moving a connector that fails on its node alone |
 //! | [`queues`] | the Raft group of the queues, and each node's replica |
-//! | [`reason`] | parsing a node's reason for not serving |
-//! | [`service`] | whether the cluster serves clients now |
+//! | [`view`] | the states of the nodes, and the view that all verdicts come from |
+//! | [`service`] | the verdict in figures and in words |
 //! | [`table_hashes`] | the tables, or the queues, of all nodes at one log entry |
 //! | [`doctor`] | rules: evidence in, findings out |
 //! | [`watch`] | the doctor at intervals, for the log and the metrics |
@@ -19,8 +19,8 @@ pub(crate) mod evidence;
 pub(crate) mod memory;
 pub(crate) mod queues;
 pub(crate) mod reach;
-pub(crate) mod reason;
 pub(crate) mod service;
 pub(crate) mod stalls;
 pub(crate) mod table_hashes;
+pub(crate) mod view;
 pub(crate) mod watch;

@@ -1,85 +1,106 @@
 //! Whether the cluster serves clients now: in numbers for programs, and in one sentence for people.
 
 use raftmq_api_types::Service;
+use raftmq_store::health::{ClusterView, NodeState, Outage};
+use raftmq_telemetry::platform::Platform;
 
-use super::evidence::{NodeEvidence, leadership, members, outsider};
-use super::reason::parts;
+use super::doctor::{Remedy, naming};
+use super::evidence::{NodeEvidence, outsider};
+use super::view;
 
 pub(crate) fn service(nodes: &[NodeEvidence]) -> Service {
-    let voters = voters(nodes);
-    let answer = |id: &u64| {
-        let node = nodes.iter().find(|node| node.id == *id);
-        node.and_then(|node| node.answer.as_ref().ok())
-    };
-    let answers = voters.iter().filter_map(answer);
-    let serving = answers
-        .clone()
-        .filter(|answer| answer.not_ready.is_empty() || answer.drain.is_some())
-        .count();
-    let (members, running) = (voters.len(), answers.count());
-    let needed = members / 2 + 1;
-    let leader = leadership(nodes).leader;
-    let mut service = Service {
-        available: serving >= needed && leader.is_some(),
-        running,
-        serving,
-        needed,
-        members,
-        text: String::new(),
-    };
-    service.text = match outsider(nodes) {
-        Some((node, answer)) => format!(
-            "Node {} is not part of a cluster, and takes no clients: {}.",
-            node.id,
-            parts(&answer.not_ready).0
-        ),
-        None => sentence(&service, leader),
-    };
-    service
-}
-
-fn sentence(service: &Service, leader: Option<u64>) -> String {
-    let Service {
-        running,
-        serving,
-        needed,
-        members,
-        ..
-    } = service;
-    let are_needed = match needed {
-        1 => "1 is needed".to_owned(),
-        needed => format!("{needed} are needed"),
-    };
-    match leader {
-        _ if running < needed => {
-            let run = if *running == 1 { "runs" } else { "run" };
-            format!("Out of service: {running} of {members} nodes {run}, {are_needed}.")
+    let view = view::of(nodes);
+    let (text, remedy) = match outsider(nodes) {
+        Some((node, _)) => {
+            let health = node.health();
+            let text = format!(
+                "Node {} is not part of a cluster, and takes no clients: {}.",
+                node.id, health.problem
+            );
+            (text, health.advice.map(|advice| format!("{advice}.")))
         }
-        _ if serving < needed => {
-            let serve = if *serving == 1 { "serves" } else { "serve" };
-            format!("Out of service: {serving} of {members} nodes {serve}, {are_needed}.")
-        }
-        None => format!("Out of service: {running} of {members} nodes run, but none leads."),
-        Some(leader) if *members == 1 => {
-            format!("In service: node {leader} serves. It is the only node.")
-        }
-        Some(leader) => {
-            let warning = match service.spare() {
-                0 => " The next failure stops the service.",
-                _ => "",
-            };
-            format!("In service: {serving} of {members} nodes serve, node {leader} leads.{warning}")
-        }
+        None => (sentence(&view), first_step(&view, nodes)),
+    };
+    Service {
+        available: view.serves(),
+        running: view.running(),
+        serving: view.current(),
+        taking_clients: view.in_state(NodeState::Serving).len(),
+        has_quorum: view.has_quorum(),
+        survives_failure: view.survives_a_failure(),
+        needed: view.needed(),
+        members: view.voters.len(),
+        remedy,
+        text,
     }
 }
 
-/// The voting members, or all known nodes if no node reports a membership yet.
-pub(crate) fn voters(nodes: &[NodeEvidence]) -> Vec<u64> {
-    let members = members(nodes).iter().filter(|member| member.is_voter);
-    let voters: Vec<u64> = members.map(|member| member.node_id).collect();
-    match voters.is_empty() {
-        true => nodes.iter().map(|node| node.id).collect(),
-        false => voters,
+fn first_step(view: &ClusterView, nodes: &[NodeEvidence]) -> Option<String> {
+    let missing = view.in_state(NodeState::Unreachable);
+    let drained = view.in_state(NodeState::Drained);
+    let remedy = match view.outage() {
+        Some(Outage::AllDrained) => Remedy::Undrain(&drained),
+        _ if missing.is_empty() => return None,
+        _ => Remedy::Start(&missing),
+    };
+    Some(remedy.words(Platform::of_this_process(), nodes))
+}
+
+fn sentence(view: &ClusterView) -> String {
+    let members = view.voters.len();
+    let counted = |count, verb| match count {
+        1 => format!("1 of {members} nodes {verb}s"),
+        _ => format!("{count} of {members} nodes {verb}"),
+    };
+    let needed = match view.needed() {
+        1 => "1 is needed".to_owned(),
+        needed => format!("{needed} are needed"),
+    };
+    let running = counted(view.running(), "run");
+    let leader = view.leader.unwrap_or_default();
+    let mut text = match view.outage() {
+        Some(Outage::TooFewRunning) => format!("Out of service: {running}, {needed}."),
+        Some(Outage::TooFewCurrent) => format!(
+            "Out of service: {}, {needed}.",
+            counted(view.current(), "serve")
+        ),
+        Some(Outage::NoLeader) => format!("Out of service: {running}, but none leads."),
+        Some(Outage::AllDrained) => format!("Out of service: {running}, but none takes clients."),
+        None if members == 1 => {
+            return format!("In service: node {leader} serves. It is the only node.");
+        }
+        None => {
+            let takers = view
+                .voters
+                .iter()
+                .filter(|id| view.state(**id).takes_clients());
+            format!(
+                "In service: {}, node {leader} leads.",
+                counted(takers.count(), "serve")
+            )
+        }
+    };
+    for state in [NodeState::Drained, NodeState::Behind] {
+        let ids = view.in_state(state);
+        let verb = match ids.len() {
+            0 => continue,
+            1 => "is",
+            _ => "are",
+        };
+        text += &format!(
+            " {} {verb} {}.",
+            naming::capital(&naming::nodes(&ids)),
+            state.word()
+        );
+    }
+    text + margin_warning(view)
+}
+
+/// The sentence that ends a message if the cluster serves without a reserve.
+pub(crate) fn margin_warning(view: &ClusterView) -> &'static str {
+    match view.serves() && !view.survives_a_failure() {
+        true => " The next failure stops the service.",
+        false => "",
     }
 }
 
@@ -121,6 +142,8 @@ mod tests {
             needed: 2,
             members: 3,
             text: "Out of service: 1 of 3 nodes runs, 2 are needed.".into(),
+            remedy: Some("Start nodes 2 and 3: systemctl start raftmq on their machines.".into()),
+            ..Service::default()
         };
         assert_eq!(service, expected);
     }

@@ -13,6 +13,8 @@ use crate::api::{Api, Asked, Member};
 use crate::error::ApiError;
 use crate::node::Node;
 
+pub(crate) const NOT_CURRENT: &str = "the node is not current";
+
 /// The replicated state that is compared. Each has a log of its own.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Replica {
@@ -51,13 +53,20 @@ pub(crate) async fn turn(api: &Api) -> Result<SemaphorePermit<'_>, ApiError> {
     permit.map_err(|_| ApiError::new(Code::Stopping, "This node stops."))
 }
 
-/// Appends the entry and queries all nodes.
+/// Appends the entry and queries the nodes. It does not wait for the `skipped` ones, whose hash stays unknown.
 ///
 /// # Errors
 /// 503 when the entry cannot be written: no leader, or this node does not serve.
-pub(crate) async fn compare(api: &Api, replica: Replica) -> Result<Comparison, ApiError> {
+pub(crate) async fn compare(
+    api: &Api,
+    replica: Replica,
+    skipped: &[u64],
+) -> Result<Comparison, ApiError> {
     let index = checkpoint(api, replica).await?;
     let hash = async |member: Member| {
+        if skipped.contains(&member.id) {
+            return (member.id, Err(NOT_CURRENT.to_owned()));
+        }
         let question = |node: Arc<dyn Node>| -> Asked<u64> {
             Box::pin(async move {
                 match replica {

@@ -44,6 +44,7 @@ async fn examine(api: Api) {
             logins: Logins::of(&api),
             uneven_for: api.uneven_for(),
             streams: Streams::of(&api),
+            platform: raftmq_telemetry::platform::Platform::of_this_process(),
         });
         let mut known = api.findings();
         // Each node logs its own mistakes.

@@ -7,6 +7,7 @@
 mod client_order;
 mod feed;
 mod history;
+pub mod older;
 mod order;
 mod page;
 mod peer;
@@ -223,6 +224,12 @@ pub enum NodeError {
     /// The node could not be reached, or did not answer in time. The request may still have taken effect.
     #[error("{0}")]
     Unreachable(String),
+    /// The node runs, but belongs to no cluster.
+    #[error("{0}")]
+    NotJoined(String),
+    /// The node runs, but has no version of the protocol in common with this one.
+    #[error("{0}")]
+    Incompatible(String),
     /// The node answers, but does not serve now (no lease, starting, draining).
     #[error("{0}")]
     NotServing(String),

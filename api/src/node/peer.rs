@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use raftmq_proto::v1::{self, QueryOrigin, node_query_client::NodeQueryClient};
 use raftmq_store::PeerChannel;
+use raftmq_store::health::NodeState;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Response, Status};
 
@@ -25,6 +26,8 @@ use raftmq_telemetry::event::EventFilter;
 pub(super) const MESSAGE_BYTES_MAX: usize = 288 * 1024 * 1024;
 /// The details of a status that stands for [`NodeError::TableFull`].
 pub(super) const TABLE_FULL: &[u8] = b"table_full";
+/// Likewise for [`NodeError::NotJoined`].
+pub(super) const NOT_JOINED: &[u8] = b"not_joined";
 
 /// The least time for a probe, which decides whether a peer runs at all. A busy node answers well within it.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -140,7 +143,7 @@ impl PeerNode {
         }
         let message = status.message().to_owned();
         if let Some(reason) = self.identity.speaker().refused_by(self.id, &message) {
-            return NodeError::Unreachable(reason);
+            return NodeError::Incompatible(reason);
         }
         match status.code() {
             Code::NotFound => NodeError::UnknownClient,
@@ -151,10 +154,15 @@ impl PeerNode {
             Code::Aborted if status.details() == TABLE_FULL => NodeError::TableFull(message),
             Code::Aborted => NodeError::NotKept(message),
             Code::Internal => NodeError::Failed(message),
-            code => NodeError::Unreachable(format!(
-                "node {} at {}: {code:?}: {message}",
-                self.id, self.address
-            )),
+            code => {
+                let text = format!("node {} at {}: {code:?}: {message}", self.id, self.address);
+                match status.details() == NOT_JOINED
+                    || super::older::silence(&message) == NodeState::NotJoined
+                {
+                    true => NodeError::NotJoined(text),
+                    false => NodeError::Unreachable(text),
+                }
+            }
         }
     }
 

@@ -12,7 +12,7 @@ use raftmq_proto::versions::Speaker;
 use tokio::runtime::Handle;
 use tonic::{Request, Response, Status};
 
-use super::peer::{MESSAGE_BYTES_MAX, TABLE_FULL};
+use super::peer::{MESSAGE_BYTES_MAX, NOT_JOINED, TABLE_FULL};
 use super::{
     ClientOrder, ClientPage, ClientPlace, ClientQuery, ClientRow, ExplainQuestion, HistoryQuery,
     Identity, Node, NodeError, PluginCommand, feed, history,
@@ -65,9 +65,9 @@ impl QueryService {
         common.map_err(Status::unimplemented)?;
         let here = self.identity.cluster_id();
         let Some(here) = here else {
-            return Err(Status::unavailable(
-                "this node has not joined its cluster yet",
-            ));
+            return Err(status(NodeError::NotJoined(
+                "this node has not joined its cluster yet".into(),
+            )));
         };
         if origin.cluster_id != here {
             return Err(Status::permission_denied(
@@ -87,7 +87,10 @@ impl QueryService {
 fn status(error: NodeError) -> Status {
     let message = error.to_string();
     match error {
-        NodeError::Unreachable(_) => Status::unavailable(message),
+        NodeError::Unreachable(_) | NodeError::Incompatible(_) => Status::unavailable(message),
+        NodeError::NotJoined(_) => {
+            Status::with_details(tonic::Code::Unavailable, message, NOT_JOINED.into())
+        }
         NodeError::NotServing(_) => Status::resource_exhausted(message),
         NodeError::UnknownClient | NodeError::UnknownPlugin => Status::not_found(message),
         NodeError::ClientOffline => Status::failed_precondition(message),

@@ -16,6 +16,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use raftmq_accounts::{Accounts, Directory};
 use raftmq_api_types::{BackupExtent, ImportReport, SessionExpiry};
+use raftmq_store::health::NodeHealth;
 use raftmq_store::{
     MembershipChange, MembershipError, Mode,
     table::{Ban, BanOf, Direction, Lists},
@@ -199,7 +200,18 @@ pub trait ReplicatedView: Send + Sync + 'static {
         false
     }
     /// Whether this node may serve, else why not.
-    fn readiness(&self) -> Result<(), String>;
+    fn readiness(&self) -> Result<(), String> {
+        match self.health() {
+            health if health.state.takes_clients() => Ok(()),
+            health => Err(health.to_string()),
+        }
+    }
+    /// The state of this node as a member of its cluster.
+    fn health(&self) -> NodeHealth;
+    /// When the cluster has declared a node down, in Unix milliseconds; `None` if it has not.
+    fn down_since_ms(&self, _node_id: u64) -> Option<u64> {
+        None
+    }
     /// Whether a rebalance wants load balancers to avoid this node, although it accepts clients.
     fn steers_clients_away(&self) -> bool {
         false

@@ -74,7 +74,7 @@ async fn list(State(api): State<Api>) -> Response {
         .await;
     let rows: Vec<_> = answers
         .into_iter()
-        .map(|answer| row_of(answer, Broker::new))
+        .map(|answer| row_of(&api, answer, Broker::new))
         .collect();
     reply::json(&rows)
 }

@@ -7,6 +7,7 @@ use raftmq_api_types::{
     ClusterNode, Code, Diagnosis, Disk, Flush, LinkRow, MissingNode, Overview, Row, Severity,
     SilentClusterNode,
 };
+use raftmq_telemetry::platform::Platform;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -18,7 +19,8 @@ use crate::cluster::memory::memory_budget;
 use crate::cluster::queues::queues_group;
 use crate::cluster::queues::queues_replica;
 use crate::cluster::service::service;
-use crate::cluster::table_hashes::{Comparison, Replica, compare, turn};
+use crate::cluster::table_hashes::{Comparison, NOT_CURRENT, Replica, compare, turn};
+use crate::cluster::view;
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
 use crate::node::{InspectReply, LinkState};
@@ -76,6 +78,7 @@ fn link_row(link: &LinkState) -> LinkRow {
 }
 
 fn cluster_node<'a>(
+    api: &Api,
     all: &[NodeEvidence],
     node: &'a NodeEvidence,
     answer: &'a InspectReply,
@@ -96,7 +99,9 @@ fn cluster_node<'a>(
         lag: evidence::lag(all, answer),
         last_contact_ms: last_contact_ms(all, node.id),
         incarnation: answer.incarnation,
-        ready: answer.not_ready.is_empty(),
+        ready: node.state().takes_clients(),
+        state: node.state_row(api),
+        can_be_spared: view::of(all).can_spare(node.id),
         reason: &answer.not_ready,
         drain: order
             .zip(answer.drain.as_ref())
@@ -144,12 +149,13 @@ async fn overview(State(api): State<Api>) -> Response {
         stalls: crate::cluster::stalls::rows(&nodes),
         nodes: nodes
             .iter()
-            .map(|node| member_row(&nodes, node, &known))
+            .map(|node| member_row(&api, &nodes, node, &known))
             .collect(),
     })
 }
 
 fn member_row<'a>(
+    api: &Api,
     all: &[NodeEvidence],
     node: &'a NodeEvidence,
     known: &[KnownNode],
@@ -157,12 +163,13 @@ fn member_row<'a>(
     let known = known.iter().find(|known| known.id == node.id);
     let order = known.and_then(|known| known.drain);
     match &node.answer {
-        Ok(answer) => Row::Answer(cluster_node(all, node, answer, order)),
+        Ok(answer) => Row::Answer(cluster_node(api, all, node, answer, order)),
         Err(silence) => Row::Missing(SilentClusterNode {
             node_id: node.id,
             node_name: &node.name,
             error: &silence.reason,
             draining: order.is_some(),
+            state: node.state_row(api),
             last_contact_ms: last_contact_ms(all, node.id),
         }),
     }
@@ -218,8 +225,8 @@ impl From<Comparison> for Hashes {
 async fn consistency(State(api): State<Api>) -> Result<Response, ApiError> {
     let _turn = turn(&api).await?;
     let (tables, queues) = futures::try_join!(
-        compare(&api, Replica::Table),
-        compare(&api, Replica::Queues)
+        compare(&api, Replica::Table, &[]),
+        compare(&api, Replica::Queues, &[])
     )?;
     let (tables, queues) = (Hashes::from(tables), Hashes::from(queues));
     let applied_index = Some(tables.applied_index);
@@ -239,15 +246,19 @@ async fn consistency(State(api): State<Api>) -> Result<Response, ApiError> {
 /// Asks all nodes, and compares their states if the cluster serves.
 async fn examine(api: &Api) -> Evidence {
     let nodes = evidence::collect_for_doctor(api).await;
-    let permit = match service(&nodes).available {
+    let behind = nodes.iter().filter(|node| !node.state().is_current());
+    let behind = Vec::from_iter(behind.map(|node| node.id));
+    let permit = match view::of(&nodes).has_quorum() {
+        true if behind.contains(&api.own_id()) => Err(NOT_CURRENT.to_owned()),
         true => turn(api).await.map_err(|error| error.message),
         false => Err("the cluster is out of service".to_owned()),
     };
     let are_small = queues_group(&nodes).is_some_and(|group| group.bytes <= DOCTOR_COMPARES_BYTES);
     let (tables, queues) = match permit {
         Ok(_turn) => {
-            let queues = OptionFuture::from(are_small.then(|| compare(api, Replica::Queues)));
-            let (tables, queues) = futures::join!(compare(api, Replica::Table), queues);
+            let queues =
+                OptionFuture::from(are_small.then(|| compare(api, Replica::Queues, &behind)));
+            let (tables, queues) = futures::join!(compare(api, Replica::Table, &behind), queues);
             (
                 tables.map_err(|error| error.message),
                 queues.map(|queues| queues.map_err(|error| error.message)),
@@ -263,6 +274,7 @@ async fn examine(api: &Api) -> Evidence {
         logins: Logins::of(api),
         uneven_for: api.uneven_for(),
         streams: Streams::of(api),
+        platform: Platform::of_this_process(),
     }
 }
 

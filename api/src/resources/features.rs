@@ -143,7 +143,7 @@ fn of_node(member: &Member, reply: FeaturesReply) -> NodeFeatures {
     }
 }
 
-fn of_cluster(answers: Vec<(Member, Result<FeaturesReply, NodeError>)>) -> AllFeatures {
+fn of_cluster(api: &Api, answers: Vec<(Member, Result<FeaturesReply, NodeError>)>) -> AllFeatures {
     let known: Vec<(u64, Features)> = answers
         .iter()
         .filter_map(|(member, answer)| Some((member.id, (*answer.as_ref().ok()?).into())))
@@ -153,13 +153,16 @@ fn of_cluster(answers: Vec<(Member, Result<FeaturesReply, NodeError>)>) -> AllFe
         consistent: conflicts.is_empty(),
         node_count: answers.len(),
         conflicts,
-        nodes: answers.into_iter().map(|a| row_of(a, of_node)).collect(),
+        nodes: answers
+            .into_iter()
+            .map(|a| row_of(api, a, of_node))
+            .collect(),
     }
 }
 
 async fn all(State(api): State<Api>) -> Response {
     let answers = api.ask_all(|node| Box::pin(async move { node.features().await }));
-    reply::json(&of_cluster(answers.await))
+    reply::json(&of_cluster(&api, answers.await))
 }
 
 async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Response, ApiError> {
@@ -171,6 +174,6 @@ async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Res
         .await?;
     Ok(reply::json(&OneNode {
         node: of_node(&member, features),
-        cluster: of_cluster(vec![(member, Ok(features))]),
+        cluster: of_cluster(&api, vec![(member, Ok(features))]),
     }))
 }

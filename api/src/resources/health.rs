@@ -4,12 +4,12 @@ use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use raftmq_api_types::Code;
+use raftmq_store::health::NodeState;
 
 use crate::api::Api;
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
 use crate::openapi::{Operation, Text};
-use crate::replicated::KnownNode;
 use crate::reply;
 
 const READY_DETAIL: &str = "200 while the listeners are up, the node is not draining, holds its \
@@ -59,7 +59,8 @@ async fn ready(State(api): State<Api>, headers: HeaderMap) -> Result<Response, A
         let message = format!("This is node {}, not node {other}.", api.own_id());
         return Err(ApiError::new(Code::NotReady, message));
     }
-    if api.replicated().steers_clients_away() {
+    let health = api.phase().health(|| api.replicated().health());
+    if health.state.takes_clients() && api.replicated().steers_clients_away() {
         return Err(ApiError::new(
             Code::Draining,
             "A rebalance sends new clients to other nodes.",
@@ -67,14 +68,12 @@ async fn ready(State(api): State<Api>, headers: HeaderMap) -> Result<Response, A
     }
     // Load balancers ask every second, so the probes have an outcome before an operator needs it.
     api.start_probes();
-    let own = |node: &KnownNode| node.id == api.own_id() && node.drain.is_some();
-    let code = match api.replicated().nodes().iter().any(own) {
-        true => Code::Draining,
-        false => Code::NotReady,
-    };
-    let ready = api.phase().admits(|| api.replicated().readiness());
-    ready
-        .and_then(|()| api.knows_its_cluster())
-        .map(|()| reply::text("ok"))
-        .map_err(|why| ApiError::new(code, why))
+    match health.state {
+        NodeState::Serving => api
+            .knows_its_cluster()
+            .map(|()| reply::text("ok"))
+            .map_err(|why| ApiError::new(Code::NotReady, why)),
+        NodeState::Drained => Err(ApiError::new(Code::Draining, health.to_string())),
+        _ => Err(ApiError::new(Code::NotReady, health.to_string())),
+    }
 }

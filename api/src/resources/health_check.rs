@@ -8,11 +8,12 @@ use raftmq_api_types::Code;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::api::{Api, Member};
+use crate::api::Api;
+use crate::cluster::evidence::{self, NodeEvidence};
+use crate::cluster::service::service;
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
 use crate::http::segment::NodeSegment;
-use crate::node::{NodeError, VitalsReply};
 use crate::openapi::Operation;
 use crate::reply;
 
@@ -85,39 +86,24 @@ struct NodeHealth {
 }
 
 impl NodeHealth {
-    fn new((member, answer): (Member, Result<VitalsReply, NodeError>)) -> Self {
-        let (leader_id, why_not) = match answer {
-            Ok(vitals) => (vitals.leader_id, vitals.not_ready),
-            Err(error) => (None, error.to_string()),
-        };
+    fn new(node: &NodeEvidence) -> Self {
+        let health = node.health();
+        let running = health.state.takes_clients();
+        let leader = node.answer.as_ref().ok().map(|answer| answer.leader);
         Self {
-            node_id: member.id,
-            running: why_not.is_empty(),
-            leader_id,
-            descr: Some(why_not).filter(|why| !why.is_empty()),
+            node_id: node.id,
+            running,
+            leader_id: leader.filter(|id| *id != 0),
+            descr: (!running).then(|| health.to_string()),
         }
     }
 }
 
-/// Why the cluster does not serve; `None` if a majority of its nodes serves and knows a leader. A leader reported by a
-/// node without a lease does not count.
-fn why_not(nodes: &[NodeHealth]) -> Option<String> {
-    let serving: Vec<_> = nodes.iter().filter(|node| node.running).collect();
-    let needed = nodes.len() / 2 + 1;
-    if serving.len() < needed {
-        let (serving, all) = (serving.len(), nodes.len());
-        return Some(format!(
-            "out of service: {serving} of {all} nodes serve, {needed} needed"
-        ));
-    }
-    let leads = serving.iter().any(|node| node.leader_id.is_some());
-    (!leads).then(|| "out of service: the nodes elect a leader".to_owned())
-}
-
 async fn all(State(api): State<Api>) -> Response {
-    let answers = api.ask_all(|node| Box::pin(async move { node.vitals().await }));
-    let nodes: Vec<_> = answers.await.into_iter().map(NodeHealth::new).collect();
-    let descr = why_not(&nodes);
+    let nodes = evidence::collect_vitals(&api).await;
+    let service = service(&nodes);
+    let descr = (!service.available).then(|| lowercase_first(&service.text));
+    let nodes = nodes.iter().map(NodeHealth::new).collect();
     let health = Health {
         running: descr.is_none(),
         descr,
@@ -137,7 +123,7 @@ async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Res
         Ok(_) => Code::NotReady,
         Err(_) => Code::NodeUnreachable,
     };
-    let node = NodeHealth::new((member, answer));
+    let node = NodeHealth::new(&NodeEvidence::of_vitals(&api, &member, answer.as_ref()));
     let health = Health {
         running: node.running,
         descr: node.descr.clone(),
@@ -148,33 +134,9 @@ async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Res
     Ok(health.respond(failure))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn node(node_id: u64, running: bool, leader_id: Option<u64>) -> NodeHealth {
-        NodeHealth {
-            node_id,
-            running,
-            leader_id,
-            descr: None,
-        }
-    }
-
-    #[test]
-    fn a_cluster_serves_with_a_majority_that_knows_a_leader() {
-        let (yes, no) = (node(1, true, Some(1)), node(2, false, None));
-        assert_eq!(why_not(&[yes.clone(), yes.clone(), no.clone()]), None);
-        assert_eq!(why_not(std::slice::from_ref(&yes)), None);
-        assert!(why_not(&[yes.clone(), no.clone(), no.clone()]).is_some());
-        assert!(why_not(&[yes.clone(), no.clone()]).is_some());
-        assert!(why_not(&[]).is_some());
-    }
-
-    #[test]
-    fn a_leader_known_only_to_a_node_without_a_lease_does_not_count() {
-        let leaderless = node(1, true, None);
-        let stale = node(3, false, Some(3));
-        assert!(why_not(&[leaderless.clone(), leaderless, stale]).is_some());
-    }
+/// Monitors match "out of service".
+fn lowercase_first(text: &str) -> String {
+    let mut letters = text.chars();
+    let first = letters.next().map(|first| first.to_ascii_lowercase());
+    first.into_iter().chain(letters).collect()
 }

@@ -49,12 +49,14 @@ pub(crate) mod streams;
 mod subscriptions;
 mod tail;
 mod topics;
+mod view_series;
 
 use std::sync::Arc;
 
 use raftmq_api_types::{Row, SilentNode};
 
-use crate::api::Member;
+use crate::api::{Api, Member};
+use crate::cluster::evidence::NodeEvidence;
 use crate::endpoints::Endpoints;
 use crate::node::NodeError;
 
@@ -84,12 +86,14 @@ pub(crate) fn endpoints(endpoints: Endpoints, catalogue: &Arc<Catalogue>) -> End
 }
 
 fn row_of<T, A>(
+    api: &Api,
     (member, answer): (Member, Result<A, NodeError>),
     shape: impl FnOnce(&Member, A) -> T,
 ) -> Row<T, SilentNode> {
     match answer {
         Ok(answer) => Row::Answer(shape(&member, answer)),
         Err(error) => Row::Missing(SilentNode {
+            state: NodeEvidence::of_vitals(api, &member, Err(&error)).state_row(api),
             node_id: member.id,
             node_name: member.name,
             running: false,

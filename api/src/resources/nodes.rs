@@ -9,7 +9,7 @@ use raftmq_api_types::{NodeStatus, Row, SilentNode};
 use super::RUNNING;
 use super::row_of;
 use crate::api::{Api, Asked, Member};
-use crate::cluster::evidence::delay_of;
+use crate::cluster::evidence::{NodeEvidence, delay_of};
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
 use crate::http::segment::NodeSegment;
@@ -41,12 +41,14 @@ fn question(node: Arc<dyn Node>) -> Asked<(NodeReply, VitalsReply)> {
 }
 
 fn node_status(
+    api: &Api,
     member: &Member,
     (reply, vitals): (NodeReply, VitalsReply),
     known: &[KnownNode],
     delays: &[NodeDelay],
 ) -> NodeStatus<'static> {
     let drains = |node: &KnownNode| node.id == member.id && node.drain.is_some();
+    let node = NodeEvidence::of_vitals(api, member, Ok(&vitals));
     let delay = delay_of(member.id, delays);
     let machine = reply.machine.unwrap_or_default();
     let used = machine
@@ -71,11 +73,12 @@ fn node_status(
         node_memory_used: vitals.resident_memory_bytes,
         node_name: member.name.clone(),
         node_status: RUNNING,
-        ready: vitals.not_ready.is_empty(),
+        ready: node.state().takes_clients(),
         reason: Some(vitals.not_ready).filter(|reason| !reason.is_empty()),
         running: true,
         rustc_version: reply.rustc_version,
         slow: delay.is_slow,
+        state: node.state_row(api),
         uptime: time::uptime(reply.uptime_seconds),
         version: reply.version,
     }
@@ -88,10 +91,10 @@ async fn list(State(api): State<Api>) -> Response {
         .iter()
         .filter_map(|(_, answer)| answer.as_ref().ok());
     let delays = Vec::from_iter(answered.flat_map(|(_, vitals)| vitals.delays.clone()));
-    let row = |member: &Member, answer| node_status(member, answer, &known, &delays);
+    let row = |member: &Member, answer| node_status(&api, member, answer, &known, &delays);
     let rows: Vec<_> = answers
         .into_iter()
-        .map(|answer| row_of(answer, row))
+        .map(|answer| row_of(&api, answer, row))
         .collect();
     reply::json(&rows)
 }
@@ -102,5 +105,7 @@ async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Res
     let known = api.replicated().nodes();
     let own = api.local().vitals().await?;
     let delays = [own.delays, answer.1.delays.clone()].concat();
-    Ok(reply::json(&node_status(&member, answer, &known, &delays)))
+    Ok(reply::json(&node_status(
+        &api, &member, answer, &known, &delays,
+    )))
 }

@@ -42,6 +42,13 @@ pub(super) fn tell_delays(exposition: &mut Exposition, node: &Labels, vitals: &V
             labels.clone(),
             delay.delay_us as f64 / 1e6,
         );
+        let help = "Whether the line to that node is slow or lossy although both nodes are well (1) or not (0).";
+        exposition.gauge(
+            "raftmq_line_slow",
+            help,
+            labels.clone(),
+            (delay.line_delay_us > 0).into(),
+        );
         let help = "Whether that node is much slower than the majority (1) or not (0).";
         exposition.gauge(
             "raftmq_peer_slow",

@@ -12,6 +12,7 @@ use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::Response;
 use raftmq_api_types::Code;
+use raftmq_store::health::{ClusterView, NodeState};
 use raftmq_telemetry::counters::{Metric, Metrics, Stat, Stats};
 
 use super::account_series::tell_accounts;
@@ -27,7 +28,9 @@ use super::peer_series::{tell_delays, tell_links};
 use super::rmqtt_series::{self, Series};
 use super::stall_series::tell_stalls;
 use super::streams::tell_streams;
+use super::view_series::{tell_verdict, tell_vitals};
 use crate::api::{Api, Asked, Member};
+use crate::cluster::{evidence::NodeEvidence, view};
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
 use crate::http::segment::NodeSegment;
@@ -125,6 +128,14 @@ fn question(node: Arc<dyn Node>) -> Asked<Told> {
     })
 }
 
+async fn ask_all(api: &Api) -> (Vec<(Member, Result<Told, NodeError>)>, ClusterView) {
+    let answers = api.ask_all(question).await;
+    let nodes = Vec::from_iter(answers.iter().map(|(member, answer)| {
+        NodeEvidence::of_vitals(api, member, answer.as_ref().map(|told| &told.vitals))
+    }));
+    (answers, view::of(&nodes))
+}
+
 fn answer(exposition: Exposition) -> Response {
     let mut response = reply::text(exposition.finish());
     let content_type = HeaderValue::from_static(CONTENT_TYPE);
@@ -139,7 +150,8 @@ async fn all(State(api): State<Api>) -> Response {
     let mut exposition = Exposition::default();
     let mut qualifiers = Qualifiers::default();
     let (mut together, mut answering) = (Series::default(), Vec::new());
-    for (member, answer) in api.ask_all(question).await {
+    let (answers, view) = ask_all(&api).await;
+    for (member, answer) in answers {
         up(&mut exposition, &member, &answer);
         match answer {
             Ok(told) => {
@@ -155,6 +167,7 @@ async fn all(State(api): State<Api>) -> Response {
     }
     super::stats::count_replicated(&api, &mut together.stats);
     together.tell(&mut exposition, "all");
+    tell_verdict(&mut exposition, &view);
     tell_findings(&mut exposition, &api);
     tell_accounts(&mut exposition, &api);
     tell_streams(&mut exposition, &api).await;
@@ -186,32 +199,34 @@ async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Res
 
 async fn sum(State(api): State<Api>) -> Response {
     let mut metrics = Metrics::default();
-    let (mut nodes, mut up, mut ready) = (0, 0, 0);
+    let (mut nodes, mut up) = (0, 0);
     let mut qualifiers = Qualifiers::default();
     let mut together = Series::default();
-    for (member, answer) in api.ask_all(question).await {
+    let (answers, view) = ask_all(&api).await;
+    for (member, answer) in answers {
         nodes += 1;
         let Ok(told) = answer else {
             qualifiers.unreachable.push(member.id);
             continue;
         };
         up += 1;
-        ready += u32::from(told.vitals.not_ready.is_empty());
         metrics.add(&told.metrics);
         together.add(&told.machine, &told.stats, &told.metrics);
     }
     let mut exposition = Exposition::default();
+    let ready = view.in_state(NodeState::Serving).len();
     for (name, help, count) in [
         ("raftmq_nodes", "Nodes of the cluster.", nodes),
         ("raftmq_nodes_up", "Nodes that answer.", up),
         ("raftmq_nodes_ready", "Nodes that take clients.", ready),
     ] {
-        exposition.gauge(name, help, Vec::new(), f64::from(count));
+        exposition.gauge(name, help, Vec::new(), count as f64);
     }
     super::stats::count_replicated(&api, &mut together.stats);
     tell_stats(&mut exposition, &Vec::new(), &together.stats);
     tell_metrics(&mut exposition, &Vec::new(), &metrics);
     together.tell(&mut exposition, "all");
+    tell_verdict(&mut exposition, &view);
     qualifiers.attach(answer(exposition))
 }
 
@@ -226,7 +241,7 @@ fn up(exposition: &mut Exposition, member: &Member, answer: &Result<Told, NodeEr
 }
 
 fn tell(exposition: &mut Exposition, id: u64, told: &Told) {
-    tell_vitals(exposition, id, &told.vitals);
+    tell_vitals(exposition, &of_node(id), id, &told.vitals);
     tell_links(exposition, &of_node(id), &told.vitals);
     tell_delays(exposition, &of_node(id), &told.vitals);
     if let Some(queues) = &told.vitals.queues {
@@ -254,77 +269,6 @@ fn tell(exposition: &mut Exposition, id: u64, told: &Told) {
     tell_metrics(exposition, &of_node(id), &told.metrics);
     let series = Series::new(&told.machine, &told.stats, &told.metrics);
     series.tell(exposition, &id.to_string());
-}
-
-fn tell_vitals(exposition: &mut Exposition, id: u64, vitals: &VitalsReply) {
-    for (name, help, value) in [
-        (
-            "raftmq_ready",
-            "Whether the node takes clients (1) or not (0).",
-            u64::from(vitals.not_ready.is_empty()),
-        ),
-        (
-            "raftmq_draining",
-            "Whether the node takes no clients because it is drained or stops (1) or not (0).",
-            u64::from(vitals.draining),
-        ),
-        (
-            "raftmq_auto_drained",
-            "Whether the cluster has drained the node because it is slow (1) or not (0).",
-            u64::from(vitals.is_drained_automatically),
-        ),
-        (
-            "raftmq_drained_behind",
-            "Whether the node is drained and its copy of the data is not current (1) or not (0).",
-            u64::from(vitals.is_drained_and_behind),
-        ),
-        (
-            "raftmq_has_leader",
-            "Whether the node is in contact with a leader that has a majority (1) or not (0).",
-            u64::from(vitals.leader_id.is_some()),
-        ),
-        (
-            "raftmq_is_leader",
-            "Whether the node leads a majority (1) or not (0).",
-            u64::from(vitals.leader_id == Some(id)),
-        ),
-        ("raftmq_raft_term", "Raft's term.", vitals.term),
-        (
-            "raftmq_applied_index",
-            "The last entry of the replicated log that the node's table shows.",
-            vitals.applied_index,
-        ),
-        (
-            "raftmq_uptime_seconds",
-            "Time since the process started.",
-            vitals.uptime_seconds,
-        ),
-        (
-            "raftmq_process_resident_memory_bytes",
-            "Memory that the process holds.",
-            vitals.resident_memory_bytes,
-        ),
-        (
-            "raftmq_sockets",
-            "Open sockets of MQTT clients.",
-            vitals.sockets,
-        ),
-        (
-            "raftmq_sockets_limit",
-            "Sockets of MQTT clients that there may be.",
-            vitals.sockets_max,
-        ),
-    ] {
-        exposition.gauge(name, help, of_node(id), value as f64);
-    }
-    let help = "When the process started, seconds since 1970; changes with each start only.";
-    let started = vitals.started_at_ms as f64 / 1_000.0;
-    exposition.gauge(
-        "raftmq_process_start_time_seconds",
-        help,
-        of_node(id),
-        started,
-    );
 }
 
 fn tell_queues(exposition: &mut Exposition, id: u64, queues: &QueuesState) {

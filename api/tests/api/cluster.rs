@@ -88,6 +88,8 @@ async fn the_overview_shows_every_node_and_names_the_one_that_does_not_answer() 
     );
     let service = json!({
         "available": true, "running": 2, "serving": 2, "needed": 2, "members": 3,
+        "taking_clients": 2, "has_quorum": true, "survives_failure": false,
+        "remedy": "Start node 3: systemctl start raftmq on its machine.",
         "text": "In service: 2 of 3 nodes serve, node 2 leads. The next failure stops the service.",
     });
     assert_eq!(cluster["service"], service);
@@ -96,7 +98,7 @@ async fn the_overview_shows_every_node_and_names_the_one_that_does_not_answer() 
         "node_id": 1, "node_name": "1@n1:7000", "version": "0.1.0", "protocol_version": 2,
         "role": "follower", "term": 3,
         "last_log_index": 42, "committed_index": 42, "applied_index": 41, "lag": 1,
-        "last_contact_ms": 10, "incarnation": 7, "ready": true,
+        "last_contact_ms": 10, "incarnation": 7, "ready": true, "state": "serving", "can_be_spared": false,
         "disk": {"free": 50u64 << 30, "total": 100u64 << 30, "log": 512},
         "flush": {"count": 9, "average_us": 800, "slowest_us": 4000},
         "links": [{

@@ -147,6 +147,7 @@ async fn a_forecast_starts_no_drain() {
     assert_eq!(told["taken_by"], takers);
     let quorum = json!({
         "voters": 2, "up": 2, "needed": 2, "up_without": 1, "safe_to_stop": false,
+        "obstacle": "no majority would remain",
     });
     assert_eq!(told["quorum"], quorum);
     let status = world.get("/api/v1/nodes/2/drain").await.json();

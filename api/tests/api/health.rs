@@ -66,7 +66,10 @@ async fn a_cluster_without_a_majority_or_without_a_leader_does_not_run() {
     let health = reply.json();
     assert_eq!(health["running"], false);
     assert!(
-        health["descr"].as_str().unwrap().contains("0 of 3"),
+        health["descr"]
+            .as_str()
+            .unwrap()
+            .contains("out of service: 1 of 3"),
         "{health}"
     );
     assert_eq!(
@@ -77,7 +80,7 @@ async fn a_cluster_without_a_majority_or_without_a_leader_does_not_run() {
     let health = leaderless.get("/api/v1/health/check").await.json();
     assert_eq!(health["running"], false);
     assert!(
-        health["descr"].as_str().unwrap().contains("leader"),
+        health["descr"].as_str().unwrap().contains("none leads"),
         "{health}"
     );
 }

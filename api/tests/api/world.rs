@@ -17,6 +17,7 @@ use raftmq_api::{
     ReplicationError, RetainedPiece, Subscribing, SubscriptionPiece, SubscriptionPlace,
     SubscriptionScope, TokenKnowledge, query_server, serve,
 };
+use raftmq_store::health::{NodeHealth, NodeState};
 use raftmq_store::table::{Ban, BanOf, Lists};
 use raftmq_store::{MembershipChange, MembershipError, Mode};
 use raftmq_telemetry::counters::{Metric, Metrics, Sample, Stat, Stats};
@@ -519,11 +520,14 @@ impl ReplicatedView for View {
     fn has_lease(&self) -> bool {
         self.not_ready.is_none()
     }
-    fn readiness(&self) -> Result<(), String> {
+    fn health(&self) -> NodeHealth {
         let drains = self.drains.lock().unwrap();
         let own = drains.get(&1).copied().flatten();
-        let why = self.not_ready.or(own.map(|_| "draining"));
-        why.map_or(Ok(()), |why| Err(why.to_owned()))
+        match (self.not_ready, own) {
+            (Some(why), _) => NodeHealth::new(NodeState::NoQuorum, why),
+            (None, Some(_)) => NodeHealth::new(NodeState::Drained, "draining"),
+            (None, None) => NodeHealth::serving(),
+        }
     }
 }
 

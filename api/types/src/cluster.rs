@@ -1,15 +1,10 @@
 //! The state of the cluster, and the findings of the doctor.
 
-use crate::{DrainRow, Row};
+use crate::{DrainRow, Row, StateRow};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
-
-/// Error text of a running node that is not a member of a cluster.
-pub const NOT_JOINED: &str = "has not joined its cluster yet";
-/// Why a node that is no member of a cluster knows nothing of the others.
-pub const NOT_ASKED: &str = "not asked: the asking node is not part of a cluster";
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -65,6 +60,10 @@ pub struct ClusterNode<'a> {
     pub ready: bool,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub reason: &'a str,
+    #[serde(flatten)]
+    pub state: StateRow,
+    /// Whether the cluster would serve without this node.
+    pub can_be_spared: bool,
     /// Absent: the node takes clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drain: Option<DrainRow<'a>>,
@@ -92,6 +91,8 @@ pub struct SilentClusterNode<'a> {
     #[serde(default)]
     #[schemars(!default)]
     pub draining: bool,
+    #[serde(flatten)]
+    pub state: StateRow,
     pub last_contact_ms: Option<u64>,
 }
 
@@ -307,21 +308,23 @@ pub struct Service {
     pub available: bool,
     /// Members that answer the asked node.
     pub running: usize,
-    /// Members that answer and serve clients. A draining member still counts.
+    /// Members that are current. A drained member counts, unless it is behind.
     pub serving: usize,
+    /// Nodes that take clients.
+    pub taking_clients: usize,
+    /// Whether a majority is current and has a leader, even if no node takes clients.
+    pub has_quorum: bool,
+    /// Whether the cluster would serve after the failure of any one node.
+    pub survives_failure: bool,
+    /// The first step against an outage or a missing node, for the platform of the asked node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<String>,
     /// How many members have to serve: a majority.
     pub needed: usize,
     /// Members that vote.
     pub members: usize,
     /// A sentence for people, such as "Out of service: 1 of 3 nodes runs, 2 are needed."
     pub text: String,
-}
-
-impl Service {
-    /// How many more members may fail.
-    pub fn spare(&self) -> usize {
-        self.serving.saturating_sub(self.needed)
-    }
 }
 
 /// A consumer that stands still although messages wait, or falls ever further behind.

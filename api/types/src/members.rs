@@ -75,8 +75,11 @@ pub struct Quorum {
     pub needed: usize,
     /// Voters that are up without this node.
     pub up_without: usize,
-    /// Whether both the table and the queues keep a majority. A new node gets its vote for the queues separately.
+    /// Whether the cluster serves without the node: a majority is current, and another node takes clients.
     pub safe_to_stop: bool,
+    /// Why the node must not stop.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<String>,
 }
 
 /// How far a drain is.

@@ -25,6 +25,22 @@ pub struct SilentNode {
     pub running: bool,
     /// Why there is no answer.
     pub error: String,
+    #[serde(flatten)]
+    pub state: StateRow,
+}
+
+/// The state of a node.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct StateRow {
+    /// `serving`, `drained`, `starting`, `behind`, `stalled`, `no_quorum`, `isolated`, `restored`, `not_joined`,
+    /// `incompatible`, `stopping`, `removed`, `failed`, `unreachable` or `unknown`. Later versions may add states.
+    #[serde(rename = "state")]
+    pub word: String,
+    /// When the state began, in Unix milliseconds. Absent: unknown.
+    #[serde(rename = "state_since_ms", skip_serializing_if = "Option::is_none")]
+    pub since_ms: Option<u64>,
 }
 
 /// A row, or what stands for it.
@@ -100,6 +116,8 @@ pub struct NodeStatus<'a> {
     pub rustc_version: String,
     /// Whether `delay_ms` is at least 10, and much higher than that of the majority.
     pub slow: bool,
+    #[serde(flatten)]
+    pub state: StateRow,
     pub uptime: String,
     pub version: String,
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::listener::{LISTENER_SETTINGS, ListenerConfig};
 use super::settings::{Config, Setting};
 
 /// Excludes secrets and machine-specific settings (addresses, directories, buffer sizes).
@@ -57,6 +58,45 @@ const KEYS: [&str; 48] = [
     "cluster.partition_grace",
 ];
 
+/// The settings of a listener that decide whether a client works, and what it may do.
+const LISTENER_KEYS: [&str; 20] = [
+    "transport",
+    "http_path",
+    "allowed_origins",
+    "tls_min_version",
+    "client_certificates",
+    "certificate_name",
+    "certificate_use",
+    "allow_anonymous",
+    "check_logins",
+    "allow_empty_client_id",
+    "client_id_prefix",
+    "user_name_as_client_id",
+    "mount_point",
+    "proxy_protocol",
+    "max_packet_size",
+    "max_qos",
+    "max_queued_messages",
+    "sessions",
+    "min_keep_alive",
+    "max_keep_alive",
+];
+
+impl ListenerConfig {
+    /// As [`Config::shared_settings`], for one listener.
+    pub fn shared_settings(&self) -> BTreeMap<String, String> {
+        let mut listener = self.clone();
+        let shared = LISTENER_SETTINGS
+            .iter()
+            .filter(|setting| LISTENER_KEYS.contains(&setting.name));
+        let shown = shared.map(|setting| {
+            let value = (setting.slot)(&mut listener).show();
+            (setting.name.to_owned(), value.unwrap_or_default())
+        });
+        shown.collect()
+    }
+}
+
 impl Config {
     /// The settings that have to be the same on every node, by name, as they would be written in the file.
     pub fn shared_settings(&self) -> BTreeMap<String, String> {
@@ -82,6 +122,10 @@ mod tests {
             assert!(!kind.contains("secret"), "{key}");
         }
         assert_eq!(Config::default().shared_settings().len(), KEYS.len());
+        assert_eq!(
+            ListenerConfig::default().shared_settings().len(),
+            LISTENER_KEYS.len()
+        );
     }
 
     #[test]

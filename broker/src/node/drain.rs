@@ -33,7 +33,8 @@ pub(super) async fn reply(engine: &Engine) -> DrainReply {
         leads: engine.store.leads(),
         progress: progress(engine, load.clients),
         rebalance: Some(v1::RebalanceState {
-            takes_clients: super::vitals::readiness(engine).is_ok() && !engine.settings.is_closed,
+            takes_clients: super::health::of_member(engine).state.takes_clients()
+                && !engine.settings.is_closed,
             clients: load.movable_clients,
             pending: engine.draining.rebalance.pending(),
         }),

@@ -3,16 +3,17 @@
 use super::{
     budget_watch, certificates, drain,
     fingerprints::Fingerprints,
+    listener_reports,
     local::LocalNode,
     longest_queues,
     plugins::HttpControl,
     protections::{OfAccounts, Protections},
-    queue_view, vitals,
+    queue_view,
 };
 use raftmq_api::node::{
     CertificateState, ClientLoss, FlushState, InspectReply, LinkState, MemberState,
 };
-use raftmq_config::Loaded;
+use raftmq_config::{Listeners, Loaded};
 use raftmq_engine::{Engine, LinkStatus};
 use raftmq_plugin_api::AccessDigest;
 use raftmq_plugins::PluginRegistry;
@@ -36,6 +37,7 @@ pub(super) struct Posture {
     shared_settings: BTreeMap<String, String>,
     http: Arc<HttpControl>,
     heartbeat: Duration,
+    listeners: Listeners,
     protections: Protections,
     fingerprints: Fingerprints,
 }
@@ -48,6 +50,7 @@ impl Posture {
             shared_settings: config.shared_settings(),
             http,
             heartbeat: config.cluster.heartbeat,
+            listeners: listener_reports::configured(config),
             fingerprints: Fingerprints::default(),
         }
     }
@@ -109,6 +112,7 @@ impl LocalNode {
         };
         let read = tokio::task::spawn_blocking(read).await;
         let (machine, log_disk_bytes, is_on_btrfs) = read.unwrap_or_default();
+        let (health, report) = self.sampler.health.observe(engine);
         InspectReply {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             incarnation: engine.store.identity().incarnation,
@@ -118,7 +122,9 @@ impl LocalNode {
             last_log_index: status.last_log_index,
             committed_index: status.committed_index,
             applied_index: status.applied_index,
-            not_ready: not_ready(engine),
+            not_ready: health.to_string(),
+            health: Some(report),
+            listeners: listener_reports::reports(engine, &posture.listeners),
             disk_total_bytes: machine.disk_total_bytes,
             disk_free_bytes: machine.disk_free_bytes,
             log_disk_bytes,
@@ -300,14 +306,6 @@ fn role(role: Role) -> &'static str {
     }
 }
 
-/// The reason why the node may not serve. Empty if it is ready.
-fn not_ready(engine: &Engine) -> String {
-    if *engine.stopping.borrow() {
-        return "this node is shutting down".to_owned();
-    }
-    vitals::readiness(engine).err().unwrap_or_default()
-}
-
 pub(super) fn link_states(engine: &Engine) -> Vec<LinkState> {
     let links = engine.links.at_work();
     links
@@ -331,7 +329,7 @@ fn link_state(peer: u64, status: LinkStatus) -> LinkState {
     }
 }
 
-fn member_state(member: &MemberStatus) -> MemberState {
+pub(super) fn member_state(member: &MemberStatus) -> MemberState {
     MemberState {
         node_id: member.node_id,
         is_voter: member.is_voter,

@@ -19,8 +19,10 @@ mod example_commands;
 mod explain;
 mod explain_access;
 mod fingerprints;
+mod health;
 mod history;
 mod http;
+mod listener_reports;
 mod listing;
 mod local;
 mod longest_queues;
@@ -50,7 +52,7 @@ mod vitals;
 mod watching;
 
 pub use memory::suit_allocator_to_budget;
-use raftmq_api::Phase;
+use raftmq_api::{Api, Phase};
 use raftmq_engine::{Engine, Lifecycle};
 use raftmq_plugins::PluginRegistry;
 use raftmq_store::Readiness;
@@ -64,6 +66,7 @@ pub use start_error::StartError;
 
 /// A running node.
 pub struct Node {
+    api: Api,
     engine: Arc<Engine>,
     plugins: Arc<PluginRegistry>,
     lifecycle: Lifecycle,
@@ -102,9 +105,9 @@ impl Node {
 
     /// Whether the node serves clients, and if not, why.
     pub fn readiness(&self) -> Readiness {
-        match vitals::readiness(&self.engine) {
-            Ok(()) => Readiness::Ready,
-            Err(reason) => Readiness::NotReady(reason),
+        match health::of_member(&self.engine) {
+            health if health.state.takes_clients() => Readiness::Ready,
+            health => Readiness::NotReady(health.to_string()),
         }
     }
 

@@ -2,8 +2,8 @@
 
 use super::{
     accounts, api_tokens::TokenWatch, bans, cleanup, client_row, connectors::NodeConnectors,
-    connectors_view::NodeConnectorsView, drain, listing, offline_subscriptions, queue_view,
-    retained, sessions::TableSessions, streams::NodeStreams, vitals,
+    connectors_view::NodeConnectorsView, drain, health, listing, offline_subscriptions, queue_view,
+    retained, sessions::TableSessions, streams::NodeStreams,
 };
 use futures::future::BoxFuture;
 use raftmq_accounts::{Accounts, Directory};
@@ -14,6 +14,7 @@ use raftmq_api::{
 };
 use raftmq_engine::Engine;
 use raftmq_proto::v1;
+use raftmq_store::health::NodeHealth;
 use raftmq_store::{
     MembershipChange, MembershipError, Mode,
     table::{Ban, BanOf, Direction, Lists, Outcome},
@@ -414,8 +415,14 @@ impl ReplicatedView for TableView {
         self.engine.lease.is_held()
     }
 
-    fn readiness(&self) -> Result<(), String> {
-        vitals::readiness(&self.engine)
+    fn health(&self) -> NodeHealth {
+        health::of_member(&self.engine)
+    }
+
+    fn down_since_ms(&self, node_id: u64) -> Option<u64> {
+        let table = self.engine.store.table().read();
+        let (_, node) = table.nodes().find(|(id, _)| id.0 == node_id)?;
+        (!node.is_up).then_some(node.since_ms)
     }
 
     fn steers_clients_away(&self) -> bool {

@@ -1,6 +1,7 @@
 //! Gauges that change too often to be updated at each change. They are sampled once a second and on request.
 
 use super::budget_watch::{self, BudgetWatch};
+use super::health::HealthWatch;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use raftmq_api::node::{Arrivals, Backlog};
@@ -22,6 +23,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Samples the gauges that the engine does not update itself.
 pub(super) struct Sampler {
     engine: Arc<Engine>,
+    pub health: HealthWatch,
     handshakes: Mutex<Handshakes>,
     backlog: Mutex<Backlog>,
     waiting_sessions: Mutex<Vec<Arc<str>>>,
@@ -38,7 +40,7 @@ struct Handshakes {
 }
 
 impl Sampler {
-    pub fn new(engine: Arc<Engine>) -> Sampler {
+    pub fn new(engine: Arc<Engine>, health: HealthWatch) -> Sampler {
         let handshakes = Handshakes {
             begun: 0,
             admitted: 0,
@@ -46,6 +48,7 @@ impl Sampler {
             measured: Instant::now(),
         };
         Sampler {
+            health,
             engine,
             handshakes: Mutex::new(handshakes),
             backlog: Mutex::default(),
@@ -60,6 +63,7 @@ impl Sampler {
         let (mut budget, mut scan) = (BudgetWatch::default(), BacklogScan::default());
         let engine = &self.engine;
         while !*ended.borrow_and_update() {
+            self.health.observe(engine);
             self.sample().await;
             budget.log(budget_watch::measured(engine), Instant::now());
             self.report_given_up();

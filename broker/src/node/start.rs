@@ -6,7 +6,9 @@
 use super::{
     Addresses, Node,
     connectors::NodeConnectors,
-    data_dir, history,
+    data_dir,
+    health::HealthWatch,
+    history,
     http::{self, Http},
     local::LocalNode,
     preparation::Preparation,
@@ -16,7 +18,7 @@ use super::{
     start_error::StartError,
 };
 use futures::FutureExt;
-use raftmq_api::{Identity, Phase};
+use raftmq_api::{Api, Identity, Phase};
 use raftmq_config::{Config, Loaded};
 use raftmq_engine::{Engine, Lifecycle, ListenSockets, Parts, permanent, store_config, upgrade};
 use raftmq_net::listener::open::{self, Opened};
@@ -94,7 +96,7 @@ impl Node {
         };
         let http_face = http.face(&config.node.data_dir);
         let query_threads = QueryThreads::start().map_err(StartError::Thread)?;
-        let mut servers = servers(
+        let (mut servers, api) = servers(
             loaded,
             &lifecycle,
             http,
@@ -118,6 +120,7 @@ impl Node {
         phase.send_replace(Phase::Serving);
         let stop_timeout = config.node.stop_timeout;
         Ok(Node {
+            api,
             engine,
             plugins,
             lifecycle,
@@ -244,12 +247,15 @@ fn servers(
     phase: watch::Receiver<Phase>,
     threads: &QueryThreads,
     connectors: NodeConnectors,
-) -> Result<Vec<JoinHandle<()>>, StartError> {
+) -> Result<(Vec<JoinHandle<()>>, Api), StartError> {
     let config = &loaded.config;
     let engine = lifecycle.engine();
     let query_threads = threads.handle();
     let identity = Arc::new(Identity::new(config.node.id).dialing(engine.cluster_port.dialer()));
-    let sampler = Arc::new(Sampler::new(engine.clone()));
+    let sampler = Arc::new(Sampler::new(
+        engine.clone(),
+        HealthWatch::new(phase.clone()),
+    ));
     let node = LocalNode::new(
         engine.clone(),
         http.plugins.clone(),
@@ -260,9 +266,8 @@ fn servers(
         connectors.clone(),
     );
     let node = Arc::new(node);
-    let local: Arc<dyn raftmq_api::Node> = node.clone();
     http.host.attach(&node);
-    let queries = raftmq_api::query_server(identity.clone(), local.clone(), query_threads.clone());
+    let queries = raftmq_api::query_server(identity.clone(), node.clone(), query_threads.clone());
     let mut servers = vec![lifecycle.serve_peers(rpc, Routes::new(queries))];
     servers.push(super::control::serve(engine, &query_threads));
     let stopping = &engine.stopping;
@@ -278,7 +283,7 @@ fn servers(
         ),
         (
             "the history",
-            history::sample(node, engine.ended.clone()).boxed(),
+            history::keep(node.clone(), engine.ended.clone()).boxed(),
         ),
     ];
     servers.extend(periodic.map(|(name, task)| tokio::spawn(permanent(name, stopping, task))));
@@ -296,7 +301,7 @@ fn servers(
         &http.control.settings(),
         engine,
         identity,
-        local,
+        node,
         phase,
         connectors,
     )?;
@@ -314,13 +319,13 @@ fn servers(
         http.tls.clone(),
         engine.ended.clone(),
     )));
-    let serving = http::serve(api, http, engine.clone(), query_threads);
+    let serving = http::serve(api.clone(), http, engine.clone(), query_threads);
     servers.push(
         threads
             .server_handle()
             .spawn(permanent("the HTTP API", stopping, serving)),
     );
-    Ok(servers)
+    Ok((servers, api))
 }
 
 /// The API may ask peers once the node belongs to a cluster.

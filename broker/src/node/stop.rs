@@ -13,6 +13,8 @@ const RECORD_SHARE: u32 = 6;
 
 /// The interval at which a node that has to wait asks again.
 const ASK_INTERVAL: Duration = Duration::from_millis(250);
+/// The wait for the states of the nodes. The leader forgets a request that is not repeated within 5 s.
+const REPORTS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The code of the short wait that precedes every stop, and needs no warning.
 const OTHERS_MAY_STOP: &str = "gathering";
 
@@ -47,7 +49,10 @@ impl Node {
         }
         // Without a leader there is no service to protect, and the stop may be part of the repair.
         let is_member = store.members().contains_key(&self.engine.node_id);
-        match is_member.then(|| store.ask_to_stop())?.await {
+        // A frozen node must not hold up the question. Without reports, the leader judges by its table.
+        let view = tokio::time::timeout(REPORTS_TIMEOUT, self.api.view()).await;
+        let view = view.unwrap_or_else(|_| store.table().read().view());
+        match is_member.then(|| store.ask_to_stop(&view))?.await {
             Err(MembershipError::Refused { code, .. }) if code == OTHERS_MAY_STOP => Some(code),
             Err(MembershipError::Refused { reason, .. }) => Some(reason),
             Ok(()) | Err(MembershipError::Unavailable(_)) => None,

@@ -1,4 +1,4 @@
-//! A node's readiness and features, for the HTTP API.
+//! A node's vitals and features, for the HTTP API.
 
 use super::{budget_watch, certificates, queue_view, sampling::Sampler};
 use raftmq_api::{
@@ -8,13 +8,8 @@ use raftmq_api::{
 use raftmq_config::Durability;
 use raftmq_engine::Engine;
 use raftmq_plugins::PluginRegistry;
-use raftmq_store::Readiness;
 use raftmq_telemetry::machine;
 use std::time::Duration;
-
-/// The reason that a draining node gives for not being ready.
-const DRAINING: &str = "draining: an operator wants this node's clients on other nodes";
-const LIMPING: &str = "draining: this node keeps the others waiting, so it takes no clients until it is well (cluster.auto_drain)";
 
 /// This node's readiness and the main figures that operators monitor.
 pub(super) fn vitals(
@@ -31,8 +26,15 @@ pub(super) fn vitals(
         held_bytes: link.held_bytes() as u64,
         window_bytes: link.window_bytes() as u64,
     });
+    let (health, report) = sampler.health.observe(engine);
     VitalsReply {
-        not_ready: phase.admits(|| readiness(engine)).err().unwrap_or_default(),
+        not_ready: health.to_string(),
+        health: Some(report),
+        members: status
+            .members
+            .iter()
+            .map(super::member_status::member_state)
+            .collect(),
         leader_id: status.leader,
         term: status.term,
         applied_index: status.applied_index,
@@ -52,8 +54,7 @@ pub(super) fn vitals(
         draining: phase == Phase::Draining || engine.draining.order().is_some(),
         delays: engine.store.delays(),
         is_drained_automatically: is_drained_automatically(engine),
-        is_drained_and_behind: engine.draining.order().is_some()
-            && engine.store.readiness() != Readiness::Ready,
+        is_drained_and_behind: engine.draining.order().is_some() && !health.state.is_current(),
     }
 }
 
@@ -62,23 +63,6 @@ fn is_drained_automatically(engine: &Engine) -> bool {
         .draining
         .order()
         .is_some_and(|drain| drain.is_automatic)
-}
-
-/// Checks that the replicated state allows this node to serve. The error is the reason.
-pub(super) fn readiness(engine: &Engine) -> Result<(), String> {
-    match engine.store.readiness() {
-        Readiness::Ready if is_drained_automatically(engine) => Err(LIMPING.to_owned()),
-        Readiness::Ready if engine.draining.order().is_some() => Err(DRAINING.to_owned()),
-        Readiness::Ready => Ok(()),
-        Readiness::NotReady(reason) => {
-            Err(match engine.cluster_port.address_book.troubles().first() {
-                Some((host, trouble)) if !reason.contains(raftmq_store::NAME_UNRESOLVED) => {
-                    format!("{reason}. Also check DNS for {host}: {trouble}")
-                }
-                _ => reason,
-            })
-        }
-    }
 }
 
 /// The plugin that subscribes clients to topics.

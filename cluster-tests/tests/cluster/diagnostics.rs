@@ -4,6 +4,7 @@ mod busiest;
 mod client_history;
 pub(crate) mod doctor;
 mod doctor_nodes;
+mod doctor_pairs;
 mod doctor_replication;
 mod explain;
 mod healthy;

@@ -9,3 +9,4 @@ mod replacement_log;
 mod standby;
 mod start_order;
 mod stop_wait;
+mod verdicts;

@@ -24,6 +24,7 @@ use tokio::sync::watch;
 
 use crate::clock::Moment;
 use crate::config::{Peer, Timing};
+use crate::health::{NodeHealth, NodeState};
 use crate::network::cause::cause;
 use crate::network::pool::{PeerPool, Purpose};
 use crate::node::local::LocalNode;
@@ -41,7 +42,7 @@ pub(crate) enum Formation {
     /// The node is waiting; holds the reason.
     Waiting(String),
     /// The node cannot join in its current state; holds the reason and the remedy.
-    Refused(String),
+    Refused(NodeHealth),
     Formed,
 }
 
@@ -65,7 +66,14 @@ enum Finding {
     /// A node does not answer.
     Silent(String),
     Waiting(String),
-    Refused(String),
+    Refused(NodeHealth),
+}
+
+impl Finding {
+    /// A refusal that the admission of this node ends.
+    fn not_joined(problem: String, advice: String) -> Self {
+        Self::Refused(NodeHealth::new(NodeState::NotJoined, problem).advising(advice))
+    }
 }
 
 impl Forming {
@@ -120,12 +128,12 @@ impl Forming {
 
     fn set(&self, mut formation: Formation) {
         let is_managed = self.local.wanted.borrow().is_some();
-        if let Formation::Refused(reason) = &mut formation
+        if let Formation::Refused(refusal) = &mut formation
             && is_managed
-            && reason.contains(JOIN)
+            && refusal.state == NodeState::NotJoined
         {
-            reason.push_str(
-                ". With cluster.manage_members, the cluster admits this node without a command",
+            *refusal = refusal.clone().advising(
+                "With cluster.manage_members, the cluster admits this node without a command",
             );
         }
         let changed = self.state.send_if_modified(|state| {
@@ -133,11 +141,12 @@ impl Forming {
             state.clone_from(&formation);
             changed
         });
-        if let Formation::Refused(reason) = formation
+        if let Formation::Refused(refusal) = formation
             && changed
         {
+            let reason = refusal.to_string();
             // Adding or replacing a node passes through this state.
-            match reason.contains(JOIN) {
+            match refusal.state == NodeState::NotJoined {
                 true => tracing::info!(reason, "this node waits for '{JOIN}'"),
                 false => tracing::error!(reason, "this node cannot become part of the cluster"),
             }
@@ -186,13 +195,15 @@ impl Forming {
         let (caller, at) = self.local.last_caller()?;
         let is_current = self.peers.len() == 1 || Moment::now().since(at) < self.timing.answer();
         is_current.then(|| {
-            Finding::Refused(format!(
-                "node {caller} is part of a cluster in which node {id} is a member with another data directory. To take the \
-                 place of the lost one: {JOIN} {id} {address}. If a new cluster was wanted: stop the old nodes, and \
-                 restart this one",
-                id = self.local.node_id,
-                address = self.local.address,
-            ))
+            let id = self.local.node_id;
+            Finding::not_joined(
+                format!("node {caller} is part of a cluster in which node {id} is a member with another data directory"),
+                format!(
+                    "To take the place of the lost one: {JOIN} {id} {}. If a new cluster was wanted: stop the old nodes, \
+                     and restart this one",
+                    self.local.address,
+                ),
+            )
         })
     }
 
@@ -215,7 +226,7 @@ impl Forming {
         }
         let versions = &self.local.peer_versions;
         let failed = |status| match versions.refusal(peer.id, &status) {
-            Some(reason) => Finding::Refused(reason),
+            Some(reason) => Finding::Refused(NodeHealth::new(NodeState::Incompatible, reason)),
             None => silent(&cause(&status)),
         };
         reply.map(tonic::Response::into_inner).map_err(failed)
@@ -266,29 +277,34 @@ impl Forming {
         let same = members
             .clone()
             .find(|member| member.node_id == local.node_id);
+        let id = local.node_id;
+        let cluster = &reply.cluster_id;
+        let join = format!("{JOIN} {id} {}", local.address);
         match same {
             Some(member) if member.disk_id == local.disk_id => Finding::Waiting(format!(
                 "waiting for the leader of cluster {}",
                 reply.cluster_id
             )),
-            Some(_) => Finding::Refused(format!(
-                "node {id} is already a member of cluster {cluster}, with another data directory. This node's \
-                 directory is empty, and an empty log must not vote in the place of a lost one. Give the node its \
-                 old directory back, or have it take the place of the lost one: {JOIN} {id} {address}. That \
-                 needs a majority of the members with their data; without one, see 'raftmq recover --help'",
-                id = local.node_id,
-                cluster = reply.cluster_id,
-                address = local.address,
-            )),
-            None if members.clone().next().is_some() => Finding::Refused(format!(
-                "node {peer} is part of cluster {cluster}, of which this node is not a member. To add this node: \
-                 {JOIN} {id} {address}. If a new cluster was wanted: all its nodes have to start with \
-                 empty data directories",
-                peer = peer.id,
-                cluster = reply.cluster_id,
-                id = local.node_id,
-                address = local.address,
-            )),
+            Some(_) => Finding::not_joined(
+                format!(
+                    "node {id} is already a member of cluster {cluster}, with another data directory"
+                ),
+                format!(
+                    "This node's directory is empty, and an empty log must not vote in the place of a lost one. Give the \
+                     node its old directory back, or have it take the place of the lost one: {join}. That needs a \
+                     majority of the members with their data; without one, see 'raftmq recover --help'"
+                ),
+            ),
+            None if members.clone().next().is_some() => Finding::not_joined(
+                format!(
+                    "node {} is part of cluster {cluster}, of which this node is not a member",
+                    peer.id
+                ),
+                format!(
+                    "To add this node: {join}. If a new cluster was wanted: all its nodes have to start with empty data \
+                     directories"
+                ),
+            ),
             None => Finding::Waiting(format!(
                 "waiting for node {} to learn its cluster's members",
                 peer.id

@@ -44,6 +44,7 @@ use raftmq_proto::v1 as proto;
 
 use crate::clock::Moment;
 use crate::commands::batcher::ProposalQueue;
+use crate::health::NodeState;
 use crate::node::live_nodes::LivesView;
 use crate::node::local::LocalNode;
 use crate::raft::groups::Group;
@@ -93,9 +94,17 @@ pub enum MembershipError {
 /// A requested membership change.
 #[derive(Clone, Debug)]
 pub(crate) enum ChangeRequest {
-    Admit { node_id: u64, address: String },
-    Remove { node_id: u64 },
-    Spare { node_id: u64 },
+    Admit {
+        node_id: u64,
+        address: String,
+    },
+    Remove {
+        node_id: u64,
+    },
+    Spare {
+        node_id: u64,
+        states: BTreeMap<u64, NodeState>,
+    },
 }
 
 /// Whether to make a change or only predict its effect.
@@ -213,7 +222,7 @@ impl Members {
                 }
             }
             ChangeRequest::Remove { node_id } => self.remove(*node_id, mode).await,
-            ChangeRequest::Spare { node_id } => self.spare(*node_id),
+            ChangeRequest::Spare { node_id, states } => self.spare(*node_id, states),
         })
     }
 

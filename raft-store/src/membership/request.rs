@@ -1,10 +1,12 @@
 //! Forwards a membership request from any node to the leader.
 
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use raftmq_proto::v1::{self as proto, membership_reply::Result as Reply, membership_request};
 
 use super::{ChangeRequest, Members, MembershipChange, MembershipError, Mode};
+use crate::health::NodeState;
 use crate::raft::leader::Leader;
 use crate::types::Member;
 
@@ -62,6 +64,13 @@ impl Members {
             header: Some(header),
             change: Some(change.clone().into()),
             dry_run: mode == Mode::Forecast,
+            states: match change {
+                ChangeRequest::Spare { states, .. } => states
+                    .iter()
+                    .map(|(id, state)| (*id, state.word().to_owned()))
+                    .collect(),
+                _ => HashMap::new(),
+            },
         };
         let asked = client.change_membership(request);
         let reply = match tokio::time::timeout(ANSWER_TIMEOUT, asked).await {
@@ -117,13 +126,17 @@ impl From<ChangeRequest> for membership_request::Change {
                 Self::Admit(proto::AdmitNode { node_id, address })
             }
             ChangeRequest::Remove { node_id } => Self::Remove(proto::RemoveNode { node_id }),
-            ChangeRequest::Spare { node_id } => Self::Spare(node_id),
+            ChangeRequest::Spare { node_id, .. } => Self::Spare(node_id),
         }
     }
 }
 
-impl From<membership_request::Change> for ChangeRequest {
-    fn from(change: membership_request::Change) -> Self {
+impl ChangeRequest {
+    /// The request of another node.
+    pub(crate) fn received(
+        change: membership_request::Change,
+        states: &HashMap<u64, String>,
+    ) -> Self {
         match change {
             membership_request::Change::Admit(proto::AdmitNode { node_id, address }) => {
                 Self::Admit { node_id, address }
@@ -131,7 +144,13 @@ impl From<membership_request::Change> for ChangeRequest {
             membership_request::Change::Remove(proto::RemoveNode { node_id }) => {
                 Self::Remove { node_id }
             }
-            membership_request::Change::Spare(node_id) => Self::Spare { node_id },
+            membership_request::Change::Spare(node_id) => Self::Spare {
+                node_id,
+                states: states
+                    .iter()
+                    .map(|(id, word)| (*id, NodeState::from_word(word)))
+                    .collect(),
+            },
         }
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::{Members, MembershipChange, MembershipError, refused};
 use crate::clock::Moment;
+use crate::health::{ClusterView, NodeState, NodeView};
 use crate::types::{Membership, voters};
 
 /// Fewer voters cannot spare any, so waiting would not help.
@@ -39,7 +40,11 @@ struct Request {
 }
 
 impl Members {
-    pub(super) fn spare(&self, node_id: u64) -> Result<MembershipChange, MembershipError> {
+    pub(super) fn spare(
+        &self,
+        node_id: u64,
+        reported: &BTreeMap<u64, NodeState>,
+    ) -> Result<MembershipChange, MembershipError> {
         let (membership, now) = (self.membership(), Moment::now());
         let voters = voters(&membership);
         let mut stops = self.stops.lock();
@@ -62,9 +67,11 @@ impl Members {
             {
                 Ok(())
             }
-            None if now.since(first) >= SIGNAL_SPREAD => {
-                self.spare_one(node_id, &membership, &mut stops.allowed)
-            }
+            None if now.since(first) >= SIGNAL_SPREAD => self.spare_one(
+                node_id,
+                &self.view(&membership, reported),
+                &mut stops.allowed,
+            ),
             _ => Err(refused(
                 "gathering",
                 "other nodes may be about to stop, too",
@@ -79,10 +86,39 @@ impl Members {
         verdict.map(|()| self.change("stops", &membership, &voters, None))
     }
 
+    /// The reports, completed by the table. A node that has gone down since its report counts as down.
+    fn view(&self, membership: &Membership, reported: &BTreeMap<u64, NodeState>) -> ClusterView {
+        let mut view = self.table.read().view();
+        for (id, node) in view.nodes.iter_mut().filter(|(_, node)| node.answers) {
+            node.state = reported.get(id).copied().unwrap_or(node.state);
+        }
+        for set in membership.get_joint_config() {
+            let members = set
+                .iter()
+                .filter_map(|id| Some((*id, membership.get_node(id)?.node_id)));
+            // A node can be up with another directory than the one that votes.
+            for (_, node_id) in members
+                .clone()
+                .filter(|(id, node_id)| !self.is_up_with(*id, *node_id))
+            {
+                view.nodes.insert(
+                    node_id,
+                    NodeView {
+                        state: NodeState::Unreachable,
+                        answers: false,
+                    },
+                );
+            }
+            view.voters = members.map(|(_, node_id)| node_id).collect();
+            view.joint_voters.push(view.voters.clone());
+        }
+        view
+    }
+
     fn spare_one(
         &self,
         node_id: u64,
-        membership: &Membership,
+        view: &ClusterView,
         allowed: &mut Option<Stopping>,
     ) -> Result<(), MembershipError> {
         let lives = self.lives.get();
@@ -100,19 +136,11 @@ impl Members {
                 format!("node {other} is stopping"),
             ));
         }
-        for set in membership.get_joint_config() {
-            let nodes = set
-                .iter()
-                .filter_map(|id| Some((*id, membership.get_node(id)?.node_id)));
-            let down = nodes
-                .clone()
-                .filter(|(id, node)| *node != node_id && !self.is_up_with(*id, *node));
-            let down: Vec<u64> = down.map(|(_, node)| node).collect();
-            let votes = nodes.clone().any(|(_, node)| node == node_id);
-            if votes && set.len() >= VOTERS_MIN && set.len() - down.len() - 1 <= set.len() / 2 {
-                let reason = format!("the nodes {down:?} are down, so no majority would remain");
-                return Err(refused("no_quorum", reason));
-            }
+        let is_affected = |set: &Vec<u64>| set.len() >= VOTERS_MIN && set.contains(&node_id);
+        if view.joint_voters.iter().any(is_affected)
+            && let Some(reason) = view.why_needed(node_id)
+        {
+            return Err(refused("no_quorum", reason));
         }
         *allowed = lives.get(&node_id).map(|life| Stopping {
             node_id,

@@ -10,6 +10,7 @@ use raftmq_proto::versions::Speaker;
 
 use crate::clock::Moment;
 use crate::config::WantedMembers;
+use crate::health::{NodeHealth, NodeState};
 use crate::network::peer_versions::PeerVersions;
 use crate::node::doubt::{Doubt, unreachable_floor};
 use crate::node::peer_timings::PeerTimings;
@@ -51,7 +52,7 @@ pub(crate) struct LocalNode {
     /// The cluster is about to remove the node, or has removed it.
     dismissed: AtomicU8,
     /// Why the node has excluded itself, with the remedy. It then counts as removed until it restarts.
-    exclusion: OnceLock<String>,
+    exclusion: OnceLock<NodeHealth>,
     /// The node that has last called an earlier directory of this node, and when.
     last_caller: Mutex<Option<(u64, Moment)>>,
     dir: Mutex<DataDir>,
@@ -211,15 +212,17 @@ impl LocalNode {
     }
 
     /// Ends the node's part in the cluster, and leaves its data as it is.
-    pub(crate) fn exclude(&self, reason: &str) {
-        if self.exclusion.set(reason.to_owned()).is_ok() {
+    pub(crate) fn exclude(&self, problem: &str, advice: &str) {
+        let health = NodeHealth::new(NodeState::Failed, problem).advising(advice);
+        let reason = health.to_string();
+        if self.exclusion.set(health).is_ok() {
             self.dismissed.store(REMOVED, Ordering::Release);
             tracing::error!(reason, "this node stays out of the cluster");
         }
     }
 
-    pub(crate) fn exclusion(&self) -> Option<&str> {
-        self.exclusion.get().map(String::as_str)
+    pub(crate) fn exclusion(&self) -> Option<&NodeHealth> {
+        self.exclusion.get()
     }
 
     /// A candidate in `group` needs a log that ends here or later, whatever this node's own log holds.

@@ -23,15 +23,15 @@ pub(crate) fn check(
         return Ok(());
     }
     let local = &group.leader.local;
-    let reason = format!(
-        "the other nodes have lost acknowledged data that this node still has, because a data directory went back in time. \
-         Stop this node. To save its data: raftmq export --data-dir DIR FILE. To make it the cluster's data: raftmq recover \
+    let problem = "the other nodes have lost acknowledged data that this node still has, because a data directory went back in time";
+    let advice = format!(
+        "Stop this node. To save its data: raftmq export --data-dir DIR FILE. To make it the cluster's data: raftmq recover \
          --data-dir DIR. To give it up, start this node with an empty data directory, then: raftmq ctl join {} {}",
         local.node_id,
         shell_word(&local.address)
     );
-    local.exclude(&reason);
-    Err(Status::failed_precondition(reason))
+    local.exclude(problem, &advice);
+    Err(Status::failed_precondition(format!("{problem}. {advice}")))
 }
 
 /// Whether no log can hold both entries.

@@ -46,7 +46,7 @@ impl Admission {
     pub(crate) fn raft(&self, header: Option<RaftHeader>) -> Result<RaftHeader, Status> {
         let header = self.intelligible(header)?;
         if let Some(reason) = self.local.exclusion() {
-            return Err(Status::failed_precondition(reason));
+            return Err(Status::failed_precondition(reason.to_string()));
         }
         self.yield_to_older_cluster(&header);
         let removed = self.local.is_removed();
@@ -101,14 +101,18 @@ impl Admission {
             && is_alone()
             && !self.is_removed(header.from)
         {
-            local.exclude(&format!(
+            let id = local.node_id;
+            let problem = format!(
                 "this node has formed a cluster of its own, but node {} is part of another cluster in which node {id} is a \
-                 member. To return to that one, start this node with an empty data directory and cluster.join = true, then: \
-                 raftmq ctl join {id} {address}. To keep this one, stop the other cluster and restart this node",
+                 member",
                 caller(header),
-                id = local.node_id,
-                address = shell_word(&local.address),
-            ));
+            );
+            let advice = format!(
+                "To return to that one, start this node with an empty data directory and cluster.join = true, then: \
+                 raftmq ctl join {id} {}. To keep this one, stop the other cluster and restart this node",
+                shell_word(&local.address),
+            );
+            local.exclude(&problem, &advice);
         }
     }
 

@@ -21,7 +21,7 @@ use crate::commands::progress::Progress;
 use crate::commands::settled::Settled;
 use crate::liveness::leader_duties::LeaderDuties;
 use crate::membership::recall::Recall;
-use crate::membership::{Members, Mode, request};
+use crate::membership::{ChangeRequest, Members, Mode, request};
 use crate::node::local::LocalNode;
 use crate::queue_log::{self, health::Health};
 use crate::raft::abdication::Served;
@@ -367,7 +367,7 @@ impl ServiceParts {
     ) -> Result<proto::MembershipReply, Status> {
         self.working()?;
         self.admission.member(request.header)?;
-        let change = required(request.change, "change")?.into();
+        let change = ChangeRequest::received(required(request.change, "change")?, &request.states);
         let mode = match request.dry_run {
             true => Mode::Forecast,
             false => Mode::Do,

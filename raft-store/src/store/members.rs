@@ -2,6 +2,7 @@
 
 use super::Store;
 use crate::config::WantedMembers;
+use crate::health::ClusterView;
 use crate::membership::{ChangeRequest, MembershipChange, MembershipError, Mode};
 
 impl Store {
@@ -40,16 +41,19 @@ impl Store {
             .await
     }
 
-    /// Asks the leader whether a majority remains if this node stops now. After a yes, the node must stop.
+    /// Asks the leader whether the cluster serves on if this node stops now. After a yes, the node must stop. `view` has
+    /// the nodes' own reports, because the leader does not know whether a node is current.
     ///
     /// # Errors
     /// [`MembershipError::Refused`] is the no.
-    pub async fn ask_to_stop(&self) -> Result<(), MembershipError> {
+    pub async fn ask_to_stop(&self, view: &ClusterView) -> Result<(), MembershipError> {
         if self.inner.local.is_removed() {
             return Ok(());
         }
         let node_id = self.inner.local.node_id;
-        let request = ChangeRequest::Spare { node_id };
+        let answering = view.nodes.iter().filter(|(_, node)| node.answers);
+        let states = answering.map(|(id, node)| (*id, node.state)).collect();
+        let request = ChangeRequest::Spare { node_id, states };
         self.inner
             .members
             .request_change(&request, Mode::Do)

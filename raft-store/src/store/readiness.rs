@@ -5,35 +5,54 @@ use std::time::Duration;
 
 use super::Store;
 use crate::clock::Moment;
+use crate::health::{NodeHealth, NodeState};
 use crate::membership::formation::Formation;
 use crate::raft::abdication::QueueHealth;
-use crate::status::{LOG_DOUBTED, Readiness};
+use crate::status::Readiness;
 
 /// A leader finds a node that has just started within a fraction of this time.
 const FOUND_WITHIN: Duration = Duration::from_secs(2);
 
+const NO_MAJORITY: &str = "there is no contact with a majority of the cluster";
+
 impl Store {
     /// Whether this node may serve, and why not.
     pub fn readiness(&self) -> Readiness {
+        match self.health() {
+            health if health.state.is_current() => Readiness::Ready,
+            health => Readiness::NotReady(health.to_string()),
+        }
+    }
+
+    /// The state of this node, regardless of a drain.
+    pub fn health(&self) -> NodeHealth {
         if self.inner.followers.lease.is_held() {
             let queues = &self.inner.queues;
-            if let Some(reason) = queues.copy.why_not_ready() {
-                return Readiness::NotReady(reason);
+            if let Some(copying) = queues.copy.why_not_ready() {
+                return copying;
             }
-            let trouble = match (queues.health.is_stalled(), queues.is_behind()) {
-                (true, _) => "the queues commit nothing for this node",
-                (false, true) => "this node's copy of the queues is behind",
-                (false, false) => return Readiness::Ready,
+            let is_stalled = queues.health.is_stalled();
+            let state = match queues.is_behind() {
+                true => NodeState::Behind,
+                false if is_stalled => NodeState::Stalled,
+                false => return NodeHealth::serving(),
             };
-            return Readiness::NotReady(format!(
-                "{trouble}, so it takes no persistent sessions. If that lasts, check the disks, and whether large packets \
-                 pass between the nodes"
-            ));
+            let trouble = match is_stalled {
+                true => "the queues commit nothing for this node",
+                false => "this node's copy of the queues is behind",
+            };
+            return NodeHealth::new(
+                state,
+                format!("{trouble}, so it takes no persistent sessions"),
+            )
+            .advising(
+                "If that lasts, check the disks, and whether large packets pass between the nodes",
+            );
         }
-        if let Some(reason) = self.inner.failure.reason() {
-            return Readiness::NotReady(reason.to_string());
+        match self.inner.failure.reason() {
+            Some(reason) => NodeHealth::new(NodeState::Failed, reason.to_string()),
+            None => self.health_without_lease(),
         }
-        Readiness::NotReady(self.why_not_up())
     }
 
     /// Whether the cluster has removed this data directory for good.
@@ -42,45 +61,56 @@ impl Store {
     }
 
     pub(super) fn why_not_up(&self) -> String {
+        self.health_without_lease().to_string()
+    }
+
+    fn health_without_lease(&self) -> NodeHealth {
         let local = &self.inner.local;
         if local.is_leaving() {
-            return "this node is shutting down".into();
+            return NodeHealth::new(NodeState::Stopping, "this node is shutting down");
         }
-        if let Some(reason) = local.exclusion() {
-            return reason.to_owned();
+        if let Some(excluded) = local.exclusion() {
+            return excluded.clone();
         }
         if local.is_removed() {
-            return format!(
-                "removed: this node is not part of the cluster any more. Stop it; to use it again, start it with an \
-                 empty data directory, then: raftmq ctl join {} {}",
+            let problem = "removed: this node is not part of the cluster any more";
+            return NodeHealth::new(NodeState::Removed, problem).advising(format!(
+                "Stop it; to use it again, start it with an empty data directory, then: raftmq ctl join {} {}",
                 local.node_id,
                 shell_word(&local.address)
-            );
+            ));
         }
         if local.is_dismissed() {
-            return "removed: the cluster is about to go on without this node".into();
+            let problem = "removed: the cluster is about to go on without this node";
+            return NodeHealth::new(NodeState::Stopping, problem);
         }
         match &*self.inner.formation.borrow() {
-            Formation::Waiting(reason) | Formation::Refused(reason) => reason.clone(),
+            Formation::Waiting(reason) if local.cluster_id().is_none() => {
+                NodeHealth::new(NodeState::NotJoined, reason)
+            }
+            Formation::Waiting(reason) => NodeHealth::new(NodeState::Starting, reason),
+            Formation::Refused(refusal) => refusal.clone(),
             Formation::Formed => self.why_no_contact(),
         }
     }
 
-    /// The reason for a node that is a member but gets no lease from a leader.
-    fn why_no_contact(&self) -> String {
+    /// The state of a node that is a member but gets no lease from a leader.
+    fn why_no_contact(&self) -> NodeHealth {
         let local = &self.inner.local;
         let search = self.inner.search.get();
         let passed_over = search
             .passed_over_since
             .map(|since| Moment::now().since(since));
         if passed_over.is_some_and(|passed_over| passed_over > FOUND_WITHIN) {
-            return format!(
-                "the cluster has a leader, which does not reach this node at {address}. If its name has a new IP \
-                 address, wait for DNS. If the others know another address of this node: raftmq ctl join {id} \
-                 {address}. If not, they cannot connect to {address}: see rpc.addr of this node, and the network",
+            let address = shell_word(&local.address);
+            let problem =
+                format!("the cluster has a leader, which does not reach this node at {address}");
+            return NodeHealth::new(NodeState::Isolated, problem).advising(format!(
+                "If its name has a new IP address, wait for DNS. If the others know another address of this node: \
+                 raftmq ctl join {id} {address}. If not, they cannot connect to {address}: see rpc.addr of this node, \
+                 and the network",
                 id = local.node_id,
-                address = shell_word(&local.address),
-            );
+            ));
         }
         let voters = self.voters();
         let is_silent = |id: &&u64| search.silent.contains_key(id);
@@ -90,35 +120,38 @@ impl Store {
             let address = search.silent.get(id).map_or("", String::as_str);
             format!("node {id} ({address})")
         });
-        let named: Vec<_> = named.collect();
+        let missing = Vec::from_iter(named).join(" or ");
         if running < needed {
             let versions = &local.peer_versions;
             if let Some(obstacle) = silent.iter().find_map(|id| versions.obstacle(**id)) {
-                return obstacle;
+                return NodeHealth::new(NodeState::Incompatible, obstacle);
             }
-            return format!(
-                "there is no contact with a majority of the cluster: {running} of {all} nodes {run}, {needed} are needed. \
-                 Start {missing}",
+            let problem = format!(
+                "{NO_MAJORITY}: {running} of {all} nodes {run}, {needed} are needed",
                 all = voters.len(),
                 run = if running == 1 { "runs" } else { "run" },
-                missing = named.join(" or "),
             );
+            return NodeHealth::new(NodeState::NoQuorum, problem)
+                .advising(format!("Start {missing}"));
         }
-        if local.doubt.abstains() && !named.is_empty() {
-            return format!(
-                "{LOG_DOUBTED}. So this node takes no part while {missing} \
+        if local.doubt.abstains() && !silent.is_empty() {
+            let problem = "the data directory of this node is a copy, or has lost entries";
+            return NodeHealth::new(NodeState::Restored, problem).advising(format!(
+                "So this node takes no part while {missing} \
                  may have acknowledged data that it lacks. Start {missing}. If the copy is complete, or that data is lost for \
                  good: stop this node, delete {origin}, and start it again",
-                missing = named.join(" or "),
                 origin = self.inner.origin.path().display(),
-            );
+            ));
         }
-        if let Some(reason) = self.inner.queues.copy.why_not_ready() {
-            return reason;
+        if let Some(copying) = self.inner.queues.copy.why_not_ready() {
+            return copying;
         }
         match local.is_up() {
-            true => "there is no contact with a majority of the cluster".into(),
-            false => "this node is joining: it waits for a leader, or catches up".into(),
+            true => NodeHealth::new(NodeState::NoQuorum, NO_MAJORITY),
+            false => NodeHealth::new(
+                NodeState::Starting,
+                "this node is joining: it waits for a leader, or catches up",
+            ),
         }
     }
 

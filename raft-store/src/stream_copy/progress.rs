@@ -11,6 +11,7 @@ use raftmq_proto::v1 as proto;
 use super::StreamCopy;
 use crate::clock::Moment;
 use crate::config::Timing;
+use crate::health::{NodeHealth, NodeState};
 use crate::stream_files::SegmentKey;
 
 /// An older report does not count. With long leases the limit is two leases, so that it outlasts an election.
@@ -142,7 +143,7 @@ impl StreamCopy {
     }
 
     /// A reason against readiness. Damage that appears later is none: it must not take a node from its clients.
-    pub(crate) fn why_not_ready(&self) -> Option<String> {
+    pub(crate) fn why_not_ready(&self) -> Option<NodeHealth> {
         let proto::CopyProgress {
             done_bytes,
             total_bytes,
@@ -154,9 +155,10 @@ impl StreamCopy {
         }
         let reason =
             format!("this node is copying the streams: {done_bytes} of {total_bytes} bytes");
+        let copying = NodeHealth::new(NodeState::Behind, reason);
         Some(match &findings.obstacle {
-            Some(obstacle) => format!("{reason}; {obstacle}"),
-            None => reason,
+            Some(obstacle) => copying.advising(format!("The copy waits: {obstacle}")),
+            None => copying,
         })
     }
 }

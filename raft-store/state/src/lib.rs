@@ -5,6 +5,7 @@
 //! This crate knows nothing of Raft, sockets or disks: `raftmq-store` passes in the entries and stores the snapshots.
 
 mod collections;
+pub mod health;
 mod id_form;
 pub mod queues;
 mod slice;

@@ -17,8 +17,8 @@ const CONNECTIONS_MIN: u64 = 10;
 /// The connections of each node that takes clients.
 fn connections(nodes: &[NodeEvidence]) -> BTreeMap<u64, u64> {
     answered(nodes)
-        .filter(|(_, answer)| {
-            answer.not_ready.is_empty() && answer.drain.is_none() && !answer.is_closed
+        .filter(|(node, answer)| {
+            node.state().takes_clients() && answer.drain.is_none() && !answer.is_closed
         })
         .map(|(node, answer)| (node.id, answer.connections))
         .collect()

@@ -2,15 +2,10 @@
 
 use raftmq_api_types::Severity;
 
-use super::Finding;
 use super::{Evidence, naming};
+use super::{Finding, Remedy};
 use crate::cluster::evidence::answered;
 use crate::node::InspectReply;
-
-const TURN_ON: &str = "Unless only the nodes can reach that port, turn TLS on: raftmq cluster-ca --out DIR makes the \
-    certificates, and prints the settings and the steps for a running cluster.";
-const REQUIRE: &str = "Once all nodes run with certificates, remove rpc.tls_required = false and restart one node \
-    after the other.";
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let nodes = |concerns: fn(&InspectReply) -> bool| -> Vec<u64> {
@@ -24,7 +19,11 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
             naming::nodes(&optional)
         );
         let finding = Finding::new(Severity::Warning, "cluster_tls_not_required", message);
-        return vec![finding.shown_by("nodes", optional).fixed_by(REQUIRE)];
+        return vec![
+            finding
+                .shown_by("nodes", optional)
+                .fixed_by(evidence.words(Remedy::RequireClusterTls)),
+        ];
     }
     let plain = nodes(|node| !node.plain_remote_peers.is_empty());
     if plain.is_empty() {
@@ -37,7 +36,11 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     );
     // A private network is a valid protection, so the cluster stays healthy.
     let finding = Finding::new(Severity::Notice, "cluster_without_tls", message);
-    vec![finding.shown_by("nodes", plain).fixed_by(TURN_ON)]
+    vec![
+        finding
+            .shown_by("nodes", plain)
+            .fixed_by(evidence.words(Remedy::EnableClusterTls)),
+    ]
 }
 
 #[cfg(test)]

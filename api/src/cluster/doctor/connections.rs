@@ -3,15 +3,12 @@
 use raftmq_api_types::Severity;
 
 use super::Evidence;
-use super::Finding;
+use super::{Finding, Remedy};
 use crate::cluster::evidence::answered;
 
 /// Percentage of a node's connection limit.
 const NEAR_PERCENT: u64 = 80;
 const FULL_PERCENT: u64 = 95;
-
-const FIX: &str = "Raise mqtt.max_connections and the limit of open files (LimitNOFILE in the \
-    unit, ulimit -n), whichever is lower; or add nodes.";
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let near = answered(&evidence.nodes).filter_map(|(node, answer)| {
@@ -28,7 +25,7 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
                 .at(node.id)
                 .shown_by("connections", open)
                 .shown_by("connections_max", most)
-                .fixed_by(FIX),
+                .fixed_by(evidence.words(Remedy::RaiseConnectionLimit)),
         )
     });
     near.collect()

@@ -3,7 +3,7 @@
 use raftmq_api_types::Severity;
 
 use super::Evidence;
-use super::Finding;
+use super::{Finding, Remedy};
 use crate::cluster::evidence::{NodeEvidence, answered};
 use crate::node::InspectReply;
 
@@ -13,15 +13,12 @@ const FREE_BYTES_CRITICAL: u64 = 256 * MIB;
 const FREE_BYTES: u64 = 1024 * MIB;
 const FREE_PERCENT: u64 = 5;
 
-const FIX: &str = "Free space on the file system of node.data_dir (df -h, du -xh --max-depth=2), or \
-    move the data directory to a larger one while the node is stopped.";
-
 const BTRFS_FIX: &str = "Move node.data_dir to ext4 or XFS while the node is stopped, one node at a time. \
     chattr +C does not help.";
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     answered(&evidence.nodes)
-        .flat_map(|(node, answer)| [low_disk(node, answer), btrfs(node, answer)])
+        .flat_map(|(node, answer)| [low_disk(evidence, node, answer), btrfs(node, answer)])
         .flatten()
         .collect()
 }
@@ -36,7 +33,7 @@ fn btrfs(node: &NodeEvidence, answer: &InspectReply) -> Option<Finding> {
     })
 }
 
-fn low_disk(node: &NodeEvidence, answer: &InspectReply) -> Option<Finding> {
+fn low_disk(evidence: &Evidence, node: &NodeEvidence, answer: &InspectReply) -> Option<Finding> {
     let (free, total) = (answer.disk_free_bytes, answer.disk_total_bytes);
     let is_low = answer.out_of_room
         || free < FREE_BYTES
@@ -66,7 +63,7 @@ fn low_disk(node: &NodeEvidence, answer: &InspectReply) -> Option<Finding> {
             .shown_by("free_bytes", free)
             .shown_by("total_bytes", total)
             .shown_by("log_bytes", answer.log_disk_bytes)
-            .fixed_by(FIX),
+            .fixed_by(evidence.words(Remedy::FreeDisk(node.id))),
     )
 }
 

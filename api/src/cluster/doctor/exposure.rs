@@ -5,12 +5,8 @@ use std::net::SocketAddr;
 use raftmq_api_types::Severity;
 
 use super::Evidence;
-use super::Finding;
+use super::{Finding, Remedy};
 use crate::cluster::evidence::answered;
-
-const FIX: &str = "Set RAFTMQ_HTTP_BEARER_TOKEN in the environment of every node (or \
-    http.bearer_token in its file), or listen on this machine alone: --set \
-    http.addr=127.0.0.1:6060. Then restart the node.";
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let open = answered(&evidence.nodes).filter(|(_, answer)| {
@@ -23,7 +19,7 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
         Finding::new(Severity::Warning, "http_without_token", message)
             .at(id)
             .shown_by("http_address", address)
-            .fixed_by(FIX)
+            .fixed_by(evidence.words(Remedy::SetHttpToken))
     };
     open.map(|(node, answer)| finding(&answer.http_address, node.id))
         .collect()

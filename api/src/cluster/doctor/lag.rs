@@ -15,7 +15,7 @@ const FIX: &str = "See whether its disk or its processor is the bottleneck (iost
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let behind = answered(&evidence.nodes).filter_map(|(node, answer)| {
         // A node that catches up after its start does not serve yet, so no SUBACK waits for it.
-        if !answer.not_ready.is_empty() {
+        if !node.state().takes_clients() {
             return None;
         }
         let lag = lag(&evidence.nodes, answer);

@@ -2,8 +2,8 @@
 
 use raftmq_api_types::Severity;
 
-use super::Finding;
 use super::{Evidence, PASSING_MS};
+use super::{Finding, Remedy};
 use crate::cluster::evidence::answered;
 use crate::node::LinkState;
 
@@ -17,7 +17,7 @@ const FULL_FIX: &str = "See whether the network between the nodes or the receivi
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     // No node can begin a life then, and links need one.
-    if !evidence.service().available && super::quorum::doubting(evidence).is_some() {
+    if !evidence.view().has_quorum() && super::quorum::doubting(evidence).is_some() {
         return Vec::new();
     }
     let answers = |id: u64| {
@@ -33,11 +33,11 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let links =
         links.filter(|(node, link)| answers(link.peer) && !is_slow(*node) && !is_slow(link.peer));
     links
-        .filter_map(|(node, link)| finding(node, link))
+        .filter_map(|(node, link)| finding(evidence, node, link))
         .collect()
 }
 
-fn finding(node: u64, link: &LinkState) -> Option<Finding> {
+fn finding(evidence: &Evidence, node: u64, link: &LinkState) -> Option<Finding> {
     let held = link.queued_bytes.saturating_add(link.in_flight_bytes);
     let peer = link.peer;
     let is_passing = link.steady_ms < PASSING_MS;
@@ -45,9 +45,9 @@ fn finding(node: u64, link: &LinkState) -> Option<Finding> {
         let message =
             format!("The link from node {node} to node {peer} is down, though both answer.");
         Finding::new(Severity::Critical, "link_down", message).fixed_by(format!(
-            "See that node {node} reaches the rpc port of node {peer}: nc -z HOST \
-             5363; journalctl -u raftmq on node {node} has the reason (\"node {peer} \
-             does not answer\")."
+            "{} The log of node {node} has the reason: {}.",
+            evidence.words(Remedy::CheckNetwork(peer)),
+            evidence.words(Remedy::ReadLog(node))
         ))
     } else if held.saturating_mul(100) >= link.window_bytes.saturating_mul(FULL_PERCENT) {
         let message = format!(
@@ -57,10 +57,8 @@ fn finding(node: u64, link: &LinkState) -> Option<Finding> {
         Finding::new(Severity::Warning, "link_full", message).fixed_by(FULL_FIX)
     } else if link.oldest_unacknowledged_ms >= STALLED_MS && !is_passing {
         let message = format!("Node {peer} takes nothing from its link with node {node}.");
-        Finding::new(Severity::Warning, "link_stalled", message).fixed_by(format!(
-            "See what node {peer} does (top, journalctl -u raftmq); if it hangs: \
-             systemctl restart raftmq on its machine."
-        ))
+        Finding::new(Severity::Warning, "link_stalled", message)
+            .fixed_by(evidence.words(Remedy::RestartIfHung(peer)))
     } else {
         return None;
     };

@@ -1,32 +1,17 @@
 //! Remedies for a cluster with `cluster.manage_members`, which needs no `raftmq ctl join`.
 
-use super::Finding;
-use super::{Evidence, peers};
-use crate::cluster::evidence::answered;
+use crate::cluster::evidence::{NodeEvidence, answered};
 
 const ADMISSION: &str = "The cluster admits a listed node by itself when it runs with an empty data directory, and all \
     nodes have the same list of peers. If that lasts, the log of the leader names the obstacle.";
 
-/// Replaces the remedies that name the command.
-pub(super) fn fit(findings: &mut [Finding], evidence: &Evidence) {
-    let is_managed = answered(&evidence.nodes).all(|(_, answer)| {
+/// The advice that takes the place of that command; `None` if the cluster needs the command.
+pub(super) fn admission(nodes: &[NodeEvidence]) -> Option<String> {
+    let is_managed = answered(nodes).all(|(_, answer)| {
         let setting = answer.settings.get("cluster.manage_members");
         setting.is_some_and(|value| value == "true")
     });
-    if !is_managed {
-        return;
-    }
-    let is_one_listed = peers::non_members(evidence).next().is_some();
-    for finding in findings {
-        finding.fix = match finding.code {
-            "node_not_joined" | "peers_not_members" => ADMISSION.to_owned(),
-            "no_spare_node" if is_one_listed => ADMISSION.to_owned(),
-            "no_spare_node" | "single_node" => {
-                format!("Give all nodes a list of three peers. {ADMISSION}")
-            }
-            _ => continue,
-        };
-    }
+    is_managed.then(|| ADMISSION.to_owned())
 }
 
 #[cfg(test)]

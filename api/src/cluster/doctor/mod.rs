@@ -2,7 +2,7 @@
 //!
 //! Each rule is a pure function of the evidence, in a file of its own: it queries no node and reads no clock. One cause
 //! yields one finding, so a rule skips evidence that another rule explains. In an outage, for example, `quorum` reports
-//! all missing nodes and `nodes` reports none. `managed` and `platform` then fit the remedies to the deployment.
+//! all missing nodes and `nodes` reports none. `remedy` words the steps that depend on the platform.
 
 mod access;
 mod backlog;
@@ -17,22 +17,24 @@ mod disks;
 mod exposure;
 mod flushes;
 mod lag;
+mod lines;
 mod links;
+mod listeners;
 mod logins;
 mod losses;
 mod managed;
 mod memory;
 mod name_server;
-mod naming;
+pub(crate) mod naming;
 mod nodes;
 mod non_member;
 mod opened;
 mod peers;
-mod platform;
 mod plugin_notices;
 mod plugins;
 mod queues;
 mod quorum;
+mod remedy;
 mod settings;
 mod share_groups;
 mod slow_nodes;
@@ -46,6 +48,7 @@ pub(crate) mod testing;
 mod turned_away;
 
 use raftmq_api_types::Service;
+use raftmq_store::health::ClusterView;
 use raftmq_telemetry::platform::Platform;
 
 use super::connectors::Report;
@@ -54,6 +57,7 @@ use super::table_hashes::Comparison;
 
 pub(crate) use self::balance::is_uneven;
 pub(crate) use self::logins::Logins;
+pub(crate) use self::remedy::Remedy;
 pub(crate) use self::streams::Streams;
 
 pub(crate) type Finding = raftmq_api_types::Finding<'static>;
@@ -72,9 +76,18 @@ pub(crate) struct Evidence {
     /// `None`: there is no stream.
     pub(crate) streams: Option<Streams>,
     pub(crate) connectors: Vec<Report>,
+    pub(crate) platform: Platform,
 }
 
 impl Evidence {
+    fn view(&self) -> ClusterView {
+        super::view::of(&self.nodes)
+    }
+
+    fn words(&self, remedy: Remedy<'_>) -> String {
+        remedy.words(self.platform, &self.nodes)
+    }
+
     fn service(&self) -> Service {
         super::service::service(&self.nodes)
     }
@@ -87,10 +100,11 @@ const PASSING_MS: u64 = 2_000;
 type Rule = fn(&Evidence) -> Vec<Finding>;
 
 /// Rules about the members and their shared state. The finding that explains the most comes first.
-const OF_MEMBERS: [Rule; 16] = [
+const OF_MEMBERS: [Rule; 18] = [
     quorum::findings,
     nodes::findings,
     slow_nodes::findings,
+    lines::findings,
     name_server::findings,
     peers::findings,
     lag::findings,
@@ -99,6 +113,7 @@ const OF_MEMBERS: [Rule; 16] = [
     access::findings,
     logins::findings,
     settings::findings,
+    listeners::findings,
     plugins::findings,
     links::findings,
     cluster_port::findings,
@@ -147,6 +162,7 @@ pub(crate) fn diagnose(evidence: &Evidence) -> Vec<Finding> {
                 uneven_for: evidence.uneven_for,
                 streams: None,
                 connectors: Vec::new(),
+                platform: evidence.platform,
             };
             let mut findings = apply(&OF_NODES, &alone);
             findings.insert(0, finding);
@@ -154,8 +170,7 @@ pub(crate) fn diagnose(evidence: &Evidence) -> Vec<Finding> {
         }
     };
     findings.sort_by_key(|finding| finding.severity);
-    managed::fit(&mut findings, evidence);
-    platform::fitted(findings, evidence, Platform::of_this_process())
+    findings
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Formats nodes and lists for use in a sentence.
 
 /// "node 3", "nodes 1 and 2", "nodes 1, 2 and 3".
-pub(super) fn nodes(ids: &[u64]) -> String {
+pub(crate) fn nodes(ids: &[u64]) -> String {
     let names: Vec<_> = ids.iter().map(u64::to_string).collect();
     let word = if ids.len() == 1 { "node" } else { "nodes" };
     format!("{word} {}", list(&names))
@@ -17,7 +17,7 @@ pub(super) fn list(names: &[String]) -> String {
 }
 
 /// Capitalizes the first letter, for the beginning of a sentence.
-pub(super) fn capital(text: &str) -> String {
+pub(crate) fn capital(text: &str) -> String {
     let mut letters = text.chars();
     let first = letters.next().map(|first| first.to_ascii_uppercase());
     first.into_iter().chain(letters).collect()

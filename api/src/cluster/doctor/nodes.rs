@@ -1,97 +1,73 @@
 //! Single nodes that do not answer, or answer and do not serve. In an outage, `quorum` reports the missing nodes.
 
-use raftmq_api_types::{Service, Severity};
+use raftmq_api_types::Severity;
 use raftmq_mqtt::text::shell_word;
 use raftmq_proto::versions::REMEDY;
+use raftmq_store::health::{ClusterView, NodeState, Outage};
 
-use super::Evidence;
-use super::Finding;
 use super::naming::capital;
-use crate::cluster::evidence::{NodeEvidence, Silence, SilenceCause};
-use crate::cluster::reason::parts;
-use crate::cluster::service::voters;
+use super::{Evidence, Finding, Remedy, managed};
+use crate::cluster::evidence::{self, NodeEvidence, Silence, SilenceCause};
+use crate::cluster::queues;
+use crate::cluster::service::margin_warning;
 use crate::node::{DrainProgress, InspectReply};
 
-/// A remedy with this command is for the node alone, and not for the whole cluster.
-const JOIN: &str = "raftmq ctl join";
-
-const NOT_READY_FIX: &str = "Wait while it joins or catches up. If the reason stays: journalctl -u \
-    raftmq on its machine has more, and systemctl restart raftmq starts it anew";
-
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
-    let service = evidence.service();
-    if service.running < service.needed {
+    let view = evidence.view();
+    if view.outage() == Some(Outage::TooFewRunning) {
         return Vec::new();
     }
     let nodes = evidence.nodes.iter();
     nodes
         .filter_map(|node| match &node.answer {
-            Err(silence) => Some(missing(
-                node,
-                silence,
-                &Margin::new(evidence, node, &service),
-            )),
-            Ok(answer) => answering(evidence, node, answer, &service),
+            Err(silence) => Some(missing(evidence, &view, node, silence)),
+            Ok(answer) => answering(evidence, &view, node, answer),
         })
         .collect()
 }
 
-/// The consequence of a lost node for the others.
-struct Margin {
-    severity: Severity,
-    /// The last sentence of the message.
-    warning: &'static str,
+/// A finding about a node that the cluster has lost, with the consequence for the others.
+fn lost(view: &ClusterView, id: u64, code: &'static str, message: String) -> Finding {
+    let finding = match view.voters.contains(&id) && !view.survives_a_failure() {
+        true => Finding::new(Severity::Critical, code, message + margin_warning(view)),
+        false => Finding::new(Severity::Warning, code, message),
+    };
+    finding.at(id)
 }
 
-impl Margin {
-    fn new(evidence: &Evidence, node: &NodeEvidence, service: &Service) -> Self {
-        let is_voter = voters(&evidence.nodes).contains(&node.id);
-        match is_voter && service.spare() == 0 {
-            true => Self {
-                severity: Severity::Critical,
-                warning: match service.available {
-                    true => " The next failure stops the service.",
-                    false => "",
-                },
-            },
-            false => Self {
-                severity: Severity::Warning,
-                warning: "",
-            },
-        }
-    }
-}
-
-fn missing(node: &NodeEvidence, silence: &Silence, margin: &Margin) -> Finding {
+fn missing(
+    evidence: &Evidence,
+    view: &ClusterView,
+    node: &NodeEvidence,
+    silence: &Silence,
+) -> Finding {
     let (id, address) = (node.id, node.address());
     let reason = silence.short_reason();
+    let start = [Remedy::Start(&[id]), Remedy::ReadLastLog(id)]
+        .map(|step| evidence.words(step))
+        .join(" ");
+    let readdress = evidence.words(Remedy::Readdress(id));
     let (code, message, fix) = match (silence.cause, &silence.unresolved) {
         (SilenceCause::NotJoined, _) => (
             "node_not_joined",
             format!("Node {id} runs without its data directory, so it is not a member."),
-            format!(
-                "Start it with its old data directory. If that is lost, let the new one \
-                 take its place: raftmq ctl join {id} {address}.",
-                address = shell_word(&address)
-            ),
+            managed::admission(&evidence.nodes).unwrap_or_else(|| {
+                format!(
+                    "Start it with its old data directory. If that is lost, let the new one \
+                     take its place: raftmq ctl join {id} {}.",
+                    shell_word(address)
+                )
+            }),
         ),
-        (SilenceCause::OtherProtocol, _) => {
-            let (what, remedy) = parts(&silence.reason);
-            let remedy = remedy.unwrap_or(REMEDY);
-            (
-                "protocol_differs",
-                format!("{}.", capital(what)),
-                format!("{remedy}."),
-            )
-        }
+        (SilenceCause::OtherProtocol, _) => (
+            "protocol_differs",
+            format!("{}.", capital(&node.health().problem)),
+            format!("{REMEDY}."),
+        ),
         (_, Some(host)) => (
             "name_unresolved",
-            format!("Node {id} cannot be reached: the name {host} does not resolve."),
-            format!(
-                "Make the name known to DNS or /etc/hosts; getent hosts {host} shows the \
-                 address. If the node has another name now: raftmq ctl join {id} \
-                 HOST:PORT."
-            ),
+            format!("Node {id} does not answer, and the name {host} does not resolve."),
+            format!("{start} {} {readdress}", evidence.words(Remedy::ResolveName(host))),
         ),
         (_, None) if reason.starts_with("TLS: ") => (
             "node_unreachable",
@@ -103,16 +79,10 @@ fn missing(node: &NodeEvidence, silence: &Silence, margin: &Margin) -> Finding {
         (_, None) => (
             "node_unreachable",
             format!("Node {id} ({address}) does not answer: {reason}."),
-            format!(
-                "On its machine: systemctl start raftmq; journalctl -u raftmq says why \
-                 it ended. If it runs with another address: raftmq ctl join {id} \
-                 HOST:PORT."
-            ),
+            format!("{start} {readdress}"),
         ),
     };
-    let message = format!("{message}{}", margin.warning);
-    Finding::new(margin.severity, code, message)
-        .at(id)
+    lost(view, id, code, message)
         .shown_by(reason_name(code), reason)
         .fixed_by(fix)
 }
@@ -128,47 +98,53 @@ fn reason_name(code: &str) -> &'static str {
 
 fn answering(
     evidence: &Evidence,
+    view: &ClusterView,
     node: &NodeEvidence,
     answer: &InspectReply,
-    service: &Service,
 ) -> Option<Finding> {
-    if let Some(progress) = &answer.drain {
-        // `slow_nodes` reports an automatic drain.
-        return (!progress.is_automatic).then(|| draining(node, progress, service));
+    let id = node.id;
+    let health = node.health();
+    // Without a quorum no node serves, and a slow leader makes healthy nodes unready for moments.
+    let is_victim = !view.has_quorum()
+        || (answer.leader != id && super::slow_nodes::is_slow(evidence, answer.leader));
+    let has_own_cause = match health.state {
+        NodeState::Isolated | NodeState::NotJoined | NodeState::Removed | NodeState::Failed => true,
+        NodeState::Behind => !view.has_quorum(),
+        _ => false,
+    };
+    if health.state.is_current() || (is_victim && !has_own_cause) {
+        // `slow_nodes` reports an automatic drain, and `quorum` the drains that cause an outage.
+        let progress = answer.drain.as_ref().filter(|drain| !drain.is_automatic)?;
+        return (view.outage() != Some(Outage::AllDrained)).then(|| draining(id, progress));
     }
-    let (what, remedy) = parts(&answer.not_ready);
-    // In an outage no node serves, so report a node only if it has a cause of its own.
-    let has_own_cause = remedy.is_some_and(|remedy| remedy.contains(JOIN));
-    // A slow leader makes healthy nodes unready for moments.
-    let is_victim = answer.leader != node.id && super::slow_nodes::is_slow(evidence, answer.leader);
-    if what.is_empty() || ((!service.available || is_victim) && !has_own_cause) {
-        return None;
-    }
-    let margin = Margin::new(evidence, node, service);
-    let message = format!(
-        "Node {} runs, but does not serve clients: {what}.{}",
-        node.id, margin.warning
-    );
-    let remedy = remedy.unwrap_or(NOT_READY_FIX);
-    let finding = Finding::new(margin.severity, "node_not_ready", message).at(node.id);
-    let finding = finding.shown_by("reason", what);
-    Some(finding.fixed_by(format!("{remedy}.")))
+    let problem = health.problem;
+    let fix = match health.advice {
+        Some(advice) => format!("{advice}."),
+        None => evidence.words(Remedy::AwaitReady(id)),
+    };
+    let of_queues = answer
+        .queues
+        .as_ref()
+        .map_or(0, |replica| queues::lag(&evidence.nodes, replica));
+    let lag = evidence::lag(&evidence.nodes, answer) + of_queues;
+    let finding = if answer.drain.is_some() {
+        let message =
+            format!("Node {id} is drained, and its copy of the data is not current: {problem}.");
+        Finding::new(
+            Severity::Warning,
+            "drained_node_behind",
+            message + margin_warning(view),
+        )
+        .at(id)
+        .fixed_by(format!("{fix} Stop no other node meanwhile."))
+    } else {
+        let message = format!("Node {id} runs, but does not serve clients: {problem}.");
+        lost(view, id, "node_not_ready", message).fixed_by(fix)
+    };
+    Some(finding.shown_by("reason", problem).shown_by("lag", lag))
 }
 
-fn draining(node: &NodeEvidence, progress: &DrainProgress, service: &Service) -> Finding {
-    let id = node.id;
-    let (behind, remedy) = parts(&progress.behind);
-    if !behind.is_empty() && service.available {
-        let message =
-            format!("Node {id} is drained, and its copy of the data is not current: {behind}.");
-        return Finding::new(Severity::Warning, "drained_node_behind", message)
-            .at(id)
-            .shown_by("reason", behind)
-            .fixed_by(format!(
-                "{}. Stop no other node meanwhile.",
-                remedy.unwrap_or(NOT_READY_FIX)
-            ));
-    }
+fn draining(id: u64, progress: &DrainProgress) -> Finding {
     let message = format!("Node {id} is draining: it takes no clients.");
     Finding::new(Severity::Notice, "node_draining", message)
         .at(id)
@@ -182,7 +158,7 @@ fn draining(node: &NodeEvidence, progress: &DrainProgress, service: &Service) ->
 #[cfg(test)]
 mod tests {
     use super::super::testing::{
-        codes, healthy, healthy_with, node, of_another_version, silent, silent_because,
+        codes, drained, healthy, healthy_with, node, of_another_version, silent, silent_because,
     };
     use super::*;
 
@@ -294,12 +270,7 @@ mod tests {
 
     #[test]
     fn a_drained_node_that_is_behind_is_a_warning() {
-        let found = with_third(node(3, |node| {
-            node.drain = Some(DrainProgress {
-                behind: "it catches up".into(),
-                ..Default::default()
-            });
-        }));
+        let found = with_third(drained(3, NodeState::Behind));
         assert_eq!(
             (found.code, found.severity),
             ("drained_node_behind", Severity::Warning)
@@ -309,7 +280,7 @@ mod tests {
     #[test]
     fn a_draining_node_is_only_a_notice() {
         let findings = findings(&healthy_with(3, |node| {
-            node.not_ready = "draining".into();
+            node.not_ready = "draining: by an operator".into();
             node.drain = Some(DrainProgress {
                 step: "sending_away".into(),
                 clients: 7,

@@ -3,22 +3,20 @@
 
 use raftmq_api_types::Severity;
 use raftmq_mqtt::text::shell_word;
+use raftmq_proto::versions::REMEDY;
+use raftmq_store::health::NodeState;
 
 use super::Evidence;
-use super::Finding;
 use super::naming::{list, nodes};
+use super::{Finding, Remedy};
 use crate::cluster::evidence::{NodeEvidence, answered, leadership, members, outsider};
-use crate::cluster::reason::parts;
 use crate::node::InspectReply;
-
-/// The beginning of the reason that a removed node gives.
-const REMOVED: &str = "removed: this node is not part of the cluster";
 
 /// The asked node and its finding; `None` if that node is a member.
 pub(super) fn finding(evidence: &Evidence) -> Option<(&NodeEvidence, Finding)> {
     let nodes = &evidence.nodes;
-    if let Some((node, answer)) = outsider(nodes) {
-        let finding = nameless(evidence, node).unwrap_or_else(|| waiting(node, answer));
+    if let Some((node, _)) = outsider(nodes) {
+        let finding = nameless(evidence, node).unwrap_or_else(|| waiting(node));
         return Some((node, finding.at(node.id)));
     }
     if let Some(found) = left_behind(nodes) {
@@ -29,13 +27,13 @@ pub(super) fn finding(evidence: &Evidence) -> Option<(&NodeEvidence, Finding)> {
     let has_leader = leadership(nodes).leader.is_some() && !members(nodes).is_empty();
     let mut non_members = answered(nodes).filter(|(node, _)| has_leader && !is_member(node.id));
     let (node, answer) = non_members.next()?;
-    Some((node, removed(node, answer).at(node.id)))
+    Some((node, removed(evidence, node, answer).at(node.id)))
 }
 
 /// Every node that answers was removed, as the old members are after `raftmq recover`. They still list each other.
 fn left_behind(all: &[NodeEvidence]) -> Option<(&NodeEvidence, Finding)> {
     let (first, answer) = answered(all).next()?;
-    if !answered(all).all(|(_, answer)| answer.not_ready.starts_with(REMOVED)) {
+    if !answered(all).all(|(node, _)| node.state() == NodeState::Removed) {
         return None;
     }
     let ids: Vec<_> = answered(all).map(|(node, _)| node.id).collect();
@@ -57,15 +55,19 @@ fn left_behind(all: &[NodeEvidence]) -> Option<(&NodeEvidence, Finding)> {
     Some((first, finding.at(first.id)))
 }
 
-fn waiting(node: &NodeEvidence, answer: &InspectReply) -> Finding {
-    let (what, remedy) = parts(&answer.not_ready);
+fn waiting(node: &NodeEvidence) -> Finding {
+    let health = node.health();
+    let what = health.problem;
     let message = format!(
         "Node {} is not part of a cluster, and takes no clients: {what}.",
         node.id
     );
-    let remedy = remedy.unwrap_or(
-        "Start every node that cluster.peers names: a new cluster forms when all of them answer",
-    );
+    let remedy = health.advice.as_deref().unwrap_or(match health.state {
+        NodeState::Incompatible => REMEDY,
+        _ => {
+            "Start every node that cluster.peers names: a new cluster forms when all of them answer"
+        }
+    });
     Finding::new(Severity::Critical, "node_not_ready", message)
         .shown_by("reason", what)
         .fixed_by(format!("{remedy}."))
@@ -88,26 +90,19 @@ fn nameless(evidence: &Evidence, node: &NodeEvidence) -> Option<Finding> {
     );
     let hosts: Vec<_> = unresolved.map(|(_, host)| host).collect();
     let finding = Finding::new(Severity::Critical, "name_unresolved", message);
-    Some(finding.shown_by("names", hosts).fixed_by(resolving(first)))
-}
-
-pub(super) fn resolving(host: &str) -> String {
-    format!(
-        "Correct the name in cluster.peers (--peers), or make it known to DNS or \
-         /etc/hosts; getent hosts {host} shows the address."
+    Some(
+        finding
+            .shown_by("names", hosts)
+            .fixed_by(evidence.words(Remedy::ResolvePeer(first))),
     )
 }
 
-fn removed(node: &NodeEvidence, answer: &InspectReply) -> Finding {
+fn removed(evidence: &Evidence, node: &NodeEvidence, answer: &InspectReply) -> Finding {
     let id = node.id;
     let message = format!("Node {id} was removed from the cluster, and still runs.");
     Finding::new(Severity::Warning, "node_removed", message)
         .shown_by("state", answer.not_ready.as_str())
-        .fixed_by(format!(
-            "Stop it: systemctl disable --now raftmq. To use it again, start it with \
-             an empty data directory, then: raftmq ctl join {id} {}.",
-            shell_word(&node.address())
-        ))
+        .fixed_by(evidence.words(Remedy::StopRemoved(id)))
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@ use raftmq_api_types::Severity;
 use raftmq_mqtt::text::shell_word;
 
 use super::Evidence;
-use super::Finding;
 use super::naming::{list, nodes};
+use super::{Finding, Remedy};
 use crate::cluster::evidence::answered;
 
 /// With so few members the others were probably meant to be members, too.
@@ -32,7 +32,7 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     };
     let found = by_non_members.into_iter();
     found
-        .map(|(non_members, named_by)| finding(severity, non_members, &named_by))
+        .map(|(non_members, named_by)| finding(evidence, severity, non_members, &named_by))
         .collect()
 }
 
@@ -42,8 +42,8 @@ pub(super) fn non_members(evidence: &Evidence) -> impl Iterator<Item = &str> {
     answers.flat_map(|(_, answer)| answer.peers_outside.iter().map(String::as_str))
 }
 
-/// Instructions for adding these nodes to the cluster.
-pub(super) fn join_advice(non_members: &[&str]) -> String {
+/// Instructions for adding these nodes to the cluster, or giving them up. `lead` begins the sentence with the commands.
+pub(super) fn join_advice(evidence: &Evidence, lead: &str, non_members: &[&str]) -> String {
     let joins = non_members.iter().filter_map(|name| name.split_once('@'));
     let joins: Vec<_> = joins
         .map(|(id, address)| {
@@ -57,10 +57,17 @@ pub(super) fn join_advice(non_members: &[&str]) -> String {
         1 => "start it with an empty data directory",
         _ => "start them with empty data directories",
     };
-    format!("{start}, then {}", list(&joins))
+    let join = super::managed::admission(&evidence.nodes)
+        .unwrap_or_else(|| format!("{lead} {start}, then {}.", list(&joins)));
+    format!("{join} {}", evidence.words(Remedy::Unlist))
 }
 
-fn finding(severity: Severity, non_members: &[String], named_by: &[u64]) -> Finding {
+fn finding(
+    evidence: &Evidence,
+    severity: Severity,
+    non_members: &[String],
+    named_by: &[u64],
+) -> Finding {
     let ids = non_members
         .iter()
         .filter_map(|name| name.split('@').next()?.parse().ok());
@@ -78,10 +85,7 @@ fn finding(severity: Severity, non_members: &[String], named_by: &[u64]) -> Find
     let finding = Finding::new(severity, "peers_not_members", message)
         .shown_by("peers", non_members)
         .shown_by("named_by", named_by)
-        .fixed_by(format!(
-            "To add {them}, {}. Otherwise take {them} out of cluster.peers.",
-            join_advice(&names)
-        ));
+        .fixed_by(join_advice(evidence, &format!("To add {them},"), &names));
     match named_by {
         [one] => finding.at(*one),
         _ => finding,
@@ -141,7 +145,7 @@ mod tests {
         let found = diagnose(&evidence);
         assert_eq!(codes(&found), ["no_spare_node"]);
         assert!(
-            found[0].fix.ends_with("raftmq ctl join 4 d:7000."),
+            found[0].fix.contains("raftmq ctl join 4 d:7000."),
             "{}",
             found[0].fix
         );

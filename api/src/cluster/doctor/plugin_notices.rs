@@ -5,7 +5,7 @@ use raftmq_api_types::Severity;
 use raftmq_mqtt::text::shell_word;
 
 use super::Evidence;
-use super::Finding;
+use super::{Finding, Remedy};
 use crate::cluster::evidence::answered;
 use crate::http::access::visible;
 use crate::node::{PluginNotice, PluginNoticeKind};
@@ -20,13 +20,15 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let nodes = answered(&evidence.nodes);
     let findings = nodes.flat_map(|(node, answer)| {
         let notices = answer.plugin_notices.iter().filter(applies);
-        notices.filter_map(|notice| Some(finding(notice)?.at(node.id)))
+        notices.filter_map(|notice| {
+            Some(finding(notice, &evidence.words(Remedy::ReadLog(node.id)))?.at(node.id))
+        })
     });
     findings.collect()
 }
 
 /// A newer version may know more kinds.
-fn finding(notice: &PluginNotice) -> Option<Finding> {
+fn finding(notice: &PluginNotice, log_command: &str) -> Option<Finding> {
     let plugin = &notice.plugin;
     let (severity, code, fix) = match notice.kind() {
         PluginNoticeKind::Unspecified => return None,
@@ -48,7 +50,7 @@ fn finding(notice: &PluginNotice) -> Option<Finding> {
             Severity::Warning,
             "plugin_in_trouble",
             format!(
-                "See the log of the node (journalctl -u raftmq), and the settings in force: raftmq ctl plugin config {plugin}.",
+                "See the log of the node ({log_command}), and the settings in force: raftmq ctl plugin config {plugin}.",
                 plugin = shell_word(&plugin)
             ),
         ),

@@ -31,7 +31,7 @@ const IMPORT_FIX: &str = "Start all nodes with the new version; the log names th
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     // Another rule reports an outage.
-    let Some(group) = queues_group(&evidence.nodes).filter(|_| evidence.service().available) else {
+    let Some(group) = queues_group(&evidence.nodes).filter(|_| evidence.view().has_quorum()) else {
         return Vec::new();
     };
     let mut findings = behind(evidence, &group);
@@ -124,7 +124,7 @@ fn behind(evidence: &Evidence, group: &QueuesGroup) -> Vec<Finding> {
         ];
     }
     // A node that catches up after its start does not serve yet.
-    let serving = answered(&evidence.nodes).filter(|(_, answer)| answer.not_ready.is_empty());
+    let serving = answered(&evidence.nodes).filter(|(node, _)| node.state().takes_clients());
     let found = serving.filter_map(|(node, answer)| {
         let replica = answer.queues.as_ref().filter(|replica| replica.is_behind)?;
         let message = format!(

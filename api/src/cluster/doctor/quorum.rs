@@ -3,34 +3,43 @@
 
 use raftmq_api_types::{Service, Severity};
 use raftmq_proto::versions::REMEDY;
-use raftmq_store::LOG_DOUBTED;
+use raftmq_store::health::{ClusterView, NodeHealth, NodeState, Outage};
 use serde_json::{Value, json};
 
 use super::Evidence;
-use super::Finding;
 use super::naming::{capital, list, nodes};
-use super::non_member::resolving;
 use super::peers;
+use super::{Finding, Remedy};
 use crate::cluster::evidence::{NodeEvidence, Silence, SilenceCause, answered, leadership};
-use crate::cluster::service::voters;
-
-const INTERRUPTION_FIX: &str = "Wait a few seconds: after a start or a failure the nodes elect a \
-    leader and catch up. If it lasts, the nodes do not reach each other: test each connection with \
-    nc -z HOST 5363.";
-
-const RECOVERY: &str = "If the data of these nodes is lost for good: stop the node with the latest \
-    data, and make it a new cluster with raftmq recover --data-dir DIR.";
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let service = evidence.service();
-    let finding = if service.running < service.needed {
-        Some(outage(evidence, &service))
-    } else if !service.available {
-        Some(interruption(evidence, &service))
-    } else {
-        too_few_members(evidence, &service)
+    let view = evidence.view();
+    let finding = match view.outage() {
+        Some(Outage::TooFewRunning) => Some(outage(evidence, &service)),
+        Some(Outage::TooFewCurrent | Outage::NoLeader) => Some(interruption(evidence, &service)),
+        Some(Outage::AllDrained) => {
+            let finding = Finding::new(Severity::Critical, "all_drained", &service.text);
+            Some(with_undrain(finding, evidence, &view))
+        }
+        None => too_few_members(evidence, &service).or_else(|| last_taker(evidence, &view)),
     };
     finding.into_iter().collect()
+}
+
+/// The quorum has a reserve, but drains leave the clients only one.
+fn last_taker(evidence: &Evidence, view: &ClusterView) -> Option<Finding> {
+    let is_last = |id: &&u64| view.outage_without(**id) == Some(Outage::AllDrained);
+    let id = view.voters.iter().find(is_last)?;
+    let message = format!("Only node {id} takes clients: its failure stops the service.");
+    let finding = Finding::new(Severity::Warning, "one_node_takes_clients", message);
+    Some(with_undrain(finding, evidence, view))
+}
+
+fn with_undrain(finding: Finding, evidence: &Evidence, view: &ClusterView) -> Finding {
+    let drained = view.in_state(NodeState::Drained);
+    let fix = evidence.words(Remedy::Undrain(&drained));
+    finding.shown_by("drained", drained).fixed_by(fix)
 }
 
 fn counted(finding: Finding, service: &Service) -> Finding {
@@ -43,7 +52,7 @@ fn counted(finding: Finding, service: &Service) -> Finding {
 
 /// So many members are missing that no majority is left.
 fn outage(evidence: &Evidence, service: &Service) -> Finding {
-    let voters = voters(&evidence.nodes);
+    let voters = evidence.view().voters;
     let missing = evidence
         .nodes
         .iter()
@@ -74,48 +83,56 @@ fn outage(evidence: &Evidence, service: &Service) -> Finding {
     };
     let finding = Finding::new(Severity::Critical, "no_quorum", message)
         .shown_by("missing", missing.iter().map(reason).collect::<Vec<_>>())
-        .fixed_by(bring_back(&missing, service.needed - service.running));
+        .fixed_by(bring_back(
+            evidence,
+            &missing,
+            service.needed - service.running,
+        ));
     counted(finding, service)
 }
 
 /// Instructions for starting the nodes that do not answer. `lacking` is the number needed for a majority.
-fn starting(dead: &[&NodeEvidence], lacking: usize) -> Option<String> {
-    let first = dead.first()?;
-    let ids: Vec<_> = dead.iter().map(|node| node.id).collect();
+fn starting(
+    evidence: &Evidence,
+    dead: &[(&NodeEvidence, &Silence)],
+    lacking: usize,
+) -> Option<String> {
+    let (first, silence) = dead.first()?;
+    let ids: Vec<_> = dead.iter().map(|(node, _)| node.id).collect();
     let enough = match lacking {
         _ if dead.len() <= lacking => String::new(),
         1 => " One of them is enough to serve again.".to_owned(),
         lacking => format!(" {lacking} of them are enough to serve again."),
     };
-    let (machines, they_run, them) = match dead.len() {
-        1 => ("its machine", "it runs", "it"),
-        _ => ("their machines", "they run", "them"),
+    let if_it_runs = match &silence.unresolved {
+        Some(host) => format!(
+            "Node {} has no address. {}",
+            first.id,
+            evidence.words(Remedy::ResolveName(host))
+        ),
+        None => evidence.words(Remedy::CheckNetwork(first.id)),
     };
-    let (host, port) = first.address().rsplit_once(':')?;
-    let host = host.trim_start_matches('[').trim_end_matches(']');
     Some(format!(
-        "Start {}: systemctl start raftmq on {machines}.{enough} If {they_run}, \
-         this node is cut off from {them}: nc -z {host} {port} tests the \
-         connection.",
-        nodes(&ids)
+        "{}{enough} {if_it_runs}",
+        evidence.words(Remedy::Start(&ids))
     ))
 }
 
 /// The remedy for missing nodes, by the cause of their silence.
-fn bring_back(missing: &[(&NodeEvidence, &Silence)], lacking: usize) -> String {
-    let is_dead =
-        |silence: &Silence| silence.cause == SilenceCause::NoAnswer && silence.unresolved.is_none();
-    let dead = missing.iter().filter(|(_, silence)| is_dead(silence));
-    let dead: Vec<_> = dead.map(|(node, _)| *node).collect();
-    let mut steps: Vec<String> = starting(&dead, lacking).into_iter().collect();
+fn bring_back(
+    evidence: &Evidence,
+    missing: &[(&NodeEvidence, &Silence)],
+    lacking: usize,
+) -> String {
+    let mut dead = missing.to_vec();
+    dead.retain(|(_, silence)| silence.cause == SilenceCause::NoAnswer);
+    let mut steps = Vec::from_iter(starting(evidence, &dead, lacking));
     let is_foreign = |(_, silence): &(_, &Silence)| silence.cause == SilenceCause::OtherProtocol;
     if missing.iter().any(is_foreign) {
         steps.push(format!("{REMEDY}."));
     }
     for (node, silence) in missing {
-        if let Some(host) = &silence.unresolved {
-            steps.push(format!("Node {}: {}", node.id, resolving(host)));
-        } else if silence.cause == SilenceCause::NotJoined {
+        if silence.cause == SilenceCause::NotJoined {
             steps.push(format!(
                 "Node {} runs without its data: start it with its old data directory, \
                  because no new one can join without a majority.",
@@ -124,7 +141,7 @@ fn bring_back(missing: &[(&NodeEvidence, &Silence)], lacking: usize) -> String {
         }
     }
     if !missing.iter().all(is_foreign) {
-        steps.push(RECOVERY.to_owned());
+        steps.push(evidence.words(Remedy::Recover));
     }
     steps.join(" ")
 }
@@ -135,44 +152,49 @@ fn interruption(evidence: &Evidence, service: &Service) -> Finding {
         Some(_) => "no_quorum",
         None => "no_leader",
     };
-    let waiting = answered(&evidence.nodes).filter(|(_, answer)| !answer.not_ready.is_empty());
+    let waiting = answered(&evidence.nodes).filter(|(node, _)| !node.state().takes_clients());
     let reasons: Vec<Value> = waiting
         .map(|(node, answer)| json!({"node_id": node.id, "reason": answer.not_ready}))
         .collect();
+    let behind = evidence.view().in_state(NodeState::Behind);
     let finding = Finding::new(Severity::Critical, code, &service.text)
         .shown_by("term", leadership(&evidence.nodes).term)
         .shown_by("reasons", reasons)
         .fixed_by(match doubting(evidence) {
             Some((id, reason)) => format!("Node {id} says: {reason}."),
-            None => INTERRUPTION_FIX.to_owned(),
+            None if behind.is_empty() => evidence.words(Remedy::AwaitElection),
+            None => format!(
+                "Start any node that is stopped, or wait for {} to catch up: raftmq ctl cluster shows the progress. \
+                 If there is none, check the disks and the network.",
+                nodes(&behind)
+            ),
         });
     counted(finding, service)
 }
 
 /// A node that has started from a copy and waits for others, with its reason.
-pub(super) fn doubting(evidence: &Evidence) -> Option<(u64, &str)> {
-    let mut reasons = answered(&evidence.nodes).map(|(node, answer)| (node.id, &*answer.not_ready));
-    reasons.find(|(_, reason)| reason.starts_with(LOG_DOUBTED))
+pub(super) fn doubting(evidence: &Evidence) -> Option<(u64, NodeHealth)> {
+    let mut nodes = evidence.nodes.iter().map(|node| (node.id, node.health()));
+    nodes.find(|(_, health)| health.state == NodeState::Restored)
 }
 
 /// The cluster is healthy, but has too few members to survive a failure.
 fn too_few_members(evidence: &Evidence, service: &Service) -> Option<Finding> {
-    let join = "start it with cluster.join = true and --peers naming itself and a \
-         member, then raftmq ctl join N HOST:5363";
+    let grow = evidence.words(Remedy::Grow);
     let finding = match service.members {
         // Nodes that were meant to be members are a finding of their own.
         1 if peers::non_members(evidence).next().is_none() => {
             let message = "The cluster has one node: it survives no failure.";
             Finding::new(Severity::Notice, "single_node", message)
-                .fixed_by(format!("Add a second and a third node. For each: {join}."))
+                .fixed_by(format!("Add a second and a third node. {grow}"))
         }
         2 if service.serving == 2 => {
             let message = "The cluster has only 2 nodes: the failure of one stops the service.";
             let fix = match peers::non_members(evidence).next() {
                 Some(non_member) => {
-                    format!("Add a third node: {}.", peers::join_advice(&[non_member]))
+                    peers::join_advice(evidence, "Add a third node:", &[non_member])
                 }
-                None => format!("Add a third node: {join}."),
+                None => format!("Add a third node. {grow}"),
             };
             Finding::new(Severity::Critical, "no_spare_node", message).fixed_by(fix)
         }
@@ -183,7 +205,9 @@ fn too_few_members(evidence: &Evidence, service: &Service) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{codes, healthy, node, of_another_version, silent, silent_because};
+    use super::super::testing::{
+        codes, drained, healthy, node, of_another_version, silent, silent_because,
+    };
     use super::*;
 
     const CUT_OFF: &str = "this node has no contact with a majority";
@@ -240,9 +264,9 @@ mod tests {
         );
         let two = |id| node(id, |node| node.members.truncate(2));
         let fix = of(vec![two(1), silent(2)])[0].fix.clone();
-        let expected = "Start node 2: systemctl start raftmq on its machine. If it runs, this \
-             node is cut off from it: nc -z n2 7000 tests the connection.";
-        assert_eq!(fix, format!("{expected} {RECOVERY}"));
+        let expected = "Start node 2: systemctl start raftmq on its machine. If node 2 runs, check the way to its \
+             rpc port: nc -z n2 7000. If the data of these nodes is lost";
+        assert!(fix.starts_with(expected), "{fix}");
     }
 
     /// A single node was upgraded although the versions have to be the same.
@@ -271,7 +295,7 @@ mod tests {
         );
         assert!(fix.ends_with("raftmq recover --data-dir DIR."), "{fix}");
         assert!(
-            !fix.contains("systemctl") && !fix.contains("ctl join"),
+            fix.starts_with("Start node 3:") && !fix.contains("ctl join"),
             "{fix}"
         );
     }
@@ -296,7 +320,12 @@ mod tests {
         let mut evidence = healthy();
         evidence.nodes = vec![
             silent(1),
-            node(2, |node| down(node, format!("{LOG_DOUBTED}. Start node 1"))),
+            node(2, |node| {
+                down(
+                    node,
+                    "it is a copy, or has lost entries. Start node 1".into(),
+                )
+            }),
             node(3, |node| down(node, "it waits for a leader".into())),
         ];
         let fix = &findings(&evidence)[0].fix;
@@ -305,6 +334,33 @@ mod tests {
             "{fix}"
         );
         assert_eq!(super::super::links::findings(&evidence), []);
+    }
+
+    #[test]
+    fn drains_that_leave_one_node_or_none_name_undrain() {
+        for (third, code) in [
+            (node(3, |_| {}), "one_node_takes_clients"),
+            (silent(3), "all_drained"),
+        ] {
+            let found = of(vec![
+                drained(1, NodeState::Drained),
+                drained(2, NodeState::Drained),
+                third,
+            ]);
+            assert_eq!(codes(&found), [code]);
+            assert!(found[0].fix.contains("raftmq ctl undrain 1"), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn an_outage_that_waits_for_a_drained_node_names_it() {
+        let found = of(vec![
+            node(1, |_| {}),
+            silent(2),
+            drained(3, NodeState::Behind),
+        ]);
+        assert!(found[0].message.ends_with("Node 3 is behind."), "{found:?}");
+        assert!(found[0].fix.contains("node 3 to catch up"), "{found:?}");
     }
 
     #[test]

@@ -6,12 +6,9 @@ use raftmq_api_types::Severity;
 use serde_json::json;
 
 use super::Evidence;
-use super::Finding;
 use super::naming::{list, nodes};
+use super::{Finding, Remedy};
 use crate::cluster::evidence::answered;
-
-const VERSION_FIX: &str = "Finish the upgrade: install the newest of these versions on each node \
-    and systemctl restart raftmq, one node after the other.";
 
 /// The value on each node. A node of another version may not know the setting.
 type Values<'a> = BTreeMap<u64, Option<&'a str>>;
@@ -32,7 +29,7 @@ fn version(evidence: &Evidence) -> Option<Finding> {
         "version_differs",
         "The nodes run different versions",
     )
-    .fixed_by(VERSION_FIX);
+    .fixed_by(evidence.words(Remedy::FinishUpgrade));
     differing(finding, versions.collect())
 }
 
@@ -79,7 +76,7 @@ fn settings(evidence: &Evidence) -> Vec<Finding> {
 }
 
 /// Adds the values to the finding's evidence and message; `None` if they are all equal.
-fn differing(mut finding: Finding, values: Values<'_>) -> Option<Finding> {
+pub(super) fn differing(mut finding: Finding, values: Values<'_>) -> Option<Finding> {
     let different: BTreeSet<_> = values.values().collect();
     if different.len() < 2 {
         return None;

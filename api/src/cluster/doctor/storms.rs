@@ -16,7 +16,7 @@ const FIX: &str = "Wait: the node serves its connected clients first, and admits
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let storms = answered(&evidence.nodes).filter_map(|(node, answer)| {
         // The clients of a node that does not serve wait for another reason.
-        let arrivals = answer.arrivals.as_ref().filter(|_| answer.not_ready.is_empty())?;
+        let arrivals = answer.arrivals.as_ref().filter(|_| node.state().takes_clients())?;
         let (handshakes, logins) = (arrivals.handshakes_waiting, arrivals.logins_waiting);
         let (waiting, rate) = (handshakes.saturating_add(logins), arrivals.admitted_per_second);
         if waiting < WAITING_MIN.max(rate) {

@@ -40,7 +40,7 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
             unknown.collect()
         }
         // A comparison needs a majority. Another rule reports the outage.
-        Err(_) if !evidence.service().available => Vec::new(),
+        Err(_) if !evidence.view().has_quorum() => Vec::new(),
         Err(why) => vec![not_compared(why)],
     }
 }

@@ -1,6 +1,7 @@
 //! Test fixtures: a cluster of three healthy nodes, and variations of it.
 
 use raftmq_proto::versions::{Speaker, Spoken};
+use raftmq_store::health::NodeState;
 
 use super::Evidence;
 use super::Finding;
@@ -56,6 +57,14 @@ pub(crate) fn node(id: u64, change: impl FnOnce(&mut InspectReply)) -> NodeEvide
             uncertainty_ms: 1,
         }),
     }
+}
+
+/// A drained node in this state.
+pub(crate) fn drained(id: u64, state: NodeState) -> NodeEvidence {
+    node(id, |node| {
+        node.drain = Some(Default::default());
+        node.health.get_or_insert_default().state = state.word().into();
+    })
 }
 
 fn link(peer: u64) -> LinkState {
@@ -128,6 +137,7 @@ pub(crate) fn healthy() -> Evidence {
         queues: None,
         streams: None,
         connectors: Vec::new(),
+        platform: super::Platform::Machine,
         tables: Ok(Comparison {
             index: 50,
             nodes: (1..=3).map(|id| (id, Ok(7))).collect(),

@@ -6,7 +6,7 @@ use raftmq_api_types::{DrainForecast, Quorum, Taker};
 use super::seconds;
 use crate::api::Member;
 use crate::cluster::evidence::{self, NodeEvidence};
-use crate::cluster::queues::queues_group;
+use crate::cluster::view;
 use crate::node::DrainReply;
 use crate::replicated::KnownNode;
 
@@ -45,9 +45,7 @@ fn takers(drained: u64, nodes: &[NodeEvidence], known: &[KnownNode]) -> Vec<Take
         known.any(|node| node.id == id && node.is_up && node.drain.is_none())
     };
     evidence::answered(nodes)
-        .filter(|(node, answer)| {
-            node.id != drained && answer.not_ready.is_empty() && takes(node.id)
-        })
+        .filter(|(node, _)| node.id != drained && node.state().takes_clients() && takes(node.id))
         .map(|(node, answer)| Taker {
             node_id: node.id,
             node_name: node.name.clone(),
@@ -58,44 +56,18 @@ fn takers(drained: u64, nodes: &[NodeEvidence], known: &[KnownNode]) -> Vec<Take
 }
 
 fn quorum_without(drained: u64, nodes: &[NodeEvidence]) -> Quorum {
-    let voters: Vec<_> = evidence::members(nodes)
+    let view = view::of(nodes);
+    let up = evidence::members(nodes)
         .iter()
-        .filter(|member| member.is_voter)
-        .collect();
-    let up = voters.iter().filter(|member| member.is_up);
-    let up_without = up.clone().filter(|member| member.node_id != drained);
-    let (up, up_without) = (up.count(), up_without.count());
-    let needed = voters.len() / 2 + 1;
+        .filter(|member| member.is_voter && member.is_up);
     Quorum {
-        voters: voters.len(),
-        up,
-        needed,
-        up_without,
-        safe_to_stop: up_without >= needed && queues_keep_majority(drained, nodes),
+        voters: view.voters.len(),
+        up: up.clone().count(),
+        needed: view.needed(),
+        up_without: up.filter(|member| member.node_id != drained).count(),
+        safe_to_stop: view.can_spare(drained),
+        obstacle: view.why_needed(drained),
     }
-}
-
-/// Nobody waits for a drained node, so it can be up without a current copy.
-fn is_behind(id: u64, nodes: &[NodeEvidence]) -> bool {
-    evidence::answered(nodes).any(|(node, answer)| {
-        node.id == id
-            && answer
-                .drain
-                .as_ref()
-                .is_some_and(|drain| !drain.behind.is_empty())
-    })
-}
-
-fn queues_keep_majority(drained: u64, nodes: &[NodeEvidence]) -> bool {
-    queues_group(nodes).is_none_or(|group| {
-        let members = evidence::members(nodes).iter();
-        let left = members.filter(|member| {
-            member.is_up && member.node_id != drained && !is_behind(member.node_id, nodes)
-        });
-        left.filter(|member| group.voters.contains(&member.node_id))
-            .count()
-            > group.voters.len() / 2
-    })
 }
 
 #[cfg(test)]
@@ -138,7 +110,7 @@ mod tests {
     #[test]
     fn with_one_node_down_no_other_one_may_stop() {
         let down = |id: u64| node(id, |n| n.members[2].is_up = false);
-        let whole = quorum_without(1, &[node(1, |_| {}), node(2, |_| {})]);
+        let whole = quorum_without(1, &[1, 2, 3].map(|id| node(id, |_| {})));
         assert!(whole.safe_to_stop, "{whole:?}");
         let narrow = quorum_without(1, &[down(1), down(2)]);
         assert_eq!((narrow.up, narrow.up_without, narrow.needed), (2, 1, 2));
@@ -153,7 +125,7 @@ mod tests {
             let leader = node(1, |n| {
                 n.queues.get_or_insert_default().voters = voters.to_vec()
             });
-            quorum_without(1, &[leader]).safe_to_stop
+            quorum_without(1, &[leader, node(2, |_| {}), node(3, |_| {})]).safe_to_stop
         };
         assert!(is_safe(&[1, 2, 3]));
         assert!(!is_safe(&[1, 2]));

@@ -3,13 +3,14 @@
 use super::{
     Detail, Failure, Server,
     missing_nodes::reason,
-    nodes::gib,
+    nodes::{gib, node_state},
     output::{Colour, Page, cells, shown_ms, table::Table},
     request::{Verb, json},
     service,
 };
 use raftmq_api_types::{ClusterNode, Overview, QueuesGroup, Row, SilentClusterNode};
 use raftmq_mqtt::text::{Keep, shortened};
+use raftmq_store::health::NodeState;
 use std::collections::BTreeMap;
 
 type Node<'a> = Row<ClusterNode<'a>, SilentClusterNode<'a>>;
@@ -73,7 +74,7 @@ fn table(nodes: &[Node<'_>], leader: Option<u64>, page: Page) -> String {
                     it.node_id,
                     state(it),
                     role,
-                    it.lag,
+                    it.lag + it.queues.as_ref().map_or(0, |replica| replica.lag),
                     flush,
                     free,
                     it.node_name
@@ -118,10 +119,11 @@ fn queues(group: &QueuesGroup) -> String {
 }
 
 fn state(node: &ClusterNode<'_>) -> &'static str {
-    match (&node.drain, node.ready) {
-        (Some(_), _) => "draining",
-        (None, true) => "serves",
-        (None, false) => "not ready",
+    match node_state(&node.state, node.reason) {
+        NodeState::Serving => "serves",
+        NodeState::Drained => "draining",
+        NodeState::Behind => "behind",
+        _ => "not ready",
     }
 }
 
@@ -129,7 +131,7 @@ fn problem(node: &Node<'_>) -> Option<String> {
     let why = |text: &str| reason(text.trim_end_matches('.')).to_owned();
     let (id, problem) = match node {
         Row::Missing(it) => (it.node_id, format!("does not answer: {}", why(it.error))),
-        Row::Answer(it) if !it.ready && it.drain.is_none() => {
+        Row::Answer(it) if !node_state(&it.state, it.reason).is_current() => {
             (it.node_id, format!("takes no clients: {}", why(it.reason)))
         }
         Row::Answer(it) => {

@@ -135,7 +135,8 @@ fn forecast(answer: &DrainForecast) -> Vec<String> {
     sentences.push(match quorum.safe_to_stop {
         true => format!("Node {node} can be stopped afterwards: {left} left then, {needed} needed."),
         false if table_keeps_majority => format!(
-            "Do not stop node {node} yet: the queues of persistent sessions would lose their majority."
+            "Do not stop node {node} yet: {}.",
+            quorum.obstacle.as_deref().unwrap_or("the queues of persistent sessions would lose their majority")
         ),
         false => format!(
             "Do not stop node {node} afterwards: {left} left then, {needed} needed. The service would stop."

@@ -6,7 +6,9 @@ use super::{
     output::{cells, table::Table, warn},
     request::array,
 };
-use raftmq_api_types::{NodeStatus, Row, SilentNode};
+use raftmq_api::node::older;
+use raftmq_api_types::{NodeStatus, Row, SilentNode, StateRow};
+use raftmq_store::health::NodeState;
 
 const GIB: f64 = (1_u64 << 30) as f64;
 
@@ -47,14 +49,11 @@ fn table(rows: &[Row<NodeStatus<'_>, SilentNode>]) -> String {
             Row::Answer(it) => cells![
                 it.node_id,
                 it.node_name,
-                if it.draining {
-                    "Draining"
-                } else if it.reason.is_some() {
-                    "Not ready"
-                } else if it.slow {
-                    "Slow"
-                } else {
-                    it.node_status
+                match state(it) {
+                    NodeState::Serving if it.slow => "Slow",
+                    NodeState::Serving => it.node_status,
+                    NodeState::Drained => "Draining",
+                    _ => "Not ready",
                 },
                 it.connections,
                 format!("{:?}", it.load1),
@@ -74,11 +73,27 @@ fn table(rows: &[Row<NodeStatus<'_>, SilentNode>]) -> String {
                 node.node_id, node.delay_ms
             );
         }
-        if let Some(reason) = node.reason.as_ref().filter(|_| !node.draining) {
+        if let Some(reason) = node.reason.as_ref().filter(|_| !state(node).is_current()) {
             text += &format!("Node {} is not ready: {reason}\n", node.node_id);
         }
     }
     text
+}
+
+fn state(node: &NodeStatus<'_>) -> NodeState {
+    match &node.reason {
+        // The oldest versions give no reason.
+        None if node.draining => NodeState::Drained,
+        reason => node_state(&node.state, reason.as_deref().unwrap_or_default()),
+    }
+}
+
+/// The state of a node that answers. An older API has only the reason.
+pub fn node_state(row: &StateRow, reason: &str) -> NodeState {
+    match row.word.as_str() {
+        "" => older::health(reason).state,
+        word => NodeState::from_word(word),
+    }
 }
 
 /// The memory of the process, and its budget. Older versions do not report them.

@@ -5,8 +5,9 @@ use super::{
     output::{nodes, note},
     request::{Server, Verb, error_of, json, typed},
 };
-use raftmq_api_types::{NOT_ASKED, NOT_JOINED, Overview};
-use raftmq_telemetry::platform::Platform;
+use raftmq_api::node::older;
+use raftmq_api_types::Overview;
+use raftmq_store::health::NodeState;
 use std::time::Duration;
 
 const MORE: &str = "'raftmq ctl doctor' says more.";
@@ -62,33 +63,30 @@ fn told(cluster: &Overview<'_>) -> Option<String> {
     if is_available {
         return None;
     }
-    let (answers, silent) = (cluster.answers(), cluster.silent());
-    if silent.clone().any(|row| row.error == NOT_ASKED) {
-        // Only the asked node has answered. `text` ends with the first sentence of its reason.
-        let reason = answers.map(|row| row.reason).find(|it| !it.is_empty());
-        let remedy = match reason.and_then(|reason| reason.split_once(". ")) {
-            Some((_, remedy)) => format!(" {}.", remedy.trim_end_matches('.')),
-            None => String::new(),
-        };
-        return Some(format!("{text}{remedy} {MORE}"));
-    }
-    let mut names =
-        (answers.map(|row| row.node_name)).chain(silent.clone().map(|row| row.node_name));
-    let is_local = names.all(|name| name.contains("@127.0.0.1:"));
-    let down = silent.filter(|row| !row.error.contains(NOT_JOINED));
-    let silent = Vec::from_iter(down.map(|row| row.node_id));
-    let remedy = match Platform::of_this_process() {
-        _ if silent.is_empty() => String::new(),
-        // The command cannot see who has started the nodes of this machine.
-        Platform::Machine if is_local => format!(
-            " Start {}; under raftmq dev: raftmq dev --restart NODE.",
-            nodes(&silent)
-        ),
-        Platform::Machine => format!(" Start {}: systemctl start raftmq.", nodes(&silent)),
-        Platform::Container | Platform::Development => format!(" Start {}.", nodes(&silent)),
-        Platform::Kubernetes => format!(" Look for {}: kubectl get pods.", nodes(&silent)),
+    let is_older = cluster.answers().all(|row| row.state.word.is_empty());
+    let remedy = match is_older {
+        true => remedy_for_older(cluster),
+        false => cluster.service.remedy.clone(),
     };
+    let remedy = remedy.map_or_else(String::new, |remedy| format!(" {remedy}"));
     Some(format!("{text}{remedy} {MORE}"))
+}
+
+/// Nodes before version 0.5.0 send neither states nor a remedy.
+fn remedy_for_older(cluster: &Overview<'_>) -> Option<String> {
+    let in_state = |state| {
+        let silent = cluster
+            .silent()
+            .filter(|row| older::silence(row.error) == state);
+        Vec::from_iter(silent.map(|row| row.node_id))
+    };
+    if !in_state(NodeState::Unknown).is_empty() {
+        // Only the asked node has answered.
+        let advice = older::health(cluster.answers().next()?.reason).advice?;
+        return Some(format!("{advice}."));
+    }
+    let down = in_state(NodeState::Unreachable);
+    (!down.is_empty()).then(|| format!("Start {}.", nodes(&down)))
 }
 
 /// Whether the cluster serves, and a sentence about it, from the answer of `/cluster`.
@@ -127,7 +125,7 @@ mod tests {
             "service": {"available": false, "text": text},
             "nodes": [{"node_id": 1}, {"node_id": 2, "error": "x"}, {"node_id": 3, "error": "x"}],
         });
-        let expected = "Out of service: 1 of 3 nodes runs, 2 are needed. Start nodes 2 and 3: systemctl start raftmq. \
+        let expected = "Out of service: 1 of 3 nodes runs, 2 are needed. Start nodes 2 and 3. \
                         'raftmq ctl doctor' says more.";
         assert_eq!(told(&sample(&cluster)).as_deref(), Some(expected));
         cluster["service"]["available"] = true.into();
@@ -155,7 +153,7 @@ mod tests {
         let cluster = json!({
             "service": {"available": false, "text": "No member: it is empty."},
             "nodes": [
-                {"node_id": 1, "error": NOT_ASKED},
+                {"node_id": 1, "error": "not asked"},
                 {"node_id": 2, "reason": "it is empty. Run raftmq ctl join 2 b:7"},
             ],
         });
@@ -167,9 +165,9 @@ mod tests {
     fn a_running_node_that_has_not_joined_needs_no_start() {
         let cluster = json!({
             "service": {"available": false, "text": "Out of service."},
-            "nodes": [{"node_id": 2, "error": NOT_JOINED}, {"node_id": 3, "error": "x"}],
+            "nodes": [{"node_id": 2, "error": "has not joined its cluster yet"}, {"node_id": 3, "error": "x"}],
         });
         let text = told(&sample(&cluster)).expect("an outage");
-        assert!(text.contains("Start node 3:"), "{text}");
+        assert!(text.contains("Start node 3."), "{text}");
     }
 }

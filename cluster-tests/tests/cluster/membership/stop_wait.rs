@@ -2,6 +2,9 @@
 
 use raftmq_cluster_tests::{Cluster, START, Setup, eventually};
 
+use super::drain::{becomes, drain};
+use super::verdicts;
+
 async fn start(wait: &str) -> Cluster {
     Setup::nodes(3)
         .set("RAFTMQ_NODE_STOP_WAIT", wait)
@@ -61,6 +64,28 @@ async fn a_second_signal_or_the_limit_ends_the_wait() {
         assert_eq!(exit.code, Some(0), "{}", exit.log);
         assert_eq!(exit.log.contains("stop_wait has passed"), wait == "3s");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_waits_until_a_drained_node_has_caught_up() {
+    let mut cluster = verdicts::start(
+        Setup::nodes(3)
+            .set("RAFTMQ_NODE_STOP_WAIT", "10m")
+            .set("RAFTMQ_CLUSTER_DOWN_AFTER", "1m"),
+    )
+    .await;
+    drain(&cluster, 1, 3, "clients_per_second=100").await;
+    becomes(&cluster, 1, 3, "drained").await;
+    verdicts::leave_behind(&cluster, 3).await;
+    eventually("node 3 is up and behind", START, async || {
+        let why = cluster.not_ready(3, START).await;
+        why.contains("the queues").then_some(()).ok_or(why)
+    })
+    .await;
+    cluster.node(2).sigterm();
+    waits(&cluster, 2).await;
+    cluster.heal();
+    assert_eq!(cluster.node_mut(2).wait_exit(START).await.code, Some(0));
 }
 
 mod long {

@@ -93,10 +93,24 @@ impl Pings {
     /// The delay of each member, for the operator.
     pub(crate) fn delays(&self) -> Vec<NodeDelay> {
         let reports = self.reports();
+        let own = self.followers.local.node_id;
+        // Nobody waits for a node on standby, so its lines harm no client.
+        let is_awaited = |id: u64| {
+            let table = self.followers.table.read();
+            table
+                .nodes()
+                .any(|(known, node)| known.0 == id && !node.is_standby())
+        };
+        let line_to = |id| {
+            reports
+                .slow_line(own, id)
+                .filter(|_| is_awaited(own) && is_awaited(id))
+        };
         let delay_of = |&node_id: &u64| NodeDelay {
             node_id,
             delay_us: micros(reports.delay(node_id)),
             is_slow: reports.pace(node_id) != Pace::Normal,
+            line_delay_us: line_to(node_id).map_or(0, micros),
             waited_us: micros(self.followers.fence.waited_for(node_id)),
         };
         reports.members.iter().map(delay_of).collect()

@@ -79,7 +79,7 @@ impl Reports {
             && 1 + self.members.iter().filter(agrees).count() > self.members.len() / 2
     }
 
-    fn report(&self, observer: u64, node: u64) -> Option<&PeerDelay> {
+    pub(super) fn report(&self, observer: u64, node: u64) -> Option<&PeerDelay> {
         let reports = self.by_observer.get(&observer)?;
         reports.iter().find(|report| report.node_id == node)
     }

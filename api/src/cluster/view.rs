@@ -1,0 +1,91 @@
+//! Turns the reports of the nodes into their states, and into a [`ClusterView`].
+
+use raftmq_api_types::StateRow;
+use raftmq_proto::v1::HealthReport;
+use raftmq_store::health::{ClusterView, NodeHealth, NodeState, NodeView};
+
+use super::evidence::{self, NodeEvidence, SilenceCause, leadership, members};
+use super::queues::queues_group;
+use crate::api::Api;
+use crate::node::older;
+
+impl Api {
+    /// Asks all nodes for their state.
+    pub async fn view(&self) -> ClusterView {
+        of(&evidence::collect_vitals(self).await)
+    }
+}
+
+pub(crate) fn of(nodes: &[NodeEvidence]) -> ClusterView {
+    let node_view = |node: &NodeEvidence| NodeView {
+        state: node.state(),
+        answers: node.answer.is_ok(),
+    };
+    // A new node gets its vote for the queues separately.
+    let of_queues = queues_group(nodes).map(|group| group.voters);
+    ClusterView {
+        nodes: nodes
+            .iter()
+            .map(|node| (node.id, node_view(node)))
+            .collect(),
+        voters: voters(nodes),
+        joint_voters: Vec::from_iter(of_queues.filter(|voters| !voters.is_empty())),
+        leader: leadership(nodes).leader,
+    }
+}
+
+/// The voting members, or all known nodes if no node reports a membership.
+fn voters(nodes: &[NodeEvidence]) -> Vec<u64> {
+    let members = members(nodes).iter().filter(|member| member.is_voter);
+    let voters: Vec<u64> = members.map(|member| member.node_id).collect();
+    match voters.is_empty() {
+        true => nodes.iter().map(|node| node.id).collect(),
+        false => voters,
+    }
+}
+
+/// The health in a node's reply.
+pub(crate) fn reported(report: Option<&HealthReport>, not_ready: &str) -> NodeHealth {
+    match report {
+        Some(report) => NodeHealth {
+            state: NodeState::from_word(&report.state),
+            problem: report.problem.clone(),
+            advice: report.advice.clone(),
+        },
+        None => older::health(not_ready),
+    }
+}
+
+impl NodeEvidence {
+    pub(crate) fn health(&self) -> NodeHealth {
+        let silence = match &self.answer {
+            Ok(answer) => return reported(answer.health.as_ref(), &answer.not_ready),
+            Err(silence) => silence,
+        };
+        let state = match silence.cause {
+            SilenceCause::NoAnswer => NodeState::Unreachable,
+            SilenceCause::NotJoined => NodeState::NotJoined,
+            SilenceCause::AskerNotJoined => NodeState::Unknown,
+            SilenceCause::OtherProtocol => return older::health(&silence.reason),
+        };
+        NodeHealth::new(state, &silence.reason)
+    }
+
+    pub(crate) fn state(&self) -> NodeState {
+        self.health().state
+    }
+
+    pub(crate) fn state_row(&self, api: &Api) -> StateRow {
+        StateRow {
+            word: self.state().word().to_owned(),
+            since_ms: match &self.answer {
+                Ok(answer) => answer.health.as_ref().map(|report| report.since_ms),
+                // Without a quorum, nobody records in the table that a node is down.
+                Err(_) => api
+                    .replicated()
+                    .down_since_ms(self.id)
+                    .or_else(|| api.timeline().state_since_ms(self.id, self.state())),
+            },
+        }
+    }
+}

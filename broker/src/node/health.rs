@@ -1,0 +1,67 @@
+//! The state of this node, and since when it has it.
+
+use parking_lot::Mutex;
+use raftmq_api::Phase;
+use raftmq_engine::Engine;
+use raftmq_proto::v1::HealthReport;
+use raftmq_store::health::{NodeHealth, NodeState};
+use raftmq_telemetry::clock::wall_clock_ms;
+use tokio::sync::watch;
+
+const DRAINING: &str = "draining: an operator wants this node's clients on other nodes";
+const LIMPING: &str = "draining: this node keeps the others waiting, so it takes no clients until it is well (cluster.auto_drain)";
+
+/// The state of this node as a member of its cluster.
+pub(super) fn of_member(engine: &Engine) -> NodeHealth {
+    let health = engine.store.health();
+    if health.state.is_current() {
+        return match engine.draining.order() {
+            Some(order) if order.is_automatic => NodeHealth::new(NodeState::Drained, LIMPING),
+            Some(_) => NodeHealth::new(NodeState::Drained, DRAINING),
+            // With `mqtt.closed`, a restore waits for readiness.
+            None if engine.entrance.ports.are_closed() && !engine.settings.is_closed => {
+                NodeHealth::new(NodeState::Starting, "its MQTT ports are not open yet")
+                    .advising("If that lasts, its log names a port that another program has taken")
+            }
+            None => health,
+        };
+    }
+    match engine.cluster_port.address_book.troubles().first() {
+        // A node that forms a cluster names the trouble with each peer itself.
+        Some((host, trouble)) if health.state != NodeState::NotJoined => {
+            health.advising(format!("Also check DNS for {host}: {trouble}"))
+        }
+        _ => health,
+    }
+}
+
+/// Notes when the state changes. The sampler asks each second, so a shorter state can go unnoticed.
+pub(super) struct HealthWatch {
+    phase: watch::Receiver<Phase>,
+    /// The latest state, and its start in Unix milliseconds.
+    latest: Mutex<(NodeState, u64)>,
+}
+
+impl HealthWatch {
+    pub fn new(phase: watch::Receiver<Phase>) -> Self {
+        let latest = Mutex::new((NodeState::Starting, wall_clock_ms()));
+        Self { phase, latest }
+    }
+
+    /// The present health, also in its form for other nodes.
+    pub fn observe(&self, engine: &Engine) -> (NodeHealth, HealthReport) {
+        let phase = *self.phase.borrow();
+        let health = phase.health(|| of_member(engine));
+        let mut latest = self.latest.lock();
+        if latest.0 != health.state {
+            *latest = (health.state, wall_clock_ms());
+        }
+        let report = HealthReport {
+            state: health.state.word().to_owned(),
+            problem: health.problem.clone(),
+            advice: health.advice.clone(),
+            since_ms: latest.1,
+        };
+        (health, report)
+    }
+}
