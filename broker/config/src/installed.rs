@@ -1,6 +1,7 @@
-//! The settings of the node that a package has installed, as its systemd unit reads them.
+//! The settings of the node that a package has installed, as its systemd unit reads them. The image has the same folder.
 
 use crate::{CTL_VARIABLES, FILE_VARIABLE, PASSWORD_VARIABLE, Sources};
+use raftmq_telemetry::platform;
 use std::{fs, io, path::Path};
 
 const FOLDER: &str = "/etc/raftmq";
@@ -9,6 +10,25 @@ const FOLDER: &str = "/etc/raftmq";
 /// this user may not read `node.env`, or if systemd ignores lines of it.
 pub fn completed(sources: Sources) -> (Sources, Option<String>) {
     completed_from(Path::new(FOLDER), sources)
+}
+
+/// Like [`completed`], for a node that starts. Outside the image it adds nothing, because the unit names the files.
+pub fn completed_in_image(sources: Sources) -> (Sources, Option<String>) {
+    match is_mounted_into_image(Path::new(FOLDER), &sources) {
+        true => completed(sources),
+        false => (sources, None),
+    }
+}
+
+/// An unreadable folder counts, too. The node must then fail, or it would start alone and open.
+fn is_mounted_into_image(folder: &Path, sources: &Sources) -> bool {
+    let mut variables = sources.environment.iter();
+    variables.any(|(name, value)| name == platform::VARIABLE && value == "container")
+        && crate::file::path(sources).is_none()
+        && !folder
+            .join("raftmq.toml")
+            .symlink_metadata()
+            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
 fn completed_from(folder: &Path, mut sources: Sources) -> (Sources, Option<String>) {
@@ -21,7 +41,8 @@ fn completed_from(folder: &Path, mut sources: Sources) -> (Sources, Option<Strin
             .environment
             .iter()
             .any(|(name, _)| is_setting(&name.to_string_lossy()));
-    if sources.file.is_none() && !has_settings && fs::File::open(&file).is_ok() {
+    let is_meant = sources.file.is_none() && !has_settings && fs::File::open(&file).is_ok();
+    if is_meant || is_mounted_into_image(folder, &sources) {
         sources.file = Some(file.clone());
     }
     let of_variable = sources
