@@ -86,8 +86,7 @@ pub(super) fn contradictions(layers: &mut Layers) {
     super::check_listeners::contradictions(layers);
 }
 
-/// Raft needs a majority: an even number of members survives no more failures than the odd number
-/// below it, and two survive none.
+/// The node must find itself in its list of peers.
 fn members(layers: &mut Layers) {
     let peers = &layers.config.cluster.peers;
     let (count, id) = (peers.len(), layers.config.node.id);
@@ -102,13 +101,22 @@ fn members(layers: &mut Layers) {
         );
         layers.contradiction(&["node.id", "cluster.peers"], message);
     }
-    let joins = layers.config.cluster.join;
-    if joins && count < 2 {
-        let message = "cluster.join: cluster.peers has to name this node and at least one member";
-        layers.contradiction(&["cluster.join", "cluster.peers"], message);
-    } else if !joins && ![0, 1, 3, 5].contains(&count) {
-        let message = format!("cluster.peers: {}", why_not_members(count));
-        layers.contradiction(&["cluster.peers"], message);
+}
+
+impl crate::Config {
+    /// Why a node that is not a member yet can neither form nor join a cluster with its list of peers.
+    pub fn obstacle_to_first_start(&self) -> Option<String> {
+        match (self.cluster.join, self.cluster.peers.len()) {
+            (true, 2..) | (false, 0 | 1 | 3 | 5) => None,
+            (true, _) => Some(
+                "with cluster.join, the list has to name this node and at least one member"
+                    .to_owned(),
+            ),
+            (false, count) => Some(format!(
+                "{}. To join an existing cluster, set cluster.join = true",
+                why_not_members(count)
+            )),
+        }
     }
 }
 

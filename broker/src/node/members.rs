@@ -17,6 +17,7 @@ const DRAIN_SECONDS_MAX: u64 = 30;
 pub(super) struct ManagedMembers {
     engine: Arc<Engine>,
     file: Option<PathBuf>,
+    /// Empty until the node has a usable list.
     peers: Vec<raftmq_config::Peer>,
     /// The last problem of the file.
     problem: Option<String>,
@@ -29,7 +30,7 @@ impl ManagedMembers {
         config.cluster.manage_members.then(|| Self {
             engine: engine.clone(),
             file: config.cluster.peers_file.clone(),
-            peers: config.members(),
+            peers: first_list(config),
             problem: None,
             has_ordered_drain: false,
         })
@@ -51,6 +52,9 @@ impl ManagedMembers {
 
     async fn tick(&mut self) {
         self.read_file();
+        if self.peers.is_empty() {
+            return;
+        }
         let (engine, node_id) = (&self.engine, self.engine.node_id);
         let is_listed = self.peers.iter().any(|peer| peer.id == node_id);
         let peers = self.peers.iter().map(|peer| Peer {
@@ -105,4 +109,16 @@ impl ManagedMembers {
             Err(_) => {}
         }
     }
+}
+
+/// A member starts with any list, but one with a forgotten line must not remove a node.
+fn first_list(config: &Config) -> Vec<raftmq_config::Peer> {
+    if config.obstacle_to_first_start().is_none() {
+        return config.members();
+    }
+    tracing::warn!(
+        peers = config.cluster.peers.len(),
+        "the members do not follow a list of this length (cluster.manage_members)"
+    );
+    Vec::new()
 }

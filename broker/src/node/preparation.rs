@@ -163,7 +163,14 @@ fn data_directory(config: &Config) -> Result<Vec<Note>, StartError> {
         config.rpc_listen_addr(),
         Dialer::default(),
     ))?;
-    match Identity::inspect(data_dir, config.node.id).map_err(OpenError::from)? {
+    let identity = Identity::inspect(data_dir, config.node.id).map_err(OpenError::from)?;
+    let is_member = identity
+        .as_ref()
+        .is_some_and(|identity| identity.cluster_id.is_some());
+    if !is_member && let Some(obstacle) = config.obstacle_to_first_start() {
+        return Err(StartError::Peer(obstacle));
+    }
+    match identity {
         Some(identity) => Ok(upgrade::check(data_dir, &identity, config.members().len())?),
         None => Ok(Vec::new()),
     }

@@ -55,7 +55,7 @@ pub enum StartError {
         /// The error of the operating system.
         error: io::Error,
     },
-    /// A peer's address is invalid.
+    /// A peer's address is invalid, or the list does not suit a first start.
     #[error("cluster.peers: {0}")]
     Peer(String),
     /// This process cannot use the data directory.

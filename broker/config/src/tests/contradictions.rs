@@ -15,18 +15,6 @@ fn settings_that_contradict_each_other_are_refused() {
             "--set node.id: node.id: 4 is not among the members of cluster.peers (1, 2, 3)",
         ),
         (
-            &[("node.id", "1"), ("cluster.peers", "1@a:1,2@b:1")],
-            "--set cluster.peers: cluster.peers: 2 members are refused",
-        ),
-        (
-            &[
-                ("node.id", "4"),
-                ("cluster.peers", "4@d:1"),
-                ("cluster.join", "true"),
-            ],
-            "--set cluster.peers: cluster.join: cluster.peers has to name this node and at least one member",
-        ),
-        (
             &[
                 ("node.id", "1"),
                 ("cluster.peers", three),
