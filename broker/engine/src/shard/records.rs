@@ -141,6 +141,11 @@ impl RecordBuffer {
     pub fn wait(&mut self, wait: Wait) {
         debug_assert!(self.position() > self.applied);
         self.urgency = Urgency::Awaited;
+        debug_assert!(
+            self.waits
+                .back()
+                .is_none_or(|(last, _)| *last <= self.position())
+        );
         self.waits.push_back((self.position(), wait));
     }
 

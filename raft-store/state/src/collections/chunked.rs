@@ -171,6 +171,7 @@ impl<T: Clone, const CHUNK_MAX: usize> Chunked<T, CHUNK_MAX> {
 
     /// Removes the items at these ascending positions in one pass, and returns them in no particular order.
     pub fn extract(&mut self, positions: &[usize]) -> Vec<T> {
+        debug_assert!(positions.is_sorted_by(|earlier, later| earlier < later));
         let (Some(&first), Some(&last)) = (positions.first(), positions.last()) else {
             return Vec::new();
         };

@@ -56,6 +56,11 @@ impl Index {
     }
 
     fn add(&mut self, sequence: u64, topic: Arc<str>, expires_ms: u64) {
+        debug_assert!(
+            self.items
+                .back()
+                .is_none_or(|last| last.sequence < sequence)
+        );
         self.bytes += ITEM_BYTES + topic.len() as u64;
         self.by_topic.insert((topic.clone(), sequence));
         self.items.push_back(Item {

@@ -240,6 +240,18 @@ impl Reader {
             + self.bridge_letters().map_or(0, BridgeLetters::bytes)
     }
 
+    /// Whether the invariants of `spans` and `dead_letters` hold.
+    fn is_ordered(&self) -> bool {
+        self.spans
+            .is_sorted_by(|lower, higher| lower.end <= higher.first)
+            && self.spans.last().is_none_or(|span| span.end <= self.next)
+            && self.dead_letters.is_sorted()
+            && self
+                .dead_letters
+                .last()
+                .is_none_or(|last| *last < self.next)
+    }
+
     fn returned(&self) -> impl Iterator<Item = &Span> {
         self.spans.iter().filter(|span| span.holder.is_none())
     }
@@ -335,6 +347,7 @@ impl Reader {
             });
             self.next = end;
         }
+        debug_assert!(self.is_ordered());
         takes_new || wanted < count
     }
 
@@ -373,6 +386,7 @@ impl Reader {
         if self.spans.capacity() > 2 * self.spans.len() + 4 {
             self.spans.shrink_to_fit();
         }
+        debug_assert!(self.is_ordered());
         count >= spans_max && self.spans.len() < count
     }
 
