@@ -161,12 +161,17 @@ impl Api {
     }
 
     /// The peers that are declared down or fail their probes. Waits for none of them.
+    ///
+    /// A node without a lease can lack the changes of all peers. If each of them answers, it names them all.
     pub(crate) fn absent_nodes(&self) -> Vec<u64> {
         let ids = self.members().into_iter().map(|member| member.id);
-        let peers = ids.filter(|id| *id != self.own_id());
-        peers
-            .filter(|id| self.fails_probes(*id) || self.is_declared_down(*id))
-            .collect()
+        let peers = Vec::from_iter(ids.filter(|id| *id != self.own_id()));
+        let mut absent = peers.clone();
+        absent.retain(|id| self.fails_probes(*id) || self.is_declared_down(*id));
+        match absent.is_empty() && !self.replicated().has_lease() {
+            true => peers,
+            false => absent,
+        }
     }
 
     /// Fails if too few nodes answer to elect a leader, so that a request need not wait for one.

@@ -195,6 +195,12 @@ pub trait ReplicatedView: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<ImportReport, ImportError>>;
     /// Whether this node holds its lease, which shows that a quorum works and that its table is current.
     fn has_lease(&self) -> bool;
+    /// The leader that this node knows.
+    fn leader(&self) -> Option<u64>;
+    /// Whether that node is drained, and has no clients left.
+    fn is_on_standby(&self, _node_id: u64) -> bool {
+        false
+    }
     /// Whether changes return without waiting for this node, so that even with a lease its table may be behind.
     fn may_be_standby(&self) -> bool {
         false

@@ -50,8 +50,9 @@ async fn by_table(api: &Api, query: ClientQuery) -> Listing {
     let page = page_from_table(api, &of_table, Owners::All).await;
     let last = page.rows.last();
     let next = last.filter(|_| page.more).map(|row| query.order.place(row));
+    let standby = standby_peers(api);
     let answers = ask(api, api.members(), |node_id| {
-        live_query(&query, &page.rows, node_id)
+        live_query(&query, &page.rows, node_id).filter(|_| !standby.contains(&node_id))
     })
     .await;
     // The table has ended the connections of a node that is declared down, but not yet those of another silent one.
@@ -81,6 +82,14 @@ async fn by_table(api: &Api, query: ClientQuery) -> Listing {
     }
 }
 
+/// The peers whose sessions are all offline, so that this node's table can stand in. They would first have to catch up.
+fn standby_peers(api: &Api) -> Vec<u64> {
+    let table = api.replicated();
+    let ids = api.members().into_iter().map(|member| member.id);
+    ids.filter(|id| *id != api.own_id() && table.has_lease() && table.is_on_standby(*id))
+        .collect()
+}
+
 /// The query for the live state of the `rows` that a node owns; `None` if it owns none.
 fn live_query(query: &ClientQuery, rows: &[ClientRow], node_id: u64) -> Option<ClientQuery> {
     let owned = rows.iter().filter(|row| row.node_id == node_id);
@@ -95,10 +104,13 @@ fn live_query(query: &ClientQuery, rows: &[ClientRow], node_id: u64) -> Option<C
 /// Lets the nodes select the rows, because only they know the queues of connected clients. Omits sessions
 /// that have ended in the table.
 async fn by_nodes(api: &Api, query: &ClientQuery, members: Vec<Member>) -> Listing {
-    let mut answers = ask(api, members, |_| Some(query.clone())).await;
-    let answering: Vec<_> = answers.answering.iter().map(|member| member.id).collect();
+    let standby = standby_peers(api);
+    let query_for = |node_id| (!standby.contains(&node_id)).then(|| query.clone());
+    let mut answers = ask(api, members, query_for).await;
+    let mut answering: Vec<_> = answers.answering.iter().map(|member| member.id).collect();
     let all = api.members().into_iter().map(|member| member.id);
     let unreachable: Vec<_> = all.filter(|id| !answering.contains(id)).collect();
+    answering.retain(|id| !standby.contains(id));
     let elsewhere = Owners::Except(&answering);
     answers
         .pages

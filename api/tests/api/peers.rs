@@ -52,7 +52,7 @@ async fn an_array_names_each_node_that_does_not_answer() {
         let address = dead["node_name"].as_str().unwrap().strip_prefix("4@");
         assert!(address.unwrap().starts_with("127.0.0.1:"), "{path}: {dead}");
         assert_eq!(dead["running"], false, "{path}");
-        assert_eq!(dead.as_object().unwrap().len(), 4, "{path}");
+        assert_eq!(dead.as_object().unwrap().len(), 5, "{path}");
     }
     for path in ["/api/v1/stats", "/api/v1/metrics"] {
         let rows = world.get(path).await.json();
@@ -347,5 +347,21 @@ mod long {
             "{:?}",
             start.elapsed()
         );
+    }
+}
+
+#[tokio::test]
+async fn routes_without_a_lease_are_marked_although_each_peer_answers() {
+    for (not_ready, mark) in [(None, None), (Some("no lease"), Some("2"))] {
+        let setup = Setup {
+            view: Arc::new(View {
+                not_ready,
+                ..View::default()
+            }),
+            peers: vec![(2, serve_peer(2, Arc::new(TestNode::default())).await)],
+            ..Setup::default()
+        };
+        let reply = setup.start().await.get("/api/v1/routes").await;
+        assert_eq!(reply.header("x-unreachable-nodes"), mark);
     }
 }

@@ -407,6 +407,13 @@ impl ReplicatedView for TableView {
         Box::pin(queue_view::unimported_sessions(&self.engine, node_id))
     }
 
+    fn is_on_standby(&self, node_id: u64) -> bool {
+        let table = self.engine.store.table().read();
+        table
+            .nodes()
+            .any(|(id, node)| id.0 == node_id && node.is_standby())
+    }
+
     fn may_be_standby(&self) -> bool {
         self.engine.draining.may_be_standby()
     }
