@@ -225,6 +225,16 @@ def test_an_upgrade_does_not_lower_the_budget_of_a_release_that_had_its_machine_
     assert "NODE_MAX_MEMORY" not in variables(render({}, cluster=earlier))
 
 
+def test_the_cluster_is_named_after_its_release_unless_it_has_a_name():
+    assert variables(render({}))["CLUSTER_NAME"] == "$(NAMESPACE)/raftmq"
+    assert "CLUSTER_NAME" not in variables(render({"config": "[cluster]\nname = 'plant'"}))
+
+
+def test_slow_nodes_are_drained_unless_the_settings_forbid_it():
+    assert variables(render({}))["CLUSTER_AUTO_DRAIN"] == "true"
+    assert "CLUSTER_AUTO_DRAIN" not in variables(render({"config": "cluster.auto_drain = false"}))
+
+
 @pytest.mark.parametrize(("grace", "wait"), [(600, "580s"), (30, "10s"), (6, "0s")])
 def test_a_node_waits_as_long_as_its_grace_period_allows(grace, wait):
     assert variables(render({"terminationGracePeriodSeconds": grace}))["NODE_STOP_WAIT"] == wait

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """One of three RaftMQ nodes limps. Measures what the clients of the two healthy nodes notice, and what the doctor says.
 
-    RAFTMQ=target/dist/raftmq cluster-tests/limping/limp.py none loss:5:leader stop:400/100:follower all:3
+    RAFTMQ=target/dist/raftmq cluster-tests/limping/limp.py none disk:300:leader stop:400/100:follower all:3
 
 A case is FAULT[:AMOUNT[:leader|follower]], and gets a new cluster.
 
@@ -369,7 +369,7 @@ def main() -> None:
     parser.add_argument("--median-ms", type=float, default=50)
     parser.add_argument("--await-return", action="store_true", help="wait until a drained node serves again")
     parser.add_argument("--keep-alive", type=int, default=60, help="of the idle clients, which ping each second")
-    parser.add_argument("--set", action="append", default=[], help="a setting for all nodes")
+    parser.add_argument("--set", action="append", default=["cluster.auto_drain=true"], help="a setting for all nodes")
     parser.add_argument("--logs", type=Path, help="a folder for the logs of the nodes")
     args, results = parser.parse_args(), []
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))

@@ -188,6 +188,7 @@ spec:
                 fieldRef:
                   fieldPath: metadata.name
             - {name: RAFTMQ_PLATFORM, value: kubernetes}
+            - {name: RAFTMQ_CLUSTER_NAME, value: "$(NAMESPACE)/raftmq"}
             - name: RAFTMQ_CLUSTER_PEERS
               value: "1@raftmq-1.raftmq-nodes.$(NAMESPACE).svc.cluster.local:5363,2@raftmq-2.raftmq-nodes.$(NAMESPACE).svc.cluster.local:5363,3@raftmq-3.raftmq-nodes.$(NAMESPACE).svc.cluster.local:5363"
             - {name: RAFTMQ_CONFIG, value: /etc/raftmq/config/raftmq.toml}
@@ -196,7 +197,8 @@ spec:
             - {name: RAFTMQ_MQTT_ADDR, value: "0.0.0.0:1883"}
             - {name: RAFTMQ_HTTP_ADDR, value: "0.0.0.0:6060"}
             - {name: RAFTMQ_RPC_ADDR, value: "0.0.0.0:5363"}
-            # These follow the pod's memory request, volume and grace period.
+            # These follow the pod's memory request, volume, Service and grace period.
+            - {name: RAFTMQ_CLUSTER_AUTO_DRAIN, value: "true"}
             - {name: RAFTMQ_NODE_MAX_MEMORY, value: "256MiB"}
             - {name: RAFTMQ_NODE_STOP_WAIT, value: "580s"}
             - {name: RAFTMQ_RPC_TLS_CA, value: /etc/raftmq/tls/cluster/ca.crt}

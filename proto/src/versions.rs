@@ -143,12 +143,19 @@ pub const VERSIONS: [Version; 17] = [
         number: 17,
         since: "0.5.0",
         changes: "data that is kept for a correction gives way to live data; nodes with different access rules report them; \
+                  inbound connectors keep their positions with the identity of the source; \
+                  nodes report their latencies, timelines and settings; \
+                  an operator's undrain outlasts the automatic drain; \
                   denied and unsent jobs go to other members",
     },
 ];
 
 /// The version from which data that is kept for a correction gives way to live data, and a denial costs no job.
 pub const WITH_LIVE_FIRST: u32 = 17;
+/// The version from which the table remembers an operator's undrain, and pings carry the nodes' capacities.
+pub const WITH_LASTING_UNDRAIN: u32 = 17;
+/// The version from which an inbound connector keeps its positions with the identity of their source.
+pub const WITH_BOOKMARKS: u32 = 17;
 /// The version from which the table has the fingerprints of the plugins' files.
 pub const WITH_FINGERPRINTS: u32 = 16;
 /// The version from which a withdrawn right suspends instead of deleting.

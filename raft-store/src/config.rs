@@ -90,6 +90,8 @@ pub struct Timing {
     pub recall: Duration,
     /// The pause between two commits for [patient](crate::Urgency::Patient) publishers. Default 5 ms.
     pub commit_delay: Duration,
+    /// How long a drain waits before its first disconnect. Default 6 s.
+    pub drain_delay: Duration,
 }
 
 impl Default for Timing {
@@ -105,6 +107,7 @@ impl Default for Timing {
             propose: Duration::from_secs(10),
             recall: Duration::from_secs(40),
             commit_delay: Duration::from_millis(5),
+            drain_delay: Duration::from_secs(6),
         }
     }
 }

@@ -49,6 +49,9 @@ settings! {
         /// How long a node that is asked to stop goes on serving while the cluster cannot spare it. With 0 it stops at
         /// once. A second signal ends the wait.
         stop_wait: Duration = seconds(0), 0 => 24 * HOUR;
+        /// The time for which a drain only turns new clients away, before it disconnects the first one. Load balancers
+        /// must notice a failed health check within it. HAProxy's defaults and the Helm chart need up to 6 s.
+        drain_delay: Duration = seconds(6), 0 => HOUR;
         /// How long a consumer may stand still while messages wait for it, before log, doctor and metrics name it.
         stall_after: Duration = seconds(60), SECOND => 24 * HOUR;
         /// The memory budget, of which each part of the node gets a share. `auto` is the memory of the machine
@@ -70,6 +73,9 @@ settings! {
         addr: SocketAddr = any(1883);
         /// Whether the node opens `addr`. With `false`, clients can connect only to the `[listener.<name>]` tables.
         listen: bool = true;
+        /// Whether all MQTT ports stay open while the node takes no clients. Otherwise it closes them after 5 s, or at
+        /// once for a drain, so that load balancers avoid it. Set it if a liveness probe connects to an MQTT port.
+        keep_ports_open: bool = false;
         /// Whether the node keeps all clients and bridges out, and refuses messages of the HTTP API. Set it during a
         /// restore, until the import is complete.
         closed: bool = false;
@@ -315,9 +321,12 @@ settings! {
 
     /// The members of the cluster, and its timing.
     cluster: ClusterConfig {
+        /// A name for people, such as `production`, in the header of the dashboard. It has no other effect.
+        name: Option<String> = None, 1 => 256;
         /// The 1, 3 or 5 nodes that form the cluster, each as `id@host:port` with its RPC port. The list must be the
         /// same on every node. In the file it is a list of strings, or of tables with `id` and `address`; elsewhere
-        /// the entries are separated by commas. An empty list means a single node.
+        /// the entries are separated by commas. An empty list means a single node. A member starts with a list of any
+        /// length.
         peers: Vec<Peer> = Vec::new();
         /// A file with the list of `peers`, separated by commas or line breaks. It takes the place of that setting. With
         /// `manage_members`, the node notices a change within a second.
@@ -325,9 +334,10 @@ settings! {
         /// Whether the members follow the list of peers without a command: the cluster admits listed nodes with an empty
         /// data directory, and drains and removes unlisted ones. Needs TLS between nodes.
         manage_members: bool = false;
-        /// Whether the cluster takes a limping node out of service, and brings it back when it is well. Otherwise it
-        /// only names the node.
-        auto_drain: bool = true;
+        /// Whether the cluster drains a node that delays all others by 100 ms or more, until it is well. Otherwise it only
+        /// names the node. Set it if all clients can reach another node, as behind a load balancer. If the setting is not
+        /// given, it is on only if a listener takes the PROXY protocol.
+        auto_drain: Option<bool> = None;
         /// Whether this node joins an existing cluster instead of forming a new one. It waits until an operator
         /// admits it with `raftmq ctl join`. `peers` must then name this node and at least one member, and can have
         /// any length. Once the node is a member, the membership stored in the cluster counts, whatever `peers` says.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::ProxyProtocol;
 use super::listener::{LISTENER_SETTINGS, ListenerConfig};
 use super::settings::{Config, Setting};
 
@@ -98,9 +99,22 @@ impl ListenerConfig {
 }
 
 impl Config {
+    /// The effective `cluster.auto_drain`. The PROXY protocol shows that a load balancer can lead clients elsewhere.
+    pub fn drains_automatically(&self) -> bool {
+        let inherited = self.mqtt.proxy_protocol;
+        let named = self
+            .listeners
+            .values()
+            .map(|listener| listener.proxy_protocol.unwrap_or(inherited));
+        let mut protocols = named.chain(self.mqtt.listen.then_some(inherited));
+        let has_proxy = protocols.any(|protocol| protocol != ProxyProtocol::Off);
+        self.cluster.auto_drain.unwrap_or(has_proxy)
+    }
+
     /// The settings that have to be the same on every node, by name, as they would be written in the file.
     pub fn shared_settings(&self) -> BTreeMap<String, String> {
         let mut config = self.clone();
+        config.cluster.auto_drain = Some(self.drains_automatically());
         let shown = |key: &str| {
             let setting = Setting::find(key)?;
             let value = (setting.slot)(&mut config).show();
@@ -126,6 +140,26 @@ mod tests {
             ListenerConfig::default().shared_settings().len(),
             LISTENER_KEYS.len()
         );
+    }
+
+    #[test]
+    fn the_automatic_drain_needs_its_setting_or_a_proxy() {
+        let mut config = Config::default();
+        assert!(!config.drains_automatically());
+        config.cluster.auto_drain = Some(true);
+        assert!(config.drains_automatically());
+        config.cluster.auto_drain = None;
+        config.mqtt.proxy_protocol = ProxyProtocol::Any;
+        assert!(config.drains_automatically());
+        config.mqtt.proxy_protocol = ProxyProtocol::Off;
+        let listener = crate::ListenerConfig {
+            proxy_protocol: Some(ProxyProtocol::Any),
+            ..Default::default()
+        };
+        config.listeners.insert("balanced".to_owned(), listener);
+        assert!(config.drains_automatically());
+        config.cluster.auto_drain = Some(false);
+        assert!(!config.drains_automatically());
     }
 
     #[test]

@@ -94,6 +94,23 @@ impl Engine {
         }
     }
 
+    /// Whether a CONNECT is handled now. Otherwise it is held or redirected.
+    pub(crate) fn answers_connects(&self) -> bool {
+        self.lease.is_held() && self.draining.order().is_none() && !*self.stopping.borrow()
+    }
+
+    /// Whether this node is drained, and can name another one to MQTT 5 clients.
+    pub(crate) fn redirects_clients(&self) -> bool {
+        self.settings.disconnect_at_stop
+            && self.draining.order().is_some()
+            && self
+                .store
+                .table()
+                .read()
+                .nodes()
+                .any(|(_, node)| node.takes_clients() && !node.server_reference.is_empty())
+    }
+
     /// Whether the node or any listener restricts the number of topic levels.
     pub fn limits_levels(&self) -> bool {
         let settings = self.listeners.iter().map(|listener| &listener.settings);

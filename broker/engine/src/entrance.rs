@@ -3,7 +3,7 @@
 use raftmq_net::{
     connection_limit::ConnectionLimit,
     connection_memory::ConnectionMemory,
-    listener::{gate::Gates, user_rate::UserRates},
+    listener::{gate::Gates, ports::Ports, user_rate::UserRates},
 };
 use raftmq_plugin_api::PasswordChecker;
 use std::sync::Arc;
@@ -11,6 +11,8 @@ use tokio::sync::Semaphore;
 
 /// Shared by the shards and the QUIC listeners.
 pub struct Entrance {
+    /// Closed while the node takes no clients.
+    pub ports: Ports,
     /// Limits the number of connections.
     pub admission: ConnectionLimit,
     /// Decide when a TLS handshake begins.

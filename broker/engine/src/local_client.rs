@@ -53,7 +53,7 @@ pub fn accept(engine: &Engine, listener: usize, shard: usize, stream: MemoryStre
         .entrance
         .admission
         .enter()
-        .filter(|_| !*engine.stopping.borrow());
+        .filter(|_| !*engine.stopping.borrow() && !engine.entrance.ports.are_closed());
     if let Some(tickets) =
         ticket.and_then(|ticket| listener.enter(ticket, &engine.entrance.connection_memory))
     {

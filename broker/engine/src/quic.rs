@@ -183,6 +183,11 @@ async fn accept(engine: Arc<Engine>, endpoint: Endpoint, listener: Arc<Listener>
             let _ = incoming.retry();
             continue;
         }
+        // The connected clients share the UDP socket, so it cannot close.
+        if engine.entrance.ports.are_closed() {
+            incoming.refuse();
+            continue;
+        }
         let wait = listener.connect_wait();
         if !wait.is_zero() {
             counters.add(Metric::ListenerConnectionsDelayed, 1);

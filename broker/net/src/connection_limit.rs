@@ -37,6 +37,11 @@ impl ConnectionLimit {
         self.open_max
     }
 
+    /// How many more sockets the limit allows.
+    pub fn free(&self) -> usize {
+        self.open_max.saturating_sub(self.open())
+    }
+
     /// Sockets open now.
     pub fn open(&self) -> usize {
         self.open.load(Ordering::Relaxed)

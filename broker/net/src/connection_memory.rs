@@ -73,6 +73,20 @@ impl ConnectionMemory {
 
     /// Reserves the fixed cost of one connection. `None`: the node has no room for it.
     pub fn admit(&self, transport: TransportKind) -> Option<Reservation> {
+        self.take(&self.fixed, self.fixed_bytes(transport), 0)
+            .or_else(|| self.refuse())
+    }
+
+    /// How many more connections of this kind the node has memory for.
+    pub fn free(&self, transport: TransportKind) -> u64 {
+        let free_bytes = self
+            .fixed
+            .limit_bytes()
+            .saturating_sub(self.fixed.used_bytes());
+        free_bytes / self.fixed_bytes(transport)
+    }
+
+    fn fixed_bytes(&self, transport: TransportKind) -> u64 {
         // docs/benchmarks.md measures TCP and TLS, each with its socket in the kernel. An idle QUIC
         // connection takes 60 kB. The rest covers its windows and its pair of sockets on a small node.
         let bytes = match transport {
@@ -82,8 +96,7 @@ impl ConnectionMemory {
             TransportKind::SecureWebSocket => 11_000,
             TransportKind::Quic => 130_000,
         };
-        self.take(&self.fixed, bytes - self.uncounted_bytes, 0)
-            .or_else(|| self.refuse())
+        bytes - self.uncounted_bytes
     }
 
     /// Reserves the memory for handling a packet of a client that has no CONNACK yet. `Err`: there is no room.

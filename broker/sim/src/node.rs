@@ -89,6 +89,9 @@ impl Setup {
             // No result may depend on the spare memory of the host.
             ("node.memory_percent", "50".to_owned()),
             ("cluster.peers", peers.join(",")),
+            ("cluster.auto_drain", "true".to_owned()),
+            // Short, so that the faults of a run meet the later steps of a drain.
+            ("node.drain_delay", "500ms".to_owned()),
             ("mqtt.queue_qos0", self.queues_qos_0.to_string()),
             ("listener.small.addr", "0.0.0.0:1884".to_owned()),
             ("listener.small.max_queued_messages", "8".to_owned()),

@@ -132,6 +132,7 @@ impl Parts {
             duties: Arc::clone(&leases),
             transfer: Arc::clone(&hand_over),
             auto_drain: self.config.auto_drain,
+            drain_delay: self.config.timing.drain_delay,
         };
         let mut tasks = vec![
             tokio::spawn(relief.run()),

@@ -42,7 +42,7 @@ fn finding(evidence: &Evidence, node: &NodeEvidence) -> Option<Finding> {
                 "Node {id} kept the others waiting, so the cluster has drained it. It takes no clients until it is well."
             );
             Finding::new(Severity::Warning, "node_auto_drained", message)
-                .fixed_by(format!("{FIND_CAUSE} It returns by itself. To keep slow nodes in service, set cluster.auto_drain = false."))
+                .fixed_by(format!("{FIND_CAUSE} It returns by itself. To keep it in service although it is slow: raftmq ctl undrain {id}."))
         }
         // A small machine that an operator has drained for good harms nobody.
         Some(drain) if drain.is_standby => return None,
@@ -51,7 +51,7 @@ fn finding(evidence: &Evidence, node: &NodeEvidence) -> Option<Finding> {
                 "Node {id} is slow: it answers about {delay_ms} ms late. While it serves, CONNECT and SUBSCRIBE on all nodes wait for it."
             );
             Finding::new(Severity::Warning, "node_slow", message).fixed_by(format!(
-                "{FIND_CAUSE} To stop the waiting now: raftmq ctl drain {id}."
+                "{FIND_CAUSE} If its clients can reach another node, stop the waiting now: raftmq ctl drain {id}."
             ))
         }
         _ => return None,

@@ -13,8 +13,8 @@ pub(super) const TICK: Duration = Duration::from_millis(100);
 /// Timeout of a leadership transfer, and the pause before a retry.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(5);
 
-/// Runs until the node ends.
-pub async fn run(engine: Arc<Engine>) {
+/// Runs until the node ends. Each drain gives load balancers `delay` to notice it, or they would send its clients back.
+pub async fn run(engine: Arc<Engine>, delay: Duration) {
     let mut ended = engine.ended.clone();
     let mut order = engine.store.own_drain();
     let forever = async {
@@ -29,7 +29,7 @@ pub async fn run(engine: Arc<Engine>) {
                 ),
                 false => tracing::info!("draining: new clients are sent to other nodes"),
             }
-            DisconnectRate::new().run(&engine).await;
+            DisconnectRate::new(delay).run(&engine).await;
             engine.draining.set_step(Step::Serving);
             engine.draining.disconnected.store(0, Relaxed);
             tracing::info!("not draining any more");
@@ -46,14 +46,17 @@ struct DisconnectRate {
     /// Allowed disconnects, in thousandths of a client.
     credit: u64,
     at: Instant,
+    /// No client is disconnected earlier.
+    begins: Instant,
     hand_over_tried: Option<Instant>,
 }
 
 impl DisconnectRate {
-    fn new() -> DisconnectRate {
+    fn new(delay: Duration) -> DisconnectRate {
         DisconnectRate {
             credit: 0,
             at: Instant::now(),
+            begins: Instant::now() + delay,
             hand_over_tried: None,
         }
     }
@@ -110,6 +113,9 @@ impl DisconnectRate {
     fn due(&mut self, clients_per_second: u32) -> usize {
         let now = Instant::now();
         let passed = now.duration_since(std::mem::replace(&mut self.at, now));
+        if now < self.begins {
+            return 0;
+        }
         let passed_ms = passed.min(TICK * 3).as_millis() as u64;
         self.credit += u64::from(clients_per_second) * passed_ms;
         let clients = self.credit / 1_000;
@@ -123,12 +129,10 @@ fn obstacle(engine: &Engine) -> Option<&'static str> {
     if !engine.lease.is_held() {
         return Some("this node has no contact with a majority of the cluster");
     }
-    let own = engine.node_id.into();
-    let table = engine.store.table().read();
-    let somebody = table
-        .nodes()
-        .any(|(id, node)| id != own && node.takes_clients());
-    (!somebody).then_some("no other node takes clients")
+    let view = engine.store.table().read().view();
+    view.takers_beside(engine.node_id)
+        .is_empty()
+        .then_some("no other node takes clients")
 }
 
 /// Disconnects up to `count` clients, and returns how many are left.
@@ -156,7 +160,7 @@ mod tests {
 
     #[test]
     fn fractions_of_a_client_add_up() {
-        let mut pace = DisconnectRate::new();
+        let mut pace = DisconnectRate::new(Duration::ZERO);
         let mut sent = 0;
         for _ in 0..20 {
             pace.at -= Duration::from_millis(100);
@@ -167,7 +171,7 @@ mod tests {
 
     #[test]
     fn a_long_pause_causes_no_burst() {
-        let mut pace = DisconnectRate::new();
+        let mut pace = DisconnectRate::new(Duration::ZERO);
         pace.at -= Duration::from_secs(60);
         assert!(pace.due(100) <= 30);
     }

@@ -1,5 +1,6 @@
 //! Starts and stops the threads and tasks of an engine.
 
+mod availability;
 mod cluster_threads;
 mod cluster_watch;
 mod open;
@@ -71,7 +72,16 @@ impl Lifecycle {
         engine.links.run(&host, self.cluster.handle());
         let permanent_tasks = [
             ("disk space", watch_disk(config, engine).boxed()),
-            ("drains", drain::run(engine.clone()).boxed()),
+            (
+                "drains",
+                drain::run(engine.clone(), config.node.drain_delay).boxed(),
+            ),
+            (
+                "MQTT ports",
+                availability::Availability::new(config, engine)
+                    .run()
+                    .boxed(),
+            ),
             ("delayed messages", delayed::run(engine.clone()).boxed()),
             (
                 "leader changes",

@@ -35,7 +35,7 @@ pub fn store_config(config: &Config, rpc_address: SocketAddr, dialer: Dialer) ->
             })
             .collect(),
         joins: cluster.join,
-        auto_drain: cluster.auto_drain,
+        auto_drain: config.drains_automatically(),
         fingerprints: Vec::new(),
         dialer,
         timing: Timing {
@@ -45,6 +45,7 @@ pub fn store_config(config: &Config, rpc_address: SocketAddr, dialer: Dialer) ->
             lease: cluster.lease,
             down_after: cluster.down_after,
             commit_delay: cluster.commit_delay,
+            drain_delay: config.node.drain_delay,
             // These scale with the cluster's timing, because a slow network also delays lease renewal and applying.
             lease_renewal: cluster.heartbeat,
             apply_lag: cluster.lease.max(cluster.down_after),

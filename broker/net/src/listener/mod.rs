@@ -3,6 +3,7 @@
 //! | module | concern |
 //! | --- | --- |
 //! | [`open`] | opens the listening sockets, before the rest of the node exists |
+//! | [`ports`] | closes them while the node takes no clients |
 //! | `connect_rate` | limits the connections accepted per second |
 //! | [`gate`] | decides when a TLS handshake begins |
 //! | `client_ids` | checks and replaces client identifiers |
@@ -14,6 +15,7 @@ pub mod client_rate;
 mod connect_rate;
 pub mod gate;
 pub mod open;
+pub mod ports;
 pub mod user_rate;
 
 use crate::{
@@ -79,7 +81,8 @@ pub struct Listener {
     /// Whether the clients are parts of this process. They are not authenticated, and other clients may not use their
     /// identifiers.
     pub is_internal: bool,
-    admission: Option<ConnectionLimit>,
+    /// Counts and limits the connections of this listener.
+    pub admission: ConnectionLimit,
     connect_rate: Option<ConnectRate>,
 }
 
@@ -131,7 +134,10 @@ impl Listener {
             uncertified: LogLimit::new(1),
             tcp_keepalive: own.tcp_keepalive.or(mqtt.tcp_keepalive),
             is_internal: false,
-            admission: (own.max_connections > 0).then(|| ConnectionLimit::new(own.max_connections)),
+            admission: ConnectionLimit::new(match own.max_connections {
+                0 => usize::MAX,
+                limit => limit,
+            }),
             connect_rate: ConnectRate::new(own.max_connects_per_second),
         })
     }
@@ -156,20 +162,16 @@ impl Listener {
             uncertified: LogLimit::new(1),
             tcp_keepalive: None,
             is_internal: true,
-            admission: None,
+            admission: ConnectionLimit::new(usize::MAX),
             connect_rate: None,
         }
     }
 
     /// Reserves one of this listener's connections. `None` if its limit is reached, or the memory is used up.
     pub fn enter(&self, node: Ticket, memory: &ConnectionMemory) -> Option<Tickets> {
-        let listener = match &self.admission {
-            Some(admission) => Some(admission.enter()?),
-            None => None,
-        };
         Some(Tickets {
             _node: node,
-            _listener: listener,
+            _listener: self.admission.enter()?,
             _memory: memory.admit(self.transport)?,
         })
     }
@@ -209,7 +211,7 @@ impl Listener {
 #[derive(Debug)]
 pub struct Tickets {
     _node: Ticket,
-    _listener: Option<Ticket>,
+    _listener: Ticket,
     _memory: Reservation,
 }
 

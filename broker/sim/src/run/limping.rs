@@ -1,7 +1,8 @@
 //! Runs in which one node limps, all nodes are equally slow, or one is only far away.
 //!
-//! A limping node must be on standby or down within a minute, and return when it is well. No other node may be named,
-//! drained or lose a client (G14). The ordinary checker then demands all other promises.
+//! A node whose delay stays at 100 ms or more must be on standby or down within a minute, and return when it is well or
+//! an operator says so. A smaller delay drains no node. No other node may be named, drained or lose a client (G14). The
+//! ordinary checker then demands all other promises.
 
 use super::{Run, Stuck};
 use crate::{
@@ -21,6 +22,12 @@ const RELIEF_MS: u64 = 60_000;
 const RETURN_MS: u64 = 60_000;
 const MEASURING_MS: u64 = 4_000;
 const LOOK_MS: u64 = 500;
+/// The delay from which the documentation promises a drain.
+const HARMFUL_US: u64 = 100_000;
+/// The time in which a delay reaches its level.
+const RISE_MS: u64 = 20_000;
+/// Longer than the cluster takes to drain a node whose delay is known.
+const UNDRAINED_MS: u64 = 30_000;
 
 #[derive(Clone, Copy, Debug)]
 enum Limp {
@@ -49,6 +56,8 @@ struct Scenario {
     sick: Option<usize>,
     /// One on each other node.
     probes: Vec<Probe>,
+    /// The delay of the sick node at each look.
+    delays_us: Vec<u64>,
 }
 
 /// With the smallest logs, any follower that is a moment late needs a snapshot, and so loses its clients.
@@ -100,6 +109,7 @@ impl Scenario {
                 .filter(|id| *id == node || seed % 8 == 6)
                 .collect(),
             sick,
+            delays_us: Vec::new(),
             probes: healthy
                 .map(|id| Probe::connect(&cluster.network, id))
                 .collect(),
@@ -140,6 +150,16 @@ impl Scenario {
             .process(self.probes[0].node)?
             .ask(|engine| engine.store.table().nodes())?;
         nodes.iter().find(|node| node.node_id == id as u64)?.drain
+    }
+
+    fn delay_us(&self, cluster: &Cluster) -> Option<u64> {
+        let delays = cluster
+            .process(self.probes[0].node)?
+            .ask(|engine| engine.store.delays())?;
+        let of_sick = delays
+            .iter()
+            .find(|delay| Some(delay.node_id as usize) == self.sick)?;
+        Some(of_sick.delay_us)
     }
 
     fn term(&self, cluster: &Cluster) -> Option<u64> {
@@ -210,6 +230,7 @@ impl Run {
         sick: usize,
         usual_ms: u64,
     ) -> Result<(), Stuck> {
+        scenario.delays_us.clear();
         let is_out = self.play(scenario, RELIEF_MS, |scenario, cluster| {
             scenario
                 .drain_of(cluster, sick)
@@ -223,7 +244,21 @@ impl Run {
         if !is_out && is_up == Some(false) {
             return Ok(());
         }
+        let mut settled = scenario.delays_us.iter().skip((RISE_MS / LOOK_MS) as usize);
+        // The slow disks of these runs are always above the threshold.
+        let is_mild = settled.any(|delay_us| *delay_us < HARMFUL_US)
+            && !matches!(scenario.limp, Limp::Disk { .. });
+        let highest_us = scenario.delays_us.iter().copied().max().unwrap_or(0);
+        tracing::info!(is_out, highest_us, "the time for the relief is over");
+        if !is_out && is_mild {
+            return Ok(());
+        }
         self.demand(is_out, scenario, "standby within a minute")?;
+        self.demand(
+            highest_us >= HARMFUL_US,
+            scenario,
+            "no drain for a small delay",
+        )?;
         let wait_ms = self.measure(scenario)?;
         let what = format!("the usual SUBACK after {usual_ms} ms, not {wait_ms} ms");
         self.demand(wait_ms <= (3 * usual_ms).max(50), scenario, &what)?;
@@ -237,7 +272,20 @@ impl Run {
             return self.demand(is_back, scenario, "the return of the node");
         }
         self.cluster.drain(sick, None);
-        self.play(scenario, MEASURING_MS, |_, _| false).map(drop)
+        let is_drained =
+            |scenario: &Scenario, cluster: &Cluster| scenario.drain_of(cluster, sick).is_some();
+        // The sick node can have got the operator's request, and lost it.
+        if !self.play(scenario, MEASURING_MS, |scenario, cluster| {
+            !is_drained(scenario, cluster)
+        })? {
+            return Ok(());
+        }
+        let is_drained_again = self.play(scenario, UNDRAINED_MS, is_drained)?;
+        self.demand(
+            !is_drained_again,
+            scenario,
+            "no drain after the operator's undrain",
+        )
     }
 
     /// The highest median time to SUBACK among the healthy nodes.
@@ -267,6 +315,8 @@ impl Run {
             scenario.probes.iter_mut().for_each(Probe::step);
             if now_ms().is_multiple_of(LOOK_MS) {
                 scenario.check(&mut self.cluster);
+                let delay_us = scenario.delay_us(&self.cluster);
+                scenario.delays_us.extend(delay_us);
                 if is_done(scenario, &self.cluster) {
                     return Ok(true);
                 }

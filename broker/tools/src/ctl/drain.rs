@@ -118,7 +118,7 @@ fn forecast(answer: &DrainForecast) -> Vec<String> {
             let (pace, takers) = (answer.clients_per_second, nodes(&takers));
             let seconds = count(seconds, "second", "seconds");
             format!(
-                "Node {node} disconnects its {all} within {seconds}, {pace} a second. They can connect to {takers}."
+                "After node.drain_delay, node {node} disconnects its {all} within {seconds}, {pace} a second. They can connect to {takers}."
             )
         }
     });
@@ -209,7 +209,7 @@ mod tests {
     #[test]
     fn a_forecast_is_sentences_with_numbers() {
         let expected = [
-            "Node 2 disconnects its 59 clients within 1 second, 100 a second. They can connect to nodes 1 and 3.",
+            "After node.drain_delay, node 2 disconnects its 59 clients within 1 second, 100 a second. They can connect to nodes 1 and 3.",
             "4 offline sessions with 12 queued messages were last on node 2. Every node can serve them.",
             "Node 2 leads the cluster and hands leadership over first.",
             "Node 2 can be stopped afterwards: 2 nodes are left then, 2 needed.",

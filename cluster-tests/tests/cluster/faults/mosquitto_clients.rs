@@ -49,11 +49,19 @@ async fn connects(cluster: &Cluster) -> Result<u64, String> {
     count.as_u64().ok_or(row.to_string())
 }
 
-/// Waits for `count` more CONNECTs than `before`.
-async fn wait_for_connects(cluster: &Cluster, before: u64, count: u64) {
+/// Waits for `count` CONNECTs.
+async fn wait_for_connects(cluster: &Cluster, count: u64) {
     eventually("the clients connect", START, async || {
-        let added = connects(cluster).await? - before;
+        let added = connects(cluster).await?;
         (added >= count).then_some(()).ok_or(added.to_string())
+    })
+    .await;
+}
+
+async fn wait_for_closed_port(cluster: &Cluster) {
+    eventually("the port closes", START, async || {
+        let connected = tokio::net::TcpStream::connect(cluster.node(1).mqtt()).await;
+        connected.err().map(drop).ok_or("it is open".to_owned())
     })
     .await;
 }
@@ -96,7 +104,8 @@ async fn mosquitto_clients_wait_for_a_majority() {
     }
     // The clients connect while the last node still has its lease, and again after it has expired.
     let mut all = subscribers(&cluster);
-    wait_for_connects(&cluster, 0, 9).await;
+    wait_for_connects(&cluster, 3).await;
+    wait_for_closed_port(&cluster).await;
     for id in [2, 3] {
         cluster.node_mut(id).start();
     }
@@ -112,7 +121,7 @@ async fn a_connect_completes_when_the_majority_is_back_in_time() {
     }
     cluster.not_ready(1, SOON).await;
     let connecting = tokio::spawn(cluster.connect(1, "patient").try_open());
-    wait_for_connects(&cluster, 0, 1).await;
+    wait_for_connects(&cluster, 1).await;
     for id in [2, 3] {
         cluster.node(id).sigcont();
     }
@@ -134,11 +143,16 @@ async fn mosquitto_clients_survive_a_drain_and_a_stop() {
     let mut all = subscribers(&cluster);
     wait_for_subscriptions(&cluster, &mut all).await;
 
-    let before = connects(&cluster).await.expect("a count");
     let path = "/api/v1/nodes/1/drain";
     let http = cluster.node(2).http();
     assert_eq!(http.put(path).await.status, 200);
-    wait_for_connects(&cluster, before, 6).await;
+    eventually("the clients have left", START, async || {
+        let status = http.try_json(path).await?;
+        (status["step"] == "drained")
+            .then_some(())
+            .ok_or(status.to_string())
+    })
+    .await;
     assert_eq!(http.delete(path).await.status, 200);
     wait_for_subscriptions(&cluster, &mut all).await;
 

@@ -87,6 +87,27 @@ async fn a_far_node_on_standby_lists_and_reaches_each_new_subscriber() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_on_standby_that_cannot_catch_up_holds_up_no_list_of_clients() {
+    let cluster = Setup::nodes(3)
+        .linked()
+        .set("RAFTMQ_CLUSTER_LEASE", "20s")
+        .start()
+        .await;
+    let sleeper = cluster.connect(3, "sleeper").persistent().open().await;
+    sleeper.disconnect().await;
+    put_on_standby(&cluster, 3).await;
+    // Node 3 still answers, but its own requests for a read index hang.
+    for to in [1, 2] {
+        cluster.link(3, to).set(LinkState::BlackHole);
+    }
+    for path in ["/api/v1/clients", "/api/v1/clients?_lte_mqueue_len=5"] {
+        let rows = cluster.node(1).http().json(path).await;
+        assert_eq!(rows[0]["clientid"], "sleeper", "{rows}");
+        assert_ne!(rows[0]["node_answers"], false, "{rows}");
+    }
+}
+
 mod long {
     use super::*;
 
@@ -126,7 +147,11 @@ mod long {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "long: scripts/test --long runs it"]
     async fn a_pausing_leader_is_named_drained_and_taken_back() {
-        let cluster = Setup::nodes(3).production_timing().start().await;
+        let cluster = Setup::nodes(3)
+            .production_timing()
+            .set("RAFTMQ_CLUSTER_AUTO_DRAIN", "true")
+            .start()
+            .await;
         let roles = cluster.roles().await;
         let sick = cluster.node(roles.leader);
         let healthy = cluster.node(roles.followers[0]).http();
@@ -134,7 +159,7 @@ mod long {
         let limping = async {
             loop {
                 sick.sigstop().await;
-                tokio::time::sleep(Duration::from_millis(300)).await;
+                tokio::time::sleep(Duration::from_millis(450)).await;
                 sick.sigcont();
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }

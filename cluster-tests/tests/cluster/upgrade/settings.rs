@@ -11,7 +11,12 @@ use super::reference::{all_still_there, folder_to_write, versions};
 type Way<'a> = (&'a str, &'a [&'a str], &'a [(&'a str, &'a str)]);
 
 /// Defaults that have changed: setting, old value, reason.
-const CHANGED_DEFAULTS: [(&str, &str, &str); 4] = [
+const CHANGED_DEFAULTS: [(&str, &str, &str); 5] = [
+    (
+        "cluster.auto_drain",
+        "true",
+        "a drain locked out the clients that know only one node",
+    ),
     (
         "mqtt.max_queued_messages",
         "1000",

@@ -8,7 +8,7 @@
 {{- end }}
 
 {{/*
-Settings that follow from the pod's resources and grace period, as JSON: `variables`, and `queueMebibytes` if the chart
+Settings that follow from the pod's resources, Service and grace period, as JSON: `variables`, and `queueMebibytes` if the chart
 decides the size of the queues. A setting in `config` or `env` wins.
 */}}
 {{- define "raftmq.budgets" -}}
@@ -34,6 +34,10 @@ decides the size of the queues. A setting in `config` or `env` wins.
 {{- if not (contains "stop_wait" $own) }}
 {{- /* The preStop hook takes 5 s, and the stop itself up to 10 s. */}}
 {{- $_ := set $budgets.variables "RAFTMQ_NODE_STOP_WAIT" (printf "%ds" (max 0 (sub .Values.terminationGracePeriodSeconds 20))) }}
+{{- end }}
+{{- if not (contains "auto_drain" $own) }}
+{{- /* The Service leads the clients of a drained pod to the others. */}}
+{{- $_ := set $budgets.variables "RAFTMQ_CLUSTER_AUTO_DRAIN" "true" }}
 {{- end }}
 {{- toJson $budgets }}
 {{- end }}

@@ -26,6 +26,9 @@
     fieldRef:
       fieldPath: metadata.name
 - {name: RAFTMQ_PLATFORM, value: kubernetes}
+{{- if not (regexMatch "(?im)^[^#\n]*\\bname\\s*=|cluster_name" (print .Values.config "\n" (toJson .Values.env))) }}
+- {name: RAFTMQ_CLUSTER_NAME, value: "$(NAMESPACE)/{{ .Release.Name }}"}
+{{- end }}
 {{- if $state.hasPeersFile }}
 - {name: RAFTMQ_CLUSTER_PEERS_FILE, value: /etc/raftmq/config/peers}
 {{- else }}
@@ -39,7 +42,7 @@
 - {name: RAFTMQ_HTTP_ADDR, value: "{{ .Values.bindAddress }}:6060"}
 - {name: RAFTMQ_RPC_ADDR, value: "{{ .Values.bindAddress }}:5363"}
 {{- with (include "raftmq.budgets" . | fromJson).variables }}
-# These follow the pod's memory request, volume and grace period.
+# These follow the pod's memory request, volume, Service and grace period.
 {{- range $variable, $value := . }}
 - {name: {{ $variable }}, value: {{ quote $value }}}
 {{- end }}

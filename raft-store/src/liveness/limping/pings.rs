@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tonic::{Status, Streaming};
 
+use super::capacity::Capacities;
 use super::reports::{LIMPING, Pace, Reports};
 use super::waits::{SLOT, Sample, Waits};
 use crate::clock::{Moment, micros, millis};
@@ -51,6 +52,7 @@ struct Peer {
 }
 
 pub(crate) struct Pings {
+    pub(crate) capacities: Capacities,
     table: Group,
     followers: Arc<Followers>,
     timing: Timing,
@@ -65,6 +67,7 @@ impl Pings {
             followers,
             timing,
             peers: Mutex::default(),
+            capacities: Capacities::default(),
             hurried_until: watch::Sender::new(Moment::now()),
         })
     }
@@ -78,6 +81,7 @@ impl Pings {
         PingReply {
             flush_us: micros(self.table.log.flush_times().last(SLOT)),
             peers: self.own_report(),
+            capacities: self.capacities.of(self.followers.local.node_id),
         }
     }
 
@@ -253,6 +257,7 @@ impl Pings {
         if let Some(reply) = reply {
             peer.round_trips.record(sample.wait);
             peer.report = Some((now, reply.peers));
+            self.capacities.set(node_id, reply.capacities);
         }
         let excess = peer.waits.excess(sample.wait);
         if excess >= self.timing.heartbeat {

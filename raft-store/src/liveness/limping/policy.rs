@@ -4,39 +4,52 @@
 //! [`Policy::step`], which come once a second.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::reports::Pace;
 use crate::table::Drain;
 
+/// Only this delay is worse than a drain, which disconnects clients and publishes their wills. Below half of it, a
+/// node is well enough to return.
+const HARMFUL: Duration = Duration::from_millis(100);
 /// A leader hands over when it has limped for this long. That disconnects nobody.
-const HAND_OVER_SECONDS: u32 = 5;
-/// A follower is drained when it has limped for this long. A delay lingers for up to 15 s after its cause, so a former
-/// leader is drained only if it also limps as a follower.
-const DRAIN_SECONDS: u32 = 20;
-/// A node that has not finished its drain by then loses its lease.
-const EVICT_SECONDS: u32 = 8;
-/// A node returns when it has been well for this long. Each relapse doubles the time, up to [`DOUBLINGS_MAX`] times.
-const RETURN_SECONDS: u32 = 30;
-const DOUBLINGS_MAX: u32 = 6;
-/// Relapses are forgotten after a node has been well for this long.
-const FORGIVEN_SECONDS: u32 = 3_600;
-/// A node that begins to limp this soon after another one was relieved has probably inherited its load.
-const INHERITED_SECONDS: u64 = 30;
+const HAND_OVER_SECONDS: u64 = 5;
+/// A follower is drained when it has been harmful for this long. A delay lingers for up to 15 s after its cause, so a
+/// former leader is drained only if it is also harmful as a follower.
+const DRAIN_SECONDS: u64 = 20;
+/// A node loses its lease if it has not finished its drain this long after its first disconnect was due.
+const EVICT_SECONDS: u64 = 8;
+/// A node returns when it has been well for this long. Each relapse doubles the time.
+const RETURN_SECONDS: u64 = 30;
+/// Trouble is forgotten after this time. No doubled time is longer.
+const MEMORY_SECONDS: u64 = 3_600;
 
 /// The facts about one node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Observation {
     pub(super) node_id: u64,
+    /// Identifies its data directory. A node with a new one has no history.
+    pub(super) raft_id: u64,
     pub(super) pace: Pace,
+    pub(super) delay: Duration,
     pub(super) leads: bool,
     /// `None`: the node is down.
     pub(super) incarnation: Option<u64>,
     pub(super) drain: Option<Drain>,
+    pub(super) is_kept_in_service: bool,
 }
 
 impl Observation {
     pub(super) fn is_drained_automatically(&self) -> bool {
         self.drain.is_some_and(|drain| drain.is_automatic)
+    }
+
+    fn is_harmful(&self) -> bool {
+        self.pace == Pace::Limping && self.delay >= HARMFUL
+    }
+
+    fn is_well(&self) -> bool {
+        self.pace != Pace::Limping || self.delay < HARMFUL / 2
     }
 }
 
@@ -46,107 +59,145 @@ pub(super) enum Action {
     Drain,
     Evict,
     Return,
+    /// The trouble that an operator's undrain has accepted is over.
+    ForgetUndrain,
+}
+
+#[derive(Debug)]
+pub(super) struct Policy {
+    evict_seconds: u64,
+    /// By node id and Raft id.
+    histories: BTreeMap<(u64, u64), History>,
+    leadership: Leadership,
+}
+
+impl Policy {
+    pub(super) fn new(drain_delay: Duration) -> Self {
+        Self {
+            evict_seconds: drain_delay.as_secs() + EVICT_SECONDS,
+            histories: BTreeMap::new(),
+            leadership: Leadership::default(),
+        }
+    }
+
+    /// Returns the actions that are due, each with its node.
+    pub(super) fn step(&mut self, nodes: &[Observation]) -> Vec<(u64, Action)> {
+        let key = |node: &Observation| (node.node_id, node.raft_id);
+        self.histories
+            .retain(|known, _| nodes.iter().any(|node| key(node) == *known));
+        let mut actions = Vec::new();
+        for node in nodes {
+            self.histories.entry(key(node)).or_default().count(node);
+            if node.leads && self.leadership.should_move(node) {
+                actions.push((node.node_id, Action::HandOver));
+            }
+            let action = self.action(&self.histories[&key(node)], node);
+            actions.extend(action.map(|action| (node.node_id, action)));
+        }
+        actions
+    }
+
+    fn action(&self, history: &History, now: &Observation) -> Option<Action> {
+        if now.is_drained_automatically() {
+            if history.well_seconds >= doubled(RETURN_SECONDS, history.drains.saturating_sub(1)) {
+                return Some(Action::Return);
+            }
+            let is_overdue = history.draining_seconds >= self.evict_seconds;
+            return (is_overdue && !now.leads).then_some(Action::Evict);
+        }
+        if now.is_kept_in_service {
+            let is_over = history.remembered_seconds == 0 && history.well_seconds >= RETURN_SECONDS;
+            return is_over.then_some(Action::ForgetUndrain);
+        }
+        // If a drained node has recovered and another one limps, the cause has probably moved with the clients.
+        let has_moved = self
+            .histories
+            .values()
+            .any(|other| other.drains > 0 && other.well_seconds > 0);
+        let is_due = now.is_harmful() && history.harmful_seconds >= DRAIN_SECONDS;
+        (is_due && !has_moved).then_some(Action::Drain)
+    }
 }
 
 #[derive(Debug, Default)]
 struct History {
     last: Option<Observation>,
-    /// Rises while the node limps, and falls otherwise.
-    limping_seconds: u32,
-    well_seconds: u32,
-    draining_seconds: u32,
+    /// Rises while the node is a harmful follower, and falls otherwise.
+    harmful_seconds: u64,
+    well_seconds: u64,
+    draining_seconds: u64,
+    /// The time until its last trouble is forgotten, together with `drains`.
+    remembered_seconds: u64,
     drains: u32,
-    hand_overs: u32,
-    /// Relieving this node would only pass the load on once more.
-    has_inherited_load: bool,
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Policy {
-    second: u64,
-    histories: BTreeMap<u64, History>,
-    /// The node that has last lost its clients or its leadership for limping, and when.
-    relieved: Option<(u64, u64)>,
-}
-
-impl Policy {
-    /// Returns the actions that are due, each with its node.
-    pub(super) fn step(&mut self, nodes: &[Observation]) -> Vec<(u64, Action)> {
-        self.second += 1;
-        self.histories
-            .retain(|id, _| nodes.iter().any(|node| node.node_id == *id));
-        let mut actions = Vec::new();
-        for node in nodes {
-            let history = self.histories.entry(node.node_id).or_default();
-            if history.is_relieved(node) {
-                self.relieved = Some((node.node_id, self.second));
-                history.limping_seconds = 0;
-                history.drains += u32::from(node.is_drained_automatically());
-            }
-            if history.limping_seconds == 0 {
-                history.has_inherited_load = self.relieved.is_some_and(|(other, second)| {
-                    other != node.node_id && self.second - second <= INHERITED_SECONDS
-                });
-            }
-            history.count(node);
-            actions.extend(history.action(node).map(|action| (node.node_id, action)));
-        }
-        actions
-    }
 }
 
 impl History {
-    fn is_relieved(&self, now: &Observation) -> bool {
-        self.last.is_some_and(|last| {
-            (now.is_drained_automatically() && last.drain.is_none())
-                || (last.leads && !now.leads && last.pace == Pace::Limping)
-        })
-    }
-
     fn count(&mut self, now: &Observation) {
-        let last_life = self.last.replace(*now).and_then(|last| last.incarnation);
-        let has_stayed_up = now.incarnation.is_some() && now.incarnation == last_life;
-        self.well_seconds = match has_stayed_up && now.pace == Pace::Normal {
-            true => self.well_seconds.saturating_add(1),
+        let last = self.last.replace(*now).unwrap_or(*now);
+        let has_stayed_up = now.incarnation.is_some() && now.incarnation == last.incarnation;
+        self.well_seconds = match has_stayed_up && now.is_well() {
+            true => self.well_seconds + 1,
             false => 0,
         };
-        if self.well_seconds >= FORGIVEN_SECONDS {
-            self.drains = 0;
-            self.hand_overs = 0;
-        }
+        self.remembered_seconds = match now.is_harmful() || now.is_drained_automatically() {
+            true => MEMORY_SECONDS,
+            false => self.remembered_seconds.saturating_sub(1),
+        };
+        self.drains = match self.remembered_seconds {
+            0 => 0,
+            _ => self.drains + u32::from(now.is_drained_automatically() && last.drain.is_none()),
+        };
         self.draining_seconds = match now.drain {
-            Some(drain) if !drain.is_standby => self.draining_seconds.saturating_add(1),
+            Some(drain) if !drain.is_standby => self.draining_seconds + 1,
             _ => 0,
         };
-        self.limping_seconds = match now.pace {
-            _ if now.drain.is_some() => 0,
-            Pace::Limping => self.limping_seconds.saturating_add(1),
-            _ => self.limping_seconds.min(DRAIN_SECONDS).saturating_sub(1),
+        self.harmful_seconds = match now.is_harmful() {
+            _ if now.drain.is_some() || now.leads => 0,
+            true => DRAIN_SECONDS.min(self.harmful_seconds + 1),
+            false => self.harmful_seconds.saturating_sub(1),
         };
-    }
-
-    fn action(&mut self, now: &Observation) -> Option<Action> {
-        if now.is_drained_automatically() {
-            if self.well_seconds >= doubled(RETURN_SECONDS, self.drains.saturating_sub(1)) {
-                return Some(Action::Return);
-            }
-            return (self.draining_seconds >= EVICT_SECONDS && !now.leads).then_some(Action::Evict);
-        }
-        if self.has_inherited_load || now.pace != Pace::Limping {
-            return None;
-        }
-        if !now.leads {
-            return (self.limping_seconds >= DRAIN_SECONDS).then_some(Action::Drain);
-        }
-        if self.limping_seconds < doubled(HAND_OVER_SECONDS, self.hand_overs) {
-            return None;
-        }
-        self.hand_overs += 1;
-        self.limping_seconds = 0;
-        Some(Action::HandOver)
     }
 }
 
-fn doubled(seconds: u32, times: u32) -> u32 {
-    seconds << times.min(DOUBLINGS_MAX)
+/// The history of the leaders. They share it, because the work of leading can be what makes a node limp.
+#[derive(Debug, Default)]
+struct Leadership {
+    last: Option<Observation>,
+    limping_seconds: u64,
+    well_seconds: u64,
+    /// One for each attempt to hand over, and one for each limping leader that has gone.
+    doublings: u32,
+}
+
+impl Leadership {
+    fn should_move(&mut self, leader: &Observation) -> bool {
+        let last = self.last.replace(*leader).unwrap_or(*leader);
+        if last.node_id != leader.node_id {
+            self.doublings += u32::from(last.pace == Pace::Limping);
+            self.limping_seconds = 0;
+        }
+        let patience = doubled(HAND_OVER_SECONDS, self.doublings);
+        if leader.pace != Pace::Limping {
+            self.limping_seconds = self.limping_seconds.saturating_sub(1);
+            self.well_seconds += 1;
+            // The last change has helped.
+            if self.well_seconds > RETURN_SECONDS + patience {
+                self.doublings = 0;
+            }
+            return false;
+        }
+        self.well_seconds = 0;
+        self.limping_seconds += 1;
+        let is_due = self.limping_seconds >= patience;
+        if is_due {
+            self.doublings += 1;
+            self.limping_seconds = 0;
+        }
+        is_due
+    }
+}
+
+fn doubled(seconds: u64, times: u32) -> u64 {
+    let factor = 2_u64.saturating_pow(times);
+    seconds.saturating_mul(factor).min(MEMORY_SECONDS)
 }

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use raftmq_platform::clock::{calendar_offset_ms, steady_ms, until_tick};
 use raftmq_proto::v1::{self as proto, Op, op::Kind};
-use raftmq_proto::versions::WITH_STANDBY;
+use raftmq_proto::versions::{WITH_LASTING_UNDRAIN, WITH_STANDBY};
 
 use super::policy::{Action, Observation, Policy};
 use super::reports::{Pace, Reports};
 use crate::liveness::leader_duties::LeaderDuties;
 use crate::raft::leader::Leader;
 use crate::raft::leadership_transfer::LeadershipTransfer;
+use crate::table::NodeId;
 
 const STEP: Duration = Duration::from_secs(1);
 /// The rate of an automatic drain. All clients of the cluster are slow until it has ended.
@@ -21,12 +22,13 @@ pub(crate) struct Relief {
     pub(crate) duties: Arc<LeaderDuties>,
     pub(crate) transfer: Arc<LeadershipTransfer>,
     pub(crate) auto_drain: bool,
+    pub(crate) drain_delay: Duration,
 }
 
 impl Relief {
     /// Runs as long as the store.
     pub(crate) async fn run(self) {
-        let mut policy = Policy::default();
+        let mut policy = Policy::new(self.drain_delay);
         loop {
             tokio::select! {
                 () = tokio::time::sleep(until_tick(STEP)) => self.step(&mut policy).await,
@@ -43,10 +45,9 @@ impl Relief {
         let mut actions = policy.step(&nodes);
         let mut drained = nodes.iter().filter(|node| node.is_drained_automatically());
         if !self.auto_drain {
-            actions = drained
-                .clone()
-                .map(|node| (node.node_id, Action::Return))
-                .collect();
+            actions
+                .retain(|(_, action)| matches!(action, Action::HandOver | Action::ForgetUndrain));
+            actions.extend(drained.clone().map(|node| (node.node_id, Action::Return)));
         }
         let evicted = actions
             .iter()
@@ -65,7 +66,11 @@ impl Relief {
             match action {
                 Action::HandOver => self.hand_over("it keeps the other nodes waiting").await,
                 Action::Drain => self.drain(node, reports.delay(node)),
-                Action::Evict => {}
+                // While a node is down, too few may observe this one to find it slow.
+                Action::ForgetUndrain if nodes.iter().all(|node| node.incarnation.is_some()) => {
+                    self.set_drain(node, None)
+                }
+                Action::Evict | Action::ForgetUndrain => {}
                 Action::Return => {
                     tracing::info!(node, "the automatic drain of a node ends");
                     self.set_drain(node, None);
@@ -79,12 +84,16 @@ impl Relief {
             Leader::ThisNode => self.duties.local.node_id,
             Leader::Other(_, member) => member.node_id,
         });
-        let nodes = self.duties.table.nodes().into_iter();
-        nodes
-            .map(|node| Observation {
-                node_id: node.node_id,
-                pace: reports.pace(node.node_id),
-                leads: leader == Some(node.node_id),
+        let table = self.duties.table.read();
+        table
+            .nodes()
+            .map(|(NodeId(node_id), node)| Observation {
+                node_id,
+                raft_id: node.raft_id,
+                pace: reports.pace(node_id),
+                delay: reports.delay(node_id),
+                leads: leader == Some(node_id),
+                is_kept_in_service: node.is_kept_in_service,
                 incarnation: node.is_up.then_some(node.incarnation),
                 drain: node.drain,
             })
@@ -105,8 +114,23 @@ impl Relief {
         self.transfer.abdicate(is_well).await;
     }
 
+    /// Whether the other nodes can serve the clients of this one, and an operator could overrule its drain.
+    fn has_way_out(&self, node: u64) -> bool {
+        let view = self.duties.table.read().view();
+        self.duties
+            .local
+            .peer_versions
+            .is_in_use(WITH_LASTING_UNDRAIN)
+            && view.can_spare(node)
+            && self
+                .duties
+                .pings
+                .capacities
+                .fit(node, &view.takers_beside(node))
+    }
+
     fn drain(&self, node: u64, delay: Duration) {
-        if !self.duties.table.read().can_spare(node.into()) {
+        if !self.has_way_out(node) {
             return;
         }
         tracing::warn!(

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raftmq_proto::v1::PeerDelay;
+use raftmq_proto::v1::{Capacity, PeerDelay};
 
+use super::capacity::Capacities;
 use super::policy::{Action, Observation, Policy};
 use super::reports::{LIMPING, Pace, Reports};
 use super::waits::{Sample, Waits};
@@ -96,20 +97,33 @@ fn a_leader_is_to_blame_only_if_the_others_reach_each_other() {
     assert!(!blames(reports(|_| 200)));
 }
 
-/// Plays 10 minutes of three nodes that node 0 leads at first. Returns each action with its second and its node.
+/// Plays 10 minutes in which a limping node has a delay of 200 ms.
 fn play(limps: impl Fn(u64, usize, &[Observation]) -> bool) -> Vec<(u64, u64, Action)> {
+    play_for(600, |second, nodes| {
+        for node in 0..3 {
+            nodes[node].delay = 200 * MS * u32::from(limps(second, node, nodes));
+        }
+    })
+}
+
+/// Plays three nodes that node 0 leads at first. Returns each action with its second and its node.
+fn play_for(seconds: u64, change: impl Fn(u64, &mut [Observation])) -> Vec<(u64, u64, Action)> {
     let mut nodes = [0, 1, 2].map(|node_id| Observation {
         node_id,
+        raft_id: node_id,
         pace: Pace::Normal,
+        delay: MS,
         leads: node_id == 0,
         incarnation: Some(1),
         drain: None,
+        is_kept_in_service: false,
     });
-    let mut policy = Policy::default();
+    let mut policy = Policy::new(6_000 * MS);
     let mut done = Vec::new();
-    for second in 1..=600 {
-        for node in 0..3 {
-            nodes[node].pace = if limps(second, node, &nodes) {
+    for second in 1..=seconds {
+        change(second, &mut nodes);
+        for node in &mut nodes {
+            node.pace = if node.delay >= LIMPING {
                 Pace::Limping
             } else {
                 Pace::Normal
@@ -130,6 +144,7 @@ fn play(limps: impl Fn(u64, usize, &[Observation]) -> bool) -> Vec<(u64, u64, Ac
                 }
                 Action::Drain | Action::Evict => nodes[node].drain = Some(drain),
                 Action::Return => nodes[node].drain = None,
+                Action::ForgetUndrain => nodes[node].is_kept_in_service = false,
             }
         }
     }
@@ -141,7 +156,7 @@ fn a_limping_leader_hands_over_is_drained_and_returns() {
     let expected = [
         (5, 0, Action::HandOver),
         (25, 0, Action::Drain),
-        (33, 0, Action::Evict),
+        (39, 0, Action::Evict),
         (130, 0, Action::Return),
     ];
     assert_eq!(play(|second, node, _| node == 0 && second <= 100), expected);
@@ -161,14 +176,69 @@ fn each_relapse_doubles_the_time_out() {
 }
 
 #[test]
-fn a_load_is_not_chased_round_the_nodes() {
-    assert_eq!(
-        play(|_, node, all| all[node].leads),
-        [(5, 0, Action::HandOver)]
-    );
-    let done = play(|second, node, _| node == if second < 35 { 1 } else { 2 });
+fn a_new_disk_ends_the_doubled_time_out() {
+    let done = play_for(400, |second, nodes| {
+        nodes[1].delay = 200 * MS * u32::from(second < 300 && nodes[1].drain.is_none());
+        nodes[1].raft_id = if second <= 300 { 1 } else { 4 };
+    });
+    assert_eq!(done.last(), Some(&(330, 1, Action::Return)));
+}
+
+#[test]
+fn a_small_delay_moves_the_leadership_but_no_client() {
+    let done = play_for(600, |_, nodes| nodes[0].delay = 99 * MS);
+    assert_eq!(done, [(5, 0, Action::HandOver)]);
+}
+
+#[test]
+fn the_work_of_leading_moves_ever_more_seldom_and_drains_nobody() {
+    let expected = [(5, 0), (25, 1), (105, 2), (425, 0)]
+        .map(|(second, node)| (second, node, Action::HandOver));
+    assert_eq!(play(|_, node, all| all[node].leads), expected);
+}
+
+#[test]
+fn a_heavy_client_with_pauses_is_not_chased_round_the_nodes() {
+    let done = play(|second, node, _| second % 90 < 55 && node == if second < 30 { 1 } else { 2 });
     assert!(
         !done.is_empty() && done.iter().all(|(_, node, _)| *node == 1),
         "{done:?}"
     );
+}
+
+#[test]
+fn an_undrain_holds_until_the_node_has_been_well_for_an_hour() {
+    let done = play_for(9_000, |second, nodes| {
+        nodes[1].delay = 200 * MS * u32::from(second <= 5_000);
+        if second == 25 {
+            nodes[1].drain = None;
+            nodes[1].is_kept_in_service = true;
+            nodes[2].is_kept_in_service = true;
+        }
+    });
+    let expected = [
+        (20, 1, Action::Drain),
+        (30, 2, Action::ForgetUndrain),
+        (8_600, 1, Action::ForgetUndrain),
+    ];
+    assert_eq!(done, expected);
+}
+
+#[test]
+fn clients_need_room_on_a_listener_of_the_same_name() {
+    let report = |listener: &str, open, free| {
+        vec![Capacity {
+            listener: listener.to_owned(),
+            open,
+            free,
+        }]
+    };
+    let capacities = Capacities::default();
+    capacities.set(2, report("tls", 0, 6));
+    capacities.set(3, report("tls", 0, 4));
+    capacities.set(4, report("ws", 0, 99));
+    assert!(!capacities.fit(1, &[2, 3]), "node 1 has not reported");
+    capacities.set(1, report("tls", 10, 0));
+    assert!(capacities.fit(1, &[2, 3]));
+    assert!(!capacities.fit(1, &[2, 4]));
 }

@@ -85,6 +85,7 @@ impl Run<'_> {
             match self.admit(batch, seq, op) {
                 Admission::Apply => {
                     let outcome = self.op(epoch, batch.node_id.into(), op);
+                    debug_assert!(self.table.are_drains_sound());
                     if outcome == Outcome::NodeUp {
                         self.begin_life(batch.node_id.into(), seq);
                     }

@@ -127,6 +127,8 @@ pub struct NodeEntry {
     pub last_seq: u64,
     /// Set while the node is drained. Survives restarts of the node.
     pub drain: Option<Drain>,
+    /// An operator has ended its drain. That forbids automatic drains until the leader finds the node well.
+    pub is_kept_in_service: bool,
     /// Server Reference that leads MQTT clients to it (MQTT 5 §4.13); empty: it has none.
     pub server_reference: Arc<str>,
     /// The Raft id of its data directory; 0 if an earlier version did not report it.

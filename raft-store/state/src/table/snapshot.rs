@@ -28,7 +28,7 @@ use super::{
     sessions::{FrozenSessions, SessionLoader},
     snapshot_format::{
         self, FORMAT_VERSION, WITHOUT_ACCOUNTS, WITHOUT_CONNECTORS, WITHOUT_FINGERPRINTS,
-        WITHOUT_STREAMS, read_section, section,
+        WITHOUT_STREAMS, WITHOUT_UNDRAINS, read_section, section,
     },
     snapshot_rows::{session_of, stored_node, stored_session, stored_subscriptions},
     streams::Streams,
@@ -264,6 +264,7 @@ impl Table {
             }),
             server_reference: node.server_reference.into(),
             raft_id: node.raft_id,
+            is_kept_in_service: node.is_kept_in_service,
         };
         self.nodes.insert(NodeId(node.node_id), entry);
     }
@@ -371,16 +372,17 @@ impl Frozen {
     pub fn write_to(&self, out: &mut impl Write) -> io::Result<()> {
         let is_presence = |outgoing: &Outgoing| outgoing.kind == super::OutgoingKind::Presence;
         let format = match self.protocol_in_use >= WITH_ACCOUNTS || self.accounts.version() != 0 {
-            _ if !self.fingerprints.is_empty() || !self.suspensions.is_empty() => FORMAT_VERSION,
+            _ if self.nodes.iter().any(|(_, node)| node.is_kept_in_service) => FORMAT_VERSION,
+            _ if !self.fingerprints.is_empty() || !self.suspensions.is_empty() => WITHOUT_UNDRAINS,
             _ if self
                 .nodes
                 .iter()
                 .any(|(_, node)| super::snapshot_rows::drain_state(node).is_some()) =>
             {
-                FORMAT_VERSION
+                WITHOUT_UNDRAINS
             }
             _ if !self.streams.presence.is_empty() || self.outbox.iter().any(is_presence) => {
-                FORMAT_VERSION
+                WITHOUT_UNDRAINS
             }
             _ if self.connectors.version != 0 => WITHOUT_FINGERPRINTS,
             _ if self.streams.version != 0 => WITHOUT_CONNECTORS,

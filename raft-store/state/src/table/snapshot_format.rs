@@ -6,7 +6,9 @@ use super::{RestoreError, Table};
 
 const MAGIC: &[u8; 8] = b"RAFTMQTB";
 /// The newest format.
-pub(super) const FORMAT_VERSION: u32 = 7;
+pub(super) const FORMAT_VERSION: u32 = 8;
+/// The format of a table in which no operator keeps a node in service.
+pub(super) const WITHOUT_UNDRAINS: u32 = 7;
 /// The format of a table without anything of protocol version 16.
 pub(super) const WITHOUT_FINGERPRINTS: u32 = 6;
 /// The format of a table that never had a connector.

@@ -30,6 +30,7 @@ pub(super) fn stored_node((id, entry): &(NodeId, NodeEntry)) -> TableNode {
         since_ms: entry.since_ms,
         last_seq: entry.last_seq,
         drain_state: drain_state(entry),
+        is_kept_in_service: entry.is_kept_in_service,
         drain: entry.drain.map(|drain| v1::Drain {
             clients_per_second: drain.clients_per_second,
             since_ms: drain.since_ms,

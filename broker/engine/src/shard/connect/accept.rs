@@ -1,7 +1,7 @@
 //! Accepts connections until the node stops. Each listening socket has one task, on a shard or on the threads for TLS.
 
 use super::{
-    acceptor::Acceptor,
+    acceptor::ClosableAcceptor,
     handshake::{self, AcceptedSocket},
 };
 use crate::{engine::Engine, events::RefusedClient, scheduler, shard::ShardRef};
@@ -33,8 +33,8 @@ pub(in crate::shard) fn start(
     listen_socket: ListenSocket,
     listener: Arc<Listener>,
 ) -> io::Result<()> {
-    let listen_socket = Acceptor::new(listen_socket)?;
     let (engine, shard) = (shard.lock().engine.clone(), shard.clone());
+    let listen_socket = ClosableAcceptor::new(listen_socket, &engine.entrance.ports)?;
     scheduler::spawn(accept(engine, listen_socket, listener, move |arrival| {
         scheduler::spawn(handshake::handshake(shard.clone(), arrival));
     }));
@@ -44,7 +44,7 @@ pub(in crate::shard) fn start(
 /// Accepts connections until the node stops. `serve` starts the task of each one. [MQTT-4.2-1]
 pub(super) async fn accept(
     engine: Arc<Engine>,
-    mut listen_socket: Acceptor,
+    mut listen_socket: ClosableAcceptor,
     listener: Arc<Listener>,
     serve: impl Fn(AcceptedSocket),
 ) {

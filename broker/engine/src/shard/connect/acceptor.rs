@@ -4,9 +4,16 @@
 //! acceptor rests whenever the kernel's queue is empty. The connections that arrive meanwhile share their wake-ups and
 //! their log entry, and their CONNECT packets are already there.
 
-use crate::{metrics::gauges::Gauges, scheduler};
+use crate::{fatal, metrics::gauges::Gauges, scheduler};
 use futures::FutureExt;
-use raftmq_net::{client_address::canonical, listener::open::ListenSocket, transport::Transport};
+use raftmq_net::{
+    client_address::canonical,
+    listener::{
+        open::ListenSocket,
+        ports::{Ports, Replacements},
+    },
+    transport::Transport,
+};
 use raftmq_telemetry::counters::Stat;
 use std::{io, net::SocketAddr, os::fd::AsFd, time::Duration};
 use tokio::{
@@ -23,8 +30,46 @@ const REST: Duration = Duration::from_millis(3);
 const LOCALHOST: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
 
+/// An [`Acceptor`] that closes and opens with the node's [`Ports`].
+pub(super) struct ClosableAcceptor {
+    open: Option<Acceptor>,
+    replacements: Replacements,
+}
+
+impl ClosableAcceptor {
+    pub fn new(listen_socket: ListenSocket, ports: &Ports) -> io::Result<ClosableAcceptor> {
+        Ok(ClosableAcceptor {
+            replacements: ports.register(&listen_socket)?,
+            open: Some(Acceptor::new(listen_socket)?),
+        })
+    }
+
+    /// Waits for a connection, also while the port is closed.
+    pub async fn next(&mut self, gauges: &Gauges) -> io::Result<(Transport, SocketAddr)> {
+        loop {
+            let accepting = async {
+                match &mut self.open {
+                    Some(acceptor) => acceptor.next(gauges).await,
+                    None => std::future::pending().await,
+                }
+            };
+            let replacement = tokio::select! {
+                biased;
+                Some(replacement) = self.replacements.recv() => replacement,
+                accepted = accepting => return accepted,
+            };
+            match replacement.map(Acceptor::new).transpose() {
+                Ok(open) => self.open = open,
+                Err(error) => fatal::end(&format!(
+                    "a reopened port cannot accept connections: {error}"
+                )),
+            }
+        }
+    }
+}
+
 /// See the module's documentation.
-pub(super) enum Acceptor {
+enum Acceptor {
     Tcp(TcpListener),
     /// Not registered with the runtime, so new connections do not wake the thread.
     RestingTcp(std::net::TcpListener),

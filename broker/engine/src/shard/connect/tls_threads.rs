@@ -5,7 +5,7 @@
 
 use super::{
     accept::accept,
-    acceptor::{Acceptor, HANDSHAKES_OF_BURST},
+    acceptor::{ClosableAcceptor, HANDSHAKES_OF_BURST},
     handshake::{AcceptedSocket, await_connecting},
 };
 use crate::{
@@ -57,7 +57,8 @@ impl TlsThreads {
         let threads = TlsThreads(Some(runtime));
         let (_entered, started) = (handle.enter(), Instant::now());
         for (place, socket) in sockets {
-            let (acceptor, listener) = (Acceptor::new(socket)?, engine.listeners[place].clone());
+            let acceptor = ClosableAcceptor::new(socket, &engine.entrance.ports)?;
+            let listener = engine.listeners[place].clone();
             // These tasks lock no shard, so they need not come from its scheduler.
             let (shared, own_threads) = (engine.clone(), handle.clone());
             handle.spawn(accept(engine.clone(), acceptor, listener, move |arrival| {

@@ -2,7 +2,7 @@
 //!
 //! Clients such as mosquitto_sub exit after a refusing CONNACK, but reconnect if the connection closes without one. So
 //! the CONNECT waits for the node to serve again, and on timeout the connection closes without CONNACK. By then a load
-//! balancer has seen `/ready` fail, and routes the client to another node.
+//! balancer has seen `/ready` fail, and routes the client to another node. If the state lasts, the node closes its ports.
 
 use super::{authorize::Refusal, handshake::receive};
 use crate::engine::Engine;
@@ -42,7 +42,7 @@ impl ServingWait {
         stream: &Transport,
         rest: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
-        if serves(engine) {
+        if engine.answers_connects() {
             return Ok(());
         }
         if let Some(refusal) = redirect(engine, version) {
@@ -54,7 +54,7 @@ impl ServingWait {
             ));
         };
         let serving = async {
-            while !serves(engine) && !*engine.stopping.borrow() {
+            while !engine.answers_connects() && !*engine.stopping.borrow() {
                 sleep(POLL_INTERVAL).await;
             }
         };
@@ -67,7 +67,7 @@ impl ServingWait {
         if timeout_at(self.until, waiting).await == Ok(true) {
             return Err(Refusal::hung_up());
         }
-        match serves(engine) {
+        match engine.answers_connects() {
             true => Ok(()),
             false => Err(Refusal::try_again(
                 "this node does not accept clients at the moment",
@@ -86,14 +86,9 @@ pub(super) async fn until_closed(stream: &Transport, rest: &mut Vec<u8>) {
     std::future::pending().await
 }
 
-fn serves(engine: &Engine) -> bool {
-    engine.lease.is_held() && engine.draining.order().is_none() && !*engine.stopping.borrow()
-}
-
 /// Redirects an MQTT 5 client at once, if the node is draining and has a Server Reference for it (MQTT 5 §4.13).
 fn redirect(engine: &Engine, version: Version) -> Option<Refusal> {
-    let is_told = version == Version::V5 && engine.settings.disconnect_at_stop;
-    if !is_told || engine.draining.order().is_none() {
+    if version != Version::V5 || !engine.redirects_clients() {
         return None;
     }
     let own = engine.node_id.into();

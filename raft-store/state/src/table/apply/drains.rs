@@ -1,22 +1,40 @@
 //! Commands for drains: `SetDrain`, by an operator or by the leader, and `EnterStandby`.
 //!
-//! Two invariants hold after each command. A node is drained automatically only while a majority takes clients. A node
-//! is on standby only while some node takes clients, because drained nodes must otherwise run connectors and publish.
+//! Two invariants hold after each command. A node is drained automatically only while a majority takes clients, and no
+//! operator keeps it in service. A node is on standby only while some node takes clients, because drained nodes must
+//! otherwise run connectors and publish.
 
-use raftmq_proto::{v1, versions::WITH_STANDBY};
+use raftmq_proto::{
+    v1,
+    versions::{WITH_LASTING_UNDRAIN, WITH_STANDBY},
+};
 
 use super::super::{Drain, NodeId, Outcome, Refusal, Table, TableEvent};
 use super::Run;
 
 impl Table {
-    /// Whether a majority of the nodes takes clients without this one.
-    pub fn can_spare(&self, node: NodeId) -> bool {
-        self.takers_beside(node) > self.nodes.len() / 2
+    /// Whether the invariants of this module hold.
+    pub(super) fn are_drains_sound(&self) -> bool {
+        self.nodes().all(|(id, node)| {
+            node.drain.is_none_or(|drain| {
+                (!drain.is_automatic || self.may_drain_automatically(id))
+                    && (!drain.is_standby || self.has_taker_beside(id))
+            })
+        })
     }
 
-    fn takers_beside(&self, node: NodeId) -> usize {
-        let others = self.nodes().filter(|(id, _)| *id != node);
-        others.filter(|(_, other)| other.takes_clients()).count()
+    fn may_drain_automatically(&self, node: NodeId) -> bool {
+        !self.is_kept_in_service(node) && self.view().can_spare(node.0)
+    }
+
+    fn has_taker_beside(&self, node: NodeId) -> bool {
+        !self.view().takers_beside(node.0).is_empty()
+    }
+
+    fn is_kept_in_service(&self, node: NodeId) -> bool {
+        self.nodes
+            .get(&node)
+            .is_some_and(|node| node.is_kept_in_service)
     }
 
     fn drain_of(&self, node: NodeId) -> Option<Drain> {
@@ -32,7 +50,7 @@ impl Run<'_> {
             return Outcome::Refused(Refusal::UnknownNode);
         }
         let running = self.table.drain_of(node);
-        if op.drain.is_some() && running.is_none() && self.table.takers_beside(node) == 0 {
+        if op.drain.is_some() && running.is_none() && !self.table.has_taker_beside(node) {
             return Outcome::Refused(Refusal::NoOtherNode);
         }
         let drain = op.drain.map(|order| Drain {
@@ -41,6 +59,11 @@ impl Run<'_> {
             ..running.unwrap_or(self.new_drain(order))
         });
         self.put_drain(node, drain);
+        if self.table.protocol_in_use() >= WITH_LASTING_UNDRAIN
+            && let Some(known) = self.table.nodes.get_mut(&node)
+        {
+            known.is_kept_in_service = drain.is_none();
+        }
         self.recall_needed_nodes();
         Outcome::DrainSet
     }
@@ -48,7 +71,7 @@ impl Run<'_> {
     pub(super) fn set_automatic_drain(&mut self, op: &v1::SetDrain) -> Outcome {
         let node = NodeId(op.node_id);
         match (self.table.drain_of(node), op.drain) {
-            (None, Some(order)) if self.table.can_spare(node) => {
+            (None, Some(order)) if self.table.may_drain_automatically(node) => {
                 let drain = Drain {
                     is_automatic: true,
                     ..self.new_drain(order)
@@ -57,6 +80,10 @@ impl Run<'_> {
             }
             (None, Some(_)) => return Outcome::Refused(Refusal::NoOtherNode),
             (Some(running), None) if running.is_automatic => self.put_drain(node, None),
+            (None, None) if self.table.is_kept_in_service(node) => {
+                let known = self.table.nodes.entry(node);
+                known.and_modify(|known| known.is_kept_in_service = false);
+            }
             _ => return Outcome::Refused(Refusal::StaleEpoch),
         }
         Outcome::DrainSet
@@ -77,7 +104,8 @@ impl Run<'_> {
         if let Some(mut drain) = self.table.drain_of(node)
             && self.table.protocol_in_use() >= WITH_STANDBY
         {
-            drain.is_standby = self.table.takers_beside(node) > 0;
+            debug_assert!(self.table.connected_on(node).next().is_none());
+            drain.is_standby = self.table.has_taker_beside(node);
             self.put_drain(node, Some(drain));
         }
     }
@@ -86,9 +114,10 @@ impl Run<'_> {
     pub(super) fn recall_needed_nodes(&mut self) {
         for node in Vec::from_iter(self.table.nodes.keys().copied()) {
             let drain = self.table.drain_of(node);
-            let kept = drain.filter(|drain| !drain.is_automatic || self.table.can_spare(node));
+            let kept = drain
+                .filter(|drain| !drain.is_automatic || self.table.may_drain_automatically(node));
             let kept = kept.map(|drain| Drain {
-                is_standby: drain.is_standby && self.table.takers_beside(node) > 0,
+                is_standby: drain.is_standby && self.table.has_taker_beside(node),
                 ..drain
             });
             self.put_drain(node, kept);

@@ -76,6 +76,7 @@ impl Run<'_> {
         let entry = NodeEntry {
             raft_id: op.raft_id,
             drain: known.and_then(|known| known.drain),
+            is_kept_in_service: known.is_some_and(|known| known.is_kept_in_service),
             server_reference: op.server_reference.as_str().into(),
             incarnation: op.incarnation,
             is_up: true,

@@ -151,3 +151,23 @@ fn an_automatic_drain_leaves_a_majority_serving_and_yields_to_the_operator() {
     world.drain_automatically(3, None);
     assert!(world.drain_of(3).is_some_and(|drain| !drain.is_automatic));
 }
+
+#[test]
+fn an_undrain_forbids_automatic_drains_through_restarts_until_the_leader_ends_that() {
+    let mut world = World::with_standby();
+    world.drain(1, 3, None);
+    world.drain_automatically(3, Some(ORDER));
+    assert!(world.drain_of(3).is_some(), "as on older members");
+
+    let version = raftmq_proto::versions::WITH_LASTING_UNDRAIN;
+    world.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
+    world.drain(1, 3, None);
+    world.up(3, 2);
+    let mut world = world.restored();
+    world.drain_automatically(3, Some(ORDER));
+    assert_eq!(world.drain_of(3), None);
+
+    world.drain_automatically(3, None);
+    world.drain_automatically(3, Some(ORDER));
+    assert!(world.drain_of(3).is_some());
+}
