@@ -10,6 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::clock::Moment;
 use crate::config::Limits;
 use crate::node::live_nodes::LivesView;
 use crate::queue_log::replica::Replica;
@@ -32,10 +33,16 @@ const GAIN_BYTES_MIN: u64 = 1 << 20;
 const SHRUNK_BYTES_MIN: u64 = 16 << 20;
 /// The queues drain while they shrink by at least this much from one look to the next.
 const DRAINED_BYTES_MIN: u64 = 1 << 20;
-/// Multiples of [`Limits::log_keep_bytes`] that the leader of the queues keeps for a follower that needs them. A node
-/// that is up gets more, because a snapshot would end its life.
+/// Multiples of [`Limits::log_keep_bytes`] that the leader keeps for a follower that needs them. A node that is up gets
+/// more, because a snapshot would end its life. So does one that catches up.
 const KEEP_FOR_DOWN: u64 = 8;
 const KEEP_FOR_UP: u64 = 128;
+/// Such a node also gets this multiple of both states. If its line is faster than the load, the log grows by less than
+/// their size during the transfer. The rest covers the age of the snapshots, and the time to load them.
+const STATES_FOR_UP: u64 = 4;
+/// A follower that has been silent for this long no longer catches up. With the default timing, two requests have
+/// timed out by then.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 pub(crate) struct Compaction {
     pub(crate) table: Group,
@@ -52,9 +59,11 @@ pub(crate) struct Compaction {
 struct Policy {
     /// The growth of the log that causes a snapshot; `u64::MAX`: none does.
     growth_bytes: u64,
-    /// The tail for a follower that is up, and for one that is down.
-    keep_for_up_bytes: u64,
-    keep_for_down_bytes: u64,
+    /// The size of a snapshot of this group, and of both groups.
+    state_bytes: u64,
+    both_states_bytes: u64,
+    /// The part of `horizon` that a tight disk demands.
+    urgent_horizon: u64,
     /// The segments before this one are to be vacated.
     horizon: u64,
     /// Whether the disk has space for a snapshot that vacates them.
@@ -126,16 +135,16 @@ impl Compaction {
         // Stagger the nodes' snapshots, which would otherwise coincide because all logs grow at the same rate.
         let staggered =
             |bytes: u64| bytes.saturating_add(bytes / 8 * (table.leader.local.node_id % 4));
-        let (growth_bytes, keep_bytes) =
-            (self.limits.snapshot_log_bytes, self.limits.log_keep_bytes);
+        let growth_bytes = self.limits.snapshot_log_bytes;
         let (memory_bytes, peak_bytes) = self.state.bytes_and_peak();
         let queues_limit = self.limits.budget.of(Part::Queues).limit_bytes();
         let level_bytes = level.follow(queue_bytes);
         let of_table = Policy {
             has_shrunk: peak_bytes > memory_bytes + (memory_bytes / 2).max(SHRUNK_BYTES_MIN),
             growth_bytes: staggered(growth_bytes),
-            keep_for_up_bytes: keep_bytes,
-            keep_for_down_bytes: keep_bytes,
+            state_bytes: table_bytes,
+            both_states_bytes: table_bytes + queue_bytes,
+            urgent_horizon: *horizon,
             horizon: self.pinned_until(table, queues, table_bytes).max(*horizon),
             has_space,
         };
@@ -148,8 +157,9 @@ impl Compaction {
             } else {
                 u64::MAX
             },
-            keep_for_up_bytes: keep_bytes.saturating_mul(KEEP_FOR_UP).max(queue_bytes),
-            keep_for_down_bytes: keep_bytes.saturating_mul(KEEP_FOR_DOWN).max(queue_bytes),
+            state_bytes: queue_bytes,
+            both_states_bytes: table_bytes + queue_bytes,
+            urgent_horizon: *horizon,
             horizon: self.pinned_until(queues, table, queue_bytes).max(*horizon),
             has_space,
         };
@@ -202,7 +212,7 @@ impl Compaction {
         }
     }
 
-    /// The index to purge up to. Only a follower that is up can keep it below `vacated`.
+    /// The index to purge up to. Only a follower that is up or catches up can keep it below `vacated`.
     fn purgeable(
         &self,
         group: &Group,
@@ -212,7 +222,14 @@ impl Compaction {
     ) -> Option<u64> {
         let snapshot = metrics.snapshot?.index;
         let keeping = |bytes| group.log.purgeable_index(snapshot, bytes);
-        let mut upto = keeping(self.limits.log_keep_bytes).max(vacated);
+        let keep_bytes = self.limits.log_keep_bytes;
+        let for_down_bytes = keep_bytes
+            .saturating_mul(KEEP_FOR_DOWN)
+            .max(policy.state_bytes);
+        let for_up_bytes = keep_bytes
+            .saturating_mul(KEEP_FOR_UP)
+            .max(policy.both_states_bytes * STATES_FOR_UP);
+        let mut upto = keeping(keep_bytes).max(vacated);
         let lives = self.lives.get();
         for (id, replicated) in metrics.replication.iter().flatten() {
             let replicated = replicated.map(|id| id.index);
@@ -221,14 +238,34 @@ impl Compaction {
             }
             let member = metrics.membership_config.membership().get_node(id);
             let life = member.and_then(|member| lives.get(&member.node_id));
-            let given_up = match life.is_some_and(|life| life.is_up) {
-                true => keeping(policy.keep_for_up_bytes),
-                false => keeping(policy.keep_for_down_bytes).max(vacated),
+            let given_up = if life.is_some_and(|life| life.is_up) {
+                keeping(for_up_bytes)
+            } else if is_catching_up(group, *id) {
+                let urgent = group.log.entries_before(policy.urgent_horizon);
+                keeping(for_up_bytes).max(urgent.map(|(last, _)| last))
+            } else if replicated.is_some() && replicated < metrics.purged.map(|id| id.index) {
+                // It needs a snapshot anyway.
+                continue;
+            } else {
+                keeping(for_down_bytes).max(vacated)
             };
             upto = upto.min(replicated.max(given_up));
         }
+        debug_assert!(
+            upto <= Some(snapshot),
+            "the snapshot covers each purged entry"
+        );
         upto
     }
+}
+
+/// Whether a follower takes entries or a snapshot. The table counts it as down until it is current.
+fn is_catching_up(group: &Group, raft_id: u64) -> bool {
+    let last = group
+        .contact
+        .last_of(raft_id)
+        .max(group.receivers.last_of(raft_id));
+    last.is_some_and(|last| Moment::now().since(last) < SILENCE_MAX)
 }
 
 /// Whether to replace the whole log with snapshots of `cost_bytes`. The fuller the disk, the smaller a gain suffices.

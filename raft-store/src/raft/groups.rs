@@ -19,6 +19,7 @@ use crate::raft::leader::{LeaderLink, LeaderSeen};
 use crate::raft::merger::Merger;
 use crate::raft::quorum::QuorumContact;
 use crate::raft::read_index::ReadIndex;
+use crate::raft::snapshot_receivers::SnapshotReceivers;
 use crate::raft::state_machine::StateMachine;
 use crate::storage::log::LogStore;
 use crate::storage::snapshot::DurableSnapshot;
@@ -48,6 +49,7 @@ pub(crate) struct Group {
     pub(crate) leader: LeaderLink,
     pub(crate) leader_seen: LeaderSeen,
     pub(crate) contact: Arc<QuorumContact>,
+    pub(crate) receivers: Arc<SnapshotReceivers>,
     pub(crate) read_index: ReadIndex,
     pub(crate) log: LogStore,
     pub(crate) snapshot: DurableSnapshot,
@@ -84,6 +86,7 @@ impl Group {
             leader,
             leader_seen: network.leader_seen,
             contact: network.contact,
+            receivers: network.receivers,
             log: storage.log,
             snapshot: storage.snapshot,
             snapshot_dir: storage.snapshot_dir,
@@ -267,6 +270,7 @@ mod tests {
             addresses: None,
             early_commits: Arc::default(),
             contact: Arc::default(),
+            receivers: Arc::default(),
             process_exits: Default::default(),
             leader_seen: crate::raft::leader::LeaderSeen::default(),
             timing: crate::config::Timing::default(),

@@ -5,6 +5,7 @@
 //! | `groups`, `config` | the Raft of each group; its configuration |
 //! | `state_machine` | openraft's state machine |
 //! | `client`, `snapshot_stream` | openraft's requests to a peer; a snapshot file as a stream, both ends |
+//! | `snapshot_receivers` | the followers that receive a snapshot now |
 //! | `election`, `heartbeats`, `abdication` | the timers of group 0, the table |
 //! | `leader`, `leadership_transfer` | requests to the current leader; changing the leader on purpose |
 //! | `merger` | the leader merges batches into log entries |
@@ -24,5 +25,6 @@ pub(crate) mod merger;
 pub(crate) mod quorum;
 pub(crate) mod read_index;
 pub(crate) mod silence;
+pub(crate) mod snapshot_receivers;
 pub(crate) mod snapshot_stream;
 pub(crate) mod state_machine;

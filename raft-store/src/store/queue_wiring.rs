@@ -33,6 +33,7 @@ pub(super) async fn start(
         addresses: Some(table.leader.raft.server_metrics()),
         early_commits: Arc::default(),
         contact: Arc::default(),
+        receivers: Arc::default(),
         process_exits: ProcessExits::default(),
         leader_seen: LeaderSeen::default(),
         timing: config.timing.clone(),

@@ -64,8 +64,9 @@ async fn a_node_that_was_down_for_long_gets_the_snapshot() -> TestResult {
     cluster.kill(away).await?;
     propose_until_done(cluster.store(leader), &note("first", "x")).await?;
     let before = cluster.store(leader).status().applied_index;
-    for round in 0..6 {
-        write(cluster.store(leader), round).await?;
+    // The same topics, because the kept log grows with the table.
+    for _ in 0..6 {
+        write(cluster.store(leader), 0).await?;
     }
     until("the logs do not reach back", || async {
         let purged = |id| {
@@ -83,6 +84,46 @@ async fn a_node_that_was_down_for_long_gets_the_snapshot() -> TestResult {
     );
     assert_eq!(noted(cluster.store(away), "first").as_deref(), Some("x"));
     cluster.tables_agree().await
+}
+
+/// The log grows by many times `log_keep_bytes` during the transfer.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_catches_up_with_a_large_table_while_a_load_takes_much_of_its_line() -> TestResult {
+    const TOPICS: u64 = 80;
+    let mut cluster = Cluster::serving_with(3, small()).await?;
+    let leader = cluster.leader().await?;
+    let away = 1 + leader % 3;
+    cluster.kill(away).await?;
+    let store = cluster.store(leader).clone();
+    let replace = |number: u64| note(&(number % TOPICS).to_string(), &"x".repeat(50_000));
+    for number in 0..2 * TOPICS {
+        propose_until_done(&store, &replace(number)).await?;
+    }
+    until("the log is purged", || async {
+        (store.status().log_bytes < 1 << 20).then_some(())
+    })
+    .await?;
+    // The line carries up to 1.6 MB/s, and the load 0.33 MB/s.
+    cluster.set_all(
+        |(_, to)| to == away,
+        Condition::Slow(Duration::from_millis(40)),
+    );
+    cluster.start(away).await?;
+    let load = async {
+        for number in 0..u64::MAX {
+            _ = store.propose(replace(number)).await;
+            tokio::time::sleep(Duration::from_millis(150)).await;
+        }
+    };
+    tokio::select! {
+        () = load => {}
+        served = cluster.all_serve() => served?,
+    }
+    assert!(
+        cluster.witness(away).replaced.load(Ordering::SeqCst) >= 2,
+        "at the start, and by a snapshot"
+    );
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -244,8 +285,8 @@ async fn a_leader_writes_its_damaged_snapshots_anew_and_the_follower_catches_up(
     cluster.stop(away).await?;
     enqueue(cluster.store(leader), 0..10).await?;
     log_bytes(cluster.store(leader), 400 << 10).await?;
-    for round in 0..3 {
-        write(cluster.store(leader), round).await?;
+    for _ in 0..4 {
+        write(cluster.store(leader), 0).await?;
     }
     until("the logs are purged", || async {
         let is_short = |id| {
@@ -308,7 +349,11 @@ async fn a_damaged_snapshot_of_an_older_leader_is_refused_and_the_follower_goes_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_of_the_table_ends_the_life_of_a_node_that_is_up() -> TestResult {
-    let mut cluster = Cluster::with_limits(3, small()).await?;
+    let limits = Limits {
+        log_keep_bytes: 128,
+        ..small()
+    };
+    let mut cluster = Cluster::with_limits(3, limits).await?;
     // The follower must still be up when the leader has purged its log.
     cluster.timing.down_after = Duration::from_secs(5);
     for id in 1..=3 {
@@ -320,7 +365,8 @@ async fn a_snapshot_of_the_table_ends_the_life_of_a_node_that_is_up() -> TestRes
     let life = cluster.store(late).incarnation();
     cluster.set_all(|(from, to)| from == late || to == late, Condition::Cut);
     // The answers would wait for the follower.
-    let notes = (0..40).map(|n| store.propose(note(&n.to_string(), &"x".repeat(8_000))));
+    let notes = (0..40)
+        .map(|n| store.propose(note(if n < 39 { "same" } else { "39" }, &"x".repeat(8_000))));
     let _unanswered: Vec<_> = notes.collect();
     until("the log is purged", || async {
         (noted(store, "39").is_some() && store.status().log_bytes < 120 << 10).then_some(())

@@ -44,6 +44,7 @@ use crate::network::purpose_of;
 use crate::node::local::LocalNode;
 use crate::raft::leader::LeaderSeen;
 use crate::raft::quorum::QuorumContact;
+use crate::raft::snapshot_receivers::SnapshotReceivers;
 use crate::types::wire::{ToRaft, ToWire};
 use crate::types::{LogId, Member, RaftMetrics, ServerMetrics, Snapshot, TypeConfig, Vote};
 
@@ -66,6 +67,7 @@ pub(crate) struct Network {
     /// may not, because a read through the leader could then miss what a follower has shown.
     pub(crate) early_commits: Arc<OnceLock<watch::Receiver<RaftMetrics>>>,
     pub(crate) contact: Arc<QuorumContact>,
+    pub(crate) receivers: Arc<SnapshotReceivers>,
     pub(crate) process_exits: ProcessExits,
     pub(crate) leader_seen: LeaderSeen,
     pub(crate) timing: Timing,
@@ -389,6 +391,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         let sending = snapshot_stream::send(client, self.header(), vote, snapshot);
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
+            never = self.network.receivers.track(self.raft_id) => match never {},
             sent = sending => match sent {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(reason) => {

@@ -60,7 +60,10 @@ async fn a_follower_that_the_quorum_needs_takes_its_snapshot() -> TestResult {
     let (away, last) = (1 + leader % 3, 1 + (leader + 1) % 3);
     cluster.kill(away).await?;
     let before = cluster.store(leader).status().applied_index;
-    write(&cluster, leader, 160).await?;
+    // Twice, because the kept log grows with the table.
+    for _ in 0..2 {
+        write(&cluster, leader, 160).await?;
+    }
     until("the logs do not reach back", || async {
         let status = cluster.store(leader).status();
         (status.snapshot_index > Some(before) && status.log_bytes < 2 << 20).then_some(())
