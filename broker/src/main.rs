@@ -27,7 +27,7 @@ fn main() -> ExitCode {
         Ok(Job::Print(text)) => cli::show(&text),
         Ok(Job::Manual(manual)) => report(manual.write()),
         Ok(Job::Develop(plan)) => report(dev::run(&plan)),
-        Ok(Job::Health(question)) => report(health::run(&question)),
+        Ok(Job::Health(question, demand)) => report(health::run(&question, demand)),
         Ok(Job::Control(plan)) => report_status(ctl::run(*plan, cli::check_connector)),
         Ok(Job::CheckBackup(check)) => report_status(check.run()),
         Ok(Job::Verify(plan)) => report(verify::run(*plan)),

@@ -47,7 +47,7 @@ pub enum Job {
     /// Start a cluster of child processes on this machine.
     Develop(dev::Plan),
     /// Ask the node of this machine whether it is ready.
-    Health(health::Question),
+    Health(health::Question, health::Demand),
     /// Inspect or control a running cluster.
     Control(Box<ctl::Plan>),
     /// Check the guarantees against a running cluster.
@@ -129,9 +129,9 @@ enum Command {
     Convert(raftmq_tools::convert::Request),
     /// Ask the local node whether it is ready
     #[command(
-        after_help = "The exit status is 0 if the node is ready, and 1 if not. Takes the same settings as 'run', and needs no token."
+        after_help = "The exit status is 0 if the node is ready, or drained and up to date, and 1 if not. Takes the same settings as 'run', and needs no token."
     )]
-    Health(ConfigArgs),
+    Health(HealthArgs),
     /// Inspect and control a running cluster
     #[command(mut_subcommand("connector", with_connector_settings))]
     Ctl(Box<ctl::Arguments>),
@@ -175,6 +175,18 @@ struct CheckArgs {
     /// Configuration file, as with -f
     #[arg(value_name = "FILE", conflicts_with = "file")]
     path: Option<PathBuf>,
+    /// Exit with status 3 if the node would start with a critical mistake
+    #[arg(long)]
+    exit_code: bool,
+    #[command(flatten)]
+    config: ConfigArgs,
+}
+
+#[derive(clap::Args)]
+struct HealthArgs {
+    /// Fail for a drained node, too, as a load balancer's check does
+    #[arg(long)]
+    accepts_clients: bool,
     #[command(flatten)]
     config: ConfigArgs,
 }
@@ -366,9 +378,13 @@ fn develop(args: DevArgs, environment: Environment) -> Result<Job, Refusal> {
 }
 
 /// Needs only the node's HTTP settings, so a health check does not have to repeat the node id.
-fn health(args: ConfigArgs, environment: Environment) -> Result<Job, Refusal> {
-    let http = raftmq_tools::own_node::find(args.sources(environment)?)?.certain()?;
-    Ok(Job::Health(health::Question::new(&http)))
+fn health(args: HealthArgs, environment: Environment) -> Result<Job, Refusal> {
+    let http = raftmq_tools::own_node::find(args.config.sources(environment)?)?.certain()?;
+    let demand = match args.accepts_clients {
+        true => health::Demand::AcceptsClients,
+        false => health::Demand::Current,
+    };
+    Ok(Job::Health(health::Question::new(&http), demand))
 }
 
 fn check(args: CheckArgs, environment: Environment) -> Result<Job, Refusal> {

@@ -127,7 +127,7 @@ fn health_does_not_need_the_node_id() {
     ];
     let environment = environment.map(|(name, value)| (name.into(), value.into()));
     let job = parse(line("health"), environment.to_vec());
-    let Ok(Job::Health(question)) = job else {
+    let Ok(Job::Health(question, _)) = job else {
         panic!("{job:?}");
     };
     let address = "127.0.0.1:7070".parse().expect("an address");

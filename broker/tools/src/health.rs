@@ -5,6 +5,7 @@
 //! public names, and need not cover the loopback address used here.
 
 use raftmq_api::client::{Client, ClientError};
+use raftmq_api_types::Code;
 use raftmq_config::HttpConfig;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -21,6 +22,9 @@ pub enum NotReady {
     /// The node reports that it is not ready.
     #[error("not ready: {0}")]
     Refused(String),
+    /// The node is current, but takes no new clients.
+    #[error("not ready: {0}")]
+    Drained(String),
     /// The request failed.
     #[error("not ready: {0}")]
     Unreachable(#[from] ClientError),
@@ -85,21 +89,44 @@ impl Question {
         let reply = reply.map_err(|_| NotReady::Late)??;
         match reply.status {
             200 => Ok(()),
+            status if is_drained(&reply.body) => {
+                Err(NotReady::Drained(reason(status, &reply.body)))
+            }
             status => Err(NotReady::Refused(reason(status, &reply.body))),
         }
     }
+}
+
+/// The condition under which `raftmq health` succeeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Demand {
+    /// The node has all data, so a rolling restart can go on. It may be drained.
+    Current,
+    /// The node takes new clients.
+    AcceptsClients,
 }
 
 /// Runs the check once, on a runtime of its own.
 ///
 /// # Errors
 /// [`NotReady`].
-pub fn run(question: &Question) -> Result<(), NotReady> {
+pub fn run(question: &Question, demand: Demand) -> Result<(), NotReady> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(NotReady::Runtime)?;
-    runtime.block_on(question.ask())
+    match runtime.block_on(question.ask()) {
+        Err(NotReady::Drained(reason)) if demand == Demand::Current => {
+            eprintln!("healthy, but takes no new clients: {reason}");
+            Ok(())
+        }
+        answer => answer,
+    }
+}
+
+fn is_drained(body: &[u8]) -> bool {
+    let answer = serde_json::from_slice(body).unwrap_or_default();
+    crate::ctl::error_of(&answer).code == Code::Draining.name()
 }
 
 /// The error message of the response, or else its status.

@@ -6,6 +6,7 @@ mod drain;
 mod graceful_stop;
 mod managed;
 mod replacement_log;
+mod restart;
 mod standby;
 mod start_order;
 mod stop_wait;
