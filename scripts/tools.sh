@@ -25,7 +25,7 @@ mandoc         apt     mandoc
 mosquitto      apt     mosquitto
 mosquitto_sub  apt     mosquitto-clients
 nats-server    apt     nats-server
-nginx          apt     nginx
+nginx          apt     nginx libnginx-mod-stream
 openssl        apt     openssl
 paho_c_sub     apt     paho.mqtt.c-examples
 pgbouncer      apt     pgbouncer

@@ -1,4 +1,4 @@
-//! nginx and PgBouncer, as they stand between a connector and its target.
+//! nginx, HAProxy and PgBouncer, as they stand before the nodes, or between a connector and its target.
 
 use std::net::SocketAddr;
 use std::process::{Child, Command};
@@ -6,7 +6,7 @@ use std::process::{Child, Command};
 use tempfile::TempDir;
 
 use crate::postgres::{as_server, give_to_server};
-use crate::prerequisites::needed_program;
+use crate::prerequisites::{leave_out, needed_program};
 use crate::{Postgres, START, eventually};
 
 /// One process with its files. Killed when dropped.
@@ -27,6 +27,39 @@ impl Gateway {
             "daemon off; master_process off; pid pid; events {{}}\n\
              http {{ access_log off; {} server {{ listen {address} {directives} }} }}",
             folders.concat()
+        );
+        Some(Self::start(command, address, &[("configuration", &text)]).await)
+    }
+
+    /// Starts nginx as a TCP load balancer without health checks, which hashes the client's address. Returns `None` and
+    /// skips the test if it is not installed.
+    pub async fn nginx_by_source(address: SocketAddr, servers: &[SocketAddr]) -> Option<Self> {
+        const MODULE: &str = "/usr/lib/nginx/modules/ngx_stream_module.so";
+        let mut command = Command::new(needed_program("nginx")?);
+        if !std::path::Path::new(MODULE).exists() {
+            leave_out("libnginx-mod-stream is not installed");
+            return None;
+        }
+        command.args(["-p", ".", "-c", "configuration", "-e", "stderr"]);
+        let servers =
+            Vec::from_iter(servers.iter().map(|server| format!("server {server};"))).concat();
+        let text = format!(
+            "load_module {MODULE}; daemon off; master_process off; pid pid; events {{}}\n\
+             stream {{ upstream nodes {{ hash $remote_addr; {servers} }} server {{ listen {address}; proxy_pass nodes; }} }}"
+        );
+        Some(Self::start(command, address, &[("configuration", &text)]).await)
+    }
+
+    /// Starts HAProxy with its default TCP checks and `balance source`. Returns `None` and skips the test if it is not
+    /// installed.
+    pub async fn haproxy_by_source(address: SocketAddr, servers: &[SocketAddr]) -> Option<Self> {
+        let mut command = Command::new(needed_program("haproxy")?);
+        command.args(["-db", "-f", "configuration"]);
+        let line = |server: &SocketAddr| format!("server {server} {server} check\n");
+        let servers = Vec::from_iter(servers.iter().map(line)).concat();
+        let text = format!(
+            "global\nmaxconn 200\nlisten mqtt\nbind {address}\nmode tcp\nbalance source\n\
+             timeout connect 5s\ntimeout client 1h\ntimeout server 1h\n{servers}"
         );
         Some(Self::start(command, address, &[("configuration", &text)]).await)
     }

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod certificates;
+mod closed_ports;
 pub(crate) mod haproxy;
 mod haproxy_failover;
 mod listener_limits;
@@ -11,6 +12,7 @@ mod openssl;
 mod public_certificate;
 mod rumqttc_client;
 mod storms;
+mod tcp_checks;
 mod version_1;
 mod websocket;
 
