@@ -47,6 +47,8 @@ pub struct ApiConfig {
     pub host_names: Vec<String>,
     /// Whether responses use RMQTT's format where it differs from the documented one. Default: false.
     pub rmqtt_answers: bool,
+    /// This node's `cluster.name`.
+    pub cluster_name: Option<String>,
     /// This node's `mqtt.require_login`.
     pub requires_login: bool,
     /// How long a client may take to send a body. A whole request may take this plus `peer_timeout`. Default 30 s.
@@ -96,6 +98,7 @@ impl Default for ApiConfig {
             allowed_origins: Vec::new(),
             host_names: Vec::new(),
             rmqtt_answers: false,
+            cluster_name: None,
             requires_login: false,
             request_timeout: Duration::from_secs(30),
             drain_timeout: Duration::from_secs(5),

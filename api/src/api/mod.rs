@@ -18,7 +18,7 @@ use self::followers::Followers;
 use self::probes::Probes;
 use crate::config::ApiConfig;
 use crate::error::ApiError;
-use crate::node::{Identity, Node, NodeError, PeerNode};
+use crate::node::{Identity, Node, NodeError, PeerNode, TimelineRecorder};
 use crate::rate::RateLimits;
 use crate::replicated::ReplicatedView;
 
@@ -73,6 +73,8 @@ struct Inner {
     followers: Arc<Followers>,
     comparing: Semaphore,
     findings: Mutex<Vec<Finding<'static>>>,
+    timeline: Arc<TimelineRecorder>,
+    examined_at: Mutex<Option<Instant>>,
     uneven_since: Mutex<Option<Instant>>,
     rate_limits: RateLimits,
     retained_bookmarks: Bookmarks<String>,
@@ -91,6 +93,8 @@ pub struct ApiParts {
     pub address: String,
     /// This node.
     pub local: Arc<dyn Node>,
+    /// The timeline that `local` reports.
+    pub timeline: Arc<TimelineRecorder>,
     /// The configured peers. Nodes that the table knows and this list does not are asked at the
     /// address in the table.
     pub peers: Vec<PeerNode>,
@@ -150,6 +154,8 @@ impl Api {
             phase: parts.phase,
             comparing: Semaphore::new(1),
             findings: Mutex::default(),
+            timeline: parts.timeline,
+            examined_at: Mutex::default(),
             uneven_since: Mutex::default(),
         };
         Self {
@@ -221,6 +227,22 @@ impl Api {
     pub(crate) fn findings(&self) -> MutexGuard<'_, Vec<Finding<'static>>> {
         let findings = self.inner.findings.lock();
         findings.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn timeline(&self) -> &TimelineRecorder {
+        &self.inner.timeline
+    }
+
+    /// When the latest examination in the timeline began; `None` while the node starts.
+    pub(crate) fn examined_at(&self) -> MutexGuard<'_, Option<Instant>> {
+        let at = self.inner.examined_at.lock();
+        at.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The name for people: `cluster.name`, or else the beginning of the cluster's identifier.
+    pub(crate) fn cluster_name(&self) -> Option<String> {
+        let by_id = || Some(format!("Cluster {:.8}", self.inner.identity.cluster_id()?));
+        self.config().cluster_name.clone().or_else(by_id)
     }
 
     /// Since when each of the doctor's rounds has found the clients spread unevenly.

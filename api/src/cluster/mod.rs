@@ -10,17 +10,21 @@
 //! | [`service`] | the verdict in figures and in words |
 //! | [`table_hashes`] | the tables, or the queues, of all nodes at one log entry |
 //! | [`doctor`] | rules: evidence in, findings out |
+//! | [`examination`] | one run of the doctor |
+//! | [`timeline`] | the history of findings, leaders and states |
 //! | [`watch`] | the doctor at intervals, for the log and the metrics |
 
 pub(crate) mod certificates;
 pub(crate) mod connectors;
 pub(crate) mod doctor;
 pub(crate) mod evidence;
+pub(crate) mod examination;
 pub(crate) mod memory;
 pub(crate) mod queues;
 pub(crate) mod reach;
 pub(crate) mod service;
 pub(crate) mod stalls;
 pub(crate) mod table_hashes;
+pub(crate) mod timeline;
 pub(crate) mod view;
 pub(crate) mod watch;

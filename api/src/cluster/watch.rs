@@ -1,64 +1,78 @@
-//! Runs the doctor at intervals, so that its findings reach the log and the metrics although nobody asks.
-//!
-//! These rounds leave out the comparison of tables and queues, which reads all data and writes a log entry.
+//! Runs the doctor at intervals, so that its findings reach the log, the metrics and the history although nobody asks.
 
 use std::time::{Duration, Instant};
 
-use super::doctor::{Evidence, Logins, Streams, diagnose, is_uneven};
-use super::table_hashes::Comparison;
-use super::{connectors, evidence};
-use crate::api::Api;
-use crate::cluster::doctor::Finding;
+use tokio::time::sleep;
 
-/// The pause before the first round. It doubles, so that findings follow a start closely.
+use super::examination::{Depth, examine};
+use crate::api::Api;
+use crate::replicated::KnownNode;
+
+/// The pause after a start or a change of the cluster. It doubles, so that findings follow such an event closely.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The usual pause between two rounds.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The first round waits this long for the node's lease: several elections.
+const START_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Keeps the findings for the metrics, and logs each difference in access control once. Also moves failing connectors.
-/// Never returns.
+/// Examines the cluster again and again. Also moves failing connectors. Never returns.
 pub async fn watch(api: Api) {
-    tokio::join!(
-        examine(api.clone()),
-        super::reach::move_failing_connectors(&api)
-    );
+    tokio::join!(rounds(&api), super::reach::move_failing_connectors(&api));
 }
 
-async fn examine(api: Api) {
+/// The facts that this node has without asking another. A change causes a round.
+#[derive(PartialEq)]
+struct Outline {
+    nodes: Vec<KnownNode>,
+    leader: Option<u64>,
+    has_lease: bool,
+}
+
+impl Outline {
+    fn of(api: &Api) -> Outline {
+        let replicated = api.replicated();
+        Outline {
+            nodes: replicated.nodes(),
+            leader: replicated.leader(),
+            has_lease: replicated.has_lease(),
+        }
+    }
+}
+
+/// Only a request finds copies that differ. The rounds then keep comparing, so that the alert lasts as long as the fault.
+fn depth(api: &Api) -> Depth {
+    let findings = api.findings();
+    match findings
+        .iter()
+        .any(|finding| matches!(finding.code, "table_differs" | "queues_differ"))
+    {
+        true => Depth::WithComparison,
+        false => Depth::Reports,
+    }
+}
+
+async fn rounds(api: &Api) {
+    let started = Instant::now();
+    while !api.replicated().has_lease() && started.elapsed() < START_PATIENCE {
+        sleep(PAUSE_MIN / 4).await;
+    }
+    sleep(PAUSE_MIN).await;
+    *api.examined_at() = Some(Instant::now());
     let mut pause = PAUSE_MIN;
     loop {
-        tokio::time::sleep(pause).await;
+        let outline = Outline::of(api);
+        let began = Instant::now();
+        examine(api, depth(api)).await;
+        // An overloaded cluster changes often and answers slowly, and the rounds must not add much to its load.
+        sleep((began.elapsed() * 2).min(PAUSE_MAX)).await;
+        let due = Instant::now() + pause;
         pause = (pause * 2).min(PAUSE_MAX);
-        let nodes = evidence::collect_for_doctor(&api).await;
-        let connectors = connectors::of_answering(&api, &nodes).await;
-        let since = api.uneven_since().unwrap_or_else(Instant::now);
-        *api.uneven_since() = is_uneven(&nodes).then_some(since);
-        let findings = diagnose(&Evidence {
-            nodes,
-            connectors,
-            tables: Ok(Comparison {
-                index: 0,
-                nodes: Vec::new(),
-            }),
-            queues: None,
-            logins: Logins::of(&api),
-            uneven_for: api.uneven_for(),
-            streams: Streams::of(&api),
-            platform: raftmq_telemetry::platform::Platform::of_this_process(),
-        });
-        let mut known = api.findings();
-        // Each node logs its own mistakes.
-        let is_news = |finding: &&Finding| {
-            finding.concerns_access() && finding.node_id.is_none() && !known.contains(finding)
-        };
-        for finding in findings.iter().filter(is_news) {
-            tracing::error!(
-                code = finding.code,
-                "critical: {} {}",
-                finding.message,
-                finding.fix
-            );
+        while Instant::now() < due {
+            sleep(PAUSE_MIN).await;
+            if Outline::of(api) != outline {
+                pause = PAUSE_MIN;
+                break;
+            }
         }
-        *known = findings;
     }
 }

@@ -1,9 +1,10 @@
-//! `/dashboard/nodes`: the address of each node's page. A page that has lost its node shows them.
+//! `/dashboard/nodes`: the name of the cluster, and the address of each node's page. A page that has lost its node shows them.
 
 use std::net::SocketAddr;
 
 use axum::extract::State;
 use axum::response::Response;
+use raftmq_telemetry::platform::Platform;
 use serde::Serialize;
 
 use super::PLACE;
@@ -16,7 +17,8 @@ use crate::reply;
 struct Pages {
     /// The node that serves this request.
     node_id: u64,
-    /// One page for each reachable node.
+    cluster_name: Option<String>,
+    /// One page for each reachable node. None in containers, whose names and ports a browser does not reach.
     pages: Vec<Page>,
 }
 
@@ -27,7 +29,10 @@ struct Page {
 }
 
 pub(super) async fn list(State(api): State<Api>) -> Response {
-    let nodes = collect(&api).await;
+    let nodes = match Platform::of_this_process() {
+        Platform::Machine | Platform::Development => collect(&api).await,
+        _ => Vec::new(),
+    };
     let pages = answered(&nodes).filter_map(|(node, answer)| {
         let url = url(&node.name, answer)?;
         let node_id = node.id;
@@ -35,6 +40,7 @@ pub(super) async fn list(State(api): State<Api>) -> Response {
     });
     reply::json(&Pages {
         node_id: api.own_id(),
+        cluster_name: api.cluster_name(),
         pages: pages.collect(),
     })
 }

@@ -15,6 +15,7 @@ mod plugin;
 mod query;
 mod search;
 mod service;
+mod timeline;
 
 use std::net::IpAddr;
 
@@ -36,6 +37,7 @@ pub use raftmq_proto::v1::{
 };
 pub use raftmq_proto::v1::{ClientHistoryReply, MessagesReply, NodeDelay, WatchedMessage};
 pub use raftmq_proto::v1::{RebalanceOrder, RebalanceState, disconnect_request::Selection};
+pub use raftmq_proto::v1::{SettingsReply, Timeline};
 use raftmq_proto::versions::{Speaker, Spoken};
 use raftmq_store::Dialer;
 
@@ -51,6 +53,8 @@ pub use query::ClientQuery;
 pub(crate) use query::{shown_username, split_address};
 pub use search::{ClientFacts, Owners, PIECE_SESSIONS, Piece, Search, Sessions, Visitor};
 pub use service::query_server;
+pub use timeline::TimelineRecorder;
+pub(crate) use timeline::state_condition;
 
 use raftmq_telemetry::counters::{Metrics, Sample, Stats};
 use raftmq_telemetry::event::{EventFilter, Told};
@@ -117,6 +121,12 @@ pub trait Node: Send + Sync + 'static {
 
     /// The features that the node offers its clients.
     fn features(&self) -> Answer<'_, FeaturesReply>;
+
+    /// The findings, leaders and states of nodes that this node has observed.
+    fn timeline(&self) -> Answer<'_, Timeline>;
+
+    /// The listeners and settings with which the node has started, without secrets.
+    fn settings(&self) -> Answer<'_, SettingsReply>;
 
     /// Past samples of the counters, in order of time.
     fn history(&self, query: HistoryQuery) -> Answer<'_, Vec<Sample>>;

@@ -246,6 +246,24 @@ impl NodeQuery for QueryService {
         self.node.vitals().await.map(Response::new).map_err(status)
     }
 
+    async fn read_timeline(
+        &self,
+        r: Request<QueryOrigin>,
+    ) -> Result<Response<v1::Timeline>, Status> {
+        self.admit(Some(r.into_inner()))?;
+        let timeline = self.node.timeline().await;
+        timeline.map(Response::new).map_err(status)
+    }
+
+    async fn settings(
+        &self,
+        r: Request<QueryOrigin>,
+    ) -> Result<Response<v1::SettingsReply>, Status> {
+        self.admit(Some(r.into_inner()))?;
+        let settings = self.node.settings().await;
+        settings.map(Response::new).map_err(status)
+    }
+
     async fn features(
         &self,
         r: Request<QueryOrigin>,

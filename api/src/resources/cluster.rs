@@ -2,24 +2,23 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use futures::future::OptionFuture;
 use raftmq_api_types::{
-    ClusterNode, Code, Diagnosis, Disk, Flush, LinkRow, MissingNode, Overview, Row, Severity,
-    SilentClusterNode,
+    ClusterHistory, ClusterNode, Code, Diagnosis, Disk, Flush, LinkRow, MissingNode, Overview, Row,
+    Severity, SilentClusterNode,
 };
-use raftmq_telemetry::platform::Platform;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::api::Api;
 use crate::cluster::certificates;
-use crate::cluster::doctor::{Evidence, Logins, Streams, diagnose};
 use crate::cluster::evidence::{self, NodeEvidence};
+use crate::cluster::examination::{Depth, examine};
 use crate::cluster::memory::memory_budget;
 use crate::cluster::queues::queues_group;
 use crate::cluster::queues::queues_replica;
 use crate::cluster::service::service;
-use crate::cluster::table_hashes::{Comparison, NOT_CURRENT, Replica, compare, turn};
+use crate::cluster::table_hashes::{Comparison, Replica, compare, turn};
+use crate::cluster::timeline::Timelines;
 use crate::cluster::view;
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
@@ -31,9 +30,6 @@ use crate::resources::drain::drain_row;
 
 const OVERVIEW_SUMMARY: &str = "Return whether the cluster serves, the leader, and every node's \
     role, progress, readiness, disk and links";
-
-/// The doctor compares no larger queues. Each node reads all messages for that, and dashboards ask the doctor often.
-const DOCTOR_COMPARES_BYTES: u64 = 64 << 20;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints
@@ -58,6 +54,15 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             Operation::json::<Diagnosis>(
                 "get_cluster_doctor",
                 "Return the problems of the cluster, with evidence and remedy",
+            )
+            .header(Header::UnreachableNodes),
+        )
+        .get(
+            "/cluster/history",
+            history,
+            Operation::json::<ClusterHistory>(
+                "get_cluster_history",
+                "Return the recent findings, leaders and states of nodes, with start and end",
             )
             .header(Header::UnreachableNodes),
         )
@@ -243,46 +248,13 @@ async fn consistency(State(api): State<Api>) -> Result<Response, ApiError> {
     .attach(answer))
 }
 
-/// Asks all nodes, and compares their states if the cluster serves.
-async fn examine(api: &Api) -> Evidence {
-    let nodes = evidence::collect_for_doctor(api).await;
-    let behind = nodes.iter().filter(|node| !node.state().is_current());
-    let behind = Vec::from_iter(behind.map(|node| node.id));
-    let permit = match view::of(&nodes).has_quorum() {
-        true if behind.contains(&api.own_id()) => Err(NOT_CURRENT.to_owned()),
-        true => turn(api).await.map_err(|error| error.message),
-        false => Err("the cluster is out of service".to_owned()),
-    };
-    let are_small = queues_group(&nodes).is_some_and(|group| group.bytes <= DOCTOR_COMPARES_BYTES);
-    let (tables, queues) = match permit {
-        Ok(_turn) => {
-            let queues =
-                OptionFuture::from(are_small.then(|| compare(api, Replica::Queues, &behind)));
-            let (tables, queues) = futures::join!(compare(api, Replica::Table, &behind), queues);
-            (
-                tables.map_err(|error| error.message),
-                queues.map(|queues| queues.map_err(|error| error.message)),
-            )
-        }
-        Err(why) => (Err(why), None),
-    };
-    Evidence {
-        connectors: crate::cluster::connectors::of_answering(api, &nodes).await,
-        nodes,
-        tables,
-        queues,
-        logins: Logins::of(api),
-        uneven_for: api.uneven_for(),
-        streams: Streams::of(api),
-        platform: Platform::of_this_process(),
-    }
-}
-
 async fn doctor(State(api): State<Api>) -> Response {
-    let evidence = examine(&api).await;
+    let (evidence, mut findings) = examine(&api, Depth::WithComparison).await;
     let silent = evidence.nodes.iter().filter(|node| node.answer.is_err());
-    let unreachable = silent.map(|node| node.id).collect();
-    let findings = diagnose(&evidence);
+    let unreachable = Vec::from_iter(silent.map(|node| node.id));
+    Timelines::collect(&api, &unreachable)
+        .await
+        .date(&mut findings);
     let count = |severity| findings.iter().filter(|f| f.severity == severity).count();
     let (critical, warnings) = (count(Severity::Critical), count(Severity::Warning));
     let answer = reply::json(&Diagnosis {
@@ -294,6 +266,16 @@ async fn doctor(State(api): State<Api>) -> Response {
     });
     Qualifiers {
         unreachable,
+        ..Default::default()
+    }
+    .attach(answer)
+}
+
+async fn history(State(api): State<Api>) -> Response {
+    let timelines = Timelines::collect(&api, &[]).await;
+    let answer = reply::json(&timelines.history());
+    Qualifiers {
+        unreachable: timelines.unreachable,
         ..Default::default()
     }
     .attach(answer)

@@ -1,5 +1,7 @@
 //! The doctor's findings for Prometheus, as of this node's latest round.
 
+use std::collections::BTreeMap;
+
 use raftmq_api_types::Severity;
 
 use super::exposition::Exposition;
@@ -16,6 +18,19 @@ pub(super) fn tell_findings(exposition: &mut Exposition, api: &Api) {
         let labels = vec![node.clone(), ("severity", word.to_owned())];
         let help = "Findings of the doctor about the whole cluster, as this node sees it.";
         exposition.gauge("raftmq_doctor_findings", help, labels, count as f64);
+    }
+    // One series always exists, so that the alert can tell a healthy node from an older one.
+    let mut critical = BTreeMap::from([("no_quorum", 0.0)]);
+    for finding in findings
+        .iter()
+        .filter(|finding| finding.severity == Severity::Critical)
+    {
+        *critical.entry(finding.code).or_default() += 1.0;
+    }
+    for (code, count) in critical {
+        let labels = vec![node.clone(), ("code", code.to_owned())];
+        let help = "Critical findings of the doctor, by code.";
+        exposition.gauge("raftmq_doctor_critical_findings", help, labels, count);
     }
     for code in [
         "clients_refused",

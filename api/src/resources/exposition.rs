@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use raftmq_telemetry::latency::{BOUNDS_US, Histogram};
+
 /// The metric type of a family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -13,6 +15,8 @@ pub(super) enum Kind {
     Gauge,
     /// A value that starts at 0 with the process and only grows. Its name ends in `_total`.
     Counter,
+    /// Counts of durations, as the series `_bucket`, `_sum` and `_count`.
+    Histogram,
 }
 
 /// Label names with their values, from closed sets.
@@ -28,7 +32,8 @@ pub(super) struct Exposition {
 struct Family {
     help: String,
     kind: Kind,
-    samples: Vec<(Labels, f64)>,
+    /// Each with the suffix of its name.
+    samples: Vec<(&'static str, Labels, f64)>,
 }
 
 impl Exposition {
@@ -45,14 +50,34 @@ impl Exposition {
         self.add(name, help, Kind::Counter, labels, value);
     }
 
+    /// A histogram in seconds.
+    pub(super) fn histogram(&mut self, name: &str, help: &str, labels: Labels, times: &Histogram) {
+        let samples = &mut self.family(name, help, Kind::Histogram).samples;
+        let bounds = BOUNDS_US
+            .iter()
+            .map(|bound| (f64::from(*bound) / 1e6).to_string());
+        for (bound, count) in bounds.chain(["+Inf".to_owned()]).zip(times.cumulative()) {
+            let mut labels = labels.clone();
+            labels.push(("le", bound));
+            samples.push(("_bucket", labels, count as f64));
+        }
+        samples.push(("_sum", labels.clone(), times.sum_us() as f64 / 1e6));
+        samples.push(("_count", labels, times.count() as f64));
+    }
+
     fn add(&mut self, name: &str, help: &str, kind: Kind, labels: Labels, value: f64) {
+        self.family(name, help, kind)
+            .samples
+            .push(("", labels, value));
+    }
+
+    fn family(&mut self, name: &str, help: &str, kind: Kind) -> &mut Family {
         let family = || Family {
             help: help.trim().to_owned(),
             kind,
             samples: Vec::new(),
         };
-        let family = self.families.entry(name.to_owned()).or_insert_with(family);
-        family.samples.push((labels, value));
+        self.families.entry(name.to_owned()).or_insert_with(family)
     }
 
     /// Renders all families.
@@ -70,12 +95,13 @@ impl Family {
         let kind = match self.kind {
             Kind::Gauge => "gauge",
             Kind::Counter => "counter",
+            Kind::Histogram => "histogram",
         };
         let help = self.help.replace('\\', "\\\\").replace('\n', "\\n");
         // Writing into a String does not fail.
         let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
-        for (labels, value) in &self.samples {
-            let _ = writeln!(text, "{name}{} {value}", written(labels));
+        for (suffix, labels, value) in &self.samples {
+            let _ = writeln!(text, "{name}{suffix}{} {value}", written(labels));
         }
     }
 }

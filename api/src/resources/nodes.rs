@@ -80,6 +80,7 @@ fn node_status(
         slow: delay.is_slow,
         state: node.state_row(api),
         uptime: time::uptime(reply.uptime_seconds),
+        uptime_seconds: reply.uptime_seconds,
         version: reply.version,
     }
 }

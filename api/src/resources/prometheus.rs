@@ -23,6 +23,7 @@ use super::clock_series::tell_clock;
 use super::connectors::tell_connectors;
 use super::doctor_series::tell_findings;
 use super::exposition::{Exposition, Labels};
+use super::latencies::tell_latencies;
 use super::memory_series::{tell_backlog, tell_memory};
 use super::peer_series::{tell_delays, tell_links};
 use super::rmqtt_series::{self, Series};
@@ -262,6 +263,7 @@ fn tell(exposition: &mut Exposition, id: u64, told: &Told) {
     if let Some(stalls) = &told.vitals.stalls {
         tell_stalls(exposition, &of_node(id), stalls);
     }
+    tell_latencies(exposition, &of_node(id), &told.vitals.latencies);
     tell_certificates(exposition, &of_node(id), &told.vitals.tls_usages);
     tell_bridges(exposition, &of_node(id), &told.plugins);
     tell_machine(exposition, id, &told.machine);

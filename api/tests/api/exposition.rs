@@ -19,7 +19,7 @@ pub fn parse(text: &str) -> Result<BTreeMap<String, Family>, String> {
     }
     let mut families: BTreeMap<String, Family> = BTreeMap::new();
     let mut lines = text.lines();
-    let mut current: Option<String> = None;
+    let mut current: Vec<String> = Vec::new();
     while let Some(line) = lines.next() {
         if let Some(rest) = line.strip_prefix("# HELP ") {
             let (name, help) = rest.split_once(' ').ok_or("HELP without text")?;
@@ -31,24 +31,28 @@ pub fn parse(text: &str) -> Result<BTreeMap<String, Family>, String> {
                 .next()
                 .and_then(|line| line.strip_prefix(&format!("# TYPE {name} ")))
                 .ok_or_else(|| format!("no TYPE behind HELP of {name}"))?;
-            if !matches!(kind, "gauge" | "counter") {
-                return Err(format!("{name} is a {kind}"));
-            }
+            let suffixes: &[&str] = match kind {
+                "gauge" | "counter" => &[""],
+                "histogram" => &["_bucket", "_sum", "_count"],
+                _ => return Err(format!("{name} is a {kind}")),
+            };
             if (kind == "counter") != name.ends_with("_total") {
                 return Err(format!("{name} is a {kind}"));
             }
-            let family = Family {
-                kind: kind.into(),
-                samples: BTreeMap::new(),
-            };
-            if families.insert(name.into(), family).is_some() {
-                return Err(format!("{name} comes twice"));
+            current = Vec::from_iter(suffixes.iter().map(|suffix| format!("{name}{suffix}")));
+            for name in &current {
+                let family = Family {
+                    kind: kind.into(),
+                    samples: BTreeMap::new(),
+                };
+                if families.insert(name.into(), family).is_some() {
+                    return Err(format!("{name} comes twice"));
+                }
             }
-            current = Some(name.into());
             continue;
         }
         let (name, labels, value) = sample(line)?;
-        if current.as_deref() != Some(&name) {
+        if !current.contains(&name) {
             return Err(format!("{name} is not below its HELP"));
         }
         let family = families.get_mut(&name).ok_or("no family")?;

@@ -23,6 +23,7 @@ mod history;
 mod limits;
 mod live;
 mod membership;
+mod monitoring;
 mod mqtt;
 mod offlines;
 mod openapi;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use raftmq_api::node::{LinkVitals, PluginRow, VitalsReply};
 use raftmq_telemetry::counters::{Metric, Stat};
+use raftmq_telemetry::latency::Timed;
 
 use crate::exposition::{Family, parse};
 use crate::streams::Streams;
@@ -15,6 +16,7 @@ fn node(id: u64) -> Arc<TestNode> {
     let mut node = TestNode::with_rows(Vec::new());
     node.metrics[Metric::MessagesPublishCustom] = 10 * id;
     node.vitals = VitalsReply {
+        latencies: Timed::ALL.map(crate::monitoring::latency).into(),
         leader_id: Some(1),
         applied_index: 40 + id,
         uptime_seconds: 61,
@@ -164,8 +166,8 @@ async fn all_gauges_and_counters_are_there_with_labels_of_closed_sets() {
     assert_eq!(
         labels,
         BTreeSet::from([
-            "bridge", "code", "entry", "file", "item", "kind", "name", "node", "origin", "owner",
-            "part", "peer", "reason", "setting", "severity", "source"
+            "bridge", "code", "entry", "file", "item", "kind", "le", "name", "node", "origin",
+            "owner", "part", "peer", "reason", "setting", "severity", "source", "state"
         ])
     );
 }

@@ -517,6 +517,9 @@ impl ReplicatedView for View {
     fn unimported_sessions(&self, _: u64) -> BoxFuture<'_, u64> {
         Box::pin(async { self.unimported_sessions })
     }
+    fn leader(&self) -> Option<u64> {
+        Some(1)
+    }
     fn has_lease(&self) -> bool {
         self.not_ready.is_none()
     }
@@ -762,6 +765,12 @@ impl Node for TestNode {
     fn vitals(&self) -> Answer<'_, VitalsReply> {
         now(Ok(self.vitals.clone()))
     }
+    fn timeline(&self) -> Answer<'_, raftmq_api::node::Timeline> {
+        now(Ok(crate::monitoring::timeline()))
+    }
+    fn settings(&self) -> Answer<'_, raftmq_api::node::SettingsReply> {
+        now(Ok(crate::monitoring::settings()))
+    }
     fn features(&self) -> Answer<'_, FeaturesReply> {
         now(Ok(self.features))
     }
@@ -980,6 +989,7 @@ impl Setup {
             identity: identity.clone(),
             address: "n1:7000".into(),
             local: self.local,
+            timeline: Arc::default(),
             peers: self.peers.iter().map(peer).collect(),
             phase: phases,
         });

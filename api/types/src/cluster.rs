@@ -196,6 +196,9 @@ pub struct Finding<'a> {
     pub evidence: BTreeMap<&'a str, Value>,
     /// The remedy: a command or a setting.
     pub fix: String,
+    /// When a node first found it, in Unix milliseconds; absent: not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since_ms: Option<u64>,
 }
 
 impl<'a> Finding<'a> {
@@ -207,6 +210,7 @@ impl<'a> Finding<'a> {
             message: message.into(),
             evidence: BTreeMap::new(),
             fix: String::new(),
+            since_ms: None,
         }
     }
 

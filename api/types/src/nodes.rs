@@ -119,6 +119,7 @@ pub struct NodeStatus<'a> {
     #[serde(flatten)]
     pub state: StateRow,
     pub uptime: String,
+    pub uptime_seconds: u64,
     pub version: String,
 }
 

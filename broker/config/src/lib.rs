@@ -58,7 +58,7 @@ pub use nesting::{TooDeep, check_nesting};
 pub use origin::{Origin, Problem, Problems};
 pub use peers_file::read_peers_file;
 pub use queue_length::QueueLength;
-pub use reference::{default_toml, effective_toml, markdown};
+pub use reference::{EffectiveSetting, default_toml, effective_settings, effective_toml, markdown};
 pub use rmqtt::RmqttVariable;
 pub use settings::{
     ClusterConfig, Config, HttpConfig, LogConfig, MqttConfig, NodeConfig, PluginsConfig, RpcConfig,

@@ -62,33 +62,65 @@ const LISTENER_EXAMPLES: &str = "#
 # socket = \"/run/raftmq/mqtt.sock\"
 ";
 
+/// A setting that has a value.
+pub struct EffectiveSetting {
+    /// Its table in the file, such as `mqtt` or `listener.tls`.
+    pub table: String,
+    /// Its name within the table.
+    pub name: &'static str,
+    /// As in the file. A secret is hidden.
+    pub value: String,
+    /// The layer that has set it.
+    pub origin: Origin,
+}
+
+/// The effective configuration, in the order of the reference.
+pub fn effective_settings(loaded: &Loaded) -> Vec<EffectiveSetting> {
+    let mut config = loaded.config.clone();
+    let mut all = Vec::new();
+    let mut add = |table: String, name: &'static str, value: Option<String>| {
+        let origin = loaded.origin(&format!("{table}.{name}"));
+        all.extend(value.map(|value| EffectiveSetting {
+            table,
+            name,
+            value,
+            origin,
+        }));
+    };
+    for setting in SETTINGS {
+        add(
+            setting.group().to_owned(),
+            setting.name(),
+            shown(setting, &mut config),
+        );
+    }
+    for (name, listener) in &mut config.listeners {
+        for setting in LISTENER_SETTINGS {
+            add(
+                format!("listener.{name}"),
+                setting.name,
+                (setting.slot)(listener).show(),
+            );
+        }
+    }
+    all
+}
+
 /// The effective configuration as TOML, each value with its origin; secrets are hidden.
 pub fn effective_toml(loaded: &Loaded) -> String {
     let mut text = String::new();
-    let mut config = loaded.config.clone();
-    for group in GROUPS {
-        begin_group(&mut text, group);
-        for setting in of_group(group) {
-            let origin = match loaded.origin(setting.key) {
-                Origin::Default => String::new(),
-                origin => format!("  # {origin}"),
-            };
-            if let Some(value) = shown(setting, &mut config) {
-                writeln!(text, "{} = {value}{origin}", setting.name()).expect(STRING);
-            }
+    for settings in effective_settings(loaded).chunk_by(|one, next| one.table == next.table) {
+        let table = &settings[0].table;
+        match GROUPS.iter().find(|group| group.name == table) {
+            Some(group) => begin_group(&mut text, group),
+            None => writeln!(text, "\n[{table}]").expect(STRING),
         }
-    }
-    for (name, listener) in &mut config.listeners {
-        writeln!(text, "\n[listener.{name}]").expect(STRING);
-        for setting in LISTENER_SETTINGS {
-            let key = format!("listener.{name}.{}", setting.name);
-            let origin = match loaded.origin(&key) {
+        for setting in settings {
+            let origin = match &setting.origin {
                 Origin::Default => String::new(),
                 origin => format!("  # {origin}"),
             };
-            if let Some(value) = (setting.slot)(listener).show() {
-                writeln!(text, "{} = {value}{origin}", setting.name).expect(STRING);
-            }
+            writeln!(text, "{} = {}{origin}", setting.name, setting.value).expect(STRING);
         }
     }
     for variable in loaded.plugin_variables() {

@@ -1,7 +1,8 @@
 //! Takes the samples of `/stats/history` and `/metrics/history`, at startup and at the start of every window. The
-//! samples are also stored in the data directory, so charts survive a restart.
+//! samples are also stored in the data directory, so charts survive a restart. So is the timeline of `/cluster/history`.
 
 mod file;
+mod timeline;
 
 use super::local::LocalNode;
 use file::HistoryFile;
@@ -19,8 +20,18 @@ use tokio::sync::watch;
 const CLOCK_PATIENCE: Duration = Duration::from_secs(300);
 
 /// Runs until the node has ended.
-pub(super) async fn sample(node: Arc<LocalNode>, mut ended: watch::Receiver<bool>) {
-    let mut record = Record::open(&node).await;
+pub(super) async fn keep(node: Arc<LocalNode>, ended: watch::Receiver<bool>) {
+    let now_ms = wall_clock_ms();
+    let record = Record::open(&node).await;
+    // The process had ended when its next sample was due.
+    let sampled_ms = record.restored_until_ms;
+    let missed_ms = sampled_ms + until_next_window_ms(sampled_ms, sampled_ms);
+    let down_ms = (sampled_ms > 0).then_some(missed_ms.min(now_ms)..now_ms);
+    let keeping = timeline::keep(&node, down_ms, ended.clone());
+    tokio::join!(keeping, sample(node.clone(), record, ended));
+}
+
+async fn sample(node: Arc<LocalNode>, mut record: Record, mut ended: watch::Receiver<bool>) {
     let started = Instant::now();
     while !*ended.borrow_and_update() {
         let began_ms = wall_clock_ms();

@@ -136,7 +136,7 @@ pub(super) fn api(
     http: &HttpSettings,
     engine: &Arc<Engine>,
     identity: Arc<Identity>,
-    local: Arc<dyn raftmq_api::Node>,
+    local: Arc<super::local::LocalNode>,
     phase: watch::Receiver<Phase>,
     connectors: NodeConnectors,
 ) -> Result<Api, StartError> {
@@ -150,6 +150,7 @@ pub(super) fn api(
     let parts = ApiParts {
         config: ApiConfig {
             budget: engine.budget.clone(),
+            cluster_name: config.cluster.name.clone(),
             spool_dir: config.node.data_dir.clone(),
             ..api_config(config, http)
         },
@@ -161,6 +162,7 @@ pub(super) fn api(
         peers: peers.collect::<Result<_, _>>()?,
         identity,
         address: config.own_address(),
+        timeline: local.timeline.clone(),
         local,
         phase,
     };

@@ -4,8 +4,8 @@ mod clients;
 
 use super::watching;
 use super::{
-    connectors::NodeConnectors, connectors_view, drain, member_status::Posture,
-    plugins::HttpControl, sampling::Sampler, vitals,
+    connectors::NodeConnectors, connectors_view, drain, latencies::Latencies,
+    member_status::Posture, plugins::HttpControl, sampling::Sampler, vitals,
 };
 use futures::{future::join_all, stream};
 use parking_lot::Mutex;
@@ -15,7 +15,8 @@ use raftmq_api::{
         AdminPublication, Answer, BrokerReply, ClientHistoryReply, ClientPage, ClientQuery,
         ClientRow, ConnectorRun, DrainReply, EventFeed, ExplainQuestion, ExplainReply,
         FeaturesReply, HistoryQuery, InspectReply, LogChange, LogReply, MessageFeed, NodeReply,
-        PluginCommand, PluginRow, Selection, UncheckedReply, VitalsReply,
+        PluginCommand, PluginRow, Selection, SettingsReply, Timeline, TimelineRecorder,
+        UncheckedReply, VitalsReply,
     },
 };
 use raftmq_config::Loaded;
@@ -51,6 +52,9 @@ pub(super) struct LocalNode {
     pub(super) sampler: Arc<Sampler>,
     pub(super) progress: super::progress::Progress,
     history: Mutex<History>,
+    latencies: Latencies,
+    pub(super) timeline: Arc<TimelineRecorder>,
+    settings: SettingsReply,
     pub(super) connectors: NodeConnectors,
     /// One permit for each watcher of the messages.
     watchers: Arc<Semaphore>,
@@ -76,6 +80,7 @@ impl LocalNode {
         connectors: NodeConnectors,
     ) -> LocalNode {
         LocalNode {
+            settings: super::settings_view::report(loaded, &engine),
             engine,
             plugins,
             data_dir: loaded.config.node.data_dir.clone(),
@@ -87,12 +92,15 @@ impl LocalNode {
             connectors,
             progress: super::progress::Progress::default(),
             history: Mutex::default(),
+            latencies: Latencies::default(),
+            timeline: Arc::default(),
             watchers: Arc::new(Semaphore::new(watching::WATCHERS_MAX)),
         }
     }
 
     /// Records the current counters in the history.
     pub async fn take_sample(&self) -> Sample {
+        self.latencies.take_reading(&self.engine);
         let stats = self.sampler.read().await;
         let metrics = self.read_metrics();
         let at_ms = raftmq_telemetry::clock::wall_clock_ms();
@@ -397,6 +405,7 @@ impl Node for LocalNode {
             let phase = *self.phase.borrow();
             let uptime = self.started.elapsed();
             Ok(VitalsReply {
+                latencies: self.latencies.report(&self.engine),
                 stalls: Some(self.progress.stalls()),
                 ..vitals::vitals(
                     &self.engine,
@@ -407,6 +416,14 @@ impl Node for LocalNode {
                 )
             })
         })
+    }
+
+    fn timeline(&self) -> Answer<'_, Timeline> {
+        Box::pin(async { Ok(self.timeline.read()) })
+    }
+
+    fn settings(&self) -> Answer<'_, SettingsReply> {
+        Box::pin(async { Ok(self.settings.clone()) })
     }
 
     fn features(&self) -> Answer<'_, FeaturesReply> {

@@ -6,7 +6,7 @@ use rustix::fs::Mode;
 use std::{fs, io, os::unix::fs::PermissionsExt, path::Path};
 
 /// The beginnings of the names of a node's entries, which also cover their temporary and former copies.
-const OURS: [&str; 7] = [
+const OURS: [&str; 8] = [
     "acked",
     "before-recovery-",
     "history",
@@ -14,6 +14,7 @@ const OURS: [&str; 7] = [
     "origin",
     "plugin-commands",
     "sessions.",
+    "timeline",
 ];
 /// Further entries, whose names are also the beginnings of unrelated ones.
 const OURS_EXACTLY: [&str; 7] = [

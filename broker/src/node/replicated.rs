@@ -418,6 +418,10 @@ impl ReplicatedView for TableView {
         self.engine.draining.may_be_standby()
     }
 
+    fn leader(&self) -> Option<u64> {
+        self.engine.store.status().leader
+    }
+
     fn has_lease(&self) -> bool {
         self.engine.lease.is_held()
     }

@@ -12,7 +12,12 @@ use crate::tree::{read, root};
 const LAST_WITHOUT_RULE: &str = "127ce49f";
 
 /// The key of each format, the source file that defines its version, and the pattern that precedes the number.
-const FORMATS: [(&str, &str, &str); 13] = [
+const FORMATS: [(&str, &str, &str); 14] = [
+    (
+        "timeline",
+        "broker/src/node/history/timeline.rs",
+        "raftmq timeline ",
+    ),
     (
         "unsent_events",
         "broker/engine/src/lifecycle/unsent_events.rs",

@@ -8,6 +8,8 @@ mod doctor_pairs;
 mod doctor_replication;
 mod explain;
 mod healthy;
+mod history;
+mod latencies;
 mod logging;
 mod losses;
 mod metrics;

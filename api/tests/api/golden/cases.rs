@@ -167,6 +167,9 @@ pub const CASES: &[Case] = &[
     ask("get_cluster.silent_node", "GET /api/v1/cluster"),
     ask("get_cluster_consistency", "GET /api/v1/cluster/consistency"),
     ask("get_cluster_doctor", "GET /api/v1/cluster/doctor"),
+    ask("get_cluster_history", "GET /api/v1/cluster/history"),
+    ask("get_cluster_latencies", "GET /api/v1/cluster/latencies"),
+    ask("get_node_settings", "GET /api/v1/nodes/2/settings"),
     ask("get_banned", "GET /api/v1/banned"),
     ask("get_banned.page", "GET /api/v1/banned?_limit=1"),
     send(

@@ -176,6 +176,9 @@ fn node(id: u64, clock: Clock) -> TestNode {
             }),
         },
         vitals: VitalsReply {
+            latencies: vec![crate::monitoring::latency(
+                raftmq_telemetry::latency::Timed::PeerRoundTrip,
+            )],
             leader_id: Some(2),
             applied_index: 40 + id,
             uptime_seconds: 61,

@@ -71,7 +71,7 @@ fn samples(bytes: &[u8]) -> Result<Vec<Sample>, &'static str> {
 }
 
 /// The payload of the first frame, and the remaining bytes.
-fn frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(super) fn frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
     let (checksum, rest) = rest.split_first_chunk()?;
     let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;
@@ -80,7 +80,7 @@ fn frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     is_whole.then_some((payload, rest))
 }
 
-fn framed(payload: &[u8]) -> io::Result<Vec<u8>> {
+pub(super) fn framed(payload: &[u8]) -> io::Result<Vec<u8>> {
     let length = u32::try_from(payload.len()).map_err(io::Error::other)?;
     let mut frame = Vec::with_capacity(payload.len() + 8);
     frame.extend_from_slice(&length.to_le_bytes());

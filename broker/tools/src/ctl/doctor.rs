@@ -1,8 +1,10 @@
 //! `doctor`: the problems of the cluster, the worst first, each with its remedy.
 
+mod history;
+
 use super::{
     Detail, Failure, Format, Server,
-    output::{Colour, Page, count, generic::cell, json_line, nodes, print},
+    output::{Colour, Page, count, generic::cell, json_line, nodes, print, shown_ms},
     request::{Verb, json, typed},
     service,
 };
@@ -32,6 +34,14 @@ pub async fn doctor(server: &Server, detail: Detail) -> Result<(), Failure> {
             detail,
             Page::of_terminal(),
         ))?;
+        // A node older than 0.5.0 has no history. The exit status depends on the findings alone.
+        if let Ok(reply) = server.ask(Verb::Get, "/cluster/history").await {
+            print(&history::text(
+                &typed(&json(&reply)?)?,
+                detail,
+                Page::of_terminal(),
+            ))?;
+        }
     }
     match diagnosis.critical as u64 {
         0 => Ok(()),
@@ -97,6 +107,9 @@ fn shown(finding: &Finding<'_>, detail: Detail, page: Page) -> String {
     }
     if !finding.fix.is_empty() {
         text += &page.paragraph(&format!("{indent}→ "), &finding.fix);
+    }
+    if let Some(since) = finding.since_ms.and_then(shown_ms) {
+        text += &page.paragraph(&indent, &format!("Since {since}."));
     }
     if detail.verbose {
         let evidence = finding.evidence.iter();

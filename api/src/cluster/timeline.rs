@@ -1,0 +1,236 @@
+//! The history of the cluster: the conditions that an examination yields, and the union of all nodes' timelines.
+//!
+//! Each node has a gap for each of its restarts. The other nodes cover it, so an episode stays whole in a roll-out.
+
+use futures::future::join_all;
+use raftmq_api_types::{ClusterHistory, EpisodeKind, EpisodeRow, Severity};
+use raftmq_mqtt::text::{Keep, shortened};
+use raftmq_proto::v1::{Condition, Episode, Timeline, condition::Kind};
+use raftmq_store::health::{ClusterView, NodeState};
+
+use super::doctor::Finding;
+use crate::api::Api;
+use crate::node::state_condition;
+
+/// The keys of the evidence that name the subject of a finding. `client_id` is left out: it is mostly the worst of
+/// several clients, and changes while the problem lasts.
+const SUBJECTS: [&str; 10] = [
+    "connector",
+    "stream",
+    "plugin",
+    "setting",
+    "file",
+    "peer",
+    "part",
+    "share",
+    "name",
+    "host",
+];
+/// A longer subject is cut. Clients choose some names.
+const SUBJECT_CHARS_MAX: usize = 200;
+
+fn condition_of(finding: &Finding) -> Condition {
+    let kind = match finding.severity {
+        Severity::Critical => Kind::Critical,
+        Severity::Warning => Kind::Warning,
+        Severity::Notice => Kind::Notice,
+    };
+    let names = SUBJECTS.iter().filter_map(|key| finding.evidence.get(key));
+    let subject: String = names.map(ToString::to_string).collect();
+    Condition {
+        kind: kind.into(),
+        code: finding.code.to_owned(),
+        node_id: finding.node_id,
+        subject: shortened(&subject, Keep::Chars(SUBJECT_CHARS_MAX), "").to_string(),
+    }
+}
+
+/// The leader, the nodes that do not serve, and the findings, each with its message.
+pub(super) fn conditions(
+    view: &ClusterView,
+    term: u64,
+    findings: &[Finding],
+) -> Vec<(Condition, String)> {
+    let leader = view.leader.filter(|_| view.has_quorum()).map(|id| {
+        let condition = Condition {
+            kind: Kind::Leader.into(),
+            code: "leader".to_owned(),
+            node_id: Some(id),
+            subject: term.to_string(),
+        };
+        (condition, format!("Node {id} leads in term {term}."))
+    });
+    let states = view.nodes.iter().filter_map(|(id, node)| {
+        let message = match node.state {
+            NodeState::Serving | NodeState::Unknown => return None,
+            NodeState::NoQuorum => format!("Node {id} has no quorum."),
+            NodeState::NotJoined => format!("Node {id} has not joined."),
+            NodeState::Failed => format!("Node {id} has failed."),
+            state => format!("Node {id} is {}.", state.word()),
+        };
+        Some((state_condition(*id, node.state), message))
+    });
+    let findings = findings
+        .iter()
+        .map(|finding| (condition_of(finding), finding.message.clone()));
+    leader.into_iter().chain(states).chain(findings).collect()
+}
+
+/// The timelines of the nodes, by node.
+#[derive(Default)]
+pub(crate) struct Timelines {
+    answers: Vec<(u64, Timeline)>,
+    pub(crate) unreachable: Vec<u64>,
+}
+
+impl Timelines {
+    /// Asks all nodes but those that have just been silent.
+    pub(crate) async fn collect(api: &Api, silent: &[u64]) -> Timelines {
+        let mut members = api.members();
+        members.retain(|member| !silent.contains(&member.id));
+        let asked = members.into_iter().map(|member| async move {
+            let answer = api.ask(&member, |node| {
+                Box::pin(async move { node.timeline().await })
+            });
+            (member.id, answer.await)
+        });
+        let mut all = Timelines::default();
+        for (id, answer) in join_all(asked).await {
+            match answer {
+                Ok(timeline) => all.answers.push((id, timeline)),
+                Err(_) => all.unreachable.push(id),
+            }
+        }
+        all
+    }
+
+    /// Joins the overlapping episodes of each condition. The earliest start comes first.
+    fn merged(&self) -> Vec<(&Condition, EpisodeRow)> {
+        let mut all = Vec::new();
+        for (observer, timeline) in &self.answers {
+            all.extend(timeline.episodes.iter().map(|episode| (*observer, episode)));
+        }
+        all.sort_by_key(|(_, episode)| episode.start_ms);
+        let mut merged: Vec<(&Condition, EpisodeRow)> = Vec::new();
+        for (observer, episode) in all {
+            let Some(condition) = &episode.condition else {
+                continue;
+            };
+            match merged.iter_mut().rfind(|(known, _)| *known == condition) {
+                Some((_, row)) if row.end_ms.is_none_or(|end_ms| end_ms >= episode.start_ms) => {
+                    row.end_ms = row
+                        .end_ms
+                        .zip(episode.end_ms)
+                        .map(|(one, other)| one.max(other));
+                    if let Err(at) = row.seen_by.binary_search(&observer) {
+                        row.seen_by.insert(at, observer);
+                    }
+                }
+                _ => merged.push((condition, row_of(condition, episode, observer))),
+            }
+        }
+        merged
+    }
+
+    /// Gives each finding the start of its episode.
+    pub(crate) fn date(&self, findings: &mut [Finding]) {
+        let mut open = self.merged();
+        open.retain(|(_, row)| row.end_ms.is_none());
+        for finding in findings {
+            let condition = condition_of(finding);
+            let found = open.iter().find(|(known, _)| **known == condition);
+            finding.since_ms = found.map(|(_, row)| row.start_ms);
+        }
+    }
+
+    pub(crate) fn history(&self) -> ClusterHistory {
+        let timelines = self.answers.iter().map(|(_, timeline)| timeline);
+        let begun = timelines.filter(|timeline| timeline.from_ms > 0);
+        ClusterHistory {
+            from_ms: begun.clone().map(|timeline| timeline.from_ms).min(),
+            until_ms: begun.map(|timeline| timeline.until_ms).max(),
+            episodes: self
+                .merged()
+                .into_iter()
+                .rev()
+                .map(|(_, row)| row)
+                .collect(),
+        }
+    }
+}
+
+fn row_of(condition: &Condition, episode: &Episode, observer: u64) -> EpisodeRow {
+    let (kind, severity) = match condition.kind() {
+        Kind::Critical => (EpisodeKind::Finding, Some(Severity::Critical)),
+        Kind::Warning => (EpisodeKind::Finding, Some(Severity::Warning)),
+        Kind::Notice => (EpisodeKind::Finding, Some(Severity::Notice)),
+        Kind::NodeState => (EpisodeKind::NodeState, None),
+        Kind::Leader => (EpisodeKind::Leader, None),
+    };
+    EpisodeRow {
+        kind,
+        severity,
+        code: condition.code.clone(),
+        node_id: condition.node_id,
+        message: episode.message.clone(),
+        start_ms: episode.start_ms,
+        end_ms: episode.end_ms,
+        seen_by: vec![observer],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn full(stream: &str) -> Finding {
+        Finding::new(Severity::Critical, "stream_full", "").shown_by("stream", stream)
+    }
+
+    fn timeline(from_ms: u64, episodes: &[(&str, u64, Option<u64>)]) -> Timeline {
+        let episodes = episodes.iter().map(|&(stream, start_ms, end_ms)| Episode {
+            condition: Some(condition_of(&full(stream))),
+            message: String::new(),
+            start_ms,
+            end_ms,
+        });
+        Timeline {
+            from_ms,
+            until_ms: 100,
+            episodes: episodes.collect(),
+        }
+    }
+
+    #[test]
+    fn other_nodes_bridge_a_restart_but_not_a_recovery() {
+        let first = timeline(
+            5,
+            &[("a", 10, Some(20)), ("a", 30, Some(40)), ("a", 50, None)],
+        );
+        let second = timeline(25, &[("a", 31, Some(60)), ("b", 70, None)]);
+        let timelines = Timelines {
+            answers: vec![(1, first), (2, second), (3, Timeline::default())],
+            unreachable: Vec::new(),
+        };
+        let history = timelines.history();
+        assert_eq!(history.from_ms, Some(5));
+        let rows = history
+            .episodes
+            .into_iter()
+            .map(|row| (row.start_ms, row.end_ms, row.seen_by));
+        assert_eq!(
+            Vec::from_iter(rows),
+            [
+                (70, None, vec![2]),
+                (30, None, vec![1, 2]),
+                (10, Some(20), vec![1])
+            ]
+        );
+        let mut findings = ["a", "b", "c"].map(full);
+        timelines.date(&mut findings);
+        assert_eq!(
+            findings.map(|finding| finding.since_ms),
+            [Some(30), Some(70), None]
+        );
+    }
+}

@@ -1,0 +1,235 @@
+//! One node's record of the conditions that it has observed in the cluster, each with its start and its end.
+//!
+//! The record bypasses Raft, because it matters most when there is no quorum. Time comes in as an argument.
+
+use std::ops::Range;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use prost::Message;
+use raftmq_mqtt::text::{Keep, shortened};
+use raftmq_proto::v1::{Condition, Episode, Timeline, condition::Kind};
+use raftmq_store::health::NodeState;
+use tokio::sync::Notify;
+
+/// The most episodes that a node keeps. An outage or a roll-out takes 10 to 20, and all take about 150 KiB.
+const EPISODES_MAX: usize = 500;
+/// The most conditions of one observation, so that a thousand failing connectors leave room for the past.
+const CONDITIONS_MAX: usize = 100;
+/// A longer message is cut. Clients choose the names in it.
+const MESSAGE_CHARS_MAX: usize = 300;
+
+/// The condition that a node is in a state.
+pub(crate) fn state_condition(node_id: u64, state: NodeState) -> Condition {
+    Condition {
+        kind: Kind::NodeState.into(),
+        code: state.word().to_owned(),
+        node_id: Some(node_id),
+        subject: String::new(),
+    }
+}
+
+/// This node's [`Timeline`]. The doctor's rounds write it, and the node keeps it in a file.
+#[derive(Debug, Default)]
+pub struct TimelineRecorder {
+    timeline: Mutex<Timeline>,
+    changed: Notify,
+}
+
+impl TimelineRecorder {
+    fn lock(&self) -> MutexGuard<'_, Timeline> {
+        self.timeline.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A copy of the timeline.
+    pub fn read(&self) -> Timeline {
+        self.lock().clone()
+    }
+
+    /// Since when this node has seen another in a state, if it still does.
+    pub(crate) fn state_since_ms(&self, node_id: u64, state: NodeState) -> Option<u64> {
+        let condition = Some(state_condition(node_id, state));
+        let timeline = self.lock();
+        let mut open = timeline
+            .episodes
+            .iter()
+            .filter(|episode| episode.end_ms.is_none());
+        open.find(|episode| episode.condition == condition)
+            .map(|episode| episode.start_ms)
+    }
+
+    /// Resolves when an episode has begun or ended since the last call.
+    pub async fn changed(&self) {
+        self.changed.notified().await;
+    }
+
+    /// Begins an episode for each new condition, and ends those whose condition is missing. The most important conditions
+    /// come first, each with its message. A finding about a `silent` node goes on, because nobody can tell that it has ended.
+    pub(crate) fn observe(
+        &self,
+        mut conditions: Vec<(Condition, String)>,
+        silent: &[u64],
+        now_ms: u64,
+    ) {
+        conditions.truncate(CONDITIONS_MAX);
+        let mut timeline = self.lock();
+        if !(1..=now_ms).contains(&timeline.from_ms) {
+            timeline.from_ms = now_ms;
+        }
+        timeline.until_ms = now_ms;
+        let is_open_for = |episode: &Episode, condition: &Condition| {
+            episode.end_ms.is_none() && episode.condition.as_ref() == Some(condition)
+        };
+        let is_unknown = |condition: &Condition| {
+            !matches!(condition.kind(), Kind::Leader | Kind::NodeState)
+                && condition.node_id.is_some_and(|id| silent.contains(&id))
+        };
+        for episode in &mut timeline.episodes {
+            if episode.end_ms.is_none()
+                && !episode.condition.as_ref().is_some_and(is_unknown)
+                && !conditions
+                    .iter()
+                    .any(|(condition, _)| is_open_for(episode, condition))
+            {
+                episode.end_ms = Some(now_ms.max(episode.start_ms));
+                self.changed.notify_one();
+            }
+        }
+        for (condition, message) in conditions {
+            if !timeline
+                .episodes
+                .iter()
+                .any(|episode| is_open_for(episode, &condition))
+            {
+                timeline.episodes.push(Episode {
+                    condition: Some(condition),
+                    message: shortened(&message, Keep::Chars(MESSAGE_CHARS_MAX), "…").to_string(),
+                    start_ms: now_ms,
+                    end_ms: None,
+                });
+                self.changed.notify_one();
+            }
+        }
+        forget_oldest(&mut timeline);
+    }
+
+    /// The timeline as bytes for [`TimelineRecorder::restore`].
+    pub fn encode(&self) -> Vec<u8> {
+        self.lock().encode_to_vec()
+    }
+
+    /// Adds the timeline from before a restart, and the time in which this node did not run, if that is known. Nobody
+    /// else has seen that time if all nodes were down.
+    ///
+    /// # Errors
+    /// The bytes are malformed.
+    pub fn restore(
+        &self,
+        bytes: &[u8],
+        node_id: u64,
+        down_ms: Option<Range<u64>>,
+    ) -> Result<(), prost::DecodeError> {
+        let mut earlier = Timeline::decode(bytes)?;
+        let stopped_ms = earlier
+            .until_ms
+            .max(down_ms.as_ref().map_or(0, |down| down.start));
+        for episode in &mut earlier.episodes {
+            episode
+                .end_ms
+                .get_or_insert(stopped_ms.max(episode.start_ms));
+        }
+        earlier.episodes.extend(down_ms.map(|down| Episode {
+            condition: Some(state_condition(node_id, NodeState::Unreachable)),
+            message: format!("Node {node_id} does not run."),
+            start_ms: stopped_ms.min(down.end),
+            end_ms: Some(down.end),
+        }));
+        let mut timeline = self.lock();
+        earlier.episodes.append(&mut timeline.episodes);
+        earlier.until_ms = stopped_ms.max(timeline.until_ms);
+        *timeline = earlier;
+        forget_oldest(&mut timeline);
+        self.changed.notify_one();
+        Ok(())
+    }
+}
+
+/// Drops the episodes that have ended first, and shortens the reach accordingly.
+fn forget_oldest(timeline: &mut Timeline) {
+    while timeline.episodes.len() > EPISODES_MAX {
+        let episodes = timeline.episodes.iter().enumerate();
+        let ended = episodes.filter_map(|(at, episode)| Some((episode.end_ms?, at)));
+        let Some((end_ms, at)) = ended.min() else {
+            return;
+        };
+        timeline.episodes.remove(at);
+        timeline.from_ms = timeline.from_ms.max(end_ms);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn behind(ids: impl IntoIterator<Item = u64>) -> Vec<(Condition, String)> {
+        let condition = |id| (state_condition(id, NodeState::Behind), String::new());
+        ids.into_iter().map(condition).collect()
+    }
+
+    fn spans(recorder: &TimelineRecorder) -> Vec<(u64, Option<u64>)> {
+        let episodes = recorder.read().episodes.into_iter();
+        episodes
+            .map(|episode| (episode.start_ms, episode.end_ms))
+            .collect()
+    }
+
+    #[test]
+    fn an_episode_lasts_while_its_condition_is_observed() {
+        let recorder = TimelineRecorder::default();
+        recorder.observe(behind([1, 1]), &[], 10);
+        recorder.observe(behind([1, 2]), &[], 20);
+        recorder.observe(behind([2]), &[], 30);
+        recorder.observe(behind([1, 2]), &[], 40);
+        assert_eq!(spans(&recorder), [(10, Some(30)), (20, None), (40, None)]);
+        recorder.observe(behind([]), &[], 25);
+        assert_eq!(
+            spans(&recorder)[2],
+            (40, Some(40)),
+            "the clock was set back"
+        );
+    }
+
+    #[test]
+    fn a_finding_about_a_node_outlasts_its_silence_but_a_state_does_not() {
+        let recorder = TimelineRecorder::default();
+        let mut conditions = behind([2, 2]);
+        conditions[0].0.set_kind(Kind::Warning);
+        recorder.observe(conditions, &[], 10);
+        recorder.observe(Vec::new(), &[2], 20);
+        recorder.observe(Vec::new(), &[], 30);
+        assert_eq!(spans(&recorder), [(10, Some(30)), (10, Some(20))]);
+    }
+
+    #[test]
+    fn a_restart_ends_the_open_episodes_and_is_one_itself() {
+        let before = TimelineRecorder::default();
+        before.observe(behind([2]), &[], 10);
+        let after = TimelineRecorder::default();
+        after.observe(behind([2]), &[], 95);
+        assert!(after.restore(b"nonsense", 1, None).is_err());
+        after.restore(&before.encode(), 1, Some(50..90)).unwrap();
+        assert_eq!(spans(&after), [(10, Some(50)), (50, Some(90)), (95, None)]);
+        assert_eq!(after.read().from_ms, 10);
+    }
+
+    #[test]
+    fn a_full_timeline_keeps_its_open_episodes_and_knows_its_reach() {
+        let recorder = TimelineRecorder::default();
+        for now_ms in 1..=600 {
+            recorder.observe(behind([0, now_ms]), &[], now_ms);
+        }
+        assert_eq!(spans(&recorder)[..2], [(1, None), (102, Some(103))]);
+        assert_eq!(recorder.read().from_ms, 102);
+        recorder.observe(behind(0..1_000), &[], 601);
+        assert_eq!(spans(&recorder).len(), EPISODES_MAX);
+    }
+}
