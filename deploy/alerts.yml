@@ -26,6 +26,50 @@ groups:
           summary: The cluster has no leader
           description: No CONNECT and no SUBSCRIBE is answered. Are a majority of the nodes up, and do they reach each other on port 5363?
 
+      - alert: RaftmqCriticalFinding
+        # This also covers a node that has left the service discovery, because the others miss it. Two findings give way to
+        # their own alerts. Nodes before 0.5.0 export no code.
+        expr: |
+          (max by (job, namespace, cluster, code) (raftmq_doctor_critical_findings) > 0
+            unless on (job, namespace, cluster, code) label_replace(ALERTS{alertname="RaftmqNodeDown", alertstate="firing"}, "code", "node_unreachable", "", "")
+            unless on (job, namespace, cluster, code) label_replace(ALERTS{alertname="RaftmqNoLeader", alertstate="firing"}, "code", "no_quorum", "", ""))
+          or (max by (job, namespace, cluster) (raftmq_doctor_findings{severity="critical"}) > 0
+            unless on (job, namespace, cluster) raftmq_doctor_critical_findings)
+        for: 2m
+        labels:
+          severity: page
+        annotations:
+          runbook: docs/troubleshooting.md#raftmqcriticalfinding
+          summary: "The doctor has a critical finding{{ with $labels.code }}: {{ . }}{{ end }}"
+          description: raftmq ctl doctor names the problem, its start and its remedy.
+
+      - alert: RaftmqClusterVanished
+        # Targets that leave the service discovery have no up == 0. The alert lasts for a day.
+        expr: |
+          count by (job, namespace, cluster) (last_over_time(raftmq_ready[1d]))
+          unless on (job, namespace, cluster) (raftmq_ready or ALERTS{alertname="RaftmqNodeDown"})
+        for: 2m
+        labels:
+          severity: page
+        annotations:
+          runbook: docs/troubleshooting.md#raftmqclustervanished
+          summary: No node of the cluster is a target any more
+          description: Check its pods and the service discovery. Silence this alert if the cluster was deleted or renamed.
+
+      - alert: RaftmqLoadBalancerDown
+        # The job scrapes HAProxy, or probes the MQTT port of any other load balancer with the blackbox exporter.
+        expr: |
+          min by (job, namespace, cluster, instance) (
+            {__name__=~"up|probe_success|haproxy_backend_active_servers", job="raftmq-balancer", proxy=~"|mqtt.*"}) == 0
+          or (count by (job, namespace, cluster) (last_over_time(up{job="raftmq-balancer"}[1d])) unless on (job, namespace, cluster) up)
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          runbook: docs/troubleshooting.md#raftmqloadbalancerdown
+          summary: "The load balancer {{ with $labels.instance }}{{ . }} {{ end }}is down, or reaches no node"
+          description: Clients cannot connect through it, even if all nodes are healthy.
+
       - alert: RaftmqNotReady
         # Who is drained was told to be: that is somebody's work, however long it takes.
         expr: raftmq_ready == 0 unless raftmq_draining == 1
@@ -49,6 +93,27 @@ groups:
           runbook: docs/troubleshooting.md#raftmqnodeslow
           summary: "Node {{ $labels.peer }} keeps the other nodes waiting"
           description: CONNECT and SUBSCRIBE are slow on all nodes. Check its disk, its CPU and its network.
+
+      - alert: RaftmqLineSlow
+        expr: max by (job, namespace, cluster, node, peer) (raftmq_line_slow) == 1
+        for: 2m
+        labels:
+          severity: ticket
+        annotations:
+          runbook: docs/troubleshooting.md#raftmqlineslow
+          summary: "The network between nodes {{ $labels.node }} and {{ $labels.peer }} is slow"
+          description: CONNECT and SUBSCRIBE are slow on both. Check the line for packet loss.
+
+      - alert: RaftmqNodeLeftDrained
+        # Longer than ordinary maintenance. An interrupted roll-out leaves a node in this state.
+        expr: raftmq_draining == 1 unless raftmq_auto_drained == 1
+        for: 6h
+        labels:
+          severity: ticket
+        annotations:
+          runbook: docs/troubleshooting.md#raftmqnodeleftdrained
+          summary: "{{ $labels.instance }} has been drained for six hours"
+          description: It takes no clients until raftmq ctl undrain.
 
       - alert: RaftmqNodeAutoDrained
         expr: raftmq_auto_drained == 1

@@ -31,6 +31,145 @@ tests:
               summary: m2:6060 does not answer
               description: The others serve on. With a majority of the nodes down nobody does.
 
+  - name: each critical finding pages, but a node that is down only once
+    interval: 1m
+    input_series:
+      - series: raftmq_doctor_critical_findings{job="raftmq", cluster="a", code="node_unreachable"}
+        values: 0x4 1x10
+      - series: raftmq_doctor_findings{job="raftmq", cluster="a", severity="critical"}
+        values: 0x4 1x10
+      - series: raftmq_doctor_critical_findings{job="raftmq", cluster="b", code="node_unreachable"}
+        values: 0x4 1x10
+      - series: raftmq_doctor_critical_findings{job="raftmq", cluster="b", code="link_down"}
+        values: 0x4 1x10
+      - series: up{job="raftmq", cluster="b"}
+        values: 1x4 0x10
+      - series: raftmq_doctor_findings{job="raftmq", cluster="old", severity="critical"}
+        values: 0x4 1x10
+    alert_rule_test:
+      - alertname: RaftmqCriticalFinding
+        eval_time: 6m
+        exp_alerts: []
+      - alertname: RaftmqCriticalFinding
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { severity: page, job: raftmq, cluster: a, code: node_unreachable }
+            exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqcriticalfinding
+              summary: "The doctor has a critical finding: node_unreachable"
+              description: raftmq ctl doctor names the problem, its start and its remedy.
+          - exp_labels: { severity: page, job: raftmq, cluster: b, code: link_down }
+            exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqcriticalfinding
+              summary: "The doctor has a critical finding: link_down"
+              description: raftmq ctl doctor names the problem, its start and its remedy.
+          - exp_labels: { severity: page, job: raftmq, cluster: old }
+            exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqcriticalfinding
+              summary: "The doctor has a critical finding"
+              description: raftmq ctl doctor names the problem, its start and its remedy.
+
+  - name: a cluster vanishes, beside one whose node gets a new address
+    interval: 1m
+    input_series:
+      - series: raftmq_ready{cluster="a"}
+        values: 1x4 stale
+      - series: raftmq_ready{cluster="b", instance="old"}
+        values: 1x4 stale
+      - series: raftmq_ready{cluster="b", instance="new"}
+        values: _x6 1x10
+    alert_rule_test:
+      - alertname: RaftmqClusterVanished
+        eval_time: 6m
+        exp_alerts: []
+      - alertname: RaftmqClusterVanished
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { severity: page, cluster: a }
+            exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqclustervanished
+              summary: "No node of the cluster is a target any more"
+              description: Check its pods and the service discovery. Silence this alert if the cluster was deleted or renamed.
+
+  - name: load balancers that are dead, reach no node, fail their probe, or vanish
+    interval: 1m
+    input_series:
+      - series: up{job="raftmq-balancer", instance="dead"}
+        values: 1x4 0x10
+      - series: up{job="raftmq-balancer", instance="well"}
+        values: 1x15
+      - series: haproxy_backend_active_servers{job="raftmq-balancer", instance="well", proxy="statistics"}
+        values: 0x15
+      - series: haproxy_backend_active_servers{job="raftmq-balancer", instance="alone", proxy="mqtt"}
+        values: 1x4 0x10
+      - series: probe_success{job="raftmq-balancer", instance="nginx"}
+        values: 1x4 0x10
+      - series: up{job="raftmq-balancer", cluster="gone"}
+        values: 1x4 stale
+    alert_rule_test:
+      - alertname: RaftmqLoadBalancerDown
+        eval_time: 5m
+        exp_alerts: []
+      - alertname: RaftmqLoadBalancerDown
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: page, job: raftmq-balancer, instance: dead }
+            exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqloadbalancerdown
+              summary: "The load balancer dead is down, or reaches no node"
+              description: Clients cannot connect through it, even if all nodes are healthy.
+          - exp_labels: { severity: page, job: raftmq-balancer, instance: alone }
+            exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqloadbalancerdown
+              summary: "The load balancer alone is down, or reaches no node"
+              description: Clients cannot connect through it, even if all nodes are healthy.
+          - exp_labels: { severity: page, job: raftmq-balancer, instance: nginx }
+            exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqloadbalancerdown
+              summary: "The load balancer nginx is down, or reaches no node"
+              description: Clients cannot connect through it, even if all nodes are healthy.
+          - exp_labels: { severity: page, job: raftmq-balancer, cluster: gone }
+            exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqloadbalancerdown
+              summary: "The load balancer is down, or reaches no node"
+              description: Clients cannot connect through it, even if all nodes are healthy.
+
+  - name: a forgotten drain
+    interval: 1m
+    input_series:
+      - series: raftmq_draining{instance="m1"}
+        values: 1x370
+    alert_rule_test:
+      - alertname: RaftmqNodeLeftDrained
+        eval_time: 5h
+        exp_alerts: []
+      - alertname: RaftmqNodeLeftDrained
+        eval_time: 365m
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: m1 }
+            exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqnodeleftdrained
+              summary: "m1 has been drained for six hours"
+              description: It takes no clients until raftmq ctl undrain.
+
+  - name: a slow line
+    interval: 1m
+    input_series:
+      - series: raftmq_line_slow{node="1", peer="3"}
+        values: 0x4 1x10
+    alert_rule_test:
+      - alertname: RaftmqLineSlow
+        eval_time: 6m
+        exp_alerts: []
+      - alertname: RaftmqLineSlow
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { severity: ticket, node: "1", peer: "3" }
+            exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqlineslow
+              summary: "The network between nodes 1 and 3 is slow"
+              description: CONNECT and SUBSCRIBE are slow on both. Check the line for packet loss.
+
   - name: a slow node that is drained, and then falls behind
     interval: 1m
     input_series:

@@ -16,3 +16,8 @@ scrape_configs:
       - targets: ["m1:6060", "m2:6060", "m3:6060"]
         # With several clusters in one Prometheus, give each its own entry and name:
         # labels: { cluster: north }
+
+  # The statistics port of each HAProxy. Put its machine in the place of lb, or delete this job if there is none.
+  - job_name: raftmq-balancer
+    static_configs:
+      - targets: ["lb:8404"]

@@ -1,5 +1,6 @@
 //! What a cluster reports about itself: log, metrics, events, explanations and the doctor's findings.
 
+mod alerts;
 mod busiest;
 mod client_history;
 pub(crate) mod doctor;
