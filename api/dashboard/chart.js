@@ -55,7 +55,7 @@ export class Chart {
     this.now = h("output", { class: "now" });
     this.plot = h("div", { class: "plot", tabindex: "0", role: "slider", "aria-label": `${series.title} over time` });
     this.tip = h("div", { class: "tip", hidden: true });
-    this.tint = h("p", { class: "caption tint", hidden: true }, "A node is missing. Its past is unknown until it answers.");
+    this.tint = h("p", { class: "caption tint", hidden: true }, "A node is missing in the sum.");
     this.element = h("figure", { class: "chart", "data-series": series.key },
       h("figcaption", {}, h("span", {}, series.title), this.now), h("div", { class: "frame" }, this.plot, this.tip), this.tint);
     this.plot.addEventListener("pointermove", (event) => this.point(event));

@@ -7,14 +7,16 @@ import { Chart } from "./chart.js";
 import { askToDrain, askToUndrain, progressOf } from "./drain.js";
 import { followFlows, stallNotice } from "./flows.js";
 import { bytes, count, microseconds, milliseconds, short, uptime } from "./format.js";
-import { follow, KEPT_MS } from "./live.js";
+import { followLatencies } from "./latencies.js";
+import { follow, KEPT_MS, lacksQuorum } from "./live.js";
 import { lastLossAt, LOSSES_PAGE, lossNotice } from "./losses.js";
 import { askToJoin, askToRemove } from "./members.js";
 import { map } from "./map.js";
-import { addressOf, pages, roleOf, stateOf } from "./nodes.js";
+import { addressOf, nodeLink, roleOf, stateOf } from "./nodes.js";
 import { newest, SERIES } from "./samples.js";
 import { table } from "./table.js";
-import { span } from "./time.js";
+import { span, time } from "./time.js";
+import { followIncidents } from "./timeline.js";
 
 /** @typedef {import("./live.js").Live} Live */
 /** @typedef {import("./live.js").LiveNode} LiveNode */
@@ -32,11 +34,14 @@ export function open(view) {
   const lost = h("div", {});
   const said = h("div", { class: "said", "aria-live": "polite" });
   const say = (/** @type {string} */ text) => show(said, notice("idle", text));
-  const [flows, nodes, machines, links] = ["Flows", "Nodes", "Machines", "Links"].map((label) => h("section", { "aria-label": label }));
+  const [past, flows, nodes, latency, machines, links] = ["History", "Flows", "Nodes", "Latency", "Machines", "Links"].map((label) => h("section", { "aria-label": label }));
   const drawing = h("section", { class: "panel", "aria-label": "Map" });
   const charts = SERIES.filter(({ key }) => CHARTED.includes(key)).map((series) => new Chart(series));
   const join = adminButton("Add a node…", () => askToJoin(say), { "data-action": "join" });
-  show(view, heading("Cluster", "All nodes, asked every two seconds.", join), lost, tiles, h("div", { class: "charts" }, charts.map((chart) => chart.element)), flows, nodes, said, drawing, machines, links);
+  show(view, heading("Cluster", "All nodes, asked every two seconds.", join), lost, past, tiles, h("div", { class: "charts" }, charts.map((chart) => chart.element)),
+    nodes, said, flows, latency, drawing, machines, links);
+  followIncidents(past);
+  followLatencies(latency);
   /** @type {Live | null} */
   let latest = null;
   const draw = (/** @type {Live} */ live) => {
@@ -93,7 +98,7 @@ function sums(live) {
   // The queues of clean sessions on unreachable nodes are unknown.
   const atLeast = nodes.some((node) => node.error) ? "≥ " : "";
   const total = (/** @type {string} */ key) => live.totals?.[key] ?? null;
-  const tile = (/** @type {string} */ title, /** @type {string} */ value, /** @type {string} */ unit = "", /** @type {string} */ href = "") => h("div", {},
+  const tile = (/** @type {string} */ title, /** @type {string} */ value, /** @type {string} */ unit = "", /** @type {string} */ href = "") => h("div", { class: !unit && lacksQuorum() && "old" },
     h("dt", {}, href ? h("a", { href }, title) : title), h("dd", {}, value, unit && h("small", {}, unit)));
   // Every node has the replicated queues of all sessions.
   const queued = atLeast && live.queued !== null ? Math.max(live.queued, total("message_queues.count") ?? 0) : total("message_queues.count");
@@ -117,25 +122,19 @@ function nodeTable(live, say) {
   const { nodes } = live;
   /** @type {NodeColumn[]} */
   const columns = [
-    { title: "Node", kind: "fixed", phone: "lead", cell: nameOf },
+    { title: "Node", kind: "fixed", phone: "lead", cell: (node) => nodeLink(node.id) },
     { title: "State", kind: "fixed", phone: "side", cell: (node) => badge(stateOf(node, live).kind, stateOf(node, live).word) },
+    { title: "Since", kind: "fixed", cell: (node) => time(node.since) },
     { title: "Role", kind: "fixed", cell: (node) => roleOf(node, live) || "–" },
     { title: "Connections", kind: "number", cell: whenKnown("machine", (row) => count(row.connections)) },
     { title: "Memory", kind: "fixed", cell: whenKnown("machine", (row) => (row.node_memory_budget ? `${bytes(row.node_memory_used)} of ${bytes(row.node_memory_budget)}` : "–")) },
-    { title: "Address", phone: "hidden", cell: addressOf },
-    { title: "Uptime", kind: "fixed", cell: whenKnown("machine", (row) => uptime(row.uptime)) },
+    { title: "Address", phone: "hidden", only: "widest", cell: addressOf },
+    { title: "Uptime", kind: "fixed", only: "widest", cell: whenKnown("machine", (row) => uptime(row.uptime_seconds)) },
     { title: "Version", kind: "fixed", phone: "hidden", only: "wide", cell: whenKnown("machine", (row) => row.version.replace(/^raftmq\//, "")) },
     { title: "Actions", kind: "fixed", phone: "bare", cell: (node) => actionsOf(node, live, say) },
   ];
   const attributes = (/** @type {LiveNode} */ node) => ({ "data-node": node.id, "data-state": stateOf(node, live).id });
   return table({ label: "Nodes", columns: nodes.length > 1 ? columns : columns.slice(0, -1), rows: nodes, attributes });
-}
-
-/** @param {LiveNode} node */
-function nameOf({ id }) {
-  const url = pages.urls.get(id);
-  const name = h("strong", {}, `Node ${id}`);
-  return id === pages.own || !url ? name : h("a", { href: url, title: "Open the page of this node" }, name);
 }
 
 /**
@@ -146,7 +145,7 @@ function nameOf({ id }) {
  */
 function actionsOf(node, live, say) {
   // Without a majority, no change can be committed.
-  if (live.isLost || !live.service?.available) return "–";
+  if (live.isLost || !live.service || lacksQuorum()) return "–";
   if (node.error) return adminButton("Remove…", () => askToRemove(node.id, say), { "data-action": "remove" });
   if (!node.member?.drain) return adminButton("Drain…", () => askToDrain(node.id, say), { "data-action": "drain" });
   return h("div", { class: "row-actions" }, h("span", {}, progressOf(node.member.drain)), adminButton("Stop draining…", () => askToUndrain(node.id, say), { "data-action": "undrain" }));

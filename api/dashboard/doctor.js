@@ -2,13 +2,12 @@
 // Problems of the cluster with evidence and remedy, the worst first.
 
 import { badge, button, facts, failure, h, heading, missing, show } from "./dom.js";
-import { examine } from "./findings.js";
+import { examine, SEVERITIES } from "./findings.js";
 import { live } from "./live.js";
 import { clientLink } from "./losses.js";
-import { span, timeOfDay, zone } from "./time.js";
+import { nodeLink } from "./nodes.js";
+import { span, time, timeOfDay, zone } from "./time.js";
 
-/** @type {Record<string, [import("./dom.js").Kind, string]>} */
-const SEVERITIES = { critical: ["bad", "Critical"], warning: ["warn", "Warning"], notice: ["idle", "Notice"] };
 const ORDER = Object.keys(SEVERITIES);
 
 /** @param {Element} view */
@@ -36,7 +35,7 @@ export function open(view) {
   };
   const again = button("Examine again", load);
   const status = h("p", { class: "foot", role: "status" });
-  show(view, heading("Doctor", "What is wrong with the cluster, or soon will be.", again), status, list);
+  show(view, heading("Doctor", ["What is wrong with the cluster, or soon will be. Past findings are in the ", h("a", { href: "#/history" }, "history"), "."], again), status, list);
   load();
 }
 
@@ -49,11 +48,11 @@ function draw({ findings, unreachable }) {
 }
 
 /** @param {import("./findings.js").Finding} finding */
-function finding({ severity, code, node_id: node, message, evidence, fix }) {
+function finding({ severity, code, node_id: node, message, evidence, fix, since_ms: since }) {
   const [kind, word] = SEVERITIES[severity] ?? ["idle", severity];
   const shown = Object.entries(evidence ?? {});
   return h("li", { class: `finding ${kind}`, "data-severity": severity },
-    h("div", { class: "finding-head" }, badge(kind, word), node ? h("strong", {}, `Node ${node}`) : null, h("code", { class: "muted" }, code)),
+    h("div", { class: "finding-head" }, badge(kind, word), node ? nodeLink(node) : null, since ? h("span", {}, `since ${time(since)}`) : null, h("code", { class: "muted" }, code)),
     h("p", { class: "message" }, message),
     fix ? h("p", { class: "fix" }, h("strong", {}, "What to do: "), fix) : null,
     evidence?.client_id ? h("p", {}, clientLink(evidence.client_id)) : null,

@@ -7,7 +7,10 @@ import { follow } from "./live.js";
 /** An examination writes a log entry and reads the tables of all nodes, so it is rare. */
 const EVERY_MS = 60_000;
 
-/** @typedef {{ severity: string, code: string, node_id?: number, message: string, evidence?: Record<string, any>, fix?: string }} Finding */
+/** @type {Record<string, [import("./dom.js").Kind, string]>} */
+export const SEVERITIES = { critical: ["bad", "Critical"], warning: ["warn", "Warning"], notice: ["idle", "Notice"] };
+
+/** @typedef {{ severity: string, code: string, node_id?: number, message: string, evidence?: Record<string, any>, fix?: string, since_ms?: number }} Finding */
 /** @typedef {{ findings: Finding[], critical: number, warnings: number, unreachable: number[], at: number }} Diagnosis */
 
 /** @type {Set<(diagnosis: Diagnosis) => void>} */

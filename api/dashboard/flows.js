@@ -5,7 +5,7 @@ import { badge, h, notice, update } from "./dom.js";
 import { ask, query } from "./api.js";
 import { stateOf } from "./connectors.js";
 import { count, plural, short } from "./format.js";
-import { live, streamOf } from "./live.js";
+import { lacksQuorum, live, streamOf } from "./live.js";
 import { table } from "./table.js";
 import { ofConnector, ofStream, record } from "./trend.js";
 
@@ -39,13 +39,14 @@ export function stallNotice({ stalls }) {
 function flowOf(reading, own) {
   const isStuck = live.stalls.some((stall) => reading.name === (reading.kind === "stream" ? streamOf(stall) : stall.kind === "connector" && stall.name));
   const usual = isStuck ? badge("bad", reading.kind === "stream" ? "A reader is stuck" : "Stuck") : badge("ok", "Running");
-  return { ...reading, isStuck, rate: record(reading).at(-1)?.sum.rate ?? null, state: own ?? usual };
+  return { ...reading, isStuck, rate: record(reading).at(-1)?.sum.rate ?? null, state: lacksQuorum() ? badge("idle", "No quorum") : own ?? usual };
 }
 
 async function read() {
   const items = (/** @type {string} */ path) => ask(path).then(({ body }) => /** @type {any[]} */ (body.items));
-  // Connectors need a full token.
-  const [streams, connectors] = await Promise.all([items("/streams"), document.body.classList.contains("read-only") ? [] : items("/connectors")]);
+  // Connectors need a full token, which an open API lacks, too.
+  const unlessForbidden = (/** @type {import("./api.js").ApiError} */ error) => (error.status === 403 ? [] : Promise.reject(error));
+  const [streams, connectors] = await Promise.all([items("/streams"), document.body.classList.contains("read-only") ? [] : items("/connectors").catch(unlessForbidden)]);
   return [
     ...connectors.map((one) => flowOf(ofConnector(one), one.state === "running" ? null : stateOf(one))),
     ...streams.map((one) => flowOf(ofStream(one), one.warnings.length ? badge("warn", "Has a warning") : null)),

@@ -56,12 +56,13 @@ export function milliseconds(value) {
 }
 
 /**
- * The two largest parts of the API's text: "5 days 23 hours, 16 minutes, 3 seconds" becomes "5 d 23 h".
- * @param {string | undefined} text
+ * The two largest units of a time: "5 d 23 h".
+ * @param {number | undefined} seconds
  */
-export function uptime(text) {
-  const parts = [...(text ?? "").matchAll(/(\d+) (day|hour|minute|second)/g)].filter(([, number]) => number !== "0");
-  return parts.slice(0, 2).map(([, number, unit]) => `${number} ${unit[0]}`).join(" ") || (text ? "0 s" : "–");
+export function uptime(seconds) {
+  if (seconds === undefined) return "–";
+  const numbers = [seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60].map(Math.floor);
+  return numbers.flatMap((number, at) => (number ? [`${number} ${"dhms"[at]}`] : [])).slice(0, 2).join(" ") || "0 s";
 }
 
 /**

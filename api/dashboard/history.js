@@ -40,8 +40,5 @@ export async function past(reach) {
       earlier = now;
     }
   }
-  const samples = [...moments].sort(([a], [b]) => a - b).map(([at, nodes]) => sampleOf(at - ahead, nodes));
-  // A silent node has its past with it, so a sum would be too low.
-  const isWhole = !stats.unreachable.length && Object.values(stats.body.nodes).every(({ data }) => data);
-  return isWhole ? samples : samples.map((sample) => ({ ...sample, sum: {} }));
+  return [...moments].sort(([a], [b]) => a - b).map(([at, nodes]) => sampleOf(at - ahead, nodes));
 }

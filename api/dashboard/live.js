@@ -15,13 +15,18 @@ const PATIENCE_MS = 15_000;
  * @property {number} id
  * @property {string} name `{id}@{address}`.
  * @property {string | null} error Why the node does not answer. Its other values are then old or missing.
+ * @property {string} state Its state in the API, such as `serving`.
+ * @property {number | null} since When that state began.
  * @property {any} member Its row of `/cluster`.
  * @property {any} machine Its row of `/nodes`.
  * @property {Record<string, number> | undefined} stats
  * @property {Record<string, number> | undefined} metrics
  */
 
-/** @typedef {{ available: boolean, running: number, serving: number, needed: number, members: number, text: string }} Service */
+/**
+ * @typedef {{ available: boolean, has_quorum: boolean, survives_failure: boolean, running: number, serving: number,
+ *   taking_clients: number, members: number, text: string, remedy?: string }} Service
+ */
 /** @typedef {{ kind: string, name: string, source: string, waiting: number, message: string }} Stall */
 
 /**
@@ -41,6 +46,9 @@ const PATIENCE_MS = 15_000;
 
 /** @type {Live} */
 export const live = { nodes: [], service: null, stalls: [], queued: null, totals: null, leader: null, term: null, answeredAt: null, isLost: false, problem: null, samples: [] };
+
+/** Whether the replicated state stands still, so that its figures are those from before the outage. */
+export const lacksQuorum = () => (live.service?.has_quorum ?? live.service?.available) === false;
 
 /**
  * The stream that a stalled consumer reads, if it is a reader or a group.
@@ -104,7 +112,7 @@ async function poll() {
   live.queued = known[0]?.queues?.messages ?? null;
   live.totals = known[4]?.stats ?? null;
   // Without a majority, the last leader still believes that it leads.
-  live.leader = live.service?.available ? known[0].leader_id : null;
+  live.leader = live.service && !lacksQuorum() ? known[0].leader_id : null;
   live.term = known[0]?.term ?? null;
   remember();
 }
@@ -139,9 +147,12 @@ function merge(members, machines, stats, metrics) {
   const take = (rows, assign) => {
     for (const row of rows ?? []) {
       const id = row.node_id ?? row.node.id;
-      const node = nodes.get(id) ?? { id, name: "", error: null, member: null, machine: null, stats: undefined, metrics: undefined };
+      const node = nodes.get(id) ?? { id, name: "", state: "", since: null, error: null, member: null, machine: null, stats: undefined, metrics: undefined };
       nodes.set(id, node);
       node.name ||= row.node_name ?? row.node?.name ?? "";
+      // In an upgrade, the load balancer can choose a node that reports no state.
+      node.state ||= row.state ?? (row.error ? "unreachable" : row.ready ? "serving" : "unknown");
+      if (row.state === node.state) node.since ??= row.state_since_ms ?? null;
       if (row.error) node.error ??= row.error;
       else assign(node, row);
     }

@@ -5,7 +5,7 @@ import { badge, failure, h, show, update } from "./dom.js";
 import { ask, token, whenAccessKnown, whenUnauthorized } from "./api.js";
 import { watch } from "./findings.js";
 import { askForToken, logOut } from "./login.js";
-import { follow, start } from "./live.js";
+import { follow, lacksQuorum, start } from "./live.js";
 import { learnPages } from "./nodes.js";
 import { drawAlarm, pulse } from "./service.js";
 import { zone } from "./time.js";
@@ -18,6 +18,7 @@ import * as delayed from "./delayed.js";
 import * as doctor from "./doctor.js";
 import * as events from "./events.js";
 import * as groups from "./groups.js";
+import * as node from "./node.js";
 import * as plugins from "./plugins.js";
 import * as policy from "./policy.js";
 import * as publish from "./publish.js";
@@ -27,6 +28,7 @@ import * as roles from "./roles.js";
 import * as routes from "./routes.js";
 import * as streams from "./streams.js";
 import * as subscriptions from "./subscriptions.js";
+import * as timeline from "./timeline.js";
 import * as tokens from "./tokens.js";
 import * as topics from "./topics.js";
 import * as users from "./users.js";
@@ -37,6 +39,8 @@ import * as users from "./users.js";
 const VIEWS = new Map([
   ["cluster", { title: "Cluster", open: cluster.open }],
   ["doctor", { title: "Doctor", open: doctor.open }],
+  ["history", { title: "History", open: timeline.open }],
+  ["node", { title: "Node", open: node.open }],
   ["rates", { title: "Rates", open: rates.open }],
   ["plugins", { title: "Plugins", open: plugins.open }],
   ["clients", { title: "Clients", open: clients.open }],
@@ -57,8 +61,10 @@ const VIEWS = new Map([
   ["tokens", { title: "API tokens", open: tokens.open }],
   ["audit", { title: "Audit trail", open: audit.open }],
 ]);
-/** Views that begin a group of the menu. */
-const GROUPS = new Set(["clients", "topics", "users"]);
+/** The headings of the menu, by the first view below each. */
+const HEADINGS = new Map([["cluster", "Operation"], ["clients", "Connections"], ["topics", "Messages"], ["retained", "Storage"], ["users", "Access"]]);
+/** These views ask the nodes themselves, so they are current without a quorum, too. */
+const LIVE_VIEWS = new Set(["cluster", "doctor", "history", "node", "rates", "plugins", "events"]);
 /** The views of a token that reaches only the accounts. */
 const ACCOUNT_VIEWS = new Set(["users", "groups", "roles", "policy", "audit"]);
 
@@ -69,6 +75,7 @@ let leave = null;
 /** @type {import("./api.js").Access} */
 let access = "full";
 let hasBegun = false;
+let clusterName = "";
 
 /** @param {string} id */
 const isOffered = (id) => VIEWS.has(id) && (access !== "accounts" || ACCOUNT_VIEWS.has(id));
@@ -79,17 +86,24 @@ function route() {
   const { title, open } = /** @type {View} */ (VIEWS.get(id));
   leave?.();
   for (const link of nav.querySelectorAll("a")) {
-    if (link.dataset.view === id) link.setAttribute("aria-current", "page");
+    if (link.dataset.view === (id === "node" ? "cluster" : id)) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
-  document.title = `${title} · RaftMQ`;
   menu.textContent = title;
+  showName(clusterName);
   toggleMenu(false);
   // Each view gets a new container, so a late response for an earlier view renders into a detached element.
-  const place = h("div", { class: "view", "data-view": id });
-  show(main, place);
+  const place = h("div", { class: LIVE_VIEWS.has(id) ? "view" : "view replicated", "data-view": id });
+  show(main, !LIVE_VIEWS.has(id) && h("p", { class: "notice warn if-no-quorum" }, "Without a quorum, this page shows the state from before the outage."), place);
   scrollTo(0, 0);
   leave = open(place, new URLSearchParams(parameters)) || null;
+}
+
+/** @param {string} name */
+function showName(name) {
+  clusterName = name;
+  show(byId("cluster-name"), name);
+  document.title = [menu.textContent, name, "RaftMQ"].filter(Boolean).join(" · ");
 }
 
 /**
@@ -105,6 +119,7 @@ function toggleMenu(isOpen) {
 function tell(live) {
   logout.hidden = token.get() === null;
   document.body.classList.toggle("stale", live.isLost);
+  document.body.classList.toggle("no-quorum", lacksQuorum());
   drawAlarm(alarm, live);
   update(beat, pulse(live));
 }
@@ -131,10 +146,10 @@ function learnAccess(known) {
 
 function begin() {
   hasBegun = true;
-  const offered = [...VIEWS].filter(([id]) => isOffered(id));
-  show(nav, offered.map(([id, { title }], at) => h("a",
-    { href: `#/${id}`, "data-view": id, class: at && GROUPS.has(id) ? "group" : null, "data-needs-full-token": id === "tokens" },
-    title, id === "doctor" ? h("span", { class: "findings-count" }) : null)), h("p", { class: "zone" }, `Times: ${zone()}`));
+  const offered = [...VIEWS].filter(([id]) => isOffered(id) && id !== "node");
+  show(nav, offered.map(([id, { title }]) => [HEADINGS.has(id) && h("h2", {}, HEADINGS.get(id)), h("a",
+    { href: `#/${id}`, "data-view": id, "data-needs-full-token": id === "tokens" },
+    title, id === "doctor" ? h("span", { class: "findings-count" }) : null)]), h("p", { class: "zone" }, `Times: ${zone()}`));
   addEventListener("hashchange", () => {
     // The target of the skip link is not a view.
     if (location.hash !== "#view") route();
@@ -147,7 +162,7 @@ function begin() {
   }
   follow(tell);
   watch(count);
-  learnPages();
+  learnPages(showName);
   start();
 }
 

@@ -1,17 +1,36 @@
 // @ts-check
 // The state of a node in a word, and the address of its own dashboard.
 
+import { h } from "./dom.js";
 import { ask } from "./api.js";
 
 /** @typedef {import("./live.js").Live} Live */
 /** @typedef {import("./live.js").LiveNode} LiveNode */
 /** @typedef {{ kind: import("./dom.js").Kind, id: string, word: string }} State */
 
-// Two errors of `/cluster` do not mean that a node is down. api/src/cluster/evidence.rs has the same texts.
-/** The node of this page is not a member, so it cannot ask the others. */
-const NOT_ASKED = "not asked";
-/** The node runs, for example with an empty data directory. */
-const NOT_JOINED = "has not joined its cluster yet";
+/** @type {(word: string) => State} */
+const notReady = (word) => ({ kind: "warn", id: "not-ready", word });
+/** @type {(word: string) => State} */
+const down = (word) => ({ kind: "bad", id: "down", word });
+
+/** @type {Record<string, State>} By the `state` of the API. */
+const STATES = {
+  serving: { kind: "ok", id: "ready", word: "Ready" },
+  drained: { kind: "warn", id: "draining", word: "Draining" },
+  starting: notReady("Starting"),
+  behind: notReady("Behind"),
+  stalled: notReady("Stalled"),
+  no_quorum: notReady("No quorum"),
+  isolated: notReady("Isolated"),
+  restored: notReady("Restored"),
+  stopping: notReady("Stopping"),
+  removed: notReady("Removed"),
+  not_joined: down("Not joined"),
+  incompatible: down("Incompatible"),
+  failed: down("Failed"),
+  unreachable: down("Down"),
+  unknown: { kind: "idle", id: "unknown", word: "Unknown" },
+};
 
 /**
  * The state of a node. An unknown or stale state is never shown as healthy.
@@ -20,15 +39,10 @@ const NOT_JOINED = "has not joined its cluster yet";
  * @returns {State}
  */
 export function stateOf(node, live) {
-  if (live.isLost || node.error?.includes(NOT_ASKED)) return { kind: "idle", id: "unknown", word: "Unknown" };
-  if (node.error?.includes(NOT_JOINED)) return { kind: "bad", id: "down", word: "Not joined" };
-  if (node.error) return { kind: "bad", id: "down", word: "Down" };
-  if (!node.member) return { kind: "idle", id: "unknown", word: "Unknown" };
-  if (node.member.drain?.automatic) return { kind: "warn", id: "slow", word: "Slow, drained" };
-  if (node.machine?.slow && !node.member.drain) return { kind: "warn", id: "slow", word: "Slow" };
-  // A draining node is not ready either, but on purpose.
-  if (node.member.drain) return { kind: "warn", id: "draining", word: "Draining" };
-  return node.member.ready ? { kind: "ok", id: "ready", word: "Ready" } : { kind: "warn", id: "not-ready", word: "Not ready" };
+  if (live.isLost) return STATES.unknown;
+  if (node.state === "drained" && node.member?.drain?.automatic) return { kind: "warn", id: "slow", word: "Slow, drained" };
+  if (node.state === "serving" && node.machine?.slow) return { kind: "warn", id: "slow", word: "Slow" };
+  return STATES[node.state] ?? STATES.unknown;
 }
 
 /**
@@ -52,11 +66,8 @@ export const addressOf = (node) => node.name.replace(/^\d+@/, "") || "–";
 /** @param {Live} live */
 export const silentNodes = (live) => live.nodes.filter((node) => node.error).map((node) => node.id);
 
-/**
- * The silent nodes that a start can bring back.
- * @param {Live} live
- */
-export const nodesToStart = (live) => live.nodes.filter(({ error }) => error && !error.includes(NOT_ASKED) && !error.includes(NOT_JOINED)).map((node) => node.id);
+/** @param {number} id */
+export const nodeLink = (id) => h("a", { href: `#/node?id=${id}` }, h("strong", {}, `Node ${id}`));
 
 // --- the pages of the nodes ---------------------------------------------------------------------------
 
@@ -65,12 +76,16 @@ const RENEWED_MS = 60_000;
 /** @type {{ own: number | null, urls: Map<number, string> }} The pages of all nodes, as this page's node last reported them. */
 export const pages = { own: null, urls: new Map() };
 
-/** Fetches the URLs of the pages ahead of time, while this page's node still answers. */
-export async function learnPages() {
+/**
+ * Fetches the URLs of the pages ahead of time, while this page's node still answers.
+ * @param {(name: string) => void} named Gets the name of the cluster.
+ */
+export async function learnPages(named) {
   for (;;) {
     try {
       const { body } = await ask("/dashboard/nodes");
       pages.own = body.node_id;
+      if (body.cluster_name) named(body.cluster_name);
       // The page of a node that is down now stays known.
       for (const { node_id: id, url } of body.pages) pages.urls.set(id, url);
     } catch {

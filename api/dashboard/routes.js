@@ -7,6 +7,7 @@ import { formerSubscribers } from "./client_history.js";
 import { count, plural } from "./format.js";
 import { byCursor, List } from "./list.js";
 import { clientLink } from "./losses.js";
+import { nodeLink } from "./nodes.js";
 import { field, input, keepInAddress, select, valuesOf } from "./search.js";
 import { table } from "./table.js";
 import { time } from "./time.js";
@@ -180,7 +181,8 @@ function routeTable(rows, list) {
   /** @type {import("./table.js").Column<any>[]} */
   const columns = [
     { title: "Filter", phone: "lead", sort: "topic", cell: (row) => h("code", {}, row.topic) },
-    { title: "Node", kind: "number", phone: "side", sort: "node_id", cell: (row) => String(row.node_id) },
+    { title: "Node", kind: "fixed", phone: "side", sort: "node_id", cell: (row) => nodeLink(row.node_id) },
+    { title: "Subscribers", kind: "fixed", phone: "bare", cell: ({ topic }) => h("a", { href: `#/subscriptions${query({ topic })}` }, "Show subscribers") },
   ];
   return table({ label: "Routes", columns, rows, order: list.order() });
 }

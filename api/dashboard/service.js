@@ -4,8 +4,8 @@
 import { badge, h, show } from "./dom.js";
 import { nodeNames, plural, shortened } from "./format.js";
 import { lastLossAt, LOSSES_PAGE } from "./losses.js";
-import { nodesToStart, pages, silentNodes, stateOf } from "./nodes.js";
-import { span, timeOfDay } from "./time.js";
+import { pages, silentNodes, stateOf } from "./nodes.js";
+import { span, time, timeOfDay } from "./time.js";
 
 /** @typedef {import("./live.js").Live} Live */
 /** @typedef {import("./dom.js").Child} Child */
@@ -20,21 +20,20 @@ export function alarm(live) {
   if (live.isLost) return lost(live);
   const { service, nodes } = live;
   const silent = silentNodes(live);
-  const stopped = nodesToStart(live);
-  // The command depends on where the node runs, which the doctor knows.
-  const start = stopped.length ? `Start ${nodeNames(stopped)}.` : "";
-  if (service && !service.available) return { kind: "bad", title: service.text, advice: [start, toDoctor()] };
+  const starts = nodes.filter((node) => node.state === "unreachable" && node.since).map((node) => `Node ${node.id} has been down since ${time(node.since)}.`);
+  const advice = [...starts, service?.remedy, toDoctor()];
+  if (service && !service.available) return { kind: "bad", title: service.text, advice };
   if (silent.length) {
     const title = `${capital(nodeNames(silent))} ${silent.length === 1 ? "does" : "do"} not answer.${hasSpare(live) ? "" : " The next failure stops the service."}`;
-    return { kind: "warn", title, advice: [start, toDoctor()] };
+    return { kind: "warn", title, advice };
   }
   const slow = nodes.find((node) => stateOf(node, live).id === "slow");
   if (slow) {
-    const title = slow.member.drain ? `Node ${slow.id} was slow, and takes no clients until it is well.` : `Node ${slow.id} is slow, and keeps the other nodes waiting.`;
+    const title = slow.state === "drained" ? `Node ${slow.id} was slow, and takes no clients until it is well.` : `Node ${slow.id} is slow, and keeps the other nodes waiting.`;
     return { kind: "warn", title, advice: [toDoctor()] };
   }
-  const unready = nodes.filter((node) => stateOf(node, live).id === "not-ready");
-  if (!unready.length) return hasSpare(live) ? stalled(live) : { kind: "warn", title: "The next failure stops the service. Add a node.", advice: [toDoctor()] };
+  const unready = nodes.filter((node) => node.member && ["not-ready", "down"].includes(stateOf(node, live).id));
+  if (!unready.length) return hasSpare(live) ? stalled(live) : { kind: "warn", title: `The next failure stops the service.${nodes.some((node) => node.state === "drained") ? "" : " Add a node."}`, advice };
   const reasons = [...new Set(unready.map((node) => node.member.reason))].filter(Boolean).join("; ");
   const title = `${capital(nodeNames(unready.map((node) => node.id)))} ${unready.length === 1 ? "is" : "are"} not ready${reasons ? `: ${reasons}` : ""}.`;
   return { kind: "warn", title, advice: [toDoctor()] };
@@ -54,14 +53,14 @@ function stalled({ stalls }) {
  * Whether a node can fail without an outage. Also true for a single node, where no redundancy is expected.
  * @param {Live} live
  */
-const hasSpare = ({ service }) => !service || service.members === 1 || service.serving > service.needed;
+const hasSpare = ({ service }) => !service || service.members === 1 || service.survives_failure !== false;
 
 /** @param {Live} live */
 function lost({ answeredAt }) {
   const since = answeredAt ? ` since ${timeOfDay(answeredAt)}. Everything on this page is from that time or earlier.` : ".";
   const others = [...pages.urls].filter(([id]) => id !== pages.own);
   const links = others.map(([id, url]) => [" ", h("a", { href: url }, `Node ${id}`)]);
-  const advice = others.length ? ["Open the page of another node:", links] : ["Check whether that node runs, and the network to it."];
+  const advice = others.length ? ["Open the page of another node:", links] : ["Check whether that node or load balancer runs, and the network to it."];
   return { kind: /** @type {const} */ ("bad"), title: `${location.host} has not answered${since}`, advice };
 }
 
@@ -94,8 +93,8 @@ export function pulse(live) {
   if (isLost) return badge("bad", `No connection${answeredAt ? ` for ${span(Date.now() - answeredAt)}` : ""}`);
   if (!service) return problem ? badge("warn", problem) : "Connecting…";
   if (!service.available) return badge("bad", "Out of service");
-  // A drained node counts for the quorum, but takes no clients.
-  const serving = service.serving - live.nodes.filter((node) => !node.error && node.member?.drain).length;
+  // In an upgrade, the load balancer can choose a node that lacks this field.
+  const serving = service.taking_clients ?? service.serving;
   const text = service.members === 1 ? "In service" : `${serving} of ${service.members} nodes in service`;
   const isLosing = Date.now() - (lastLossAt(live) ?? 0) < LOSING_MS;
   return [badge(serving < service.members || isLosing || stalls.length ? "warn" : "ok", text), isLosing && h("a", { href: LOSSES_PAGE }, badge("bad", "Losing messages"))];

@@ -7,6 +7,7 @@ import { askToRemove, chips, named, openList, pathOf, showDetails, showSecret } 
 import { confirm } from "./dialog.js";
 import { checkbox, edit, folded, linkRows, text, textFields } from "./editor.js";
 import { count } from "./format.js";
+import { lacksQuorum } from "./live.js";
 import { field, valuesOf } from "./search.js";
 
 /** @typedef {import("./accounts.js").Link} Link */
@@ -32,7 +33,7 @@ const COLUMNS = [
   { title: "Roles", cell: (user) => chips(user.roles) },
   { title: "Groups", phone: "hidden", cell: (user) => chips(user.groups) },
   { title: "Authentication", kind: "fixed", phone: "hidden", only: "wide", cell: login },
-  { title: "Connections", kind: "number", cell: (user) => count(user.connections) },
+  { title: "Connections", kind: "number", cell: (user) => (lacksQuorum() ? "Unknown" : count(user.connections)) },
 ];
 
 /**
@@ -74,7 +75,7 @@ function details(user, say) {
       ["Client identifier", user.client_id ? named(user.client_id) : "Any"],
       ["Roles", chips(user.roles, Infinity)],
       ["Groups", chips(user.groups, Infinity)],
-      ["Connections", count(user.connections)],
+      ["Connections", lacksQuorum() ? "Unknown" : count(user.connections)],
     ],
     actions: [
       ["edit", "Edit…", () => editUser(user, say)],

@@ -8,6 +8,7 @@ mod buttons;
 mod cleanup;
 mod clients;
 mod connectors;
+mod node;
 mod non_member;
 mod outage;
 mod stalls;
@@ -26,6 +27,7 @@ use tokio::task::JoinHandle;
 const VIEWS: &[&str] = &[
     "cluster",
     "doctor",
+    "history",
     "rates",
     "plugins",
     "clients",

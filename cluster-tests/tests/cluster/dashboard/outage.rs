@@ -53,6 +53,10 @@ async fn every_view_reports_an_outage_first_and_nothing_unknown_is_green() {
     }
     page.wait_for_text("#pulse .bad", "Out of service", SOON)
         .await;
+    page.wait_for_text(".alarm", "Node 2 has been down since", 3 * POLLED)
+        .await;
+    let is_grey = "getComputedStyle(document.querySelector('.view')).filter !== 'none'";
+    page.wait_for(is_grey, SOON).await;
     view(&page, "cluster").await;
     let none_leads = "document.querySelector('[data-node]') !== null && document.querySelector('.node.leader') === null && !document.querySelector('.view').textContent.includes('Leader')";
     page.wait_for(none_leads, SOON).await;
@@ -97,10 +101,11 @@ async fn a_page_that_has_lost_its_node_keeps_old_values_and_links_to_other_nodes
     };
     let mut cluster = Cluster::start(3).await;
     let page = dashboard(&browser, &cluster, 1).await;
-    // Each node's name links to its dashboard.
     let url = format!("http://{}/dashboard/", cluster.node(2).http_address());
     let link = format!("a[href='{url}']");
-    page.wait_for_text(&link, "Node 2", SOON).await;
+    // The addresses come with the name.
+    page.wait_for_text("#cluster-name", "Cluster ", SOON).await;
+    page.wait_for_text("#pulse", "3 of 3 nodes", SOON).await;
 
     cluster.node_mut(1).kill9();
     page.wait_for_text(".alarm.bad", "has not answered since", POLLED)
@@ -116,7 +121,7 @@ async fn a_page_that_has_lost_its_node_keeps_old_values_and_links_to_other_nodes
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_page_that_is_opened_in_an_outage_shows_all_queues_and_no_wrong_past() {
+async fn a_page_that_is_opened_in_an_outage_shows_all_queues_and_the_past_of_the_survivor() {
     let Some(browser) = Browser::start() else {
         return;
     };
@@ -155,7 +160,10 @@ async fn a_page_that_is_opened_in_an_outage_shows_all_queues_and_no_wrong_past()
             "(document.querySelector('[data-series=connections] path.{line}')?.getAttribute('d') ?? '').split('L').length"
         )
     };
-    page.wait_for(&format!("{} > {}", points("n1"), points("sum")), POLLED)
-        .await;
+    page.wait_for(
+        &format!("{0} > 1 && {0} === {1}", points("n1"), points("sum")),
+        POLLED,
+    )
+    .await;
     pictures(&page, "opened-in-outage").await;
 }
