@@ -49,7 +49,7 @@ fn main() -> ExitCode {
             Err(error) => report(Err(error)),
         },
         Ok(Job::Serve(serve)) => report(run(*serve)),
-        Ok(Job::Check(loaded)) => match node::check(&loaded) {
+        Ok(Job::Check(loaded, if_critical)) => match node::check(&loaded) {
             Err(error) => Refusal::Start(error).report(),
             Ok(notes) => {
                 if loaded.file.is_none() {
@@ -58,11 +58,12 @@ fn main() -> ExitCode {
                 // One write, or Docker can put the verdict into the middle of a note.
                 let lines = String::from_iter(notes.iter().map(|note| format!("{note}\n")));
                 eprint!("{lines}");
-                // The status says whether the node starts, because scripts make its start depend on that.
-                cli::show(match notes.iter().any(|note| note.is_critical()) {
-                    true => "the node would start, but its access control has a critical mistake\n",
-                    false => "the configuration is good\n",
-                })
+                if !notes.iter().any(|note| note.is_critical()) {
+                    return cli::show("the configuration is good\n");
+                }
+                // By default the status says whether the node starts, because scripts make its start depend on that.
+                cli::show("the node would start, but its access control has a critical mistake\n");
+                if_critical
             }
         },
     }

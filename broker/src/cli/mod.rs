@@ -42,8 +42,8 @@ pub use refusal::Refusal;
 pub enum Job {
     /// Run a node.
     Serve(Box<Serve>),
-    /// Check for problems that would prevent a node from starting.
-    Check(Box<Loaded>),
+    /// Check for problems that would prevent a node from starting. The status is that for a critical mistake.
+    Check(Box<Loaded>, ExitCode),
     /// Start a cluster of child processes on this machine.
     Develop(dev::Plan),
     /// Ask the node of this machine whether it is ready.
@@ -327,7 +327,8 @@ pub fn parse(
 }
 
 fn serve(run: RunArgs, environment: Environment) -> Result<Job, Refusal> {
-    let sources = run.config.sources(environment)?;
+    let (sources, note) = installed::completed_in_image(run.config.sources(environment)?);
+    note.iter().for_each(|note| eprintln!("{note}"));
     let loaded = config::load(&sources)?;
     let lifetime = if run.exit_with_parent {
         Lifetime::Parent
@@ -392,7 +393,8 @@ fn check(args: CheckArgs, environment: Environment) -> Result<Job, Refusal> {
     sources.file = sources.file.or(args.path);
     let (sources, note) = installed::completed(sources);
     note.iter().for_each(|note| eprintln!("{note}"));
-    Ok(Job::Check(Box::new(config::load(&sources)?)))
+    let if_critical = ExitCode::from(if args.exit_code { 3 } else { 0 });
+    Ok(Job::Check(Box::new(config::load(&sources)?), if_critical))
 }
 
 /// The note of `raftmq check` without a configuration file. It names a file in the usual places, if there is one.
@@ -413,6 +415,6 @@ fn print(args: PrintArgs, environment: Environment) -> Result<Job, Refusal> {
     if args.print_reference {
         return Ok(Job::Print(config::markdown()));
     }
-    let sources: Sources = args.config.sources(environment)?;
+    let (sources, _) = installed::completed_in_image(args.config.sources(environment)?);
     Ok(Job::Print(config::effective_toml(&config::load(&sources)?)))
 }

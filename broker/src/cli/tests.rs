@@ -144,7 +144,7 @@ fn dev_refuses_settings_that_its_nodes_would_refuse() {
 
 #[test]
 fn check_takes_the_flags_of_run() {
-    let Ok(Job::Check(loaded)) = job("check --id 7") else {
+    let Ok(Job::Check(loaded, _)) = job("check --id 7") else {
         panic!("check");
     };
     assert_eq!(loaded.config.node.id, 7);

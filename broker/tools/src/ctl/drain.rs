@@ -21,11 +21,14 @@ pub struct Drain {
     #[arg(long, value_name = "CLIENTS", value_parser = clap::value_parser!(u32).range(0..=100_000))]
     clients_per_second: Option<u32>,
     /// Print only what would happen
-    #[arg(long)]
+    #[arg(long, group = "question")]
     dry_run: bool,
     /// Print only the progress of the drain
-    #[arg(long, conflicts_with_all = ["dry_run", "clients_per_second"])]
+    #[arg(long, group = "question", conflicts_with_all = ["dry_run", "clients_per_second"])]
     status: bool,
+    /// Exit with status 3 unless the node can be stopped (with --dry-run), or is drained (with --status)
+    #[arg(long, requires = "question")]
+    exit_code: bool,
     #[command(flatten)]
     consent: Yes,
 }
@@ -40,7 +43,12 @@ pub struct Undrain {
 pub async fn drain(server: &Server, wish: Drain) -> Result<(), Failure> {
     let path = format!("/nodes/{}/drain", wish.node);
     if wish.status {
-        return show_progress(server, &server.get(&path).await?);
+        let status = server.get(&path).await?;
+        show_progress(server, &status)?;
+        return match wish.exit_code && !is_drained(&typed(&status)?) {
+            true => Err(Failure::Unfit(format!("node {} is not drained", wish.node))),
+            false => Ok(()),
+        };
     }
     let order = async |dry_run: Option<String>| {
         let rate = shown(wish.clients_per_second);
@@ -49,14 +57,22 @@ pub async fn drain(server: &Server, wish: Drain) -> Result<(), Failure> {
         json(&server.ask(Verb::Put, &path).await?)
     };
     let answer = order(shown(Some(true))).await?;
+    let expected: DrainForecast = typed(&answer)?;
     let forecast = Forecast {
-        sentences: forecast(&typed(&answer)?),
+        sentences: forecast(&expected),
         question: format!("Drain node {}?", wish.node),
     };
     if wish.dry_run {
-        return server.show(&answer, |_| {
+        server.show(&answer, |_| {
             Page::of_terminal().sentences(&forecast.sentences)
-        });
+        })?;
+        return match wish.exit_code && !expected.quorum.safe_to_stop {
+            true => Err(Failure::Unfit(format!(
+                "the cluster cannot spare node {}",
+                wish.node
+            ))),
+            false => Ok(()),
+        };
     }
     confirmation::seek(server, &answer, &forecast, &wish.consent)?;
     show_progress(server, &order(None).await?)
@@ -66,6 +82,14 @@ pub async fn undrain(server: &Server, Undrain { node }: Undrain) -> Result<(), F
     let path = format!("/nodes/{node}/drain");
     let reply = server.ask(Verb::Delete, &path).await?;
     show_progress(server, &json(&reply)?)
+}
+
+fn is_drained(status: &DrainStatus) -> bool {
+    let step = status
+        .answer
+        .as_ref()
+        .and_then(|answer| answer.step.as_deref());
+    step == Some("drained")
 }
 
 fn show_progress(server: &Server, status: &Value) -> Result<(), Failure> {
