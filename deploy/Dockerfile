@@ -24,6 +24,8 @@ ARG CARGO_PROFILE=dist
 COPY --from=manifests /src .
 RUN cargo build --locked --profile "$CARGO_PROFILE" -p raftmq
 COPY . .
+# `raftmq init` embeds files of deploy/ through links, which a checkout on Windows lacks.
+RUN rm -r broker/src/init/deploy && ln -s ../../../deploy broker/src/init/deploy
 # The sources are older than the empty programs above; cargo goes by the time of a file. Symbols stay
 # in the binary, so that a backtrace has names; line tables, most of its size, do not.
 RUN find . -path ./target -prune -o -type f -exec touch {} + \
@@ -44,13 +46,13 @@ WORKDIR /var/lib/raftmq
 # A named volume takes over owner and mode of this folder when it is first mounted.
 VOLUME /var/lib/raftmq
 ENV RAFTMQ_NODE_DATA_DIR=/var/lib/raftmq
-# The advice of the doctor then names the commands of Docker or Kubernetes.
+# The node then reads /etc/raftmq/raftmq.toml if it is mounted, and the doctor names the commands of Docker or Kubernetes.
 ENV RAFTMQ_PLATFORM=container
 # MQTT, HTTP, and the RPC between nodes.
 EXPOSE 1883 6060 5363
 # The program is process 1: it handles SIGTERM itself, disconnects its clients and hands over leadership.
 STOPSIGNAL SIGTERM
 # It knows from the container's environment where the node listens and whether it speaks TLS.
-HEALTHCHECK --interval=2s --timeout=3s --start-period=30s --retries=15 CMD ["raftmq", "health"]
+HEALTHCHECK --interval=10s --timeout=3s --start-period=30s --retries=3 CMD ["raftmq", "health"]
 ENTRYPOINT ["raftmq"]
 CMD ["run"]

@@ -1,34 +1,47 @@
 #!/usr/bin/env bash
-# Operates the cluster of docker-compose.yml. It needs only Docker with Compose. docs/compose.md has the details.
+# Operates the cluster of this folder, on one machine or on several. It needs only Docker with Compose.
 #
-#   cluster.sh init [HOST]...    make a closed cluster with tokens and TLS, and start it. Clients call it HOST
+#   cluster.sh start             start the containers that do not run
 #   cluster.sh rollout           restart node by node, with the present settings and image
 #       --image IMAGE              change to this image
 #       --clients-per-second N     the pace of drains and of the rebalance (100)
 #       --wait SECONDS             the time for a node to return (300)
+#   cluster.sh update --image IMAGE  bring this folder's files up to that release, keep your changes, and roll it out
 #   cluster.sh ctl ARGUMENT...   raftmq ctl, on a node that runs
+#   cluster.sh compose [N] ARGUMENT...  docker compose, on each machine or on that of node N
 #   cluster.sh backup FILE       write a backup
-#   cluster.sh restore FILE      start a stopped cluster without clients, import a backup, and admit them
+#   cluster.sh check-backup FILE  print what a backup holds
+#   cluster.sh restore FILE [--yes]  check a backup, delete the cluster's data, and import the backup
 #   cluster.sh replace N [--yes] delete the volume of node N, and fill a new one from the other nodes
 #   cluster.sh verify [OPTION]...  raftmq verify, against all nodes
-#   cluster.sh renew [HOST]...   renew the certificates, and add these names
+#   cluster.sh renew [--days N] [HOST]...  renew the certificates, and add these names
+#   cluster.sh sync              hand changed files to the nodes and Prometheus, without a restart
 #   cluster.sh reload-haproxy    check haproxy.cfg and load it. Clients stay connected
+#   cluster.sh init [--days N] [HOST]...  in a checkout: close the cluster with tokens and TLS. Clients call it HOST
+#
+# shellcheck disable=SC2034,SC2154 # The files in lib share their variables with this one.
 set -euo pipefail
 
 readonly caller=$PWD
 cd "$(dirname "${BASH_SOURCE[0]}")"
-readonly haproxy_file=/usr/local/etc/haproxy/haproxy.cfg
+readonly home=$PWD
+# The size of a backup that has only its header and its checksum, in every release.
+readonly empty_backup_bytes=20
 wait_seconds=300
 pace=100
-nodes=()   # the numbers of the services raftmqN
+new_image=''
 terminal='' # t: docker exec allocates a terminal
-scratch='' # a file or folder to remove at the end
-away=''    # the node that is out of the load balancer
-has_lock=''
+workdir=''  # of docker exec
+partial=''  # a file to remove at the end
+. lib/folder.sh
+. lib/docker.sh
+. lib/haproxy.sh
+. lib/older-releases.sh
 
-say() { printf '%s\n' "$*"; }
-fail() { printf 'cluster.sh: %s\n' "$*" >&2; exit 1; }
-usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$(basename "${BASH_SOURCE[0]}")"; }
+# A lost terminal must not end a task halfway.
+say() { (printf '%s\n' "$*") 2>/dev/null || true; }
+fail() { say "cluster.sh: $*" >&2; exit 1; }
+usage() { sed -n '2,/cluster.sh init/s/^# \{0,1\}//p' "$(basename "${BASH_SOURCE[0]}")"; }
 misused() { usage >&2; exit 2; }
 absolute() { case "$1" in /*) say "$1" ;; *) say "$caller/$1" ;; esac; }
 
@@ -47,91 +60,22 @@ await() { # <command>...
     done
 }
 
-# Two commands that each take one node away would stop the cluster.
-lock() {
-    mkdir .cluster-lock || fail "another cluster.sh is changing the cluster. If none runs: rmdir $PWD/.cluster-lock"
-    has_lock=yes
+confirm() { # <question> [--yes]
+    local answer
+    [ "${2:-}" = --yes ] || { read -r -p "$1 [y/N] " answer && [[ $answer == [yY]* ]]; } || fail "nothing was deleted. In a script, add --yes"
 }
 
-finish() {
-    set +e
-    if [ -n "$away" ]; then
-        ctl_on "$(any_node)" undrain "$away" </dev/null >/dev/null
-        set_server "$away" ready
-    fi
-    if [ -n "$scratch" ]; then rm -rf "$scratch"; fi
-    if [ -n "$has_lock" ]; then rmdir .cluster-lock; fi
-}
+# --- nodes ----------------------------------------------------------------------------------------
 
-# --- variables ------------------------------------------------------------------------------------
-
-# Compose prefers the shell's variables to .env. Here the file wins, so that every terminal has the same result.
-prefer_file() {
-    local name
-    [ -e .env ] || return 0
-    [ -r .env ] || fail "this user cannot read $PWD/.env"
-    for name in $(compgen -e); do
-        if grep -qE "^(export +)?$name *=" .env; then unset "$name"; fi
-    done
-}
-
-store() { # <variable> <value>
-    local others=''
-    if [ -e .env ]; then others=$(sed -E "/^(export +)?$1 *=/d" .env); fi
-    (umask 077 && printf '%s%s=%s\n' "${others:+$others$'\n'}" "$1" "$2" >.env.new)
-    mv .env.new .env
-    unset "$1"
-}
-
-# Keeps a value of .env, or else of the shell.
-store_default() { # <variable> <value>
-    grep -qsE "^(export +)?$1 *= *[\"']?[^\"'[:space:]]" .env || store "$1" "'${!1:-$2}'"
-}
-
-# --- containers -----------------------------------------------------------------------------------
-
-compose() { "${tool[@]}" "$@"; }
-
-discover() {
-    local services number
-    if docker compose version >/dev/null 2>&1; then tool=(docker compose); else tool=(docker-compose); fi
-    quietly docker version || fail "Docker does not answer"
-    services=$(compose config --services)
-    for number in $(sed -n 's/^raftmq\([0-9][0-9]*\)$/\1/p' <<<"$services" | sort -n); do nodes+=("$number"); done
-    find_project
-}
-
-# With the name of the project, docker finds a container much faster than Compose does.
-find_project() {
-    local first
-    first=$(compose ps -a -q | sed -n 1p)
-    project=${first:+$(docker inspect -f '{{index .Config.Labels "com.docker.compose.project"}}' "$first")}
-}
-
-container() { # <service> [option of docker ps]
-    local label=label=com.docker.compose
-    docker ps -q "${2:---filter=status=running}" -f "$label.project=$project" -f "$label.service=$1" -f "$label.oneoff=False"
-}
-
-inside() { # <service> <command>...
-    local id
-    id=$(container "$1")
-    if [ -z "$id" ]; then say "$1 does not run" >&2; return 1; fi
-    docker exec "-i${terminal:-}" -e RAFTMQ_TOKEN "$id" "${@:2}"
-}
-
-# The node's own token comes first, because the nodes differ while a new one is rolled out.
-raftmq_on() { # <node> <argument>...
-    inside "raftmq$1" sh -c 'RAFTMQ_TOKEN=${RAFTMQ_HTTP_BEARER_TOKEN:-${RAFTMQ_TOKEN:-}} exec raftmq "$@"' sh "${@:2}"
-}
-
+raftmq_on() { in_node "$1" raftmq "${@:2}"; }
 ctl_on() { raftmq_on "$1" ctl "${@:2}"; }
 is_ready() { raftmq_on "$1" health </dev/null; }
 # An election makes a node unready for a moment.
-serves() { wait_seconds=10 await is_ready "$1" 2>/dev/null; }
-is_running() { [ -n "$(container "raftmq$1")" ]; }
-variable_of() { inside "raftmq$1" printenv "$2" </dev/null 2>/dev/null || true; }
-in_new_container() { compose run --rm --no-deps -T "raftmq$1" "${@:2}" </dev/null; }
+serves() { is_running "$1" && wait_seconds=10 await is_ready "$1" 2>/dev/null; }
+can_be_spared() { others_are_ready "$1" && or_older older_can_be_spared "$1" ctl_on "$1" drain "$1" --dry-run --exit-code; }
+is_drained() { or_older older_is_drained "$1" ctl_on "$1" drain "$1" --status --exit-code; }
+has_returned() { ctl_on "$1" undrain "$1" && is_ready "$1"; }
+would_start() { quietly in_new_container "$1" check --id "$1" || fail "node $1 cannot start with these files"; }
 
 any_node() {
     local test node
@@ -140,7 +84,7 @@ any_node() {
             if "$test" "$node" >/dev/null 2>&1; then say "$node"; return; fi
         done
     done
-    fail "no node runs. To start them: docker compose up -d"
+    fail "no node runs. To start them: cluster.sh start"
 }
 
 others_are_ready() { # <node>
@@ -150,222 +94,144 @@ others_are_ready() { # <node>
     done
 }
 
-start() { # [service]...
-    quietly compose up -d "$@"
-    find_project
-    await others_are_ready none || fail "the nodes do not serve. See: docker compose logs"
+start_node() { copy_files "$1" config && compose_node "$1" up -d --no-deps --no-build --force-recreate; }
+
+start_haproxy() { # <node>
+    [ -z "$(container "$1" haproxy)" ] || return 0
+    copy_files "$1" haproxy
+    copy_files "$1" monitoring
+    quietly compose_on "$1" up -d --no-deps haproxy
 }
 
-# --- HAProxy --------------------------------------------------------------------------------------
-
-ask_haproxy() { # <command>
-    inside haproxy timeout 10 bash -c 'exec 3<>/dev/tcp/127.0.0.1/8405 && printf "%s; quit\n" "$1" >&3 && cat <&3' bash "$1" </dev/null
+await_nodes() {
+    if is_one_machine; then find_project; fi
+    await others_are_ready none || fail "the nodes do not serve. See: cluster.sh compose logs"
 }
 
-# Prints each backend that has the node, with the node's state in it.
-states_of() { ask_haproxy '@1 show stat' | awk -F, -v name="raftmq$1" '$2 == name {print $1, $18}'; }
-gets_clients() { states_of "$1" | awk '{print} $2 != "UP" {waits = 1} END {exit waits || !NR}'; }
-
-set_server() { # <node> <state>
-    local commands
-    commands=$(states_of "$1" | awk -v rest="raftmq$1 state $2" '{printf "%s@1 set server %s/%s", (NR > 1 ? "; " : ""), $1, rest}')
-    ask_haproxy "$commands" >/dev/null
+# Also starts the services of an override.
+await_service() {
+    local machine
+    for machine in $machines; do
+        start_haproxy "$machine"
+        quietly compose_on "$machine" up -d --no-build --no-recreate
+    done
+    need_all_machines
+    await_nodes
+    await_haproxy "${nodes[@]}"
+    say "The cluster serves."
 }
 
-await_haproxy() { # <node>...
+start() {
     local node
-    for node; do await gets_clients "$node" || fail "HAProxy sends no clients to node $node. See: docker compose logs haproxy"; done
-}
-
-need_haproxy() {
-    ask_haproxy 'show proc' >/dev/null 2>&1 ||
-        fail "HAProxy does not run, or is that of an older compose file. This starts it anew, and all clients reconnect: docker compose up -d haproxy"
-}
-
-worker() { ask_haproxy '@1 show info' | grep '^Pid:'; }
-has_other_worker() { local now && now=$(worker) && [ "$now" != "$1" ]; }
-
-reload_haproxy() {
-    local old
     lock
-    need_haproxy
-    quietly inside haproxy haproxy -c -f "$haproxy_file" || fail "haproxy.cfg has a mistake. HAProxy keeps its configuration"
-    old=$(worker)
-    # After a signal by `docker kill`, Docker would not start the container again at the next boot.
-    inside haproxy bash -c 'kill -USR2 1' </dev/null
-    wait_seconds=30 await has_other_worker "$old" || fail "HAProxy has not loaded the file. See: docker compose logs haproxy"
-    say "HAProxy has loaded haproxy.cfg."
+    [ ! -e .unfinished-restore ] || fail "clients must stay out. To give up the restore: rm $PWD/.unfinished-restore, and roll out"
+    find_image
+    for node in "${nodes[@]}"; do
+        if [[ "$silent " == *" $node "* ]] || is_running "$node"; then continue; fi
+        copy_image "$node"
+        say "Node $node: starting."
+        would_start "$node"
+        start_node "$node"
+    done
+    await_service
 }
 
-# --- init and renew -------------------------------------------------------------------------------
+# --- files ----------------------------------------------------------------------------------------
 
-# Runs `raftmq init` on the files in $scratch. They travel by tar, and so belong to this user with any kind of Docker.
-generate() { # <option of raftmq init>...
-    local image
-    image=$(compose config | awk '$1 == "raftmq1:" {found = 1} found && $1 == "image:" && !done++ {print $2}')
-    docker image inspect "$image" >/dev/null 2>&1 || case "$image" in
-        raftmq:local) compose build raftmq1 ;;
-        *) docker pull "$image" ;;
-    esac
-    tar -C "$scratch" -cf - . | docker run --rm -i --network none --log-driver none --entrypoint sh "$image" -ec \
-        'cd "$(mktemp -d)"; tar -xf -; raftmq init raftmq1 raftmq2 raftmq3 --require-login --out . "$@" >/dev/null; tar -cf - .' sh "$@" |
-        { tar -C "$scratch" -xof - 2>/dev/null && cat >/dev/null; } || fail "raftmq init has failed. Nothing has changed"
-}
-
-# The nodes have another user id, so their files are readable for all. The folder above them keeps other users out.
-install_certificates() { # <folder>
-    local file
-    for file in ca.crt node.key node.crt server.key server.crt; do
-        chmod 644 "$scratch/raftmq1/$file"
-        mv "$scratch/raftmq1/$file" "$1/"
+# Sets $options for raftmq init.
+certificate_options() { # [--days N] [host]...
+    options=()
+    while [ "$#" -gt 0 ]; do
+        case "$1" in
+            --days) [ "$#" -gt 1 ] || misused; options+=("$1=$2"); shift ;;
+            --days=*) options+=("$1") ;;
+            *) options+=("--name=$1") ;;
+        esac
+        shift
     done
 }
 
-init() { # [host]...
-    local node name site options=()
+# Takes the secrets and settings of a new folder. The variables of .env and of the shell stay.
+init() { # [--days N] [host]...
+    local node name value is_new=yes
+    certificate_options "$@" localhost
     lock
-    [ ! -e site ] || fail "$PWD/site exists already. To start its cluster: docker compose up -d"
+    [ ! -e site ] || fail "$PWD/site exists already. To start its cluster: cluster.sh start"
+    [ -z "$(variable COMPOSE_PROJECT_NAME)" ] || need_own_containers
     for node in "${nodes[@]}"; do
+        [ -z "$foreign" ] || break
         ! is_running "$node" || fail "all nodes change to TLS together, so stop them first. They keep their data: docker compose down"
+        # Only a new cluster gets a name of its own. An override may name the project or its volumes.
+        if has_volume "$node" || grep -qs . docker-compose.override.y*ml; then is_new=''; fi
     done
     if grep -qsE '^[[:space:]]*[^#[:space:]]' config/raftmq.toml; then
         say "warning: config/raftmq.toml no longer applies. Copy your settings to site/config/raftmq.toml, and roll them out." >&2
     fi
-    for name; do options+=(--name "$name"); done
-    scratch=$(mktemp -d .site.XXXXXX)
-    generate ${options[@]+"${options[@]}"}
-    site=$scratch/site
-    mkdir -m 700 "$site"
-    mkdir -m 755 "$site/config" "$site/config/plugins"
-    install_certificates "$site/config"
-    mv "$scratch"/ca.{crt,key} "$site/"
-    printf '%s\n' "$@" >"$site/names"
-    {
-        say '# Settings of all nodes, which see this folder as /config. After a change: ./cluster.sh rollout'
-        sed -e '1,2d' -e '/^\[cluster\]/,$d' -e 's|/etc/raftmq/|/config/|' "$scratch/raftmq1/raftmq.toml"
-    } >"$site/config/raftmq.toml"
-    chmod 644 "$site/config/raftmq.toml"
-    store_default RAFTMQ_HTTP_BEARER_TOKEN "$(sed -n 's/^RAFTMQ_HTTP_BEARER_TOKEN=//p' "$scratch/raftmq1/node.env")"
-    store_default RAFTMQ_HTTP_READ_ONLY_TOKEN "$(od -An -N32 -tx1 /dev/urandom | tr -d ' \n')"
-    store_default MQTTS_PORT 8883
-    store_default WEBSOCKET_PORT 8083
-    for name in COMPOSE_PROJECT_NAME RAFTMQ_IMAGE {MQTT,HTTP,STATISTICS,PROMETHEUS,NODE{1,2,3}_HTTP}_PORT; do
-        if [ -n "${!name:-}" ]; then store "$name" "${!name}"; fi
-    done
-    store NODE_CONFIG ./site/config
-    store API_SCHEME https
-    store API_CA ./site/config/ca.crt
-    mv "$site" site
+    find_image
+    in_image 'raftmq init --compose --out raftmq "$@" >/dev/null; tar -C raftmq -cf - .env site' "${options[@]}" </dev/null >"$scratch/new.tar" ||
+        fail "raftmq init has failed. It needs an image of 0.5.0 or later. Nothing has changed"
+    tar -C "$scratch" -xpof "$scratch/new.tar"
+    while IFS='=' read -r name value; do
+        case "$name" in
+            HAPROXY_CONFIG) ;;
+            NODE_CONFIG | API_*) store "$name" "$value" ;;
+            *) [ "$name$is_new" != COMPOSE_PROJECT_NAME ] || value=''; store_default "$name" "${value//\'/}" ;;
+        esac
+    done <"$scratch/.env"
+    mv "$scratch/site" site
+    find_project
     start
-    await_haproxy "${nodes[@]}"
-    say "The cluster serves, and admits only its users. In $PWD:"
-    say "  site/config/raftmq.toml  the settings"
-    say "  site/ca.crt              devices and browsers must trust it"
-    say "  .env                     the ports, and the token for the dashboard"
+    say "It admits only its users. Devices and browsers must trust $PWD/site/ca.crt, and .env has the token for the dashboard."
 }
 
-renew() { # [host]...
-    local name names options=(--renew)
+sync_files() {
+    local machine
     lock
-    [ -r site/ca.key ] || fail "a renewal needs $PWD/site/ca.key, which cluster.sh init has made"
-    names=$({ cat site/names && printf '\n%s' "$@"; } | tr -d '\r' | sort -u)
-    while read -r name; do
-        if [ -n "$name" ]; then options+=(--name "$name"); fi
-    done <<<"$names"
-    scratch=$(mktemp -d .site.XXXXXX)
-    mkdir "$scratch"/raftmq{1,2,3}
-    cp site/ca.{crt,key} "$scratch/"
-    cp site/config/ca.crt "$scratch/raftmq1/"
-    generate "${options[@]}"
-    install_certificates site/config
-    say "$names" >site/names
-    for name in "${nodes[@]}"; do
-        # ctl accepts only the certificate of the file.
-        if is_running "$name"; then await ctl_on "$name" nodes || fail "node $name has not loaded its certificate"; fi
+    if is_one_machine; then return; fi
+    for machine in $machines; do
+        would_start "$machine"
+        copy_files "$machine" config
+        copy_files "$machine" monitoring
     done
+    need_all_machines
+}
+
+renew() { # [--days N] [host]...
+    lock
+    [ -r site/ca.key ] || fail "a renewal needs $PWD/site/ca.key, which init has made"
+    # shellcheck disable=SC2046 # Each name is a word.
+    certificate_options $(tr -d '\r' <site/names) "$@" "${hosts[@]}"
+    find_image
+    # In every release, --renew writes into a folder with the name of a machine.
+    find site/ca.* site/config/{ca,node,server}.* |
+        edit_in_image 'ln -s config site/localhost; raftmq init localhost --renew --out site "$@" >/dev/null' "${options[@]}"
+    printf '%s\n' "${options[@]}" | sed -n 's/^--name=//p' | awk '!seen[$0]++' >site/names
+    sync_files
+    # A node looks at its certificates every 2 seconds. Until then, the ctl of an older release does not accept it.
+    sleep 3
     say "The certificates are renewed."
+}
+
+update() { # [option of rollout]...
+    rollout_options "$@"
+    [ -d .init ] || fail "git updates the files of a checkout. After that: cluster.sh rollout --image IMAGE"
+    check_image
+    # Every file of a release is smaller than this.
+    find -L . -type f -size -1000k ! -path './backups/*' ! -path './.git/*' ! -name '*.key' ! -name '*.pem' ! -name .env |
+        edit_in_image 'raftmq init --update --out .'
+    remains roll-out "The files are new, but not the nodes. Run: cluster.sh update $*"
+    exec 9<&-
+    rm -rf "$scratch"
+    exec bash -ec 'NO_NOTES=yes ./cluster.sh reload-haproxy; exec ./cluster.sh rollout "$@"' bash "$@"
 }
 
 # --- rollout --------------------------------------------------------------------------------------
 
-# Docker can put the verdict into the middle of a line of standard error.
-is_good() { grep -q 'the configuration is good$' <<<"$1"; }
-
-# A node older than 0.5.0 accepts some ways in without a login, and cannot read the setting that confirms them.
-is_accepted_by_an_old_node() { # <report>
-    local node
-    if grep '^critical' <<<"$1" | grep -vE '^critical: (rule [0-9]+ of|more rules admit|authentication is configured)' >/dev/null; then return 1; fi
-    for node in "${nodes[@]}"; do
-        if is_good "$(raftmq_on "$node" check --id "$node" </dev/null 2>&1)"; then
-            say "$1"$'\n'"The upgrade goes on. Close or confirm these ways in before the next roll-out." >&2
-            return 0
-        fi
-    done
-    return 1
-}
-
-check_configuration() { # <node>
-    local report
-    report=$(in_new_container "$1" check --id "$1" 2>&1) && { is_good "$report" || is_accepted_by_an_old_node "$report"; } ||
-        fail "$report"$'\n'"The configuration of node $1 has a mistake. No node was touched."
-}
-
-# `raftmq check` finds a lost protection by the node's own record. A node older than 0.4.0 keeps none.
-check_variables() { # <node>
-    local settings advice="and would start without it. Write it into $PWD/.env. No node was touched."
-    settings=$(in_new_container "$1" config --id "$1" 2>/dev/null)
-    if [ "$(variable_of "$1" RAFTMQ_MQTT_REQUIRE_LOGIN)" = true ]; then
-        grep -q '^require_login = .*#' <<<"$settings" || fail "node $1 runs with RAFTMQ_MQTT_REQUIRE_LOGIN, $advice"
-    fi
-    if [ -n "$(variable_of "$1" RAFTMQ_HTTP_BEARER_TOKEN)" ]; then
-        grep -qE '^(bearer_token = .*#|allow_without_token = true)' <<<"$settings" || fail "node $1 runs with RAFTMQ_HTTP_BEARER_TOKEN, $advice"
-    fi
-}
-
-can_be_spared() { # <node>
-    others_are_ready "$1" && ctl_on "$1" drain "$1" --dry-run --json | grep -E '"safe_to_stop": ?true' >/dev/null
-}
-
-is_drained() { ctl_on "$1" drain "$1" --status --json | grep -E '"step": ?"drained"'; }
-
-drain() { # <node>
-    local seconds
-    await can_be_spared "$1" || fail "the cluster cannot spare node $1. See: cluster.sh ctl doctor"
-    say "Node $1: draining."
-    away=$1
-    # HAProxy would need two checks to notice the drain, and the connects of that time would fail.
-    set_server "$1" drain
-    # Handshakes that are under way get time to finish.
-    sleep 3
-    seconds=$(ctl_on "$1" drain "$1" --clients-per-second "$pace" --json </dev/null | sed -n 's/.*"seconds": *\([0-9][0-9]*\).*/\1/p')
-    wait_seconds=$((wait_seconds + ${seconds:-0})) await is_drained "$1" || fail "the drain of node $1 does not end"
-    await can_be_spared "$1" || fail "the cluster cannot spare node $1 any more. See: cluster.sh ctl doctor"
-}
-
-has_returned() { ctl_on "$1" undrain "$1" && is_ready "$1"; }
-
-restart() { # <node>
-    if serves "$1"; then
-        drain "$1"
-    else
-        await others_are_ready "$1" || fail "more than one node does not serve. See: cluster.sh ctl doctor"
-    fi
-    say "Node $1: restarting."
-    if ! { quietly compose up -d --no-deps --no-build --force-recreate "raftmq$1" && await has_returned "$1"; }; then
-        compose logs --no-color --tail 15 "raftmq$1" >&2
-        fail "node $1 has not returned, so the roll-out stops. Mend the cause, and run it again: it begins with this node."
-    fi
-    set_server "$1" ready
-    away=''
-    await_haproxy "$1"
-}
-
-rollout() { # [option]...
-    local image='' node order=''
+rollout_options() { # [option]...
     while [ "$#" -gt 0 ]; do
         [ -n "${2:-}" ] || misused
         case "$1" in
-            --image) image=$2 ;;
+            --image) export RAFTMQ_IMAGE=$2 && new_image=$2 ;;
             --clients-per-second) pace=$2 ;;
             --wait) wait_seconds=$2 ;;
             *) misused ;;
@@ -374,108 +240,234 @@ rollout() { # [option]...
     done
     [[ "$pace $wait_seconds" =~ ^[1-9][0-9]*\ [1-9][0-9]*$ ]] || misused
     lock
+    need_all_machines
     need_haproxy
-    if [ -n "$image" ]; then
-        # Compose would build a missing image from this checkout, under that name.
-        docker image inspect "$image" >/dev/null 2>&1 || docker pull "$image"
-        export RAFTMQ_IMAGE=$image
+    [ ! -e .unfinished-restore ] || fail "a roll-out would let clients in"
+}
+
+check_image() {
+    local node version
+    find_image
+    node=$(any_node)
+    version=$(in_image 'raftmq --version' </dev/null)
+    quietly or_older older_can_run "$version" ctl_on "$node" can-run "$version" || fail "$image is refused. No node was touched."
+}
+
+check_configuration() { # <node>
+    local report
+    report=$(or_older older_check "$1" in_new_container "$1" check --id "$1" --exit-code) ||
+        fail "$report"$'\n'"The configuration of node $1 has a mistake. No node was touched."
+    sed -n "s/^warning:/& node $1:/p" <<<"$report" >&2
+}
+
+drain() { # <node>
+    local progress before=''
+    await can_be_spared "$1" || fail "the cluster cannot spare node $1. See: cluster.sh ctl doctor"
+    say "Node $1: draining."
+    away=$1
+    trap 'set +e; ctl_on "$(any_node)" undrain "$away" >/dev/null; set_server "$away" ready' EXIT
+    # HAProxy would need two checks to notice the drain, and the connects of that time would fail.
+    set_server "$1" drain
+    # Handshakes that are under way get time to finish.
+    sleep 3
+    quietly ctl_on "$1" drain "$1" --clients-per-second "$pace"
+    until progress=$(await is_drained "$1" 2>&1 | sed -n '/^Node/p'); do
+        [ "$progress" != "$before" ] || fail "the drain of node $1 does not end. $progress"
+        before=$progress
+    done
+    await can_be_spared "$1" || fail "the cluster cannot spare node $1 any more. See: cluster.sh ctl doctor"
+}
+
+readmit() { # <node>
+    set_server "$1" ready
+    trap - EXIT
+    await_haproxy "$1"
+}
+
+restart() { # <node> [node that follows]...
+    remains roll-out "Nodes that remain: $*. Run: cluster.sh rollout"
+    if serves "$1"; then
+        drain "$1"
+    else
+        await others_are_ready "$1" || fail "more than one node does not serve. See: cluster.sh ctl doctor"
     fi
+    say "Node $1: restarting."
+    if ! { start_node "$1" && await has_returned "$1"; }; then
+        compose_on "$1" logs --no-color --tail 15 "$(service_of "$1")" >&2
+        fail "node $1 has not returned, so the roll-out stops. Mend the cause, and run it again: it begins with this node."
+    fi
+    readmit "$1"
+    remains roll-out "${2:+Nodes that remain: ${*:2}. Run: cluster.sh rollout}"
+}
+
+rollout() { # [option]...
+    local node order=''
+    rollout_options "$@"
+    check_image
     for node in "${nodes[@]}"; do
+        copy_image "$node"
         check_configuration "$node"
         if serves "$node"; then order="$order $node"; else order="$node $order"; fi
     done
     node=$(any_node)
-    check_variables "$node"
+    [ -d .init ] || check_variables "$node"
     quietly ctl_on "$node" nodes || fail "node $node does not answer with the present settings. No node was touched."
-    if [ -n "$image" ]; then store RAFTMQ_IMAGE "$image"; fi
-    for node in $order; do restart "$node"; done
+    if [ -n "$new_image" ]; then store RAFTMQ_IMAGE "$new_image"; fi
+    # shellcheck disable=SC2086 # Each node is a word.
+    set -- $order
+    for node; do uninterrupted restart "$@"; shift; done
     say "All nodes run with the present settings and image."
     ctl_on "$node" rebalance --clients-per-second "$pace" </dev/null || say "warning: the clients were not rebalanced" >&2
 }
 
-# --- other tasks ----------------------------------------------------------------------------------
+# --- data -----------------------------------------------------------------------------------------
 
-ctl() { # <argument>...
-    local node
-    node=$(any_node)
-    if [ -t 0 ] && [ -t 1 ]; then terminal=t ctl_on "$node" "$@"; else ctl_on "$node" "$@"; fi
-}
+is_empty_backup() { [ ! -e "$1" ] || [ "$(wc -c <"$1")" -le "$empty_backup_bytes" ]; }
 
 # Prints nothing on success, because cron mails all output.
 backup() { # <file>
     local node report
     [ ! -e "$1" ] || [ -f "$1" ] || fail "$1 is not a regular file"
+    [ ! -e .unfinished-restore ] || fail "no backup was written, because the data is incomplete"
     node=$(any_node)
     mkdir -p "$(dirname "$1")"
-    scratch=$(mktemp "$1.XXXXXX")
-    report=$(ctl_on "$node" export --with-messages - 2>&1 >"$scratch" </dev/null) || fail "no backup was written: $report"
-    sync "$scratch"
-    mv "$scratch" "$1"
+    partial=$(mktemp "$1.XXXXXX")
+    report=$(ctl_on "$node" export --with-messages - 2>&1 >"$partial" </dev/null) || fail "no backup was written: $report"
+    ! is_empty_backup "$partial" || is_empty_backup "$1" || fail "the cluster is empty, so $1 stays as it is"
+    sync "$partial"
+    mv "$partial" "$1"
     if [ -t 1 ]; then say "$report"; fi
 }
 
-restore() { # <file>
-    local node
+check_backup() { # <file>
     [ -f "$1" ] && [ -r "$1" ] || fail "cannot read $1"
+    find_image
+    or_older older_check_backup "$1" in_image 'raftmq check-backup -' <"$1"
+}
+
+delete_data() { # <node>
+    local volume
+    volume=$(volume_of "$1")
+    compose_node "$1" rm --stop --force
+    quietly on "$1" docker volume rm "$volume"
+}
+
+import_backup() { # <file> [node with data]...
+    local node report
+    remains restore "The nodes stay closed to clients. Run: cluster.sh restore '$1'"
+    for node in "${@:2}"; do delete_data "$node"; done
+    for node in "${nodes[@]}"; do RAFTMQ_MQTT_CLOSED=true start_node "$node"; done
+    await_nodes
+    report=$(ctl_on "$node" import --restart-expiry - <"$1" 2>&1) || fail "$report"
+    say "$report"
+    for node in "${nodes[@]}"; do RAFTMQ_MQTT_CLOSED='' start_node "$node"; done
+    remains restore
+    remains roll-out
+    await_service
+}
+
+restore() { # <file> [--yes]
+    local node used='' volumes=''
     lock
+    need_all_machines
+    check_backup "$1" || fail "$1 cannot be restored. Nothing has changed"
     for node in "${nodes[@]}"; do
-        if is_running "$node" && [ "$(variable_of "$node" RAFTMQ_MQTT_CLOSED)" != true ]; then
-            fail "the cluster runs. To add the backup to its data: cluster.sh ctl import - <FILE"
+        copy_image "$node"
+        if [ -n "$(container "$node" "$(service_of "$node")" --all)" ]; then
+            volumes+=" $(volume_of "$node")"
+            used+=" $node"
+        elif has_volume "$node"; then
+            fail "node $node has a volume but no container, so its data may be another folder's. If it is yours: cluster.sh compose up --no-start"
         fi
     done
-    RAFTMQ_MQTT_CLOSED=true start "${nodes[@]/#/raftmq}"
-    ctl_on "$node" import --restart-expiry - <"$1" || fail "the nodes stay closed to clients. Run the restore again"
-    RAFTMQ_MQTT_CLOSED='' start
-    await_haproxy "${nodes[@]}"
-    say "The cluster serves."
+    for node in $used; do would_start "$node"; done
+    [ -z "$used" ] || confirm "Delete all data of the cluster $project, in the volumes$volumes?" "${2:-}"
+    # shellcheck disable=SC2086 # Each node is a word.
+    uninterrupted import_backup "$1" $used
+}
+
+refill() { # <node> <another node>
+    remains replacement "Run: cluster.sh replace $1"
+    if serves "$1"; then drain "$1"; fi
+    delete_data "$1"
+    start_node "$1"
+    await ctl_on "$2" join "$1" "${hosts[$1]}:$(variable NODE_RPC_PORT 5363)" || fail "node $1 has not joined. See: cluster.sh compose logs"
+    remains replacement
+    await has_returned "$1" || fail "node $1 does not serve yet. It may still copy streams: cluster.sh ctl doctor"
+    readmit "$1"
+    say "Node $1 serves again. To give it clients: cluster.sh ctl rebalance"
 }
 
 replace() { # <node> [--yes]
-    local volume answer other
-    [[ " ${nodes[*]} " == *" $1 "* ]] || fail "the nodes are ${nodes[*]}"
+    local volume other
+    [[ " ${nodes[*]} " == *" $1 "* ]] && [ "${#nodes[@]}" -gt 1 ] || fail "name one of several nodes. The nodes are ${nodes[*]}"
     lock
-    need_haproxy
+    need_all_machines
     wait_seconds=10 await others_are_ready "$1" || fail "node $1 keeps its volume, because the cluster may need it. See: cluster.sh ctl doctor"
     if [ "$1" = "${nodes[0]}" ]; then other=${nodes[1]}; else other=${nodes[0]}; fi
     quietly ctl_on "$other" nodes || fail "node $1 keeps its volume, because node $other could not admit a new one"
     check_variables "$other"
-    quietly compose up --no-start --no-deps --no-build --no-recreate "raftmq$1"
-    volume=$(docker inspect -f '{{range .Mounts}}{{if eq .Destination "/var/lib/raftmq"}}{{.Name}}{{end}}{{end}}' "$(container "raftmq$1" --all)")
-    [ -n "$volume" ] || fail "the data of node $1 is not in a volume of Docker"
-    if [ "${2:-}" != --yes ]; then
-        read -r -p "Delete the volume $volume? [y/N] " answer && [[ "$answer" == [yY]* ]] || fail "nothing was deleted. In a script, add --yes"
-    fi
-    if serves "$1"; then drain "$1"; fi
-    quietly compose rm --stop --force "raftmq$1"
-    quietly docker volume rm "$volume"
-    quietly compose up -d --no-deps --no-build "raftmq$1"
-    await ctl_on "$other" join "$1" "raftmq$1:5363" || fail "node $1 has not joined. See: docker compose logs raftmq$1"
-    await has_returned "$1" || fail "node $1 does not serve yet. It may still copy streams: cluster.sh ctl doctor"
-    set_server "$1" ready
-    away=''
-    await_haproxy "$1"
-    say "Node $1 serves again. To give it clients: cluster.sh ctl rebalance"
+    find_image
+    copy_image "$1"
+    start_haproxy "$1"
+    compose_node "$1" up --no-start --no-deps --no-build --no-recreate
+    need_haproxy
+    volume=$(volume_of "$1")
+    confirm "Delete the volume $volume of node $1?" "${2:-}"
+    uninterrupted refill "$1" "$other"
+}
+
+# --- other programs -------------------------------------------------------------------------------
+
+ctl() { # <argument>...
+    local node word run=in_node
+    node=$(any_node)
+    for word; do
+        if [[ -f $caller/${word#--*=} || $word =~ ^(apply|export|--passwords(=.*)?)$ ]]; then run=with_files_of_caller; fi
+    done
+    if [ -t 0 ] && [ -t 1 ]; then terminal=t; fi
+    "$run" "$node" raftmq ctl "$@"
+}
+
+compose() { # [node] <argument>...
+    local machine
+    if [[ " ${nodes[*]} " == *" ${1:-} "* ]]; then compose_on "$@"; return; fi
+    for machine in $machines; do
+        is_one_machine || say "--- node $machine, ${hosts[machine]}" >&2
+        compose_on "$machine" "$@"
+    done
+    need_all_machines
 }
 
 verify() { # [option]...
-    local node
+    local node scheme addresses=("${hosts[@]}") ca=''
     node=$(any_node)
-    if grep -qsE "^(export +)?API_SCHEME *= *[\"']?https" .env; then
-        raftmq_on "$node" verify "${nodes[@]/#/tls://raftmq}" --ca /config/ca.crt --url https://localhost:6060 "$@"
-    else
-        raftmq_on "$node" verify "${nodes[@]/#/raftmq}" --url http://localhost:6060 "$@"
+    scheme=$(variable API_SCHEME http)
+    if [ "$scheme" = https ]; then
+        addresses=("${hosts[@]/%/:$(variable NODE_MQTTS_PORT 8883)}")
+        addresses=("${addresses[@]/#/tls://}")
+        ca=/config/ca.crt
     fi
+    in_node "$node" env RAFTMQ_CA="$ca" raftmq verify "${addresses[@]}" --url "$scheme://localhost:$(variable NODE_HTTP_PORT 6060)" "$@"
+}
+
+finish() {
+    rm -rf "$scratch" ${partial:+"$partial"}
+    [ -n "${NO_NOTES:-}" ] || cat "$home"/.unfinished-* >&2 2>/dev/null || true
 }
 
 case "${1:-}:$#" in
-    init:* | rollout:* | ctl:* | verify:* | renew:* | replace:[23]) task=("$@") ;;
-    backup:2 | restore:2) task=("$1" "$(absolute "$2")") ;;
+    init:* | start:1 | rollout:* | update:* | ctl:* | compose:* | verify:* | renew:* | replace:[23]) task=("$@") ;;
+    backup:2 | check-backup:2 | restore:[23]) task=("${1/-/_}" "$(absolute "$2")" "${3:-}") ;;
     reload-haproxy:1) task=(reload_haproxy) ;;
+    sync:1) task=(sync_files) ;;
     help:* | --help:* | -h:*) usage; exit ;;
     *) misused ;;
 esac
+scratch=$(mktemp -d)
 trap finish EXIT
 trap 'exit 130' HUP INT TERM
 prefer_file
 discover
+case "$1" in init | check-backup) ;; *) need_own_containers ;; esac
 "${task[@]}"

@@ -6,8 +6,9 @@
 # HAProxy's statistics on 8404, and the HTTP API of the single nodes on 6061, 6062 and 6063.
 # Also works with docker-compose 1.29 (without --wait: `docker-compose -f ... up --build -d`).
 #
-# That cluster is open to everybody. cluster.sh makes a closed one, and changes a running one node by node, whereas `up`
-# restarts all nodes together. Keep the variables below in the file .env beside this one. See docs/compose.md.
+# That cluster is a trial, open to everybody. `raftmq init --compose` writes a folder for a closed one, on one machine or on
+# three. cluster.sh changes a running cluster node by node, whereas `up` restarts all nodes together. Keep the variables below
+# in the file .env beside this one. See docs/compose.md.
 
 # The nodes differ in --id only. They may start in any order, and none waits for another: a name that
 # does not resolve yet is tried again.
@@ -17,11 +18,12 @@ x-node: &node
     RAFTMQ_CONFIG: /config/raftmq.toml
     # Three nodes leave a tenth of the machine to the rest. In lower case, an image older than 0.4.0 ignores the name.
     raftmq_node_memory_percent: ${NODE_MEMORY_PERCENT:-30}
+    raftmq_cluster_name: ${COMPOSE_PROJECT_NAME:-}
     # A backup passes through a temporary file, and only the volume is writable.
     TMPDIR: /var/lib/raftmq
     RAFTMQ_CLUSTER_PEERS: 1@raftmq1:5363,2@raftmq2:5363,3@raftmq3:5363
     # HAProxy says who the client is; it is believed because its address is a private one. Other containers, such as
-    # that of `raftmq verify`, need no header.
+    # that of `raftmq verify`, need no header. This also turns on cluster.auto_drain, unless the settings turn it off.
     RAFTMQ_MQTT_PROXY_PROTOCOL: any
     # The same for HTTP (X-Forwarded-For): limits of rates count each client, not the load balancer.
     RAFTMQ_HTTP_PROXY_TRUSTED: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
@@ -35,9 +37,10 @@ x-node: &node
   # settings are those above, so this holds with TLS and a token, too.
   healthcheck: &health
     test: ["CMD", "raftmq", "health"]
-    interval: 2s
+    # Each check starts a process, which costs more than an idle node. HAProxy has its own, faster checks.
+    interval: 10s
     timeout: 3s
-    retries: 15
+    retries: 3
     start_period: 30s
   restart: unless-stopped
   # Longer than node.stop_timeout: the broker disconnects its clients, flushes its data and hands over leadership.
@@ -49,13 +52,14 @@ x-node: &node
     driver: json-file
     options: {max-size: 10m, max-file: "3"}
 
-x-config: &config "${NODE_CONFIG:-./config}:/config:ro"
+# With z, SELinux lets containers read a mount.
+x-config: &config "${NODE_CONFIG:-./config}:/config:ro,z"
 
 services:
   raftmq1:
     <<: *node
-    # One service builds the image for all. Parallel builds of one tag fail with the containerd image store.
     build:
+      # One service builds the image for all. Parallel builds of one tag fail with the containerd image store.
       context: ..
       dockerfile: deploy/Dockerfile
       args:
@@ -97,7 +101,7 @@ services:
       - "127.0.0.1:${STATISTICS_PORT:-8404}:8404"
     # The folder, because the mount of a single file keeps the old content when an editor replaces the file. The user of
     # HAProxy cannot read the secrets that cluster.sh writes.
-    volumes: [".:/usr/local/etc/haproxy:ro"]
+    volumes: ["${HAPROXY_CONFIG:-.}:/usr/local/etc/haproxy:ro,z"]
     # Healthy as soon as one node is ready behind it. The image has no HTTP client, but it has bash.
     healthcheck:
       <<: *health
@@ -134,8 +138,8 @@ services:
     ports: ["127.0.0.1:${PROMETHEUS_PORT:-9090}:9090"]
     volumes:
       - prometheus:/prometheus
-      - ./monitoring/${API_SCHEME:-http}.yml:/raftmq/prometheus.yml:ro
-      - ./alerts.yml:/raftmq/alerts.yml:ro
+      - ./monitoring/${API_SCHEME:-http}.yml:/raftmq/prometheus.yml:ro,z
+      - ./alerts.yml:/raftmq/alerts.yml:ro,z
       - ${API_CA:-/dev/null}:/raftmq/ca.crt:ro
     restart: unless-stopped
     cap_drop: [ALL]

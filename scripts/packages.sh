@@ -5,7 +5,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 # Each line has a package and the files that it needs beside Cargo.toml, its licences and its README.
 contents='
-raftmq        build.rs src/main.rs
+raftmq        build.rs src/main.rs src/init/deploy/cluster.sh
 raftmq-api    src/lib.rs dashboard/index.html dashboard/main.js
 raftmq-proto  src/lib.rs build.rs raftmq/v1/link.proto
 '

@@ -1,4 +1,4 @@
-"""A copy of the folder deploy, with ports and a project of its own, in which the commands of docs/compose.md run."""
+"""The folders in which the commands of docs/compose.md run."""
 
 import json
 import os
@@ -34,13 +34,11 @@ def blocks(heading: str) -> list[str]:
     return [textwrap.dedent(block) for block in re.findall(r"(?:^    .*\n)+", section, re.MULTILINE)]
 
 
-class Checkout:
-    """Begins with the released files. Each command gets a new shell, without the variables of an earlier one."""
+class Folder:
+    """Each command gets a new shell, without the variables of an earlier one. `words` replace those of the page."""
 
     def __init__(self, scratch: Path) -> None:
-        self.folder = scratch / "deploy"
-        self.ca = self.folder / "site/ca.crt"
-        self.ports = dict(zip(PORTS, free_ports(), strict=False))
+        self.folder = scratch
         self.environment = {name: value for name, value in os.environ.items() if name in ("PATH", "HOME") or name.startswith("DOCKER_")}
         if plugin := os.environ.get("COMPOSE_PLUGIN"):
             (scratch / "cli-plugins").mkdir()
@@ -49,19 +47,11 @@ class Checkout:
         has_plugin = subprocess.run(["docker", "compose", "version"], env=self.environment, capture_output=True).returncode == 0
         assert has_plugin or not plugin
         self.prelude = "" if has_plugin else WITHOUT_PLUGIN
-        shutil.copytree(HERE / "released", self.folder)
-        # That saves a second base image.
-        haproxy = re.findall(r"image: (haproxy:\S+)", (ROOT / "deploy/docker-compose.yml").read_text())[0]
-        self.run(f"sed -i 's/haproxy:2.6-bookworm/{haproxy}/' docker-compose.yml")
-        services = {f"raftmq{node}": OVERRIDE for node in (1, 2, 3)}
-        (self.folder / "docker-compose.override.yml").write_text(json.dumps({"services": services}))
-        lines = [f"{name}_PORT={port}" for name, port in self.ports.items()]
-        lines += [f"COMPOSE_PROJECT_NAME=raftmq-page-{os.getpid()}", f"RAFTMQ_IMAGE={os.environ['OLD_IMAGE']}", ""]
-        (self.folder / ".env").write_text("\n".join(lines))
+        self.words = {"raftmq:new": os.environ["NEW_IMAGE"], "raftmq:local init": "{0} init --image {0}".format(os.environ["NEW_IMAGE"])}
 
-    def pull(self) -> None:
-        own = shutil.ignore_patterns(".*", "site", "backups", "*.override.yml")
-        shutil.copytree(ROOT / "deploy", self.folder, dirs_exist_ok=True, ignore=own)
+    @property
+    def ca(self) -> Path:
+        return self.folder / "site/ca.crt"
 
     def attempt(self, commands: str) -> subprocess.CompletedProcess[str]:
         line = ["bash", "-eo", "pipefail", "-c", self.prelude + commands]
@@ -76,15 +66,44 @@ class Checkout:
         ran = self.attempt(commands)
         assert ran.returncode == 1 and words in ran.stderr, f"{commands}\n{ran.stdout}{ran.stderr}"
 
-    def follow(self, heading: str) -> str:
-        commands = "".join(blocks(heading))
+    def commands(self, heading: str, block: int | None = None) -> str:
+        commands = "".join(blocks(heading)) if block is None else blocks(heading)[block]
         assert commands, heading
-        output = self.run(commands.replace("raftmq:new", os.environ["NEW_IMAGE"]))
+        for written, meant in self.words.items():
+            commands = commands.replace(written, meant)
+        return commands
+
+    def follow(self, heading: str, block: int | None = None) -> str:
+        commands = self.commands(heading, block)
+        output = self.run(commands)
         print(f"\n{commands}{output[-1500:]}")
         return output
 
     def ctl(self, arguments: str) -> Any:
         return json.loads(self.run(f"./cluster.sh ctl {arguments} --json"))
+
+
+class Checkout(Folder):
+    """A copy of the folder deploy, with ports and a project of its own. It begins with the released files."""
+
+    def __init__(self, scratch: Path) -> None:
+        super().__init__(scratch)
+        self.folder = scratch / "deploy"
+        self.ports = dict(zip(PORTS, free_ports(), strict=False))
+        self.words["haproxy/haproxy.cfg"] = "haproxy.cfg"
+        shutil.copytree(HERE / "released", self.folder)
+        # That saves a second base image.
+        haproxy = re.findall(r"image: (haproxy:\S+)", (ROOT / "deploy/docker-compose.yml").read_text())[0]
+        self.run(f"sed -i 's/haproxy:2.6-bookworm/{haproxy}/' docker-compose.yml")
+        services = {f"raftmq{node}": OVERRIDE for node in (1, 2, 3)}
+        (self.folder / "docker-compose.override.yml").write_text(json.dumps({"services": services}))
+        lines = [f"{name}_PORT={port}" for name, port in self.ports.items()]
+        lines += [f"COMPOSE_PROJECT_NAME=raftmq-page-{os.getpid()}", f"RAFTMQ_IMAGE={os.environ['OLD_IMAGE']}", ""]
+        (self.folder / ".env").write_text("\n".join(lines))
+
+    def pull(self) -> None:
+        own = shutil.ignore_patterns(".*", "site", "backups", "*.override.yml")
+        shutil.copytree(ROOT / "deploy", self.folder, dirs_exist_ok=True, ignore=own)
 
     def containers(self) -> set[str]:
         return set(self.run("docker compose ps -q raftmq1 raftmq2 raftmq3").split())

@@ -1,6 +1,7 @@
 """Sixty devices that publish with QoS 1, a persistent subscriber of their messages, and a probe that keeps connecting."""
 
 import itertools
+import os
 import socket
 import ssl
 import threading
@@ -13,6 +14,7 @@ from typing import Any
 from paho.mqtt import client as mqtt
 
 DEVICES = 60
+HOST = os.environ.get("DEVICES_CONNECT_TO", "127.0.0.1")
 # The time between two messages of a device.
 PUBLISH_SECONDS = 4
 USER = "fleet"
@@ -33,7 +35,7 @@ def connack(port: int, ca: Path | None, login: tuple[str, ...] = (USER, PASSWORD
     fields = b"".join(len(text).to_bytes(2) + text.encode() for text in ("", *login))
     body = b"\0\4MQTT\4" + (b"\xc2" if login else b"\2") + b"\0\0" + fields
     try:
-        plain = socket.create_connection(("127.0.0.1", port), timeout=30)
+        plain = socket.create_connection((HOST, port), timeout=30)
         with ssl.create_default_context(cafile=ca).wrap_socket(plain, server_hostname=name) if ca else plain as stream:
             stream.sendall(bytes([0x10, len(body)]) + body)
             answer = stream.recv(4)
@@ -48,8 +50,19 @@ def client(name: str, port: int, ca: Path | None, transport: str = "tcp") -> Any
     made.reconnect_delay_set(1, 1)
     if ca:
         made.tls_set(str(ca))
-    made.connect_async("127.0.0.1", port)
+    made.connect_async(HOST, port)
     return made
+
+
+def enrol(run: Callable[[str], object], ctl: str, port: int, ca: Path | None) -> None:
+    """Adds the user of the fleet, and the session of its reader."""
+    run(f"{ctl} role add fleet --allow 'fleet/#'; echo {PASSWORD} | {ctl} user add {USER} --role fleet --password-stdin")
+    reader = client("reader", port, ca)
+    reader.loop_start()
+    soon("the reader is connected", reader.is_connected)
+    run(f"{ctl} subscribe reader 'fleet/#'")
+    reader.disconnect()
+    reader.loop_stop()
 
 
 class Fleet:
@@ -61,14 +74,15 @@ class Fleet:
         self.connects: list[bool] = []
         self.received: set[bytes] = set()
         self.reconnects = 0
+        self.failed: list[int | str] = []
         self.devices = [client(f"device-{number}", port, ca) for number in range(DEVICES)]
         reader = client("reader", port, ca)
         reader.on_message = lambda _client, _data, message: self.received.add(message.payload)
         self.clients = [reader, *self.devices]
-        self.acknowledged: set[tuple[Any, int]] = set()
+        self.acknowledged: dict[tuple[Any, int], float] = {}
         for each in self.clients:
             each.on_connect = lambda _client, _data, flags, *_: self.connects.append(flags.session_present)
-            each.on_publish = lambda device, _data, number, *_: self.acknowledged.add((device, number))
+            each.on_publish = lambda device, _data, number, *_: self.acknowledged.setdefault((device, number), time.monotonic())
             each.loop_start()
 
     def close(self) -> None:
@@ -82,16 +96,25 @@ class Fleet:
 
     @contextmanager
     def publishing(self, task: str) -> Iterator[None]:
-        """Fails if the task loses a message or a session, or lets a connect fail. Sets `reconnects`."""
+        """Like `surviving`, and no connect may fail."""
+        with self.surviving(task):
+            yield
+        assert not self.failed, self.failed
+
+    @contextmanager
+    def surviving(self, task: str) -> Iterator[None]:
+        """Fails if the task loses a message or a session. Sets `reconnects` and `failed`."""
         self.settle()
         self.connects.clear()
         sent: dict[tuple[Any, int], bytes] = {}
+        times: list[float] = []
         probes: list[int | str] = []
         ended = threading.Event()
 
         def publish() -> None:
             for device in itertools.cycle(self.devices):
                 payload = f"{task} {len(sent)}".encode()
+                times.append(time.monotonic())
                 sent[device, device.publish("fleet/readings", payload, qos=1).mid] = payload
                 if ended.wait(PUBLISH_SECONDS / DEVICES):
                     return
@@ -113,13 +136,16 @@ class Fleet:
             for thread in threads:
                 thread.join()
         self.settle()
-        soon("all messages are acknowledged", lambda: self.acknowledged.issuperset(sent))
+        soon("all messages are acknowledged", lambda: all(message in self.acknowledged for message in sent))
         self.reconnects = len(self.connects)
-        failed = [outcome for outcome in probes if outcome != 0]
+        self.failed = failed = [outcome for outcome in probes if outcome != 0]
         try:
             soon("all messages have arrived", lambda: self.received.issuperset(sent.values()))
         finally:
             lost = len(set(sent.values()) - self.received)
             print(f"{task}: {self.reconnects} reconnects, {lost} of {len(sent)} messages lost, {len(failed)}/{len(probes)} connects failed")
-        assert not failed, failed
+        answers = [self.acknowledged[message] for message in sent]
+        silence = max(later - earlier for earlier, later in itertools.pairwise(sorted(answers)))
+        wait = max(answer - began for began, answer in zip(times, answers, strict=True))
+        print(f"{task}: no PUBACK at all for {silence:.1f} s, and the longest wait for one was {wait:.1f} s")
         assert all(self.connects), "a session was lost"

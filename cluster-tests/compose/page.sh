@@ -2,6 +2,7 @@
 # Runs the commands of docs/compose.md on real containers, while 60 devices publish. Arguments go to pytest.
 #
 #   page.sh -k upgrade    only the roll-out from the compose file of 0.3.0, of which the folder `released` has a copy
+#   page.sh -k script     only the parts of cluster.sh that need no container
 #   page.sh               the whole page
 #
 # Environment: RAFTMQ_BIN (the program), RELEASED_BIN (the program that makes the volumes; by default the same),
@@ -20,4 +21,4 @@ trap 'docker rmi --no-prune "$OLD_IMAGE" "$NEW_IMAGE" >/dev/null' EXIT
 "$here/base-images.sh" debian haproxy
 "$here/image.sh" "$binary" "$NEW_IMAGE" >/dev/null
 if [ -n "${RELEASED_BIN:-}" ]; then "$here/image.sh" "$RELEASED_BIN" "$OLD_IMAGE" >/dev/null; else docker tag "$NEW_IMAGE" "$OLD_IMAGE"; fi
-PYTHONDONTWRITEBYTECODE=1 "$environment/bin/python" -m pytest -p no:cacheprovider -v -s --no-header --tb=short "$here" "$@"
+PYTHONDONTWRITEBYTECODE=1 "$environment/bin/python" -m pytest -p no:cacheprovider -v -s --no-header --tb=short "$here"/test_{script,folder,page}.py "$@"

@@ -11,7 +11,7 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 
 from checkout import HERE, PAGE, Checkout, blocks
-from devices import DEVICES, PASSWORD, USER, Fleet, client, connack, soon
+from devices import DEVICES, Fleet, client, connack, enrol, soon
 
 EXPORTS = "export RAFTMQ_MQTT_REQUIRE_LOGIN=true RAFTMQ_HTTP_BEARER_TOKEN=token-of-the-first-day\n"
 NOT_AUTHORIZED = 5
@@ -49,14 +49,7 @@ def deploy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Checkout]:
     try:
         print(deploy.run(EXPORTS + "docker compose version; docker compose up -d --no-build"))
         await_service(deploy)
-        ctl = "docker compose exec -T raftmq1 raftmq ctl"
-        deploy.run(f"{ctl} role add fleet --allow 'fleet/#'; echo {PASSWORD} | {ctl} user add {USER} --role fleet --password-stdin")
-        reader = client("reader", deploy.ports["MQTT"], None)
-        reader.loop_start()
-        soon("the reader is connected", reader.is_connected)
-        deploy.run(f"{ctl} subscribe reader 'fleet/#'")
-        reader.disconnect()
-        reader.loop_stop()
+        enrol(deploy.run, "docker compose exec -T raftmq1 raftmq ctl", deploy.ports["MQTT"], None)
         deploy.pull()
         yield deploy
     finally:
@@ -74,6 +67,7 @@ def test_an_upgrade_loses_nothing_and_keeps_the_cluster_closed(deploy: Checkout)
     variables, haproxy = blocks("A cluster of an earlier release")
     before = deploy.containers()
     deploy.refuses("./cluster.sh rollout", "docker compose up -d haproxy")
+    deploy.run("./cluster.sh backup before.backup; ./cluster.sh check-backup before.backup")
     deploy.run(haproxy)
     await_service(deploy)
     deploy.refuses("./cluster.sh rollout", "No node was touched")
@@ -90,12 +84,20 @@ def test_an_upgrade_loses_nothing_and_keeps_the_cluster_closed(deploy: Checkout)
     assert sum(budgets) <= int(deploy.run("docker info -f '{{.MemTotal}}'"))
 
 
+@pytest.mark.skipif(not os.environ.get("RELEASED_BIN"), reason="needs an older program")
+def test_an_image_that_cannot_open_the_data_is_refused(deploy: Checkout) -> None:
+    soon("the new protocol", lambda: deploy.attempt("./cluster.sh ctl can-run 0.4.0").returncode == 3)
+    before = deploy.containers(), deploy.run("cat .env")
+    deploy.refuses(f"./cluster.sh rollout --image {os.environ['OLD_IMAGE']}", "is refused")
+    assert (deploy.containers(), deploy.run("cat .env")) == before
+
+
 def test_init_keeps_the_data_and_any_terminal_keeps_the_cluster_closed(deploy: Checkout) -> None:
     deploy.follow("Verify")
     deploy.refuses("./cluster.sh init", "stop them first")
     deploy.run("docker compose down; sed -i /REQUIRE_LOGIN/d .env")
     deploy.refuses("./cluster.sh init https://mqtt.example.org", "Nothing has changed")
-    deploy.follow("Start")
+    deploy.follow("A cluster in a checkout", 0)
     deploy.refuses("./cluster.sh init", "exists already")
     deploy.follow("Add a device")
     deploy.run("cd ..; docker compose -f deploy/docker-compose.yml -f deploy/docker-compose.override.yml up -d")
@@ -148,8 +150,9 @@ def test_routine_tasks_disconnect_nobody(deploy: Checkout, fleet: Fleet) -> None
     with fleet.publishing("backup, verify, renewal, reload"):
         deploy.follow("Back up")
         line = re.findall(r"^17 3 \* \* \* (.*)", PAGE, re.MULTILINE)[0]
-        assert deploy.run("cd /; " + line.replace("/opt/raftmq/deploy", str(deploy.folder)).replace("\\%", "%") + " 2>&1") == ""
+        assert deploy.run("cd /; " + line.replace("/opt/plant", str(deploy.folder)).replace("\\%", "%") + " 2>&1") == ""
         assert [file.stat().st_size > 0 for file in deploy.folder.glob("backups/*")] == [True, True]
+        deploy.run("""sed -i 's/^API_SCHEME=.*/API_SCHEME="https"/' .env""")
         assert "PASS" in deploy.follow("Verify")
         deploy.follow("Renew the certificates")
         soon("the new name", lambda: connack(fleet.port, deploy.ca, name="mqtt2.example.org") == 0)
@@ -194,8 +197,13 @@ def test_alerts_work_without_a_quorum_and_nodes_return_in_another_order(deploy: 
 def test_a_restore_brings_back_users_sessions_and_queues(deploy: Checkout) -> None:
     deploy.run("./cluster.sh ctl publish --qos 1 fleet/readings queued")
     deploy.follow("Back up")
-    deploy.refuses("./cluster.sh restore backups/cluster.backup", "the cluster runs")
-    deploy.follow("Restore")
+    before = deploy.containers()
+    deploy.refuses("head -c -9 backups/cluster.backup >cut; ./cluster.sh restore cut --yes", "Nothing has changed")
+    deploy.refuses(deploy.commands("Restore"), "nothing was deleted")
+    assert deploy.containers() == before
+    deploy.run("./cluster.sh ctl role add later")
+    deploy.run("echo y | " + deploy.commands("Restore"))
+    assert "later" not in deploy.run("./cluster.sh ctl role list")
     with closing(Fleet(deploy.ports["MQTTS"], deploy.ca)) as fleet, fleet.publishing("after the restore"):
         soon("the queued message", lambda: b"queued" in fleet.received)
 
@@ -211,7 +219,17 @@ def test_a_cluster_without_its_variables_raises_an_alert(deploy: Checkout) -> No
 
 def test_init_makes_the_tokens_of_a_new_cluster(deploy: Checkout) -> None:
     deploy.run("docker compose --profile monitoring down --volumes; rm -r site")
-    deploy.follow("Start")
+    deploy.follow("A cluster in a checkout", 0)
     assert len(set(re.findall(r"TOKEN='(.{20,})'", (deploy.folder / ".env").read_text()))) == 2
     assert connack(deploy.ports["MQTTS"], deploy.ca, login=()) == NOT_AUTHORIZED
     assert "http_without_token" not in str(deploy.ctl("doctor"))
+
+
+def test_the_cluster_moves_out_of_the_checkout(deploy: Checkout) -> None:
+    deploy.follow("Add a device")
+    deploy.words["/opt"] = str(deploy.folder.parent)
+    deploy.words["cp -a site"] = "cp -a docker-compose.override.yml site"
+    deploy.follow("A cluster in a checkout", 1)
+    deploy.folder = deploy.folder.parent / "plant"
+    deploy.run("rm -r ../deploy; ./cluster.sh compose stop; ./cluster.sh start")
+    assert connack(deploy.ports["MQTTS"], deploy.ca, ("boiler", "change-this-password")) == 0

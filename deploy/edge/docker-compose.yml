@@ -23,6 +23,7 @@ x-central: &central
     <<: *token
     RAFTMQ_CLUSTER_PEERS: 1@raftmq1:5363,2@raftmq2:5363,3@raftmq3:5363
     RAFTMQ_MQTT_PROXY_PROTOCOL: v2
+    RAFTMQ_CLUSTER_AUTO_DRAIN: "true"
     DB_PASSWORD: ${DB_PASSWORD:-password-for-a-trial-only}
 
 services:

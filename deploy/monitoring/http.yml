@@ -12,3 +12,6 @@ scrape_configs:
       credentials_file: /tmp/token
     static_configs:
       - targets: ["raftmq1:6060", "raftmq2:6060", "raftmq3:6060"]
+  - job_name: raftmq-balancer
+    static_configs:
+      - targets: ["haproxy:8404"]

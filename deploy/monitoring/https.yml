@@ -11,7 +11,12 @@ scrape_configs:
     scheme: https
     tls_config:
       ca_file: ca.crt
+      # The cluster's own certificate has this name, and that of a public CA never has.
+      server_name: localhost
     authorization:
       credentials_file: /tmp/token
     static_configs:
       - targets: ["raftmq1:6060", "raftmq2:6060", "raftmq3:6060"]
+  - job_name: raftmq-balancer
+    static_configs:
+      - targets: ["haproxy:8404"]

@@ -9,6 +9,7 @@ x-node: &node
     RAFTMQ_CLUSTER_PEERS: 1@raftmq1:5363,2@raftmq2:5363,3@raftmq3:5363
     RAFTMQ_MQTT_REQUIRE_LOGIN: "true"
     RAFTMQ_MQTT_PROXY_PROTOCOL: v2
+    RAFTMQ_CLUSTER_AUTO_DRAIN: "true"
     # Connectors need a token. `raftmq ctl` reads the second variable.
     RAFTMQ_HTTP_BEARER_TOKEN: ${RAFTMQ_TOKEN:-token-for-a-trial-only}
     RAFTMQ_TOKEN: ${RAFTMQ_TOKEN:-token-for-a-trial-only}

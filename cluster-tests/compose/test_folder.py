@@ -1,0 +1,103 @@
+"""A folder of `raftmq init --compose` on one machine, made from the image alone with umask 077. The tests run in order."""
+
+import json
+import os
+import signal
+import subprocess
+
+import pytest
+
+from checkout import OVERRIDE, Folder
+from devices import connack, soon
+
+OFFSET = 3_000 + os.getpid() % 100 * 10
+IMAGE = os.environ["NEW_IMAGE"]
+NOT_AUTHORIZED = 5
+
+
+@pytest.fixture(scope="module")
+def plant(tmp_path_factory):
+    plant = Folder(tmp_path_factory.mktemp("home"))
+    plant.prelude += "umask 077\n"
+    init, start = plant.commands("Start").splitlines()
+    plant.run(init.replace("--out", f"--port-offset {OFFSET} --days 825 --out").replace("-xk", "-xk --no-same-permissions"))
+    plant.folder /= "plant"
+    services = {f"raftmq{node}": OVERRIDE for node in (1, 2, 3)}
+    services["app"] = {"image": "debian:bookworm-slim", "depends_on": ["raftmq1"]}
+    (plant.folder / "docker-compose.override.yml").write_text(json.dumps({"services": services}))
+    try:
+        plant.run("cd ..; " + start)
+        yield plant
+    finally:
+        plant.run("docker compose down --volumes -t 1")
+
+
+def test_the_image_reads_the_files_of_a_machine_or_fails(tmp_path):
+    home = Folder(tmp_path)
+    home.run(f"docker run --rm {IMAGE} init m1 m2 m3 --require-login --out plant --tar | tar -xk")
+    assert home.run('. plant/ctl.env; echo "$RAFTMQ_CA"') == f"{tmp_path}/plant/ca.crt\n"
+    node = f"timeout 60 docker run --rm --network none -v $PWD/plant/m2:/etc/raftmq:ro {IMAGE}"
+    assert "Permission denied" in home.attempt(node).stderr
+    settings = home.run(f"chmod -R a+rX plant/m2; {node} config")
+    assert "\nid = 2" in settings and "\nrequire_login = true" in settings
+
+
+def test_the_cluster_is_closed_and_its_empty_backup_replaces_nothing(plant):
+    assert connack(8883 + OFFSET, plant.ca, (), "mqtt.example.org") == NOT_AUTHORIZED
+    plant.refuses("seq 100 >good; ./cluster.sh backup good", "the cluster is empty")
+    plant.run("seq 100 | cmp - good")
+
+
+def test_ctl_reads_and_writes_the_files_of_its_caller(plant):
+    plant.follow("Add a device")
+    plant.run("cd ..; mkdir out; echo pump >'my devices.csv'; plant/cluster.sh ctl export all")
+    plant.run("cd ..; plant/cluster.sh ctl accounts import 'my devices.csv' --role sensor --passwords out/passwords.csv")
+    login = tuple(plant.run("grep ^pump ../out/passwords.csv").strip().split(",")[:2])
+    assert connack(8883 + OFFSET, plant.ca, login) == 0
+    plant.run("./cluster.sh check-backup ../all")
+    assert plant.run("docker compose exec -T raftmq1 find . -name '*.csv'") == ""
+
+
+def test_a_copy_of_the_folder_touches_no_container(plant):
+    plant.run("cp -a . ../copy")
+    for task in ("start", "restore ../all --yes", "compose down --volumes"):
+        plant.refuses(f"../copy/cluster.sh {task}", "belong to another folder")
+
+
+def test_a_renewal_keeps_the_lifetime(plant):
+    plant.follow("Renew the certificates")
+    lasts = "openssl x509 -in site/config/server.crt -checkend $(({} * 86400))"
+    assert [plant.attempt(lasts.format(days)).returncode for days in (820, 826)] == [0, 1]
+    assert "mqtt2.example.org" in plant.run("openssl x509 -in site/config/server.crt -text")
+
+
+def test_a_roll_out_that_loses_its_terminal_finishes_its_node(plant):
+    assert plant.attempt("./cluster.sh ctl drain 1 --status --exit-code").returncode == 3
+    options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True, "start_new_session": True}
+    task = subprocess.Popen(["./cluster.sh", "rollout"], cwd=plant.folder, env=plant.environment, **options)
+    assert "Node 1: restarting.\n" in task.stdout
+    task.stdout.close()
+    os.killpg(task.pid, signal.SIGHUP)
+    assert task.wait() == 130
+    status = plant.attempt("./cluster.sh ctl drain 1 --status; docker compose exec -T raftmq1 raftmq health")
+    assert status.returncode == 0 and "is not draining" in status.stdout and "Nodes that remain: 2 3" in status.stderr, status
+
+
+def test_a_conflict_stops_an_update(plant):
+    plant.run("sed -i 's/refresh 5s/refresh 1s/' .init/originals/haproxy/*; sed -i 's/refresh 5s/refresh 2s/' haproxy/*")
+    plant.refuses(plant.commands("Upgrade"), "haproxy/haproxy.cfg.conflict")
+    plant.run("grep 'refresh 2s' haproxy/haproxy.cfg; grep 'refresh 5s' haproxy/haproxy.cfg.conflict")
+
+
+def test_start_brings_back_only_a_stopped_node(plant):
+    plant.run("docker compose stop raftmq3")
+    assert plant.attempt("./cluster.sh ctl drain 1 --dry-run --exit-code").returncode == 3
+    assert plant.run("./cluster.sh start") == "Node 3: starting.\nThe cluster serves.\n"
+
+
+def test_the_advice_of_the_doctor_brings_back_a_stopped_node(plant):
+    advice = "docker compose up -d --no-recreate"
+    plant.run("docker compose stop raftmq2")
+    soon("the advice", lambda: advice in plant.attempt("./cluster.sh ctl doctor --json").stdout)
+    plant.run(advice)
+    soon("no critical finding", lambda: plant.attempt("./cluster.sh ctl doctor").returncode == 0)

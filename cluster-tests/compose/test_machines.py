@@ -1,0 +1,138 @@
+"""The life of a cluster on the three machines of machines.sh, by docs/compose.md, with the default timing. The tests run in order."""
+
+import os
+from contextlib import closing
+
+import pytest
+
+from checkout import Folder
+from devices import DEVICES, HOST, Fleet, connack, enrol, soon
+
+MACHINES = {node: f"10.0.0.1{node}" for node in (1, 2, 3)}
+NOT_AUTHORIZED = 5
+
+
+def holders(plant):
+    return [node for node in MACHINES if f"{HOST}/" in plant.run(f"ssh {MACHINES[node]} ip address")]
+
+
+def containers(plant):
+    return plant.run("./cluster.sh compose ps -q")
+
+
+@pytest.fixture(scope="module")
+def plant(tmp_path_factory):
+    plant = Folder(tmp_path_factory.mktemp("home"))
+    plant.words["raftmq:local init"] = "{0} init --image {0}".format(os.environ["OLD_IMAGE"])
+    try:
+        plant.follow("Start on three machines")
+        plant.folder /= "plant"
+        soon("the shared address", lambda: holders(plant))
+        enrol(plant.run, "./cluster.sh ctl", 8883, plant.ca)
+        yield plant
+    finally:
+        last_words = "tail -n 5 /run/keepalived.log; for id in $(docker ps -aq); do docker logs -n 5 $id; docker rm -f $id; done"
+        for machine in MACHINES.values():
+            print(plant.attempt(f"ssh {machine} '{last_words}' 2>&1").stdout)
+
+
+@pytest.fixture
+def fleet(plant):
+    with closing(Fleet(8883, plant.ca)) as fleet:
+        fleet.settle()
+        yield fleet
+
+
+def test_each_machine_leads_to_the_one_closed_cluster(plant, fleet):
+    assert connack(8883, plant.ca, (), "mqtt.example.org") == NOT_AUTHORIZED
+    plant.follow("Add a device")
+    for machine in MACHINES.values():
+        plant.run(f"mosquitto_pub -h {machine} --cafile site/ca.crt -p 8883 -u boiler -P change-this-password -q 1 -t sensors/boiler -m 1")
+    clients = {(row["node_id"], row["ip_address"]) for row in plant.ctl("clients") if row["connected"]}
+    assert clients == {(node, "10.0.0.1") for node in MACHINES}
+    plant.follow("Read the logs")
+    assert "PASS" in plant.follow("Verify")
+
+
+def test_the_machine_with_the_leader_and_the_shared_address_is_cut_off(plant, fleet):
+    def leader_has_the_address():
+        leader = plant.ctl("cluster")["leader_id"]
+        holding = holders(plant)
+        for node in set(MACHINES) - {leader} if holding != [leader] else ():
+            plant.run(f"ssh {MACHINES[node]} systemctl restart keepalived")
+        return holding == [leader]
+
+    soon("the leader has the address", leader_has_the_address)
+    with fleet.surviving("before the cut"):
+        pass
+    with fleet.surviving("cut off"):
+        soon("the leader still has the address", leader_has_the_address)
+        [victim] = holders(plant)
+        fleet.connects.clear()
+        plant.run(f"ip link set m{victim} nomaster")
+        soon("all devices have reconnected", lambda: len(fleet.connects) >= DEVICES)
+    with fleet.surviving("tasks without the machine, and its return"):
+        try:
+            plant.follow("Back up")
+            plant.refuses("./cluster.sh rollout", "needs all machines")
+        finally:
+            plant.run(f"ip link set m{victim} master lan")
+        soon("the machine is back", lambda: plant.attempt("./cluster.sh start").returncode == 0 and len(holders(plant)) == 1)
+
+
+def test_the_address_leaves_a_dead_haproxy(plant, fleet):
+    [holder] = holders(plant)
+    with fleet.surviving("HAProxy killed"):
+        plant.run(f"./cluster.sh compose {holder} kill haproxy")
+        soon("the address has moved", lambda: holders(plant) not in ([], [holder]))
+    plant.run("./cluster.sh start")
+
+
+def test_a_mistake_reaches_no_machine(plant):
+    plant.refuses("echo nonsense >>site/config/raftmq.toml; ./cluster.sh rollout", "No node was touched")
+    plant.refuses("echo nonsense >>haproxy/haproxy.cfg; ./cluster.sh reload-haproxy", "has a mistake")
+    plant.run("sed -i /^nonsense/d site/config/raftmq.toml haproxy/haproxy.cfg")
+    assert "nonsense" not in plant.run("./cluster.sh compose exec -T raftmq cat /config/raftmq.toml")
+
+
+def test_an_update_rolls_out_the_image_and_keeps_the_changes_of_the_operator(plant, fleet):
+    plant.follow("Reload HAProxy")
+    plant.run(plant.commands("Change a setting").splitlines()[0])
+    # As if the folder's release had lacked these lines.
+    plant.run("sed -i '/^ *hard-stop-after/d; /^# Operates/d' {.,.init/originals}/{haproxy/haproxy.cfg,cluster.sh}")
+    with fleet.surviving("new image"):
+        assert "updated cluster.sh" in plant.run(plant.commands("Upgrade").strip() + " 2>&1")
+    files = plant.run("./cluster.sh compose exec -T haproxy cat /usr/local/etc/haproxy/haproxy.cfg")
+    assert files.count("hard-stop-after") == files.count("refresh 9s") == 3
+    assert plant.run("./cluster.sh compose ps").count(os.environ["NEW_IMAGE"]) == 3
+    assert {row["max_inflight"] for row in plant.ctl("clients") if row["connected"]} == {500}
+    assert not list(plant.folder.glob(".unfinished*"))
+
+
+def test_a_lost_machine_is_replaced_and_certificates_are_renewed(plant, fleet):
+    with fleet.surviving("new machine, renewal"):
+        plant.run("./cluster.sh compose 2 --profile tools down --volumes")
+        plant.follow("Replace a volume")
+        plant.follow("Renew the certificates")
+        soon("the new name", lambda: connack(8883, plant.ca, name="mqtt2.example.org") == 0)
+
+
+def test_prometheus_reaches_all_nodes_and_its_haproxy(plant):
+    plant.follow("Monitor")
+    targets = f"ssh {MACHINES[2]} curl -s http://127.0.0.1:9090/api/v1/targets"
+    soon("four targets", lambda: plant.attempt(targets).stdout.count('"health":"up"') == 4)
+    plant.run("./cluster.sh compose --profile monitoring rm -sf prometheus")
+
+
+def test_a_second_cluster_takes_the_backup_and_leaves_the_first_alone(plant):
+    plant.run("./cluster.sh ctl publish --qos 1 fleet/readings queued")
+    plant.follow("Back up")
+    before = containers(plant)
+    plant.run(f"docker context create second --docker host=ssh://{MACHINES[2]}")
+    plant.words["--compose"] = f"--compose {' '.join(MACHINES.values())} --name {HOST}"
+    plant.words["tar -xk"] = "tar -xk; echo NODE2_DOCKER=second >>drill/.env"
+    plant.follow("Rehearse a restore")
+    for port, ca in [(8983, plant.folder.parent / "drill/site/ca.crt"), (8883, plant.ca)]:
+        with closing(Fleet(port, ca)) as fleet, fleet.surviving(f"after the restore, port {port}"):
+            soon("the queued message", lambda fleet=fleet: b"queued" in fleet.received)
+    assert containers(plant) == before

@@ -1,0 +1,65 @@
+# shellcheck shell=bash
+# Part of cluster.sh: commands for the HAProxy of each machine.
+
+# In a machine's own network a port would be open to all its users, so HAProxy has a Unix socket there.
+ask_haproxy() { # <machine> <command>
+    inside "$1" haproxy timeout 10 perl -MIO::Socket -e '
+        $master = (-S "/tmp/haproxy.sock" ? IO::Socket::UNIX->new("/tmp/haproxy.sock") : IO::Socket::INET->new("127.0.0.1:8405")) or die "$!\n";
+        print $master "$ARGV[0]; quit\n"; print <$master>' "$2" </dev/null
+}
+
+# Prints each backend that has the node, with the node's state in it.
+states_of() { ask_haproxy "$1" '@1 show stat' | awk -F, -v names="^raftmq($2)\$" '$2 ~ names {print $1, $18}'; }
+gets_clients() { states_of "$@" | awk '{print} $2 != "UP" {waits = 1} END {exit waits || !NR}'; }
+
+set_server() { # <node> <state>
+    local machine commands
+    for machine in ${machines:?}; do
+        commands=$(states_of "$machine" "$1" | awk -v rest="raftmq$1 state $2" '{printf "%s@1 set server %s/%s", (NR > 1 ? "; " : ""), $1, rest}')
+        ask_haproxy "$machine" "$commands" >/dev/null
+    done
+}
+
+await_haproxy() { # <node>...
+    local machine
+    for machine in $machines; do
+        await gets_clients "$machine" "$(tr ' ' '|' <<<"$*")" || fail "HAProxy does not use node $*. See: cluster.sh compose logs haproxy"
+    done
+}
+
+need_haproxy() {
+    local machine advice='cluster.sh start'
+    if is_one_machine; then advice='docker compose up -d haproxy'; fi
+    for machine in $machines; do
+        ask_haproxy "$machine" 'show proc' >/dev/null 2>&1 ||
+            fail "HAProxy does not run, or is that of an older compose file. This starts it anew, and its clients reconnect: $advice"
+    done
+}
+
+worker() { ask_haproxy "$1" '@1 show info' | grep '^Pid:'; }
+has_other_worker() { local now && now=$(worker "$1") && [ "$now" != "$2" ]; }
+
+# The new file is checked before it replaces a machine's copy.
+check_haproxy() { # <machine>
+    if is_one_machine; then
+        inside "$1" haproxy haproxy -c -f /usr/local/etc/haproxy/haproxy.cfg
+    else
+        inside "$1" haproxy sh -c 'cat >/tmp/new.cfg && haproxy -c -f /tmp/new.cfg' <haproxy/haproxy.cfg
+    fi
+}
+
+reload_haproxy() {
+    local machine old
+    lock
+    need_haproxy
+    for machine in $machines; do
+        quietly check_haproxy "$machine" || fail "haproxy.cfg has a mistake. HAProxy keeps its configuration"
+        copy_files "$machine" haproxy
+        old=$(worker "$machine")
+        # After a signal by `docker kill`, Docker would not start the container again at the next boot.
+        inside "$machine" haproxy bash -c 'kill -USR2 1' </dev/null
+        wait_seconds=30 await has_other_worker "$machine" "$old" || fail "HAProxy has not loaded the file. See: cluster.sh compose logs haproxy"
+    done
+    need_all_machines
+    say "HAProxy has loaded haproxy.cfg."
+}
