@@ -79,7 +79,7 @@ impl Scenario {
         let dice = &mut cluster.dice;
         let limp = match seed % 8 {
             0 => Limp::Disk {
-                flush_ms: dice.random_range(100..600),
+                flush_ms: dice.random_range(200..600),
             },
             1 => Limp::Pauses {
                 pause_ms: dice.random_range(300..1_200),
