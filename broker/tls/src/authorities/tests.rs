@@ -262,7 +262,11 @@ fn the_common_name_of_a_server_counts_only_without_alternative_names_and_constra
     let authorities =
         Followed::open("a test", Vec::new(), move |_| Authorities::read(&file)).unwrap();
     let names = ServerNames::Checked;
-    let verifier = ServerVerifier { authorities, names };
+    let verifier = ServerVerifier {
+        authorities,
+        names,
+        hints: None,
+    };
     for (leaf, host, is_accepted) in [
         (&own, "broker", true),
         (&own, "other", false),

@@ -101,7 +101,11 @@ fn a_server_needs_the_ca_and_its_host_as_common_name() {
             Followed::open("a test", Vec::new(), move |_| Authorities::read(&file(ca)));
         let (authorities, names) = (authorities.unwrap(), ServerNames::Checked);
         let (verifier, leaf) = (
-            ServerVerifier { authorities, names },
+            ServerVerifier {
+                authorities,
+                names,
+                hints: None,
+            },
             certificate("server.crt"),
         );
         let name = ServerName::try_from(host).unwrap();
