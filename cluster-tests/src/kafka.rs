@@ -1,5 +1,9 @@
 //! librdkafka's mock cluster in the place of Kafka, and kcat as the independent client.
 
+mod model;
+
+pub use model::ModelKafka;
+
 use std::fs::File;
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -65,7 +65,7 @@ pub use cluster::{Cluster, Setup};
 pub use gateways::Gateway;
 pub use hooks::{HookReply, HookRequest, HookServer};
 pub use http::{Answer, Http};
-pub use kafka::{KafkaFront, KafkaRecord, MockKafka};
+pub use kafka::{KafkaFront, KafkaRecord, MockKafka, ModelKafka};
 pub use latency::{Way, percentiles};
 pub use lender::lend_clusters;
 pub use long_run::{bound, is_long, rounds};

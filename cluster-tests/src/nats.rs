@@ -96,6 +96,18 @@ impl Nats {
         }
     }
 
+    /// Replaces a text in the configuration, and restarts the server.
+    ///
+    /// # Panics
+    /// When the file cannot be changed.
+    pub async fn reconfigure(&mut self, old: &str, new: &str) {
+        let file = self.folder.path().join("nats.conf");
+        let text = std::fs::read_to_string(&file).expect("a file");
+        std::fs::write(file, text.replace(old, new)).expect("a file");
+        self.kill9();
+        self.run().await;
+    }
+
     /// SIGSTOP.
     pub fn freeze(&self) {
         self.signal(Signal::STOP);

@@ -58,6 +58,8 @@ pub struct KnownConnector {
     pub is_paused: bool,
     /// Whether it has a position from an import or a rewind, and has not yet sent from this cluster.
     pub is_unstarted_import: bool,
+    /// Inbound: the latest loss of its position, and its time in Unix milliseconds.
+    pub last_break: Option<(String, u64)>,
     /// The node that has claimed it.
     pub node: Option<u64>,
     /// The epoch of that claim.

@@ -41,6 +41,7 @@ impl NodeConnectorsView {
             created_at_ms: connector.created_at_ms,
             is_paused: connector.is_paused,
             is_unstarted_import: connector.generation > 0 && progress.sent == 0,
+            last_break: known.last_break.map(|lost| (lost.text, lost.at_ms)),
             node: connector.node,
             epoch: connector.epoch,
             next: connector.stream.map_or(1, |_| progress.next),

@@ -18,8 +18,11 @@ mod runner_outages;
 mod runner_trying;
 mod secrets;
 
-use raftmq_cluster_tests::{Cluster, HookServer, NumberedStream, START, eventually};
-use serde_json::Value;
+use raftmq_cluster_tests::{
+    Client, Cluster, HookServer, NumberedStream, START, eventually, number_of,
+};
+use serde_json::{Value, json};
+use std::ops::Range;
 
 pub(crate) const CONNECTORS: &str = "/api/v1/connectors";
 
@@ -76,6 +79,55 @@ pub(crate) async fn runner_of(cluster: &Cluster, node: u64, name: &str) -> u64 {
 pub(crate) async fn error_with(cluster: &Cluster, node: u64, name: &str, text: &str) -> Value {
     let has_it = |row: &Value| row["last_error"].to_string().contains(text);
     connector_when(cluster, node, name, text, has_it).await
+}
+
+/// Waits until the doctor at node 1 reports a lost position with this text.
+pub(crate) async fn lost_position(cluster: &Cluster, text: &str) {
+    eventually(text, START, async || {
+        let report = cluster
+            .node(1)
+            .http()
+            .try_json("/api/v1/cluster/doctor")
+            .await?;
+        let is_it = |finding: &Value| {
+            finding["code"] == "connector_position_lost"
+                && finding["message"].to_string().contains(text)
+        };
+        let is_found = report["findings"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .any(is_it);
+        is_found.then_some(()).ok_or(report.to_string())
+    })
+    .await;
+}
+
+/// Expects exactly these numbers as the next messages.
+pub(crate) async fn expect_numbers(device: &mut Client, numbers: Range<u64>) {
+    for number in numbers {
+        assert_eq!(number_of(&device.next_message(START).await), number);
+    }
+}
+
+/// Pauses a connector of a cluster with one node, and waits until its run has ended.
+pub(crate) async fn pause(cluster: &Cluster, name: &str) {
+    let node = cluster.node(1);
+    let ends = || {
+        node.log_text()
+            .matches("no longer runs the connector")
+            .count()
+    };
+    let before = ends();
+    let answer = node
+        .http()
+        .post(&format!("{CONNECTORS}/{name}/pause"), &json!({}))
+        .await;
+    assert_eq!(answer.status, 200, "{answer:?}");
+    eventually("the end of the run", START, async || {
+        (ends() > before).then_some(()).ok_or_else(String::new)
+    })
+    .await;
 }
 
 /// Waits until the connector has `count` dead letters, and returns them.

@@ -14,6 +14,9 @@ const OUTAGE_MS: u64 = 10_000;
 const BEHIND_SECONDS: u64 = 300;
 /// Unsent messages are at risk from this part of the stream's limit on. `deploy/alerts.yml` has it, too.
 const AT_RISK: f64 = 0.8;
+/// A lost position is past, and nothing can end it. So it is a warning for an hour, and then a notice for a week.
+const BREAK_WARNING_MINUTES: u64 = 60;
+const BREAK_NOTICE_MINUTES: u64 = 7 * 24 * 60;
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let of_one = |report: &Report| {
@@ -22,6 +25,7 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
             of_room(report),
             of_dead_letters(report),
             of_losses(report),
+            of_position(report),
             of_skips(report),
         ];
         found.map(|finding| Some(with_figures(finding?, report)))
@@ -178,6 +182,21 @@ fn of_skips(report: &Report) -> Option<Finding> {
     (skipped > 0 && 2 * skipped >= sent).then(|| finding.shown_by("skipped", skipped).fixed_by(fix))
 }
 
+fn of_position(report: &Report) -> Option<Finding> {
+    let (text, at_ms) = report.known.last_break.as_ref()?;
+    let minutes = report.now_ms.abs_diff(*at_ms) / 60_000;
+    let severity = match minutes {
+        ..BREAK_WARNING_MINUTES => Severity::Warning,
+        BREAK_WARNING_MINUTES..BREAK_NOTICE_MINUTES => Severity::Notice,
+        _ => return None,
+    };
+    let name = &report.known.definition.name;
+    let message =
+        format!("The connector {name} had to find its position again {minutes} min ago: {text}.");
+    let fix = "Nothing, if that was planned. Records that the target has lost before they were read must be written again.";
+    Some(Finding::new(severity, "connector_position_lost", message).fixed_by(fix))
+}
+
 fn of_losses(report: &Report) -> Option<Finding> {
     let (name, missed) = (&report.known.definition.name, report.known.missed);
     let (message, fix) = match report.known.definition.direction {
@@ -273,6 +292,21 @@ mod tests {
         ] {
             assert_eq!(codes(&findings), expected);
         }
+    }
+
+    #[test]
+    fn a_lost_position_is_a_warning_then_a_notice_and_then_forgotten() {
+        let after = |minutes: u64| {
+            let findings = found("running", |report| {
+                report.known.last_break = Some(("the topic t is a new one".into(), 0));
+                report.now_ms = minutes * 60_000;
+            });
+            findings.first().map(|finding| finding.severity)
+        };
+        assert_eq!(
+            [59, 60, 10_080].map(after),
+            [Some(Severity::Warning), Some(Severity::Notice), None]
+        );
     }
 
     #[test]

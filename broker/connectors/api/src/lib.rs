@@ -4,6 +4,8 @@
 //! messages that enter it. The runner owns everything else: batches, retries, time limits, dead letters and metrics. So a
 //! target only sorts its errors into the kinds of [`Failure`], and waits or retries only where its protocol needs that.
 
+mod bookmark;
+mod carryover;
 mod change;
 mod definition;
 mod failure;
@@ -18,6 +20,8 @@ mod target;
 mod template;
 pub mod tls;
 
+pub use bookmark::{Bookmark, Bookmarks, Break, Place, Resume, Sighting};
+pub use carryover::{Carried, Carryover};
 pub use change::ConnectorChange;
 pub use definition::{Definition, Direction, WhenFull};
 pub use failure::Failure;
@@ -27,9 +31,10 @@ pub use preview::{Preview, preview_of};
 pub use raftmq_mqtt::budget::{Account, Holding};
 pub use raftmq_mqtt::codec::QoS;
 pub use raftmq_mqtt::publication::{Origin, Publication};
+pub use raftmq_mqtt::stream_filter::write_rfc3339;
 pub use room::Room;
 pub use secret::{Secret, SecretSource};
 pub use target::{
-    Batch, Break, Opened, Position, RETRY_SETTING, Rehearsal, Setting, Setup, Sink, Source, Target,
+    Batch, Opened, Position, RETRY_SETTING, Rehearsal, Setting, Setup, Sink, Source, Target,
 };
 pub use template::Template;

@@ -1,6 +1,9 @@
 //! The traits that a target implements.
 
-use crate::{Definition, Direction, Failure, Incoming, Message, Preview, Room, Secret, hiding};
+use crate::{
+    Bookmarks, Break, Carryover, Definition, Direction, Failure, Incoming, Message, Preview, Room,
+    Secret, hiding,
+};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 
@@ -100,8 +103,12 @@ pub struct Setup {
     pub id: String,
     /// Rises with each takeover. The same runner may open a target many times with one epoch.
     pub epoch: u64,
-    /// The number below which a sink may have messages already, or the last [bookmark](Source::bookmark) of a source.
+    /// The number below which a sink may have messages already, or the [short bookmark](Source::short_bookmark) of a source.
     pub next: u64,
+    /// The last [bookmarks](Source::bookmarks) of a source.
+    pub bookmarks: Bookmarks,
+    /// The knowledge of the earlier sinks.
+    pub carryover: Carryover,
     /// The runner's time limit for one call. A target passes it to its server, so that a frozen node holds no lock.
     pub timeout: std::time::Duration,
     /// A source keeps its reads and buffers within this.
@@ -157,6 +164,16 @@ pub trait Sink: Send {
     /// Returns when the target has stored the whole batch durably. A target that stores positions stores messages and
     /// position in one transaction, and only if its position is still the one that this sink has last read or written.
     fn write<'a>(&'a mut self, batch: Batch<'a>) -> BoxFuture<'a, Result<(), Failure>>;
+
+    /// Writes messages of later batches while the runner stores dead letters, and notes them in the [`Carryover`]. It
+    /// leaves out the destinations that are missing, and those of `held`, which must wait for the retry of a letter.
+    fn write_ahead<'a>(
+        &'a mut self,
+        _messages: &'a [Message<'a>],
+        _held: &'a [Message<'a>],
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async { Ok(()) })
+    }
 
     /// Fails if the position in the target is not the one that this sink has last read or written.
     fn check_position(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
@@ -219,7 +236,7 @@ pub trait Sink: Send {
     }
 }
 
-/// The connection of an inbound connector. The runner calls `read` and `commit` in turn.
+/// The connection of an inbound connector. The runner calls `commit` and `read` in turn, also without messages.
 pub trait Source: Send {
     /// The next messages, in order, at most `messages_max`, and about [`Room::batch_bytes`].
     /// Returns none after about a second without any.
@@ -234,7 +251,7 @@ pub trait Source: Send {
     }
 
     /// Why a part of the messages does not come at present, while the others do.
-    fn obstacle(&self) -> Option<String> {
+    fn obstacle(&self) -> Option<Failure> {
         None
     }
 
@@ -243,17 +260,13 @@ pub trait Source: Send {
         Vec::new()
     }
 
-    /// A number above 1 that names the place behind the committed messages, for a target that can forget its own.
-    fn bookmark(&self) -> Option<u64> {
+    /// The places behind the messages that `read` has returned.
+    fn bookmarks(&self) -> Bookmarks {
+        Bookmarks::new()
+    }
+
+    /// The same as one number above 1, without an identity. A cluster before protocol version 17 keeps only this.
+    fn short_bookmark(&self) -> Option<u64> {
         None
     }
-}
-
-/// A source could not go on where it had stopped.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Break {
-    /// The messages that the target no longer has, as far as they can be counted.
-    pub missed: u64,
-    /// The event, and the place at which the source goes on.
-    pub text: String,
 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 const DEFAULT_PORT: u16 = 9092;
 
-/// Below the interval of the source's checks, so that each of them finds moved leaders and new partitions.
-const METADATA_AGE_MAX: Duration = Duration::from_secs(4);
+/// A source compares the ids of its topics before it returns or commits records. Their age is at most this.
+const METADATA_AGE_MAX: Duration = Duration::from_millis(500);
 
 const TLS_SETTINGS: [&str; 4] = ["tls_ca_file", "tls_cert_file", "tls_key_file", "tls_verify"];
 
@@ -139,11 +139,11 @@ impl Cluster {
         }
     }
 
-    /// Kafka closes a connection without a word if it expects TLS or a login.
+    /// Kafka closes a connection without a word if it expects TLS or a login. The library reads a TLS alert as a size.
     fn explain(&self, error: &krafka::KrafkaError) -> Failure {
         let failure = failure::of("cannot connect to Kafka", error);
         let text = failure.to_string();
-        let was_closed = ["closed", "reset", "eof", "broken pipe"]
+        let was_closed = ["closed", "reset", "eof", "broken pipe", "message size"]
             .iter()
             .any(|sign| text.to_lowercase().contains(sign));
         let hint = match (&self.tls, &self.login) {

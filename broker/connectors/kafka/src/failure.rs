@@ -3,6 +3,9 @@
 use krafka::{KrafkaError, ProtocolErrorKind, error::ErrorCode};
 use raftmq_connector_api::Failure;
 
+pub(crate) const GROUP_IN_USE: &str =
+    "other consumers are members of the group: stop them, or set another group";
+
 /// The failure for an error that no single message has caused. `subject` names the action or the topic.
 pub(crate) fn of(subject: &str, error: &KrafkaError) -> Failure {
     if let Some(cause) = cause(error) {
@@ -32,7 +35,9 @@ fn cause(error: &KrafkaError) -> Option<&'static str> {
         ErrorCode::InvalidTopic => "Kafka refuses the name of the topic",
         ErrorCode::TopicAuthorizationFailed => "Kafka's ACLs deny this user the topic",
         ErrorCode::GroupAuthorizationFailed => "Kafka's ACLs deny this user the consumer group",
-        ErrorCode::ClusterAuthorizationFailed => "Kafka's ACLs deny this user idempotent writes",
+        ErrorCode::ClusterAuthorizationFailed => {
+            "Kafka's ACLs give this user no right to Write to any topic (before Kafka 2.8, to IdempotentWrite)"
+        }
         ErrorCode::UnsupportedCompressionType => "Kafka refuses the compression: set another one",
         ErrorCode::UnsupportedForMessageFormat => {
             "Kafka refuses the format of the records, as Azure Event Hubs does with compression: set compression=none"
@@ -41,14 +46,12 @@ fn cause(error: &KrafkaError) -> Option<&'static str> {
         // Kafka takes offsets from outside a group only while the group has no members.
         ErrorCode::UnknownMemberId
         | ErrorCode::IllegalGeneration
-        | ErrorCode::RebalanceInProgress => {
-            "other consumers are members of the group: stop them, or set another group"
-        }
+        | ErrorCode::RebalanceInProgress => GROUP_IN_USE,
         _ => return None,
     })
 }
 
-fn code(error: &KrafkaError) -> Option<ErrorCode> {
+pub(crate) fn code(error: &KrafkaError) -> Option<ErrorCode> {
     match error {
         KrafkaError::Broker { code, .. } => Some(*code),
         KrafkaError::UnknownTopic { .. } => Some(ErrorCode::UnknownTopicOrPartition),

@@ -9,7 +9,7 @@ use std::{borrow::Cow, ops::RangeInclusive};
 
 const PLACEHOLDERS: [&str; 3] = ["topic", "key", "partition"];
 
-/// The first offset in a partition for which the group has none.
+/// The first offset in a topic that neither the connector nor its group has read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
     At(i64),
@@ -112,6 +112,14 @@ impl Inbound {
                 .filter(|seconds| *seconds > 0),
             headers: settings::choice(definition, "headers", &headers)?.unwrap_or(Headers::All),
         })
+    }
+
+    /// The key of a topic's bookmark. With another group or start, an operator asks for a new beginning.
+    pub fn bookmark_key(&self, topic: &str) -> String {
+        match self.start {
+            Start::At(offset) => format!("{topic} {offset} {}", self.group),
+            Start::BeforeEnd(records) => format!("{topic} -{records} {}", self.group),
+        }
     }
 
     pub fn message(&self, record: &ConsumerRecord) -> Incoming {

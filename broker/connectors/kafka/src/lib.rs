@@ -5,8 +5,9 @@
 //! | `settings` | the names of the settings, and their values |
 //! | `cluster` | addresses, TLS and SASL; the connection |
 //! | `failure` | sorts the errors of the client library |
-//! | `outbound`, `sink` | the record for a message; writing records in order |
+//! | `outbound`, `topics`, `sink` | the record for a message; the topics that exist; writing records in order |
 //! | `inbound`, `source` | the message for a record; reading records and committing offsets |
+//! | `producer` | the library's producer, and Kafka's quotas |
 //! | `probe` | the test of a new connector |
 
 mod cluster;
@@ -14,11 +15,13 @@ mod failure;
 mod inbound;
 mod outbound;
 mod probe;
+mod producer;
 mod settings;
 mod sink;
 mod source;
 #[cfg(test)]
 mod tests;
+mod topics;
 
 use cluster::Cluster;
 use futures::future::BoxFuture;
@@ -77,6 +80,6 @@ impl Target for Kafka {
         &'a self,
         setup: &'a Setup,
     ) -> BoxFuture<'a, Result<Box<dyn Source>, Failure>> {
-        Box::pin(source::open(setup))
+        Box::pin(async { Ok(Box::new(source::KafkaSource::open(setup).await?) as Box<dyn Source>) })
     }
 }

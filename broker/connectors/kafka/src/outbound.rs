@@ -93,11 +93,18 @@ impl Outbound {
         })
     }
 
-    /// The record, without its partition. The error is the reason for a dead letter.
-    pub fn record(&self, message: &Message<'_>) -> Result<Record, String> {
+    /// The Kafka topic. The error is the reason for a dead letter.
+    pub fn topic_of(&self, message: &Message<'_>) -> Result<String, String> {
         let message = rmqtt::skip_levels(message, self.skip_levels);
         let topic = self.topic.render_for(&message, for_topic)?;
         settings::check_topic(&topic)?;
+        Ok(topic)
+    }
+
+    /// The record, without its partition. The error is the reason for a dead letter.
+    pub fn record(&self, message: &Message<'_>) -> Result<Record, String> {
+        let topic = self.topic_of(message)?;
+        let message = rmqtt::skip_levels(message, self.skip_levels);
         let mut record = Record::new(topic, Bytes::copy_from_slice(message.publication.payload));
         record
             .value

@@ -5,13 +5,18 @@ use crate::{
     failure,
     inbound::Inbound,
     outbound::Outbound,
-    sink::ClosingProducer,
+    producer::ClosingProducer,
     source::KafkaSource,
 };
 use futures::future::join_all;
 use krafka::{
     BrokerInfo, KrafkaError,
-    admin::{DescribeTopicsOptions, TopicDescription},
+    admin::{
+        AlterConsumerGroupOffsetsOptions, DescribeConsumerGroupsOptions, DescribeTopicsOptions,
+        TopicDescription,
+    },
+    consumer::TopicPartition,
+    error::ErrorCode,
 };
 use raftmq_connector_api::{Direction, Failure, Setup};
 use std::time::Duration;
@@ -22,7 +27,7 @@ const READ: i32 = 1 << 3;
 const WRITE: i32 = 1 << 4;
 
 const EXPERIMENTAL: &str =
-    "the connector for Kafka is experimental: it has not run against Apache Kafka";
+    "the connector for Kafka is experimental: only version 0.4.0 has run against Apache Kafka";
 
 pub(crate) async fn run(setup: &Setup) -> Result<Vec<String>, Failure> {
     let cluster = Cluster::read(&setup.definition).map_err(Failure::Misconfigured)?;
@@ -106,16 +111,42 @@ async fn inbound(setup: &Setup, connection: &Connection) -> Result<String, Failu
     for topic in &inbound.topics {
         usable(topic, describe(connection, topic).await, READ)?;
     }
-    let source = KafkaSource::connect(setup).await?;
-    let partitions = source.partitions().await?;
-    let records = source
-        .records_behind(&source.first_offsets(&partitions).await?)
-        .await?;
+    check_group(connection, &inbound).await?;
+    let (records, partitions) = KafkaSource::open(setup).await?.backlog().await?;
     Ok(format!(
-        "{records} records in {} partitions wait for group {}",
-        partitions.len(),
+        "{records} records in {partitions} partitions wait for group {}",
         inbound.group
     ))
+}
+
+/// Fails if Kafka will refuse the commits. Other errors prove nothing: the group may be new, or the server lacks a request.
+async fn check_group(connection: &Connection, inbound: &Inbound) -> Result<(), Failure> {
+    let admin = &connection.admin;
+    let group = &inbound.group;
+    // Kafka checks the rights to group and topic before it refuses a partition that no topic has.
+    let nowhere = |topic| (TopicPartition::new(topic, i32::MAX), 0);
+    let offsets = Vec::from_iter(inbound.topics.iter().map(nowhere));
+    let options = AlterConsumerGroupOffsetsOptions::default();
+    let answers = Box::pin(admin.alter_consumer_group_offsets(group, offsets, options)).await;
+    for (TopicPartition { topic, .. }, answer) in answers.into_iter().flatten() {
+        let subject = match answer.as_ref().err().and_then(failure::code) {
+            Some(ErrorCode::GroupAuthorizationFailed) => format!("group {group}"),
+            Some(ErrorCode::TopicAuthorizationFailed) => format!("topic {topic}"),
+            _ => continue,
+        };
+        return Err(Failure::Misconfigured(format!(
+            "Kafka's ACLs deny this user the right to Read the {subject}"
+        )));
+    }
+    let options = DescribeConsumerGroupsOptions::default();
+    let described = Box::pin(admin.describe_consumer_groups([group.clone()], options)).await;
+    match described.unwrap_or_default().remove(group) {
+        Some(Ok(found)) if !found.members.is_empty() => Err(Failure::Misconfigured(format!(
+            "group {group}: {}",
+            failure::GROUP_IN_USE
+        ))),
+        _ => Ok(()),
+    }
 }
 
 pub(crate) async fn describe(

@@ -5,53 +5,41 @@
 //! takes or refuses as a whole, and the next wave after all answers.
 
 use crate::{
-    cluster::{Cluster, Connection, MissingTopics},
+    cluster::{Cluster, Connection},
     failure,
     outbound::Outbound,
+    producer::{Answer, ClosingProducer, Throttle, answer_to},
+    topics::{Topics, blame_message},
 };
-use futures::future::{BoxFuture, join_all};
-use krafka::{
-    CloseOptions, KrafkaError, Record,
-    admin::DescribeTopicsOptions,
-    producer::{Acks, DeliveryHandle, Producer},
-};
-use raftmq_connector_api::{Batch, Failure, Message, Opened, Setup, Sink};
+use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use krafka::{Record, admin::DescribeTopicsOptions, producer::DeliveryHandle};
+use raftmq_connector_api::{Batch, Carryover, Failure, Message, Opened, Setup, Sink};
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque},
-    sync::Arc,
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-/// How long the number of a topic's partitions counts as known.
-const PARTITIONS_AGE_MAX: Duration = Duration::from_secs(60);
-
-/// The most topics that the sink remembers as not created. Publishers can choose any number of them.
-const UNCREATED_MAX: usize = 4_096;
-
-/// How long a missing topic is asked for again. New topics and restarting brokers cause that answer for a moment.
-const MISSING_PATIENCE: Duration = Duration::from_secs(5);
+/// How long missing topics are asked for again. New topics and restarting brokers cause that answer for a moment.
+const MISSING_PATIENCE: Duration = Duration::from_secs(4);
 const MISSING_PAUSE: Duration = Duration::from_millis(250);
+
+/// After a wait in vain, the sink waits again only when no topic was missing for this long. Publishers can invent any
+/// number of names.
+const PATIENCE_RETURNS_AFTER: Duration = Duration::from_secs(60);
+
+/// How often the sink looks for the cause of an unanswered wave.
+const WATCH_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The most bytes of a wave, unless one record batch may be larger. Azure Event Hubs takes requests of 1,046,528 bytes.
 const WAVE_BYTES: usize = 900_000;
-
-/// Room for the headers of a request around its largest record, in bytes.
-const REQUEST_OVERHEAD_BYTES: usize = 1 << 10;
 
 struct KafkaSink {
     outbound: Outbound,
     connection: Connection,
     producer: ClosingProducer,
-    /// The number of partitions of each topic in use.
-    partitions: HashMap<String, usize>,
-    partitions_since: Instant,
-    /// The topics that have stayed missing. Waiting for them again would delay the other messages.
-    uncreated: HashSet<String>,
-    /// The sequence numbers that Kafka has stored from batches with a bad message. The runner offers them again.
-    written: HashSet<u64>,
-    /// The generation of `written`.
-    generation: u64,
+    topics: Topics,
+    carryover: Carryover,
 }
 
 /// The unsent records of one partition, each with its index in the batch.
@@ -59,44 +47,6 @@ struct Lane {
     records: VecDeque<(usize, Record)>,
     /// Halves with each refusal, until the refused record is alone.
     records_max: usize,
-}
-
-/// A producer that stops sending when it is dropped. The library's own would go on beside its successor.
-pub(crate) struct ClosingProducer(Arc<Producer>);
-
-impl ClosingProducer {
-    pub async fn start(connection: &Connection, outbound: &Outbound) -> Result<Self, Failure> {
-        let timeout = connection.request_timeout;
-        let request_bytes = outbound.record_bytes_max + REQUEST_OVERHEAD_BYTES;
-        let builder = connection
-            .kafka
-            .producer()
-            .idempotent(true)
-            .acks(Acks::All)
-            .compression(outbound.compression)
-            // Neither size nor time ends a record batch, only the flush of its wave.
-            .batch_size(request_bytes)
-            .linger(timeout)
-            .max_request_size(request_bytes)
-            .buffer_memory(2 * request_bytes + (64 << 20))
-            .delivery_timeout(2 * timeout)
-            .max_block(timeout)
-            .metrics_push(false);
-        let producer = Box::pin(builder.build()).await;
-        let producer =
-            producer.map_err(|error| failure::of("cannot start an idempotent producer", &error))?;
-        Ok(Self(Arc::new(producer)))
-    }
-}
-
-impl Drop for ClosingProducer {
-    fn drop(&mut self) {
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            let producer = self.0.clone();
-            let options = CloseOptions::new().timeout(Duration::ZERO);
-            runtime.spawn(async move { producer.close_with(options).await.is_ok() });
-        }
-    }
 }
 
 pub(crate) async fn open(setup: &Setup) -> Result<Opened, Failure> {
@@ -107,15 +57,13 @@ pub(crate) async fn open(setup: &Setup) -> Result<Opened, Failure> {
         producer: ClosingProducer::start(&connection, &outbound).await?,
         outbound,
         connection,
-        partitions: HashMap::new(),
-        partitions_since: Instant::now(),
-        uncreated: HashSet::new(),
-        written: HashSet::new(),
-        generation: 0,
+        topics: Topics::new(),
+        carryover: setup.carryover.clone(),
     };
     // A connector without messages should show a missing topic, too.
     let constant = sink.outbound.topic.constant().map(str::to_owned);
-    sink.look_up(constant.into_iter().collect()).await?;
+    sink.look_up(constant.as_deref().into_iter().collect())
+        .await?;
     Ok(Opened {
         sink: Box::new(sink),
         position: None,
@@ -123,59 +71,86 @@ pub(crate) async fn open(setup: &Setup) -> Result<Opened, Failure> {
 }
 
 impl Sink for KafkaSink {
+    /// Writes the messages of usable topics first, so that they never wait for a missing one.
     fn write<'a>(&'a mut self, batch: Batch<'a>) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(async move {
-            if self.generation != batch.position.generation {
-                self.generation = batch.position.generation;
-                self.written.clear();
+            let give_up_at = Instant::now() + MISSING_PATIENCE.min(self.connection.request_timeout);
+            loop {
+                let Some((index, topic)) = self.write_usable(batch.messages).await? else {
+                    return Ok(());
+                };
+                let undescribed =
+                    || Failure::Unavailable(format!("Kafka has not described {topic}"));
+                let error = self.topics.refused.get(&topic).ok_or_else(undescribed)?;
+                let gave_up_at = self.carryover.lock().gave_up_at;
+                let is_patient = Instant::now() < give_up_at
+                    && gave_up_at.is_none_or(|at| at.elapsed() > PATIENCE_RETURNS_AFTER);
+                if !is_patient || !failure::is_missing_topic(error) {
+                    self.carryover.lock().gave_up_at = Some(Instant::now().into_std());
+                    return Err(bad(index, blame_message(&self.outbound, &topic, error)?));
+                }
+                tokio::time::sleep(MISSING_PAUSE).await;
+                self.topics.refused.clear();
             }
-            let mut lanes = self.lanes(batch.messages).await?;
-            while !lanes.is_empty() {
-                self.wave(&mut lanes, batch.messages).await?;
-                lanes.retain(|lane| !lane.records.is_empty());
-            }
-            for message in batch.messages {
-                self.written.remove(&message.sequence);
-            }
-            Ok(())
+        })
+    }
+
+    fn write_ahead<'a>(
+        &'a mut self,
+        messages: &'a [Message<'a>],
+        held: &'a [Message<'a>],
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let topic_of = |message: &Message<'_>| self.outbound.topic_of(message);
+            let held = BTreeSet::from_iter(held.iter().flat_map(topic_of));
+            self.topics.announced = messages.iter().flat_map(topic_of).collect();
+            let mut messages = messages.to_vec();
+            messages.retain(|message| topic_of(message).is_ok_and(|topic| !held.contains(&topic)));
+            self.write_usable(&messages).await.map(drop)
         })
     }
 }
 
 impl KafkaSink {
-    /// Sorts the unwritten messages by partition.
-    async fn lanes(&mut self, messages: &[Message<'_>]) -> Result<Vec<Lane>, Failure> {
+    /// Returns the index of the first message with an unusable topic, and that topic.
+    async fn write_usable(
+        &mut self,
+        messages: &[Message<'_>],
+    ) -> Result<Option<(usize, String)>, Failure> {
+        loop {
+            let (mut lanes, unusable) = self.lanes(messages).await?;
+            while !lanes.is_empty() && self.wave(&mut lanes, messages).await? {
+                lanes.retain(|lane| !lane.records.is_empty());
+            }
+            if lanes.is_empty() {
+                return Ok(unusable);
+            }
+            // The producer would keep the records of the deleted topics, and write them into new ones.
+            self.producer = ClosingProducer::start(&self.connection, &self.outbound).await?;
+            self.topics.partitions.clear();
+        }
+    }
+
+    /// Sorts the unwritten messages by partition. Also returns the first one with an unusable topic, and that topic.
+    async fn lanes(
+        &mut self,
+        messages: &[Message<'_>],
+    ) -> Result<(Vec<Lane>, Option<(usize, String)>), Failure> {
         let mut records = Vec::with_capacity(messages.len());
         for (index, message) in messages.iter().enumerate() {
-            if !self.written.contains(&message.sequence) {
-                records.push((
-                    index,
-                    self.outbound
-                        .record(message)
-                        .map_err(|reason| Failure::Unfit { index, reason })?,
-                ));
+            if !self.carryover.lock().confirmed.contains(&message.sequence) {
+                let unfit = |reason| Failure::Unfit { index, reason };
+                records.push((index, self.outbound.record(message).map_err(unfit)?));
             }
         }
-        if self.partitions_since.elapsed() > PARTITIONS_AGE_MAX {
-            self.partitions.clear();
-            self.partitions_since = Instant::now();
-        }
-        let mut unknown = BTreeSet::new();
-        for (_, record) in &records {
-            if !self.partitions.contains_key(&record.topic) {
-                unknown.insert(record.topic.clone());
-            }
-        }
-        let refused = self.look_up(unknown.into_iter().collect()).await?;
+        let names = BTreeSet::from_iter(records.iter().map(|(_, record)| &*record.topic));
+        self.look_up(names).await?;
         let mut lanes: BTreeMap<_, VecDeque<_>> = BTreeMap::new();
+        let mut unusable = None;
         for (index, record) in records {
-            let Some(partitions) = self.partitions.get(&record.topic) else {
-                return Err(match refused.get(&record.topic) {
-                    Some(reason) => bad(index, reason.clone()),
-                    None => {
-                        Failure::Unavailable(format!("Kafka has not described {}", record.topic))
-                    }
-                });
+            let Some(partitions) = self.topics.partitions.get(&record.topic) else {
+                unusable.get_or_insert((index, record.topic));
+                continue;
             };
             let partition = self
                 .outbound
@@ -187,137 +162,118 @@ impl KafkaSink {
             records,
             records_max: usize::MAX,
         };
-        Ok(lanes.into_values().map(lane).collect())
+        Ok((lanes.into_values().map(lane).collect(), unusable))
     }
 
-    /// Learns the partitions of topics. Returns the topics whose messages become dead letters, with the reason.
-    async fn look_up(&mut self, topics: Vec<String>) -> Result<HashMap<String, String>, Failure> {
-        let mut refused = HashMap::new();
-        if topics.is_empty() {
-            return Ok(refused);
-        }
-        let give_up_at = Instant::now() + MISSING_PATIENCE.min(self.connection.request_timeout);
-        // The producer waits for a topic that it may create. A fixed topic makes no dead letters.
-        let is_patient = self.outbound.missing_topics == MissingTopics::Leave
-            && self.outbound.topic.constant().is_none();
-        let described = loop {
-            let options = DescribeTopicsOptions::default();
-            let described = Box::pin(
-                self.connection
-                    .admin
-                    .describe_topics(topics.clone(), options),
-            )
-            .await;
-            let described =
-                described.map_err(|error| failure::of("cannot look up the topics", &error))?;
-            let lacks_one = described.iter().any(|(topic, description)| {
-                description.as_ref().is_err_and(failure::is_missing_topic)
-                    && !self.uncreated.contains(topic)
-            });
-            if !is_patient || !lacks_one || Instant::now() >= give_up_at {
-                break described;
-            }
-            tokio::time::sleep(MISSING_PAUSE).await;
-        };
-        let mut counts = Vec::new();
-        for (topic, description) in described {
-            counts.push(
-                self.count_partitions(topic, description.map(|found| found.partitions.len())),
-            );
-        }
-        for (topic, count) in join_all(counts).await {
-            match count {
-                Ok(count) => {
-                    self.uncreated.remove(&topic);
-                    self.partitions.insert(topic, count);
-                }
-                Err(error) => {
-                    let reason = self.blame_message(&topic, &error)?;
-                    if self.uncreated.len() >= UNCREATED_MAX {
-                        self.uncreated.clear();
-                    }
-                    self.uncreated.insert(topic.clone());
-                    refused.insert(topic, reason);
-                }
-            }
-        }
-        Ok(refused)
+    async fn look_up(&mut self, names: BTreeSet<&str>) -> Result<(), Failure> {
+        self.topics
+            .look_up(names, &self.connection, &self.producer.0, &self.outbound)
+            .await
     }
 
-    /// Makes the producer know the topic as it was described. That also creates a missing topic, if it may.
-    async fn count_partitions(
-        &self,
-        topic: String,
-        described: krafka::Result<usize>,
-    ) -> (String, krafka::Result<usize>) {
-        let may_create = self.outbound.missing_topics == MissingTopics::Create
-            && !self.uncreated.contains(&topic);
-        let described = match described {
-            Ok(count) => count,
-            Err(error) if may_create && failure::is_missing_topic(&error) => 0,
-            Err(error) => return (topic, Err(error)),
-        };
-        let mut known = self.producer.0.partitions_for(&topic).await;
-        if known.as_ref().is_ok_and(|known| known.len() < described) {
-            // The producer has no other way to learn of new partitions.
-            self.connection.kafka.rebootstrap().await;
-            known = self.producer.0.partitions_for(&topic).await;
-        }
-        (topic, known.map(|known| known.len()))
-    }
-
-    /// The reason for a dead letter if the message has chosen an unusable topic, and else the failure of the connector.
-    /// A publisher must not stop all messages with one topic.
-    fn blame_message(&self, topic: &str, error: &KrafkaError) -> Result<String, Failure> {
-        let failure = failure::of_write(&format!("topic {topic}"), error);
-        match self.outbound.topic.constant().is_none() && failure::is_of_topic(error) {
-            true => Ok(failure.to_string()),
-            false => Err(failure),
-        }
-    }
-
-    /// Sends one record batch from each lane for which the wave has room, and waits for all answers.
-    async fn wave(&mut self, lanes: &mut [Lane], messages: &[Message<'_>]) -> Result<(), Failure> {
-        let mut deliveries = Vec::with_capacity(lanes.len());
+    /// Sends one record batch from each lane for which the wave has room, and waits for all answers. Returns `false` if
+    /// some will never come, because their partitions were deleted.
+    async fn wave(&self, lanes: &mut [Lane], messages: &[Message<'_>]) -> Result<bool, Failure> {
+        let mut answers = FuturesUnordered::new();
+        let mut unanswered = BTreeSet::new();
         let mut room = WAVE_BYTES.max(self.outbound.batch_bytes);
-        for lane in lanes.iter() {
+        for (number, lane) in lanes.iter().enumerate() {
             let (count, bytes) = self.next_batch(lane);
-            if bytes > room && !deliveries.is_empty() {
+            if bytes > room && !answers.is_empty() {
                 break;
             }
             room = room.saturating_sub(bytes);
-            deliveries.push(self.enqueue(lane, count).await?);
+            let deliveries = self.enqueue(lane, count).await?;
+            answers.push(async move { (number, count, answer_to(deliveries).await) });
+            unanswered.insert(number);
         }
-        let flushed = self.producer.0.flush().await;
-        flushed.map_err(|error| failure::of_write("cannot write to Kafka", &error))?;
+        let mut throttle = Throttle::new(&self.connection);
+        // The first poll sends the batches. Their deliveries have the results.
+        let _ = self.producer.0.flush().now_or_never();
         let mut refusals = BTreeMap::new();
-        for (lane, deliveries) in lanes.iter_mut().zip(deliveries) {
-            let sent = deliveries.len();
-            for delivery in deliveries {
-                let outcome = delivery.await;
-                let Some((index, record)) = lane.records.front() else {
-                    break;
-                };
-                let Err(error) = outcome else {
-                    self.written.insert(messages[*index].sequence);
-                    lane.records.pop_front();
-                    continue;
-                };
-                match failure::refusal(&error) {
-                    Some(_) if sent > 1 => lane.records_max = sent / 2,
-                    Some(reason) => {
-                        drop(refusals.insert(*index, format!("topic {}: {reason}", record.topic)))
-                    }
-                    None => {
-                        drop(refusals.insert(*index, self.blame_message(&record.topic, &error)?))
-                    }
+        while !unanswered.is_empty() {
+            if let Ok(Some((number, sent, answer))) = timeout(WATCH_INTERVAL, answers.next()).await
+            {
+                unanswered.remove(&number);
+                refusals.extend(self.settle(&mut lanes[number], sent, answer, messages));
+            } else if throttle.is_active(&self.connection) {
+                self.carryover.lock().quota_waits += 1;
+            } else {
+                let waiting =
+                    Vec::from_iter(unanswered.iter().map(|number| &lanes[*number].records[0].1));
+                if self.are_deleted(&waiting, throttle.until).await? {
+                    return Ok(false);
                 }
-                break;
             }
         }
-        refusals
-            .pop_first()
-            .map_or(Ok(()), |(index, reason)| Err(bad(index, reason)))
+        let refusals = refusals
+            .into_iter()
+            .map(|(index, reason)| Ok(bad(index, reason?)));
+        let refusals = refusals.collect::<Result<Vec<_>, Failure>>()?;
+        refusals.into_iter().next().map_or(Ok(true), Err)
+    }
+
+    /// Takes the stored records from a lane. Returns the index of one that has failed, with the reason for a dead letter.
+    fn settle(
+        &self,
+        lane: &mut Lane,
+        sent: usize,
+        (stored, error): Answer,
+        messages: &[Message<'_>],
+    ) -> Option<(usize, Result<String, Failure>)> {
+        let stored = lane.records.drain(..stored);
+        let sequences = stored.map(|(index, _)| messages[index].sequence);
+        self.carryover.lock().confirmed.extend(sequences);
+        let ((index, record), error) = lane.records.front().zip(error)?;
+        match failure::refusal(&error) {
+            Some(_) if sent > 1 => {
+                lane.records_max = sent / 2;
+                None
+            }
+            Some(reason) => Some((*index, Ok(format!("topic {}: {reason}", record.topic)))),
+            None => Some((*index, blame_message(&self.outbound, &record.topic, &error))),
+        }
+    }
+
+    /// Whether Kafka lacks the partitions of all these unanswered records. Fails when their time is up.
+    async fn are_deleted(&self, waiting: &[&Record], since: Instant) -> Result<bool, Failure> {
+        let limit = 2 * self.connection.request_timeout;
+        let is_late = since.elapsed() > limit;
+        // A fixed topic holds no other up, and a new producer can repeat records.
+        if !is_late && self.outbound.topic.constant().is_some() {
+            return Ok(false);
+        }
+        let names = Vec::from_iter(waiting.iter().map(|record| record.topic.clone()));
+        let options = DescribeTopicsOptions::default().timeout(self.connection.request_timeout / 4);
+        let describing = Box::pin(self.connection.admin.describe_topics(names, options));
+        let described = describing.await.unwrap_or_default();
+        for Record {
+            topic, partition, ..
+        } in waiting
+        {
+            let number = partition.unwrap_or(0);
+            let state = match described.get(topic).map(|topic| {
+                topic
+                    .as_ref()
+                    .map(|found| found.partitions.get(number as usize))
+            }) {
+                Some(Ok(None)) => continue,
+                Some(Err(error)) if failure::is_missing_topic(error) => continue,
+                _ if !is_late => return Ok(false),
+                Some(Ok(Some(found))) if found.leader.is_none() => "it has no leader".to_owned(),
+                Some(Ok(Some(found))) => format!(
+                    "{} of its {} replicas are in sync",
+                    found.isr.len(),
+                    found.replicas.len()
+                ),
+                _ => "Kafka does not describe it either".to_owned(),
+            };
+            return Err(Failure::busy(format!(
+                "partition {number} of {topic} has confirmed no records for {} s: {state}",
+                limit.as_secs()
+            )));
+        }
+        Ok(true)
     }
 
     /// The number of the records in a lane's next record batch, and their size.

@@ -3,6 +3,14 @@
 //! The claim already chooses one reader. So the source assigns itself the partitions and never joins the group,
 //! and its successor waits for no session timeout. A frozen predecessor can at worst commit an older offset, which
 //! repeats records.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `locating` | the partitions, and the offset at which each goes on |
+//! | `turns` | no partition's backlog starves the others |
+
+mod locating;
+mod turns;
 
 use crate::{
     cluster::{Cluster, Connection, MissingTopics},
@@ -12,16 +20,17 @@ use crate::{
 use futures::future::BoxFuture;
 use krafka::{
     ConsumerRecord, KrafkaError,
-    admin::{AlterConsumerGroupOffsetsOptions, ListConsumerGroupOffsetsOptions},
+    admin::AlterConsumerGroupOffsetsOptions,
     consumer::{AutoOffsetReset, Consumer, TopicPartition},
 };
-use raftmq_connector_api::{Break, Failure, Incoming, Setup, Source};
+use raftmq_connector_api::{Bookmarks, Break, Failure, Incoming, Setup, Source};
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{BTreeMap, HashMap, VecDeque},
     sync::Arc,
     time::Duration,
 };
 use tokio::time::Instant;
+use turns::Turns;
 
 /// The most bytes from each Kafka broker in one fetch, and of payloads in one read, if the node has room for them.
 /// A first record may exceed it.
@@ -35,14 +44,11 @@ const FETCH_WAIT: Duration = Duration::from_millis(100);
 
 const POLL_WAIT: Duration = Duration::from_secs(1);
 
-/// The library hides the errors of fetches. This often, the source asks Kafka for its state.
+/// The library hides the errors of fetches. This often, the source asks Kafka for its state, and commits all offsets.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A partition with new records that has not moved for this many checks is stuck.
 const STUCK_CHECKS: u32 = 3;
-
-/// Kafka deletes an offset of a group without members 7 days after its commit, by default.
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// The timestamps of ListOffsets for the two ends of a partition.
 const EARLIEST: i64 = -2;
@@ -59,8 +65,13 @@ pub(crate) struct KafkaSource {
     polled: VecDeque<ConsumerRecord>,
     /// Behind the records that `read` has returned.
     read: Offsets,
+    /// The offsets that need no commit.
     committed: Offsets,
-    renewed_at: Instant,
+    /// The ids and leader epochs to which `read` belongs, and the places in the topics that are missing at present.
+    bookmarks: Bookmarks,
+    /// The topics that are missing or forbidden, while the others go on.
+    unusable: BTreeMap<String, Failure>,
+    turns: Turns,
     checked_at: Instant,
     /// The ends of the partitions, as the latest checks have asked them from Kafka.
     ends: Offsets,
@@ -72,14 +83,9 @@ pub(crate) struct KafkaSource {
     breaks: Vec<Break>,
 }
 
-pub(crate) async fn open(setup: &Setup) -> Result<Box<dyn Source>, Failure> {
-    let mut source = KafkaSource::connect(setup).await?;
-    source.begin().await?;
-    Ok(Box::new(source))
-}
-
 impl KafkaSource {
-    pub async fn connect(setup: &Setup) -> Result<Self, Failure> {
+    /// Connects, and finds the offsets. It commits none.
+    pub async fn open(setup: &Setup) -> Result<Self, Failure> {
         let cluster = Cluster::read(&setup.definition).map_err(Failure::Misconfigured)?;
         let inbound = Inbound::read(&setup.definition).map_err(Failure::Misconfigured)?;
         let connection = cluster.connect(setup, MissingTopics::Leave).await?;
@@ -102,100 +108,25 @@ impl KafkaSource {
             .build()
             .await
             .map_err(|error| failure::of("cannot start a consumer", &error))?;
-        Ok(Self {
+        let mut source = Self {
             inbound,
             connection,
             consumer: Arc::new(consumer),
             polled: VecDeque::new(),
             read: Offsets::new(),
             committed: Offsets::new(),
-            renewed_at: Instant::now(),
+            bookmarks: setup.bookmarks.clone(),
+            unusable: BTreeMap::new(),
+            turns: Turns::default(),
             checked_at: Instant::now(),
             ends: Offsets::new(),
             standing: HashMap::new(),
             has_read: false,
             waiting: None,
             breaks: Vec::new(),
-        })
-    }
-
-    async fn begin(&mut self) -> Result<(), Failure> {
-        let partitions = self.partitions().await?;
-        let offsets = self.first_offsets(&partitions).await?;
-        // With its start in the group, a successor cannot begin at a later end. The commit also shows a missing right
-        // or a busy group before any message is published.
-        self.store(offsets.clone()).await?;
-        self.assign(offsets).await
-    }
-
-    /// The partitions to read.
-    pub async fn partitions(&self) -> Result<Vec<TopicPartition>, Failure> {
-        let mut partitions = Vec::new();
-        for topic in &self.inbound.topics {
-            let subject = format!("topic {topic}");
-            let metadata = self.consumer.fetch_metadata(Some(topic.as_str())).await;
-            let metadata = metadata.map_err(|error| failure::of(&subject, &error))?;
-            let Some(found) = metadata.topics.first() else {
-                // Only a description tells a missing topic from a forbidden one.
-                crate::probe::describe(&self.connection, topic)
-                    .await
-                    .map_err(|error| failure::of(&subject, &error))?;
-                return Err(Failure::Unavailable(format!("{subject} is not ready")));
-            };
-            let before = partitions.len();
-            for number in found
-                .partitions
-                .keys()
-                .filter(|number| self.inbound.partitions.contains(*number))
-            {
-                partitions.push(TopicPartition::new(topic.as_str(), *number));
-            }
-            if partitions.len() == before {
-                let count = found.partition_count();
-                return Err(Failure::Misconfigured(format!(
-                    "{subject}: none of its {count} partitions is chosen"
-                )));
-            }
-        }
-        Ok(partitions)
-    }
-
-    /// The offsets of the group, and else the configured start. A partition without an offset beside one that has one
-    /// was added later, so all its records are new.
-    pub async fn first_offsets(&self, partitions: &[TopicPartition]) -> Result<Offsets, Failure> {
-        let group = self.inbound.group.as_str();
-        let failed = |error: KrafkaError| failure::of(&format!("group {group}"), &error);
-        let options = ListConsumerGroupOffsetsOptions::default().partitions(partitions.to_vec());
-        let stored = Box::pin(
-            self.connection
-                .admin
-                .list_consumer_group_offsets(group, options),
-        )
-        .await;
-        let mut stored = stored.map_err(failed)?;
-        let (mut offsets, mut fresh) = (Offsets::new(), Vec::new());
-        for partition in partitions {
-            match stored
-                .remove(partition)
-                .transpose()
-                .map_err(failed)?
-                .and_then(|stored| stored.offset)
-            {
-                Some(offset) => drop(offsets.insert(partition.clone(), offset)),
-                None => fresh.push(partition.clone()),
-            }
-        }
-        let firsts = self.bounds(&fresh, EARLIEST).await?;
-        let begun = Vec::from_iter(offsets.keys().map(|it| it.topic.clone()));
-        for (partition, end) in self.bounds(&fresh, LATEST).await? {
-            let first = firsts.get(&partition).copied().unwrap_or(0);
-            let start = match begun.contains(&partition.topic) {
-                true => first,
-                false => self.inbound.start.within(first, end),
-            };
-            offsets.insert(partition, start);
-        }
-        Ok(offsets)
+        };
+        Box::pin(source.locate(&[])).await?;
+        Ok(source)
     }
 
     /// The first offsets of the partitions, or their ends.
@@ -213,30 +144,16 @@ impl KafkaSource {
         Ok(offsets)
     }
 
-    /// The number of records behind these offsets.
-    pub async fn records_behind(&self, offsets: &Offsets) -> Result<u64, Failure> {
-        let partitions: Vec<_> = offsets.keys().cloned().collect();
+    /// The numbers of the waiting records and of the partitions. Fails if one of the topics is unusable.
+    pub async fn backlog(&self) -> Result<(u64, usize), Failure> {
+        self.obstacle().map_or(Ok(()), Err)?;
+        let partitions = Vec::from_iter(self.read.keys().cloned());
         let mut records = 0_u64;
         for (partition, end) in self.bounds(&partitions, LATEST).await? {
-            let behind = end.saturating_sub(offsets.get(&partition).copied().unwrap_or(end));
+            let behind = end.saturating_sub(self.read.get(&partition).copied().unwrap_or(end));
             records = records.saturating_add(u64::try_from(behind).unwrap_or(0));
         }
-        Ok(records)
-    }
-
-    /// Reads these partitions, too, from these offsets.
-    async fn assign(&mut self, offsets: Offsets) -> Result<(), Failure> {
-        let failed = |error: KrafkaError| failure::of("cannot assign the partitions", &error);
-        self.read.extend(offsets.clone());
-        for topic in &self.inbound.topics {
-            let own = self
-                .read
-                .keys()
-                .filter(|partition| partition.topic == *topic);
-            let numbers: Vec<_> = own.map(|partition| partition.partition).collect();
-            self.consumer.assign(topic, numbers).await.map_err(failed)?;
-        }
-        self.consumer.seek_many(offsets).await.map_err(failed)
+        Ok((records, partitions.len()))
     }
 
     async fn store(&mut self, offsets: Offsets) -> Result<(), Failure> {
@@ -256,21 +173,13 @@ impl KafkaSource {
         Ok(())
     }
 
-    /// Finds new partitions, and the cause of a silence. All polled records have been returned.
+    /// Finds changes in Kafka, and the cause of a silence. All polled records have been returned.
     async fn check(&mut self) -> Result<(), Failure> {
-        let mut added = self.partitions().await?;
-        added.retain(|partition| !self.read.contains_key(partition));
-        if !added.is_empty() {
-            // All records of a new partition are new.
-            let offsets = self.bounds(&added, EARLIEST).await?;
-            self.store(offsets.clone()).await?;
-            self.assign(offsets).await?;
+        // A partition that only waits for its turn is not stuck.
+        if std::mem::take(&mut self.turns.has_gone_round) {
+            self.compare_with_ends().await;
         }
-        if self.renewed_at.elapsed() > RENEWAL_INTERVAL {
-            self.store(self.committed.clone()).await?;
-            self.renewed_at = Instant::now();
-        }
-        self.compare_with_ends().await;
+        self.locate(&[]).await?;
         self.checked_at = Instant::now();
         let has_read = std::mem::take(&mut self.has_read);
         match self.obstacle().filter(|_| !has_read) {
@@ -281,7 +190,7 @@ impl KafkaSource {
                     .values()
                     .any(|(_, checks)| *checks > 2 * STUCK_CHECKS) =>
             {
-                Err(Failure::Unavailable(why))
+                Err(why)
             }
             _ => Ok(()),
         }
@@ -309,52 +218,46 @@ impl KafkaSource {
         }
     }
 
-    /// Goes on in a partition that lacks the next offset: its records were deleted, or its log has become shorter.
-    async fn find_place(&mut self, partition: TopicPartition) -> Result<(), Failure> {
-        let one = std::slice::from_ref(&partition);
-        let bound = |offsets: Offsets| offsets.into_values().next().unwrap_or(0);
-        let first = bound(self.bounds(one, EARLIEST).await?);
-        let end = bound(self.bounds(one, LATEST).await?);
-        let wanted = self.read.get(&partition).copied().unwrap_or(first);
-        let (offset, name) = (wanted.min(end).max(first), name_of(&partition));
-        if offset != wanted {
-            let missed = u64::try_from(offset - wanted).unwrap_or(0);
-            let event = match missed {
-                0 => format!("{name} ends before the offset {wanted}, so Kafka has lost records"),
-                _ => format!("Kafka has deleted {missed} unread records of {name}"),
-            };
-            let text = format!("{event}; the connector goes on at the offset {offset}");
-            self.breaks.push(Break { missed, text });
-        }
-        let moved = Offsets::from([(partition.clone(), offset)]);
-        self.ends.insert(partition, end);
-        self.store(moved.clone()).await?;
-        self.assign(moved).await
-    }
-
     async fn poll(&mut self) -> Result<(), Failure> {
-        match Box::pin(self.consumer.poll(POLL_WAIT)).await {
-            Ok(records) => self.polled = records.into(),
+        let polled = Box::pin(self.consumer.poll(self.turns.wait(POLL_WAIT))).await;
+        let records = match polled {
+            Ok(records) if self.is_same_history().await? => records,
+            Ok(_) => return Box::pin(self.locate(&[])).await,
             Err(KrafkaError::NoOffset { partitions }) => {
-                for (topic, number) in partitions {
-                    Box::pin(self.find_place(TopicPartition::new(topic, number))).await?;
-                }
+                return Box::pin(self.locate(&partitions)).await;
             }
             Err(error) => return Err(failure::of("cannot read from Kafka", &error)),
+        };
+        let mut firsts = Offsets::new();
+        for run in records.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic) {
+            let partition = TopicPartition::new(&*run[0].topic, run[0].partition);
+            firsts.entry(partition).or_insert(run[0].offset);
         }
-        let mut waiting = 0_u64;
+        let mut lags = HashMap::new();
         for (partition, state) in self.consumer.lag().await {
+            // The library passes aborted records and the markers of transactions. It goes back in a log that was cut off.
+            if let Some(next) = firsts.get(&partition).copied().or(state.position)
+                && let Some(wanted) = self.read.insert(partition.clone(), next)
+                && next < wanted
+            {
+                self.note_move(&partition, wanted, next);
+            }
             // The library knows only the end at its last good fetch.
             let behind = self.ends.get(&partition).zip(state.position);
             let behind = behind.and_then(|(end, position)| u64::try_from(end - position).ok());
-            waiting = waiting.saturating_add(behind.max(state.lag).unwrap_or(0));
-            // The library has passed the markers of transactions, which are no records.
-            if let Some(position) = state.position.filter(|_| self.polled.is_empty()) {
-                self.read.insert(partition, position);
-            }
+            lags.insert(partition, behind.max(state.lag).unwrap_or(0));
         }
-        self.waiting = Some(waiting);
+        self.waiting = Some(lags.values().copied().fold(0, u64::saturating_add));
+        self.turns.pass_on(&self.consumer, &firsts, &lags).await;
+        self.polled = records.into();
         Ok(())
+    }
+
+    fn note_move(&mut self, partition: &TopicPartition, wanted: i64, next: i64) {
+        if let Some(moved) = Break::of_move("Kafka", &name_of(partition), wanted, next) {
+            self.breaks.push(moved);
+            self.ends.remove(partition);
+        }
     }
 }
 
@@ -367,7 +270,8 @@ impl Source for KafkaSource {
         Box::pin(async move {
             if self.polled.is_empty() {
                 if self.checked_at.elapsed() > CHECK_INTERVAL {
-                    Box::pin(self.check()).await?;
+                    // The commit behind a check shows members of the group before more is published.
+                    return Box::pin(self.check()).await.map(|()| Vec::new());
                 }
                 self.poll().await?;
             }
@@ -392,20 +296,42 @@ impl Source for KafkaSource {
     fn commit(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
         let mut moved = self.read.clone();
         moved.retain(|partition, offset| self.committed.get(partition).copied() != Some(*offset));
-        Box::pin(self.store(moved))
+        Box::pin(async move {
+            // A commit names its topic, so a new topic of that name would get the old offsets.
+            if !moved.is_empty() && self.is_same_history().await? {
+                self.store(moved).await?;
+            }
+            Ok(())
+        })
     }
 
     fn waiting(&self) -> Option<u64> {
         Some(self.waiting?.saturating_add(self.polled.len() as u64))
     }
 
-    fn obstacle(&self) -> Option<String> {
+    fn obstacle(&self) -> Option<Failure> {
+        if let Some(failure) = self.unusable.values().next() {
+            return Some(failure.clone());
+        }
         let stuck = self
             .standing
             .iter()
             .filter(|(_, (_, checks))| *checks >= STUCK_CHECKS);
         let name = stuck.map(|(partition, _)| name_of(partition)).min()?;
-        Some(format!("Kafka delivers none of the new records of {name}"))
+        Some(Failure::Unavailable(format!(
+            "Kafka delivers none of the new records of {name}"
+        )))
+    }
+
+    fn bookmarks(&self) -> Bookmarks {
+        let mut bookmarks = self.bookmarks.clone();
+        for (partition, next) in &self.read {
+            if let Some(bookmark) = bookmarks.get_mut(&self.inbound.bookmark_key(&partition.topic))
+            {
+                bookmark.places.entry(partition.partition).or_default().next = *next;
+            }
+        }
+        bookmarks
     }
 
     fn take_breaks(&mut self) -> Vec<Break> {

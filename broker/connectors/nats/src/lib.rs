@@ -96,7 +96,7 @@ impl Target for Nats {
     ) -> BoxFuture<'a, Result<Box<dyn Source>, Failure>> {
         Box::pin(async {
             let inbound = Inbound::read(&setup.definition).map_err(Failure::Misconfigured)?;
-            inbound.open(Link::open(setup).await?, setup.next).await
+            inbound.open(Link::open(setup).await?, setup).await
         })
     }
 }

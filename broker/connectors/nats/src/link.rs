@@ -7,14 +7,16 @@ use async_nats::{
 };
 use bytes::Bytes;
 use futures::StreamExt;
-use raftmq_connector_api::{Failure, Room, Setup};
+use raftmq_connector_api::{Carryover, Failure, Room, Setup};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tokio::sync::mpsc;
 
-/// Only the first failure matters, unless a caller expects it.
-const FAILURES_MAX: usize = 16;
+/// Further failures are dropped until a caller takes these. It is below the 128 events that the library buffers.
+pub(crate) const FAILURES_MAX: usize = 120;
+/// Stands before the quoted subject in the refusal of a message.
+const FORBIDDEN: &str = "Permissions Violation for Publish to ";
 const STREAM_NAMES: &str = "STREAM.NAMES";
 
 pub(crate) struct Link {
@@ -24,6 +26,7 @@ pub(crate) struct Link {
     /// Counts the messages of subscriptions that were dropped for lack of room.
     pub dropped: Arc<AtomicU64>,
     pub room: Room,
+    pub carryover: Carryover,
     /// The beginning of the subjects of JetStream's requests.
     pub api: String,
     pub answer_time: std::time::Duration,
@@ -81,6 +84,7 @@ impl Link {
             name,
             dropped,
             room: setup.room.clone(),
+            carryover: setup.carryover.clone(),
             api: servers.api,
             answer_time: answer_time(setup),
             failures,
@@ -119,18 +123,33 @@ impl Link {
 
     /// Returns when the server has handled all earlier packets, and has refused none.
     pub(crate) async fn round_trip(&mut self, inbox: &mut Inbox) -> Result<(), Failure> {
+        let first = self.refusals(inbox).await?.into_iter().next();
+        first.map_or(Ok(()), |why| Err(Failure::Misconfigured(why)))
+    }
+
+    /// Returns the refusals of all earlier packets, in their order. With [`FAILURES_MAX`] of them, further ones may be
+    /// lost or come late, and the link is unusable.
+    pub(crate) async fn refusals(&mut self, inbox: &mut Inbox) -> Result<Vec<String>, Failure> {
+        let mut refusals = Vec::new();
         // The library passes a refusal through another task, so one echo could overtake it.
         for _ in 0..2 {
-            let sent = self.client.publish(inbox.new_subject(), Bytes::new()).await;
+            let echo = inbox.new_subject();
+            let sent = self.client.publish(echo.clone(), Bytes::new()).await;
             sent.map_err(|error| self.broken(&error))?;
-            match self.receive(&mut inbox.answers).await {
-                // A refusal of the echo proves as much as the echo.
-                Err(Failure::Misconfigured(why))
-                    if why.contains(&format!("Publish to \"{}", inbox.prefix)) => {}
-                other => drop(other?),
+            while refusals.len() < FAILURES_MAX {
+                match self.receive(&mut inbox.answers).await {
+                    Err(Failure::Misconfigured(why))
+                        if !why.contains(&format!("{FORBIDDEN}\"{echo}")) =>
+                    {
+                        refusals.push(why)
+                    }
+                    // A refusal of the echo proves as much as the echo.
+                    Ok(_) | Err(Failure::Misconfigured(_)) => break,
+                    Err(failure) => return Err(failure),
+                }
             }
         }
-        Ok(())
+        Ok(refusals)
     }
 
     /// Sends a request to JetStream, at a subject below its API. Returns its answer, or its refusal.
@@ -210,6 +229,11 @@ impl Link {
             self.name
         ))
     }
+}
+
+/// The subject that a refusal of the server names.
+pub(crate) fn forbidden_subject(refusal: &str) -> Option<String> {
+    serde_json::from_str(refusal.split_once(FORBIDDEN)?.1).ok()
 }
 
 fn lost(server: &str) -> Failure {

@@ -3,7 +3,7 @@
 use futures::FutureExt;
 use raftmq_connector_api::{Definition, Failure, Message, Preview, Setup, Target};
 use raftmq_mqtt::text::{Keep, shortened};
-use std::{panic::AssertUnwindSafe, time::Duration};
+use std::{panic::AssertUnwindSafe, pin::pin, time::Duration};
 
 /// The default of [`Definition::timeout_seconds`].
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -44,7 +44,8 @@ pub async fn dry_run(
     guarded(setup, setup.timeout, "the dry run", running).await
 }
 
-/// `request` completes the sentence "the target did not answer ...".
+/// `request` completes the sentence "the target did not answer ...". The limit begins anew if the target has confirmed
+/// messages within it, or has applied a quota.
 pub(crate) async fn guarded<T>(
     setup: &Setup,
     limit: Duration,
@@ -52,7 +53,19 @@ pub(crate) async fn guarded<T>(
     call: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
     // The caller drops the sink or source after a panic, so nobody sees its state.
-    let failure = match tokio::time::timeout(limit, AssertUnwindSafe(call).catch_unwind()).await {
+    let mut call = pin!(AssertUnwindSafe(call).catch_unwind());
+    let progress = || {
+        let carried = setup.carryover.lock();
+        (carried.confirmed.len(), carried.quota_waits)
+    };
+    let outcome = loop {
+        let before = progress();
+        let outcome = tokio::time::timeout(limit, &mut call).await;
+        if outcome.is_ok() || progress() == before {
+            break outcome;
+        }
+    };
+    let failure = match outcome {
         Ok(Ok(Ok(answer))) => return Ok(answer),
         Ok(Ok(Err(failure))) => failure,
         Ok(Err(_)) => {

@@ -3,8 +3,8 @@
 //! Each record names the revision that it changes. So a runner that was replaced, rewound or restarted changes nothing,
 //! however late its record arrives.
 
-use crate::{Connector, DeadLetter};
-use raftmq_connector_api::Position;
+use crate::{Connector, DeadLetter, LastError};
+use raftmq_connector_api::{Bookmarks, Position};
 use raftmq_engine::{
     Engine,
     streams::{StreamError, push_definitions},
@@ -14,6 +14,7 @@ use raftmq_store::{
     streams::{ConnectorState, Progress, Stream, StreamId, StreamRecord},
 };
 use raftmq_telemetry::clock::steady_ms;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// Why a ledger cannot be used any longer.
@@ -30,6 +31,27 @@ pub enum LedgerError {
 impl From<StreamError> for LedgerError {
     fn from(error: StreamError) -> LedgerError {
         LedgerError::Unavailable(error.to_string())
+    }
+}
+
+/// What the cluster knows of the source of an inbound connector. It is stored as JSON, so a field is never renamed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct SourceState {
+    pub bookmarks: Bookmarks,
+    /// The latest loss of a position, for the doctor.
+    pub last_break: Option<LastError>,
+}
+
+impl SourceState {
+    pub fn of(state: &ConnectorState) -> Result<SourceState, LedgerError> {
+        let read = state.bookmarks.as_deref().map(serde_json::from_slice);
+        Ok(read.transpose()?.unwrap_or_default())
+    }
+}
+
+impl From<serde_json::Error> for LedgerError {
+    fn from(error: serde_json::Error) -> LedgerError {
+        LedgerError::Unavailable(format!("the connector's bookmarks are unusable: {error}"))
     }
 }
 
@@ -76,6 +98,10 @@ impl Ledger {
         self.state.progress
     }
 
+    pub(crate) fn source(&self) -> Result<SourceState, LedgerError> {
+        SourceState::of(&self.state)
+    }
+
     /// The position at which to continue with a sink that has `stored`. Below [`Progress::confirmed`], the target has
     /// forgotten batches.
     pub fn resume_at(&self, stored: Option<Position>) -> Position {
@@ -93,15 +119,23 @@ impl Ledger {
     ///
     /// # Errors
     /// [`LedgerError`].
-    pub async fn advance(
+    pub(crate) async fn advance(
         &mut self,
         mut progress: Progress,
+        source: Option<SourceState>,
         letters: &[DeadLetter<'_>],
     ) -> Result<(), LedgerError> {
         progress.confirmed = progress.confirmed.min(progress.next).max(1);
         let (mut encoded, mut records) = (Vec::new(), Records::default());
         for letter in letters {
             letter.append_to(self.dead_letters, steady_ms(), &mut encoded);
+        }
+        if let Some(source) = source {
+            records.push(&Record::Stream(StreamRecord::ConnectorBookmarked {
+                connector: self.id,
+                revision: self.state.revision,
+                bookmarks: &serde_json::to_vec(&source)?,
+            }));
         }
         records.push(&Record::Stream(StreamRecord::ConnectorAdvanced {
             connector: self.id,

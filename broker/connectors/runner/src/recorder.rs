@@ -1,6 +1,9 @@
 //! Passes a run's progress to the cluster, beside the batches: a target never waits for Raft, except for a dead letter.
 
-use crate::{Connector, DeadLetter, Fate, Ledger, LedgerError, run::Setback, status::State};
+use crate::{
+    Connector, DeadLetter, Fate, Ledger, LedgerError, ledger::SourceState, run::Setback,
+    status::State,
+};
 use parking_lot::Mutex;
 use raftmq_connector_api::Position;
 use raftmq_store::{StoredEntry, streams::Progress};
@@ -9,9 +12,14 @@ use tokio::sync::Notify;
 
 /// The least time between two records. A target without positions gets the batches of this time again after a crash.
 const INTERVAL: Duration = Duration::from_millis(50);
+/// Each record has all bookmarks. This many partitions, about 4 kB, add one [`INTERVAL`], which bounds the load on the log.
+const PARTITIONS_PER_INTERVAL: usize = 100;
 
 struct Latest {
     progress: Progress,
+    /// `None`: the cluster has the latest state.
+    source: Option<SourceState>,
+    interval: Duration,
     is_recorded: bool,
     is_closed: bool,
 }
@@ -29,6 +37,8 @@ impl Recorder {
         Recorder {
             latest: Mutex::new(Latest {
                 progress: ledger.progress(),
+                source: None,
+                interval: INTERVAL,
                 is_recorded: true,
                 is_closed: false,
             }),
@@ -60,6 +70,16 @@ impl Recorder {
         self.changed.notify_one();
     }
 
+    /// Like [`Recorder::note`], for the state of a source.
+    pub fn note_source(&self, source: SourceState) {
+        let partitions: usize = source.bookmarks.values().map(|log| log.places.len()).sum();
+        let mut latest = self.latest.lock();
+        latest.interval = INTERVAL * (1 + partitions / PARTITIONS_PER_INTERVAL) as u32;
+        latest.source = Some(source);
+        latest.is_recorded = false;
+        self.changed.notify_one();
+    }
+
     /// Holds the connector while the dead letters are full. A resent letter needs no room: it replaces its earlier copy.
     pub async fn check_room(&self, reason: &str) -> Result<(), Setback> {
         if self
@@ -87,7 +107,8 @@ impl Recorder {
         let mut ledger = place.take().ok_or(Setback::Superseded)?;
         let mut progress = self.progress();
         change(&mut progress);
-        ledger.advance(progress, letters).await?;
+        let source = self.latest.lock().source.take();
+        ledger.advance(progress, source, letters).await?;
         let mut latest = self.latest.lock();
         (latest.progress, latest.is_recorded) = (ledger.progress(), true);
         *place = Some(ledger);
@@ -143,7 +164,8 @@ impl Recorder {
             if is_closed {
                 return Ok(());
             }
-            let _ = tokio::time::timeout(INTERVAL, self.closed.notified()).await;
+            let interval = self.latest.lock().interval;
+            let _ = tokio::time::timeout(interval, self.closed.notified()).await;
         }
     }
 
@@ -156,7 +178,8 @@ impl Recorder {
         if let Some(progress) = unrecorded
             && let Some(mut ledger) = place.take()
         {
-            ledger.advance(progress, &[]).await?;
+            let source = self.latest.lock().source.take();
+            ledger.advance(progress, source, &[]).await?;
             *place = Some(ledger);
         }
         Ok(())

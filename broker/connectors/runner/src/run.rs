@@ -1,8 +1,8 @@
 //! Runs one version of one connector under one claim: connects, and tries again after each failure.
 
 use crate::{
-    Connector, Ledger, LedgerError, calls, inbound, outbound::Outbound, recorder::Recorder,
-    report::Report, secrets, status::State, turns::Turns,
+    Connector, Ledger, LedgerError, calls, inbound::Inbound, outbound::Outbound,
+    recorder::Recorder, report::Report, secrets, status::State, turns::Turns,
 };
 use raftmq_connector_api::{Direction, Failure, Room, Setup, Target};
 use raftmq_engine::Engine;
@@ -93,8 +93,9 @@ impl Run {
     /// Returns when the run was asked to stop, or the table has another version or claim.
     pub async fn run(self) {
         let (mut outbound, mut pause) = (Outbound::new(self.batch_messages()), PAUSE_MIN);
+        let mut inbound = Inbound::default();
         loop {
-            let Err(setback) = Box::pin(self.attempt(&mut outbound)).await;
+            let Err(setback) = Box::pin(self.attempt(&mut outbound, &mut inbound)).await;
             if self.report.state() == Some(State::Running) {
                 pause = PAUSE_MIN;
             }
@@ -125,11 +126,18 @@ impl Run {
         }
     }
 
-    async fn attempt(&self, outbound: &mut Outbound) -> Result<Infallible, Setback> {
+    async fn attempt(
+        &self,
+        outbound: &mut Outbound,
+        inbound: &mut Inbound,
+    ) -> Result<Infallible, Setback> {
         self.permission().await?;
         let mut setup = self.unless_stopped(self.setup()).await??;
         let ledger = Ledger::begin(self.engine.clone(), &self.connector);
-        let recorder = Recorder::new(self.unless_stopped(ledger).await??);
+        let ledger = self.unless_stopped(ledger).await??;
+        setup.bookmarks = inbound.begin(ledger.source()?);
+        setup.carryover = outbound.carryover.clone();
+        let recorder = Recorder::new(ledger);
         // A later runner of this cluster begins its ledger before it opens the target, so this one would have failed.
         if outbound.is_displaced && self.can_fork() {
             return Err(self.unless_stopped(Box::pin(self.fork())).await?);
@@ -138,7 +146,7 @@ impl Run {
         let working = async {
             match self.connector.definition.direction {
                 Direction::Out => outbound.send(self, &setup, &recorder).await,
-                Direction::In => inbound::receive(self, &setup, &recorder).await,
+                Direction::In => inbound.receive(self, &setup, &recorder).await,
             }
         };
         let ending = async {
@@ -169,9 +177,9 @@ impl Run {
             secrets: secrets?,
             id: self.connector.target_id(&self.engine.cluster_id()),
             epoch: self.connector.epoch,
-            next: 0,
             timeout,
             room: self.room.clone(),
+            ..Setup::default()
         })
     }
 

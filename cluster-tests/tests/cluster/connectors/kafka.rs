@@ -1,6 +1,9 @@
 //! Connectors to and from Kafka. The server is librdkafka's mock cluster, and kcat is the other client.
 
 mod gaps;
+mod modelled;
+mod positions;
+mod progress;
 
 use super::{
     CONNECTORS, add_connector, connector_when, dead_letters, error_with, refusal_of, runner_of,

@@ -4,6 +4,7 @@ mod faults;
 mod inbound;
 mod logins;
 mod outbound;
+mod progress;
 
 use std::ops::Range;
 

@@ -81,7 +81,7 @@ impl Queues {
     fn oldest_format(&self) -> u16 {
         let streams = &self.streams;
         let states_growth = |(_, queue): (_, &Queue)| queue.limits().growth != Growth::Unstated;
-        if self.is_live_first() {
+        if self.is_live_first() || streams.has_bookmarks() {
             QUEUES_FORMAT
         } else if self.withheld_count() > 0 || streams.salt != 0 {
             WITHOUT_LIVE_FIRST

@@ -4,14 +4,14 @@
 //! passes messages on only while it holds all outstanding ones. A new source waits until they are due, and pulls them
 //! all. From then on, the numbers of the deliveries show that it has missed none.
 
-use super::durable::{Consumer, State};
+use super::durable::{Consumer, Opened, State};
 use super::unreadable::Search;
 use super::{READ_WAIT, Translation, read_bytes};
 use crate::link::{Inbox, Link};
 use async_nats::{Message, Subject};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use raftmq_connector_api::{Break, Failure, Incoming, Source};
+use raftmq_connector_api::{Bookmark, Bookmarks, Break, Failure, Incoming, Place, Source};
 use serde_json::{Value, json};
 use std::{collections::VecDeque, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
@@ -34,6 +34,8 @@ struct Delivery {
     sequence: u64,
     /// Its number among the consumer's deliveries.
     number: u64,
+    /// When the stream has stored it, in Unix nanoseconds.
+    stored_at: i64,
     /// The number of messages behind it.
     waiting: u64,
 }
@@ -59,27 +61,24 @@ pub(super) struct ConsumerSource {
     ready: VecDeque<Delivery>,
     /// Read, and not yet committed.
     unacknowledged: Vec<Subject>,
-    /// The sequence numbers behind the committed messages, and behind those that were read.
-    committed: u64,
-    read: u64,
-    lost: Option<Break>,
+    /// The time at which the stream was created.
+    identity: Option<String>,
+    /// Behind the messages that were read.
+    place: Place,
+    breaks: Vec<Break>,
 }
 
 impl ConsumerSource {
     pub(super) async fn new(
         mut link: Link,
-        (consumer, lost): (Consumer, Option<Break>),
+        opened: Opened,
         translation: Translation,
     ) -> Result<Self, Failure> {
-        let state = state_of(&consumer, &mut link).await?;
-        let committed = 1 + match state.outstanding {
-            0 => state.last_delivered,
-            _ => state.ack_floor,
-        };
+        let state = opened.consumer.existing_state(&mut link).await?;
         Ok(Self {
             inbox: link.inbox().await?,
             link,
-            consumer,
+            consumer: opened.consumer,
             translation,
             search: (state.has_repeats && state.outstanding > 0).then(|| Search::new(&state)),
             phase: Phase::CatchingUp {
@@ -87,12 +86,12 @@ impl ConsumerSource {
                 attempts: 0,
             },
             pull_max: state.pull_max,
-            waiting: state.waiting,
+            waiting: state.waiting + state.outstanding as u64,
             ready: VecDeque::new(),
             unacknowledged: Vec::new(),
-            committed,
-            read: committed,
-            lost,
+            identity: opened.identity,
+            place: opened.place,
+            breaks: opened.breaks,
         })
     }
 
@@ -119,7 +118,7 @@ impl ConsumerSource {
     }
 
     async fn catch_up(&mut self, due: Instant, attempts: u32) -> Result<(), Failure> {
-        let mut state = state_of(&self.consumer, &mut self.link).await?;
+        let mut state = self.consumer.existing_state(&mut self.link).await?;
         if state.outstanding > 0 {
             let left = due.saturating_duration_since(Instant::now());
             if !left.is_zero() {
@@ -136,7 +135,7 @@ impl ConsumerSource {
             }
             held.sort_by_key(|delivery| delivery.sequence);
             held.dedup_by_key(|delivery| delivery.sequence);
-            state = state_of(&self.consumer, &mut self.link).await?;
+            state = self.consumer.existing_state(&mut self.link).await?;
             if held.len() < state.outstanding && attempts + 1 < CATCH_UP_ATTEMPTS {
                 self.phase = Phase::CatchingUp {
                     due: due_time(&state),
@@ -170,7 +169,11 @@ impl ConsumerSource {
         self.phase = Phase::InStep {
             next: next + pulled.len() as u64,
         };
-        self.waiting = pulled.last().map_or(0, |delivery| delivery.waiting);
+        self.waiting = match pulled.last() {
+            Some(delivery) => delivery.waiting,
+            // A consumer that is paused in NATS delivers nothing, too.
+            None => self.consumer.existing_state(&mut self.link).await?.waiting,
+        };
         self.ready = pulled.into();
         Ok(())
     }
@@ -197,7 +200,7 @@ impl ConsumerSource {
                 timeout(SILENCE_MAX, self.link.receive(&mut self.inbox.answers)).await
             else {
                 // Fails or hangs unless server and consumer are there.
-                state_of(&self.consumer, &mut self.link).await?;
+                self.consumer.existing_state(&mut self.link).await?;
                 break;
             };
             let message = message?;
@@ -240,7 +243,11 @@ impl ConsumerSource {
         {
             bytes += delivery.message.length;
             self.unacknowledged.push(delivery.reply);
-            self.read = self.read.max(delivery.sequence + 1);
+            let next = delivery.sequence.cast_signed().saturating_add(1);
+            if next > self.place.next {
+                let stamp = Some(delivery.stored_at);
+                self.place = Place { next, stamp };
+            }
             let place = (self.consumer.stream.as_str(), delivery.sequence);
             messages.extend(self.translation.of(delivery.message, Some(place)));
         }
@@ -251,8 +258,6 @@ impl ConsumerSource {
 impl Source for ConsumerSource {
     fn read(&mut self, messages_max: usize) -> BoxFuture<'_, Result<Vec<Incoming>, Failure>> {
         Box::pin(async move {
-            // The runner does not commit after a read in which all messages were skipped.
-            self.commit().await?;
             if let Some(search) = self.search.take() {
                 return self.set_aside(search).await.map(Vec::from_iter);
             }
@@ -278,7 +283,6 @@ impl Source for ConsumerSource {
             // The server takes acknowledgements in order, so its answer to the last covers all.
             let answer = self.link.guard(client.request(last, Bytes::new())).await?;
             answer.map_err(|error| self.link.broken(&error))?;
-            self.committed = self.read;
             Ok(())
         })
     }
@@ -288,17 +292,21 @@ impl Source for ConsumerSource {
     }
 
     fn take_breaks(&mut self) -> Vec<Break> {
-        Vec::from_iter(self.lost.take())
+        std::mem::take(&mut self.breaks)
     }
 
-    fn bookmark(&self) -> Option<u64> {
-        Some(self.consumer.bookmark(self.committed))
+    fn bookmarks(&self) -> Bookmarks {
+        let identity = self.identity.clone();
+        let places = [(0, self.place)].into();
+        [(self.consumer.key.clone(), Bookmark { identity, places })].into()
     }
-}
 
-async fn state_of(consumer: &Consumer, link: &mut Link) -> Result<State, Failure> {
-    let deleted = || Failure::Unavailable(format!("the consumer {} was deleted", consumer.name));
-    consumer.state(link).await?.ok_or_else(deleted)
+    fn short_bookmark(&self) -> Option<u64> {
+        Some(
+            self.consumer
+                .short_bookmark(self.place.next.cast_unsigned()),
+        )
+    }
 }
 
 fn due_time(state: &State) -> Instant {
@@ -312,7 +320,9 @@ fn delivery_of(mut message: Message) -> Option<Delivery> {
     let first = if tokens.len() == 9 { 5 } else { 7 };
     let at = |offset: usize| tokens.get(first + offset)?.parse::<u64>().ok();
     let (sequence, number, waiting) = (at(0)?, at(1)?, at(3)?);
+    let stored_at = at(2)?.cast_signed();
     Some(Delivery {
+        stored_at,
         message,
         reply,
         sequence,

@@ -1,9 +1,13 @@
 //! Finds, checks and creates the durable pull consumer of a connector.
 
+mod opening;
+
+pub(super) use opening::Opened;
+
 use crate::link::Link;
 use crate::settings::{own_name, text};
 use async_nats::jetstream::ErrorCode;
-use raftmq_connector_api::{Break, Definition, Failure};
+use raftmq_connector_api::{Definition, Failure};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -13,7 +17,7 @@ const ACK_WAIT: Duration = Duration::from_secs(1);
 /// Leaves room for the pulls of several runners that have died.
 const ACK_PENDING_MAX: u64 = 10_000;
 
-/// The low bits of a bookmark have the sequence number.
+/// The low bits of a short bookmark have the sequence number.
 const SEQUENCE_BITS: u32 = 48;
 
 /// The settings that name a consumer.
@@ -28,7 +32,9 @@ pub(super) struct Durable {
 pub(super) struct Consumer {
     pub stream: String,
     pub name: String,
-    /// Marks its bookmarks. Those of another server, stream or subject mean nothing here.
+    /// The key of its bookmark. With another name, subject or start, an operator asks for a new beginning.
+    pub key: String,
+    /// Marks its short bookmarks. Those of another server, stream or subject mean nothing here.
     tag: u16,
 }
 
@@ -53,6 +59,15 @@ pub(super) struct State {
 }
 
 impl State {
+    /// The sequence number behind the acknowledged messages.
+    pub(super) fn next(&self) -> i64 {
+        let last = match self.outstanding {
+            0 => self.last_delivered,
+            _ => self.ack_floor,
+        };
+        last.cast_signed().saturating_add(1)
+    }
+
     /// The subjects that the consumer reads.
     pub(super) fn filters(&self) -> Vec<String> {
         let several = self.config["filter_subjects"]
@@ -102,54 +117,6 @@ impl Durable {
         }
     }
 
-    /// Returns a remark for the operator.
-    pub(super) async fn probe(&self, link: &mut Link) -> Result<String, Failure> {
-        let (Consumer { stream, name, .. }, state) = self.find(link).await?;
-        Ok(match state {
-            Some(State { waiting, .. }) => {
-                format!(
-                    "the connector continues the consumer {name} of the stream {stream}; {waiting} messages wait"
-                )
-            }
-            None => format!("the connector will create the consumer {name} of the stream {stream}"),
-        })
-    }
-
-    /// `bookmark` is the cluster's last one. A consumer that has been lost is created again at its place.
-    pub(super) async fn open(
-        &self,
-        link: &mut Link,
-        bookmark: u64,
-    ) -> Result<(Consumer, Option<Break>), Failure> {
-        let (consumer, state) = self.find(link).await?;
-        if state.is_some() {
-            return Ok((consumer, None));
-        }
-        let anew = json!({"deliver_policy": self.deliver_policy});
-        let Some(next) = consumer.place_of(bookmark) else {
-            self.create(link, &consumer, anew).await?;
-            return Ok((consumer, None));
-        };
-        let from_there = json!({"deliver_policy": "by_start_sequence", "opt_start_seq": next});
-        match self.create(link, &consumer, from_there).await {
-            // A work queue has no other policy. It keeps only the unacknowledged messages.
-            Err(Failure::Misconfigured(_)) if self.deliver_policy == "all" => {
-                self.create(link, &consumer, anew).await?
-            }
-            created => created?,
-        }
-        let begins = consumer
-            .state(link)
-            .await?
-            .map_or(next, |it| it.last_delivered + 1);
-        let (name, missed) = (&consumer.name, begins.saturating_sub(next));
-        let text = format!(
-            "NATS had lost the consumer {name} at the sequence number {next}; the connector has created it again, and \
-             goes on at {begins}"
-        );
-        Ok((consumer, Some(Break { missed, text })))
-    }
-
     /// `config` says where the consumer begins.
     async fn create(
         &self,
@@ -163,13 +130,17 @@ impl Durable {
         config["ack_policy"] = json!("explicit");
         config["ack_wait"] = json!(ACK_WAIT.as_nanos() as u64);
         config["max_ack_pending"] = json!(ACK_PENDING_MAX);
-        let request = json!({"stream_name": stream, "config": config});
-        let created = link
-            .ask(
-                &format!("CONSUMER.DURABLE.CREATE.{stream}.{name}"),
-                &request,
-            )
-            .await?;
+        let mut request = json!({"stream_name": stream, "config": config});
+        let subject = format!("CONSUMER.DURABLE.CREATE.{stream}.{name}");
+        let mut created = link.ask(&subject, &request).await?;
+        if created
+            .as_ref()
+            .is_err_and(|error| error.error_code() == ErrorCode::CONSUMER_MAX_PENDING_ACK_EXCESS)
+        {
+            // With 0, the consumer gets the limit of its server, account or stream.
+            request["config"]["max_ack_pending"] = json!(0);
+            created = link.ask(&subject, &request).await?;
+        }
         created.map_err(|error| link.refusal(&format!("to create the consumer {name}"), &error))?;
         tracing::info!(stream, consumer = name, "created a consumer in NATS");
         Ok(())
@@ -186,7 +157,14 @@ impl Durable {
             self.deliver_policy
         ]);
         let tag = crc32fast::hash(identity.to_string().as_bytes()) as u16 | 1;
-        let consumer = Consumer { stream, name, tag };
+        let subject = self.subject.as_deref().unwrap_or(">");
+        let key = format!("{stream} {name} {subject} {}", self.deliver_policy);
+        let consumer = Consumer {
+            stream,
+            name,
+            key,
+            tag,
+        };
         let state = consumer.state(link).await?;
         if let Some(flaw) = state.as_ref().and_then(|state| self.flaw_of(&state.config)) {
             let Consumer { stream, name, .. } = consumer;
@@ -237,14 +215,19 @@ impl Durable {
 }
 
 impl Consumer {
-    /// The bookmark for the sequence number of the next message.
-    pub(super) fn bookmark(&self, next: u64) -> u64 {
+    /// The short bookmark for the sequence number of the next message.
+    pub(super) fn short_bookmark(&self, next: u64) -> u64 {
         u64::from(self.tag) << SEQUENCE_BITS | next
     }
 
     fn place_of(&self, bookmark: u64) -> Option<u64> {
         let next = bookmark % (1 << SEQUENCE_BITS);
-        (self.bookmark(next) == bookmark).then_some(next)
+        (self.short_bookmark(next) == bookmark).then_some(next)
+    }
+
+    pub(super) async fn existing_state(&self, link: &mut Link) -> Result<State, Failure> {
+        let deleted = || Failure::Unavailable(format!("the consumer {} was deleted", self.name));
+        self.state(link).await?.ok_or_else(deleted)
     }
 
     /// `None`: the stream has no such consumer.

@@ -11,7 +11,7 @@ use crate::settings::text;
 use crate::subject;
 use consumer::ConsumerSource;
 use durable::Durable;
-use raftmq_connector_api::{Definition, Failure, Source};
+use raftmq_connector_api::{Definition, Failure, Setup, Source};
 use std::time::Duration;
 use subscription::Subscription;
 use translation::Translation;
@@ -72,7 +72,7 @@ impl Inbound {
 
     pub(crate) async fn probe(&self, mut link: Link) -> Result<Vec<String>, Failure> {
         match &self.reading {
-            Reading::Durable(durable) => Ok(vec![durable.probe(&mut link).await?]),
+            Reading::Durable(durable) => durable.probe(&mut link).await,
             Reading::Plain { subject, .. } => {
                 // In the queue group, the test would take messages from the connector.
                 let _subscriber = subscription::subscribe(&mut link, subject, None).await?;
@@ -87,11 +87,11 @@ impl Inbound {
     pub(crate) async fn open(
         self,
         mut link: Link,
-        bookmark: u64,
+        setup: &Setup,
     ) -> Result<Box<dyn Source>, Failure> {
         Ok(match self.reading {
             Reading::Durable(durable) => {
-                let consumer = durable.open(&mut link, bookmark).await?;
+                let consumer = durable.open(&mut link, setup).await?;
                 Box::new(ConsumerSource::new(link, consumer, self.translation).await?)
             }
             Reading::Plain {

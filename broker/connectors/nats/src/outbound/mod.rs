@@ -3,7 +3,7 @@
 mod record;
 mod stream;
 
-use crate::link::{Inbox, Link};
+use crate::link::{FAILURES_MAX, Inbox, Link, forbidden_subject};
 use async_nats::HeaderMap;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -130,14 +130,44 @@ impl Sink for PlainSink {
     fn write<'a>(&'a mut self, batch: Batch<'a>) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(async move {
             let client = &self.link.client;
-            for record in self.form.records(batch.messages, client.max_payload())? {
+            let records = self.form.records(batch.messages, client.max_payload())?;
+            let mut sent = Vec::new();
+            for (index, record) in records.into_iter().enumerate() {
+                let sequence = batch.messages[index].sequence;
+                if self.link.carryover.lock().confirmed.contains(&sequence) {
+                    continue;
+                }
                 let headers = record.header_map();
-                let sent = client
+                sent.push((index, record.subject.clone()));
+                let published = client
                     .publish_with_headers(record.subject, headers, record.payload)
                     .await;
-                sent.map_err(|error| self.link.broken(&error))?;
+                published.map_err(|error| self.link.broken(&error))?;
             }
-            self.link.round_trip(&mut self.inbox).await
+            let refusals = self.link.refusals(&mut self.inbox).await?;
+            let Some(reason) = refusals.first().cloned() else {
+                return Ok(());
+            };
+            let forbidden: Option<Vec<_>> =
+                refusals.iter().map(|why| forbidden_subject(why)).collect();
+            let Some(forbidden) = forbidden else {
+                return Err(Failure::Misconfigured(reason));
+            };
+            // The server has passed all other messages on, as far as its refusals are complete.
+            let confirmed = &mut self.link.carryover.lock().confirmed;
+            let mut refused = Vec::new();
+            for (index, subject) in sent {
+                if forbidden.contains(&subject) {
+                    refused.push(index);
+                } else if refused.len() < FAILURES_MAX {
+                    confirmed.insert(batch.messages[index].sequence);
+                }
+            }
+            let index = refused.first().copied();
+            Err(match index.is_some() && refusals.len() < FAILURES_MAX {
+                true => Failure::BadMessage { index, reason },
+                false => Failure::Misconfigured(reason),
+            })
         })
     }
 }

@@ -196,7 +196,10 @@ impl Sink for StreamSink {
             let records = self
                 .form
                 .records(batch.messages, self.link.client.max_payload())?;
-            let mut done = 0;
+            let carryover = self.link.carryover.clone();
+            let sequences = Vec::from_iter(batch.messages.iter().map(|message| message.sequence));
+            let is_confirmed = |sequence: &&u64| carryover.lock().confirmed.contains(*sequence);
+            let mut done = sequences.iter().take_while(is_confirmed).count();
             while done < records.len() {
                 let round = self.next_round(&records[done..]);
                 let answers = self.exchange(round).await?;
@@ -207,6 +210,10 @@ impl Sink for StreamSink {
                         false => stored,
                     };
                 }
+                carryover
+                    .lock()
+                    .confirmed
+                    .extend(&sequences[done..][..stored]);
                 done += stored;
             }
             Ok(())

@@ -2,87 +2,32 @@
 //!
 //! | module | concern |
 //! | --- | --- |
+//! | `reading` | reads and commits in turn; bookmarks |
 //! | `check` | the publication for a message, and its faults |
 //! | `publishing` | the way through the engine, in order |
 
 mod check;
 mod publishing;
+mod reading;
+
+pub(crate) use reading::Inbound;
 
 use crate::{
     DeadLetter,
-    calls::{guarded, scrubbed},
+    calls::scrubbed,
     recorder::Recorder,
     run::{Run, Setback},
     status::State,
 };
-use raftmq_connector_api::{Break, Incoming, Setup, Source};
+use raftmq_connector_api::{Incoming, Setup};
 use raftmq_mqtt::publication::{Expiry, Publication};
-use raftmq_proto::versions::WITH_SINGLE_LETTERS;
 use raftmq_store::streams::Progress;
 use raftmq_telemetry::clock::{on_calendar, steady_ms};
-use std::{collections::VecDeque, convert::Infallible, time::Duration};
+use std::{collections::VecDeque, time::Duration};
 
 /// The client identifier of a connector's messages is this and its name.
 pub(crate) const PUBLISHER_PREFIX: &str = "connector/";
-/// A source waits about a second for messages, beside the time for its requests.
-const READ_WAIT: Duration = Duration::from_secs(2);
 const HELD_PAUSE: Duration = Duration::from_secs(1);
-
-/// Opens a source, and publishes until something fails.
-pub(crate) async fn receive(
-    run: &Run,
-    setup: &Setup,
-    recorder: &Recorder,
-) -> Result<Infallible, Setback> {
-    let publisher = format!("{PUBLISHER_PREFIX}{}", setup.definition.name);
-    let intake = Intake {
-        run,
-        setup,
-        recorder,
-        publisher: &publisher,
-    };
-    while intake.resend().await? {}
-    let opening = async { run.target.open_source(setup).await };
-    let mut source = run
-        .unless_stopped(guarded(setup, setup.timeout, "the connection", opening))
-        .await??;
-    loop {
-        intake.note_place(&mut *source);
-        let reading = async { source.read(run.batch_limits().messages).await };
-        let reading = guarded(
-            setup,
-            setup.timeout + READ_WAIT,
-            "a request for messages",
-            reading,
-        );
-        let messages = run.unless_stopped(reading).await??;
-        let _counted = run.room.hold(
-            messages
-                .iter()
-                .map(|it| it.payload.len() + size_of_val(it))
-                .sum(),
-        );
-        run.permission().await?;
-        if !messages.is_empty() {
-            // The cluster may refuse this batch for good, and then the watch must know that it waits.
-            let in_hand = messages.len() as u64;
-            run.report
-                .set_waiting(Some(source.waiting().unwrap_or(0) + in_hand));
-            let (count, bytes) = intake.take(&messages).await?;
-            guarded(setup, setup.timeout, "a commit", async {
-                source.commit().await
-            })
-            .await?;
-            run.report.sent(count, bytes);
-        }
-        match source.obstacle() {
-            None => run.report.works(),
-            Some(_) if run.report.state() == Some(State::Retrying) => {}
-            Some(why) => run.report.failed(State::Retrying, scrubbed(setup, why)),
-        }
-        run.report.set_waiting(source.waiting());
-    }
-}
 
 struct Intake<'a> {
     run: &'a Run,
@@ -92,23 +37,6 @@ struct Intake<'a> {
 }
 
 impl Intake<'_> {
-    /// Records the source's bookmark, and reports its breaks.
-    fn note_place(&self, source: &mut dyn Source) {
-        for Break { missed, text } in source.take_breaks() {
-            self.recorder.note(|progress| progress.missed += missed);
-            match (missed, scrubbed(self.setup, text)) {
-                (0, text) => self.run.report.doubts_position(text),
-                (_, text) => self.run.report.missed(missed, text),
-            }
-        }
-        let is_new = |bookmark: &u64| *bookmark != self.recorder.progress().next;
-        if let Some(bookmark) = source.bookmark().filter(is_new)
-            && self.run.engine.store.table().read().protocol_in_use() >= WITH_SINGLE_LETTERS
-        {
-            self.recorder.note(|progress| progress.next = bookmark);
-        }
-    }
-
     /// Returns the number of the published messages, and the bytes of their payloads.
     async fn take(&self, messages: &[Incoming]) -> Result<(u64, u64), Setback> {
         let now_ms = steady_ms();

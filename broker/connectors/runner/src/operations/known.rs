@@ -1,6 +1,9 @@
 //! The part of a connector's status that every node knows.
 
-use crate::{Connector, ledger::is_full};
+use crate::{
+    Connector, LastError,
+    ledger::{SourceState, is_full},
+};
 use raftmq_connector_api::Definition;
 use raftmq_proto::v1;
 use raftmq_store::{
@@ -31,6 +34,8 @@ pub struct Known {
     pub is_full: bool,
     /// Whether the next bad message holds the connector.
     pub dead_letters_are_full: bool,
+    /// Inbound: the latest loss of its position.
+    pub last_break: Option<LastError>,
 }
 
 /// A stream whose refusals have begun has less room than a usual message needs.
@@ -74,7 +79,10 @@ impl Known {
             true => end.saturating_sub(first) - between(&connector.discarded_letters, end),
             false => between(&connector.chosen_letters, end),
         };
+        // The runner reports bookmarks that it cannot read.
+        let source = queues.connector(stored.id).map(SourceState::of);
         Known {
+            last_break: source.and_then(|source| source.ok()?.last_break),
             lag: stream.map_or(0, |it| unread(it, progress.next)),
             lag_bytes: stream.map_or(0, |it| unread_bytes(it, progress.next)),
             dead_letters_waiting: waiting,

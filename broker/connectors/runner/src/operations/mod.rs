@@ -169,8 +169,16 @@ impl Connectors {
     /// The setup for a probe of a checked definition, without its secrets and its time limit.
     pub fn setup_for_probe(&self, definition: &Definition) -> Setup {
         let known = self.named(&definition.name).unwrap_or_default();
+        let source = self
+            .engine
+            .store
+            .queues()
+            .read()
+            .connector(known.connector.id)
+            .map(crate::ledger::SourceState::of);
         Setup {
             definition: definition.clone(),
+            bookmarks: source.and_then(Result::ok).unwrap_or_default().bookmarks,
             id: known.connector.target_id(&self.engine.cluster_id()),
             ..Setup::default()
         }

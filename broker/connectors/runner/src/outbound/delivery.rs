@@ -81,6 +81,7 @@ pub(super) struct Delivery<'a> {
     pub stored: Option<Position>,
     /// When the target has last shown that it has this position.
     pub seen_at: Instant,
+    pub writes_ahead_from: Option<std::time::Instant>,
 }
 
 impl<'a> Delivery<'a> {
@@ -108,9 +109,9 @@ impl<'a> Delivery<'a> {
             if lane.kind == LaneKind::Messages && turn.is_none() {
                 clear_end = Box::pin(self.clear_way(lane)).await?;
             }
-            let Some((length, needed)) =
-                self.fitting_batch(lane, end.min(clear_end.max(first + 1)))?
-            else {
+            let most = end.min(clear_end.max(first + 1)).saturating_sub(first);
+            let most = most.min(lane.pace.length_from(first));
+            let Some((length, needed)) = self.fitting_batch(lane, most)? else {
                 return Ok(false);
             };
             let bytes = lane.window.bytes() + needed;
@@ -134,6 +135,7 @@ impl<'a> Delivery<'a> {
                 .unless_stopped(run.turns.take(bytes + lane.window.limits.bytes))
                 .await?;
         };
+        Box::pin(self.write_ahead(lane, length)).await?;
         let counted = run.room.hold(lane.window.bytes() + needed);
         let (first, entries) = (lane.window.next(), lane.window.batch(length));
         run.permission().await?;
@@ -185,6 +187,7 @@ impl<'a> Delivery<'a> {
                 ahead => return Ok(Some(ahead.filter(|it| *it > first).unwrap_or(lane.end))),
             }
             self.probing.ahead = None;
+            self.setup.carryover.lock().confirmed.remove(&first);
             self.order.just_failed.clear();
             self.run.report.sent(1, 0);
             1
@@ -207,9 +210,11 @@ impl<'a> Delivery<'a> {
 
     /// The length of the next batch, and the memory that the sink needs for it. Only a single message can exceed the
     /// connector's own memory. `None`: there is no message.
-    fn fitting_batch(&self, lane: &Lane<'_>, end: u64) -> Result<Option<(u64, usize)>, Setback> {
-        let first = lane.window.next();
-        let most = lane.pace.length_from(first).min(end.saturating_sub(first));
+    pub fn fitting_batch(
+        &self,
+        lane: &Lane<'_>,
+        most: u64,
+    ) -> Result<Option<(u64, usize)>, Setback> {
         let mut entries = lane.window.batch(most);
         let free = self
             .run
@@ -286,6 +291,8 @@ impl<'a> Delivery<'a> {
     /// Passes numbers that the stream has dropped.
     fn skip(&self, kind: LaneKind, numbers: Range<u64>) {
         let missed = numbers.end - numbers.start;
+        let is_kept = |number: &u64| !numbers.contains(number);
+        self.setup.carryover.lock().confirmed.retain(is_kept);
         self.recorder.note(|progress| {
             kind.move_to(numbers.end, progress);
             progress.missed += missed;
@@ -326,11 +333,10 @@ impl<'a> Delivery<'a> {
             }
             _ => self.setup.timeout,
         };
-        let (setup, began, sink) = (self.setup, Instant::now(), &mut self.sink);
-        let writing = async { sink.write(batch).await };
-        let Err(failure) = guarded(setup, limit, "a batch", writing).await else {
+        let began = Instant::now();
+        let Err(failure) = self.write(limit, batch).await else {
             pace.taken(&numbers);
-            if began.elapsed() < setup.timeout / 4 {
+            if began.elapsed() < self.setup.timeout / 4 {
                 pace.grow(length);
             }
             self.confirmed(kind, batch);

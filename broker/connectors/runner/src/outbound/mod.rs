@@ -10,6 +10,7 @@
 //! | `open_letters`, `rounds` | the letters that no message of their topic has overtaken; their retries |
 //! | `letters` | the dead letters that count when the target has lost commits |
 //! | `delivery` | one batch, and the reaction to its answer |
+//! | `writing` | the call of the sink, and the parts of a batch that are confirmed |
 
 mod delivery;
 mod letters;
@@ -20,6 +21,7 @@ mod retries;
 mod rounds;
 mod selection;
 mod window;
+mod writing;
 
 use crate::{
     Fate,
@@ -33,7 +35,7 @@ use letters::Letters;
 use open_letters::Order;
 use pace::BatchSizing;
 use probes::Probing;
-use raftmq_connector_api::{Position, RETRY_SETTING, Setup};
+use raftmq_connector_api::{Carryover, Position, RETRY_SETTING, Setup};
 use raftmq_mqtt::text::shell_word;
 use raftmq_store::streams::{Progress, StreamId};
 use retries::Retrying;
@@ -57,6 +59,7 @@ pub(crate) struct Outbound {
     first: Option<Position>,
     /// Whether an attempt has ended with [`Setback::Displaced`].
     pub is_displaced: bool,
+    pub carryover: Carryover,
 }
 
 impl Outbound {
@@ -70,6 +73,7 @@ impl Outbound {
             letters: Letters::default(),
             first: None,
             is_displaced: false,
+            carryover: Carryover::default(),
         }
     }
 
@@ -125,6 +129,7 @@ impl Outbound {
             sink: opened.sink,
             stored: opened.position,
             seen_at: Instant::now(),
+            writes_ahead_from: None,
         };
         let mut messages = Lane {
             kind: LaneKind::Messages,

@@ -116,7 +116,13 @@ impl Delivery<'_> {
             {
                 return Ok(());
             }
-            step = self.probe(from).await?;
+            step = self.probe(from, failure.answer()).await?;
+            // The first probes have no time limit, and each can need a lookup.
+            let is_early = matches!(step, Step::Probe(_))
+                && from < self.probing.oldest + PIECE.messages as u64;
+            if is_early && self.is_write_ahead_due() {
+                return Ok(());
+            }
         }
         match (step, unrecovered) {
             (Step::Retry(Duration::ZERO), Some(failure)) => self.recover_from(failure).await,
@@ -161,8 +167,8 @@ impl Delivery<'_> {
         Ok(false)
     }
 
-    /// Sends the connector's first message from this number on.
-    async fn probe(&mut self, mut from: u64) -> Result<Step, Setback> {
+    /// Sends the connector's first message from this number on. `answer` is that to the oldest message.
+    async fn probe(&mut self, mut from: u64, answer: Answer) -> Result<Step, Setback> {
         let stream = self.run.connector.stream.unwrap_or_default();
         loop {
             let entries = self.read_piece(stream, from).await?;
@@ -174,10 +180,11 @@ impl Delivery<'_> {
             let messages = self
                 .select(LaneKind::Messages, &entries, &mut letters)?
                 .messages;
-            let Some(message) = messages
-                .iter()
-                .find(|message| message.sequence != self.probing.kept)
-            else {
+            let Some(message) = messages.iter().find(|message| {
+                // A confirmation from before an outage does not show that the target works.
+                let is_stale = answer != Answer::Refused && self.is_confirmed(message.sequence);
+                message.sequence != self.probing.kept && !is_stale
+            }) else {
                 continue;
             };
             let sequence = message.sequence;
@@ -249,13 +256,15 @@ impl Delivery<'_> {
         run.permission().await?;
         let position = self.position_behind(LaneKind::Messages, self.recorder.progress().next);
         let limit = self.time_for(message);
-        let offering = async {
-            match self.sink.is_transactional() {
-                true => self.sink.rehearse(*message, question).await,
-                false => self.sink.write(Batch { messages, position }).await,
-            }
+        let answer = if self.sink.is_transactional() {
+            let rehearsing = async { self.sink.rehearse(*message, question).await };
+            guarded(self.setup, limit, "a batch", rehearsing).await
+        } else if self.is_confirmed(message.sequence) {
+            // It has arrived in its order, and stays confirmed. A repeat could follow newer values.
+            Ok(())
+        } else {
+            self.write(limit, Batch { messages, position }).await
         };
-        let answer = guarded(self.setup, limit, "a batch", offering).await;
         if turn.is_some() && self.sink.keeps_buffers() {
             self.renew_sink().await?;
         }

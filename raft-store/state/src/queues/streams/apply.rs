@@ -223,6 +223,11 @@ impl Queues {
             StreamRecord::ConnectorBegun { connector, epoch } => {
                 self.streams.begin_connector(connector, epoch)
             }
+            StreamRecord::ConnectorBookmarked {
+                connector,
+                revision,
+                bookmarks,
+            } => self.streams.set_bookmarks(connector, revision, bookmarks),
             StreamRecord::ConnectorAdvanced {
                 connector,
                 revision,

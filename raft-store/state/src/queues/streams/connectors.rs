@@ -2,7 +2,7 @@
 //!
 //! Each stream of a connector has a reader at its position. So a stream that refuses keeps the unsent messages.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use super::super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::super::{Effects, Frame, Message};
@@ -13,7 +13,7 @@ use super::{Entry, Reader, ReaderKey, StreamId, Streams};
 pub struct Progress {
     /// Rises with each rewind.
     pub generation: u64,
-    /// The sequence number of the next message. An inbound connector keeps the bookmark of its source here; 1: none.
+    /// The sequence number of the next message. An inbound connector keeps the short bookmark of its source here; 1: none.
     pub next: u64,
     /// `next` at the last batch that the target has confirmed. The messages from here to `next` need no write.
     pub confirmed: u64,
@@ -63,6 +63,8 @@ pub struct ConnectorState {
     pub revision: u64,
     /// How far the connector has come.
     pub progress: Progress,
+    /// The positions of an inbound connector in its source. Only the runner reads these bytes.
+    pub bookmarks: Option<Arc<[u8]>>,
     /// The name of its readers.
     reader: Box<str>,
     /// 0: none.
@@ -86,6 +88,7 @@ impl ConnectorState {
             epoch: from.u64()?,
             revision: from.u64()?,
             progress: Progress::read(from)?,
+            bookmarks: None,
             reader: from.text()?.into(),
             stream: StreamId(from.u64()?),
             dead_letters: StreamId(from.u64()?),
@@ -168,6 +171,20 @@ impl Streams {
         if let Some(state) = self.connectors.get_mut(&id).filter(|it| it.epoch <= epoch) {
             (state.epoch, state.revision) = (epoch, state.revision + 1);
         }
+    }
+
+    pub(super) fn set_bookmarks(&mut self, id: u64, revision: u64, bookmarks: &[u8]) {
+        if let Some(state) = self.connectors.get_mut(&id)
+            && state.revision == revision
+        {
+            state.bookmarks = Some(bookmarks.into());
+        }
+    }
+
+    pub(in crate::queues) fn has_bookmarks(&self) -> bool {
+        self.connectors
+            .values()
+            .any(|state| state.bookmarks.is_some())
     }
 
     pub(super) fn advance_connector(

@@ -175,6 +175,13 @@ pub enum StreamRecord<'a> {
     Connectors { version: u64, connectors: &'a [u8] },
     /// A runner begins. Unless one with a higher epoch has begun, no earlier runner can advance from here on.
     ConnectorBegun { connector: u64, epoch: u64 },
+    /// Replaces the bookmarks of an inbound connector. Precedes the `ConnectorAdvanced` of the same `revision`, and counts
+    /// with it. Since protocol version 17.
+    ConnectorBookmarked {
+        connector: u64,
+        revision: u64,
+        bookmarks: &'a [u8],
+    },
     /// Sets the progress, and appends encoded [`Entry`](super::Entry)s to the dead letters under new numbers. Counts
     /// if the connector's state has this revision.
     ConnectorAdvanced {

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::super::fields::{Fields, Malformed, put_u64};
+use super::super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::{
     BridgeLetters, ConnectorState, Limits, Members, Reader, ReaderKey, Salts, Segment, Standing,
     Stream, StreamId, Streams,
@@ -31,6 +31,8 @@ const PENDING_GAP: u8 = 13;
 const SUSPENDED: u8 = 14;
 /// Follows a stream and its salts.
 const FOLDED_IDS: u8 = 50;
+/// Follows an inbound connector.
+const BOOKMARKS: u8 = 60;
 
 impl Streams {
     /// Passes each item to `write`.
@@ -108,6 +110,9 @@ impl Streams {
                 put_u64(out, *id);
                 state.append_to(out);
             })?;
+            if let Some(bookmarks) = &state.bookmarks {
+                item(BOOKMARKS, &|out| put_bytes(out, bookmarks))?;
+            }
         }
         Ok(())
     }
@@ -191,6 +196,10 @@ impl Streams {
                     Some(())
                 });
                 set.ok_or(Malformed)?;
+            }
+            BOOKMARKS => {
+                let state = self.connectors.values_mut().next_back().ok_or(Malformed)?;
+                state.bookmarks = Some(from.bytes()?.into());
             }
             CONNECTOR => {
                 _ = self

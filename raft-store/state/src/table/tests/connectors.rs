@@ -337,6 +337,15 @@ fn snapshots_have_the_connectors_and_a_new_format_only_then() {
     rig.fill();
     rig.advance(rig.state().revision, 10);
     assert_eq!(formats(&rig), (6, 6));
+    let current = rig.state().revision;
+    for (revision, format) in [(current - 1, 6), (current, 10)] {
+        rig.record(StreamRecord::ConnectorBookmarked {
+            connector: rig.stored().id,
+            revision,
+            bookmarks: b"{}",
+        });
+        assert_eq!(formats(&rig), (6, format));
+    }
 }
 
 #[test]

@@ -30,6 +30,7 @@ const SALTED: u8 = 22;
 const BRIDGE_LETTERS: u8 = 23;
 const GAP_PASSED: u8 = 24;
 const STANDING_SET: u8 = 25;
+const CONNECTOR_BOOKMARKED: u8 = 60;
 
 /// Each record begins with its tag, and with its stream, connector, version or time.
 fn begin(out: &mut Vec<u8>, tag: u8, number: u64) {
@@ -220,6 +221,15 @@ impl<'a> StreamRecord<'a> {
                 begin(out, CONNECTOR_BEGUN, connector);
                 put_u64(out, epoch);
             }
+            Self::ConnectorBookmarked {
+                connector,
+                revision,
+                bookmarks,
+            } => {
+                begin(out, CONNECTOR_BOOKMARKED, connector);
+                put_u64(out, revision);
+                put_bytes(out, bookmarks);
+            }
             Self::ConnectorAdvanced {
                 connector,
                 revision,
@@ -355,6 +365,11 @@ impl<'a> StreamRecord<'a> {
             CONNECTOR_BEGUN => Self::ConnectorBegun {
                 connector: stream.0,
                 epoch: from.u64()?,
+            },
+            CONNECTOR_BOOKMARKED => Self::ConnectorBookmarked {
+                connector: stream.0,
+                revision: from.u64()?,
+                bookmarks: from.bytes()?,
             },
             CONNECTOR_ADVANCED => Self::ConnectorAdvanced {
                 connector: stream.0,

@@ -1,0 +1,301 @@
+//! Finds the partitions, and the offset at which each goes on, by the [rule](Sighting::resume) of all sources.
+//!
+//! An offset belongs to a topic id and a leader epoch. With a new id, the topic was made anew. With a new epoch, the log
+//! may have been cut off, and other records may have the same offsets.
+
+use super::{EARLIEST, KafkaSource, LATEST, Offsets, name_of};
+use crate::failure;
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use futures::future::join_all;
+use krafka::{
+    KrafkaError, ProtocolErrorKind, TopicInfo,
+    admin::{ListConsumerGroupOffsetsOptions, OffsetForLeaderEpochOptions},
+    consumer::TopicPartition,
+};
+use raftmq_connector_api::{Bookmark, Failure, Place, Resume, Sighting, Source};
+
+/// The topic's id, as Kafka's tools write it. Kafka has ids from version 2.8 on.
+fn identity_of(topic: &TopicInfo) -> Option<String> {
+    (topic.topic_id != [0; 16]).then(|| URL_SAFE_NO_PAD.encode(topic.topic_id))
+}
+
+fn partitions_of(topic: &TopicInfo) -> impl Iterator<Item = TopicPartition> {
+    let numbers = topic.partitions.keys();
+    numbers.map(|number| TopicPartition::new(&topic.name, *number))
+}
+
+/// The partitions that have had an election since the bookmark, each with its former epoch.
+fn elections(topic: &TopicInfo, bookmark: &Bookmark) -> Vec<(TopicPartition, i32)> {
+    let elected = bookmark.places.iter().filter_map(|(number, place)| {
+        let epoch = i32::try_from(place.stamp?).ok()?;
+        (epoch < topic.leader_epoch(*number)?)
+            .then(|| (TopicPartition::new(&topic.name, *number), epoch))
+    });
+    elected.collect()
+}
+
+impl KafkaSource {
+    /// Whether the topics in use still have the ids and epochs of the bookmarks.
+    pub(super) async fn is_same_history(&self) -> Result<bool, Failure> {
+        let mut names = Vec::from_iter(&self.inbound.topics);
+        names.retain(|name| !self.unusable.contains_key(*name));
+        for (name, topic) in self.describe_all(names).await? {
+            let bookmark = self.bookmarks.get(&self.inbound.bookmark_key(&name));
+            let is_same = topic.ok().zip(bookmark).is_some_and(|(topic, bookmark)| {
+                bookmark.identity == identity_of(&topic) && elections(&topic, bookmark).is_empty()
+            });
+            if !is_same {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Compares the bookmarks with Kafka, and moves the consumer. `out_of_range` has the partitions that lack their next offset.
+    pub(super) async fn locate(&mut self, out_of_range: &[(String, i32)]) -> Result<(), Failure> {
+        let mut before = self.bookmarks();
+        let topics = self
+            .describe_all(Vec::from_iter(&self.inbound.topics))
+            .await?;
+        let partitions = Vec::from_iter(
+            topics
+                .iter()
+                .flat_map(|(_, topic)| topic)
+                .flat_map(partitions_of),
+        );
+        if let ([], Some((_, Err(failure)))) = (&partitions[..], topics.first()) {
+            return Err(failure.clone());
+        }
+        let stored = self.group_offsets(partitions).await?;
+        let mut read = Offsets::new();
+        self.bookmarks.clear();
+        self.unusable.clear();
+        for (name, topic) in topics {
+            let key = self.inbound.bookmark_key(&name);
+            let mut bookmark = before.remove(&key);
+            match topic {
+                Ok(topic) => {
+                    let found = self
+                        .locate_in(&topic, bookmark.as_ref(), &stored, out_of_range)
+                        .await?;
+                    read.extend(
+                        found.places.iter().map(|(number, place)| {
+                            (TopicPartition::new(&name, *number), place.next)
+                        }),
+                    );
+                    bookmark = Some(found);
+                }
+                Err(failure) => _ = self.unusable.insert(name, failure),
+            }
+            self.bookmarks
+                .extend(bookmark.map(|bookmark| (key, bookmark)));
+        }
+        // All offsets are committed again, except those that an operator has reset for the next start.
+        self.committed
+            .retain(|partition, own| stored.get(partition).is_some_and(|offset| offset != own));
+        self.standing
+            .retain(|partition, _| read.contains_key(partition));
+        self.read = read;
+        self.seek()
+            .await
+            .map_err(|error| failure::of("cannot assign the partitions", &error))
+    }
+
+    /// The places in one topic.
+    async fn locate_in(
+        &mut self,
+        topic: &TopicInfo,
+        before: Option<&Bookmark>,
+        stored: &Offsets,
+        out_of_range: &[(String, i32)],
+    ) -> Result<Bookmark, Failure> {
+        let mut found = Bookmark {
+            identity: identity_of(topic),
+            ..Bookmark::default()
+        };
+        let same = before.filter(|before| before.is_of(found.identity.as_deref()) != Some(false));
+        let cuts = self.cuts(topic, same).await?;
+        let plans = self.plans(topic, before, stored);
+        let unsure = Vec::from_iter(plans.iter().filter_map(|(partition, resume)| {
+            let is_lacking = out_of_range.contains(&(topic.name.clone(), partition.partition));
+            (is_lacking || !matches!(resume, Resume::At(_))).then(|| partition.clone())
+        }));
+        let firsts = self.bounds(&unsure, EARLIEST).await?;
+        let ends = self.bounds(&unsure, LATEST).await?;
+        let has_begun = stored.keys().any(|partition| partition.topic == topic.name);
+        for (partition, resume) in plans {
+            let first = firsts.get(&partition).copied().unwrap_or(0);
+            let end = ends.get(&partition).copied().unwrap_or(i64::MAX);
+            let start = self.inbound.start.within(first, end);
+            let wanted = match resume {
+                Resume::At(next) => next,
+                Resume::AtMost(place) if place.next > end => first,
+                Resume::AtMost(place) if self.read.contains_key(&partition) => place.next,
+                Resume::AtMost(place) => place.next.min(start),
+                // A partition without an offset beside one that has one was added later.
+                Resume::Start if !has_begun => start,
+                Resume::Start | Resume::First => first,
+            };
+            let next = wanted
+                .min(cuts.get(&partition).copied().unwrap_or(end))
+                .max(first);
+            self.note_move(&partition, wanted, next);
+            // A partition without a leader has no epoch.
+            let earlier = same.and_then(|same| same.places.get(&partition.partition));
+            let earlier = earlier
+                .filter(|place| next <= place.next)
+                .and_then(|place| place.stamp);
+            let stamp = topic
+                .leader_epoch(partition.partition)
+                .map(i64::from)
+                .max(earlier);
+            found
+                .places
+                .insert(partition.partition, Place { next, stamp });
+        }
+        if same.is_none() && before.is_some() {
+            // The library forgets the records, epochs and pauses of the old topic.
+            let forgetting = self.consumer.assign(&topic.name, Vec::new()).await;
+            forgetting.map_err(|error| failure::of("cannot assign the partitions", &error))?;
+            self.ends.clear();
+        }
+        Ok(found)
+    }
+
+    /// Applies the rule to each partition of a topic.
+    fn plans(
+        &mut self,
+        topic: &TopicInfo,
+        before: Option<&Bookmark>,
+        stored: &Offsets,
+    ) -> Vec<(TopicPartition, Resume)> {
+        let identity = identity_of(topic);
+        let is_new = before.and_then(|before| before.is_of(identity.as_deref())) == Some(false);
+        let mut plans = Vec::new();
+        for partition in partitions_of(topic) {
+            let stored = stored.get(&partition);
+            let stored = match self.read.get(&partition) {
+                // The last commit for the old topic can have reached the new one.
+                Some(own) if is_new => {
+                    stored.filter(|offset| *offset != self.committed.get(&partition).unwrap_or(own))
+                }
+                // A reset takes effect at the next start. Otherwise a second reader of the group would cause gaps.
+                Some(own) => stored.and(Some(own)),
+                None => stored,
+            };
+            let sighting = Sighting {
+                log: &format!("the topic {}", topic.name),
+                keeper: &format!("the offsets of the group {}", self.inbound.group),
+                identity: identity.as_deref(),
+                partition: partition.partition,
+                stored: stored.copied(),
+            };
+            let (resume, lost) = sighting.resume(before);
+            self.breaks.extend(lost);
+            plans.push((partition, resume));
+        }
+        plans
+    }
+
+    /// The offsets before the bookmark at which new leaders have cut their logs off.
+    async fn cuts(
+        &self,
+        topic: &TopicInfo,
+        bookmark: Option<&Bookmark>,
+    ) -> Result<Offsets, Failure> {
+        let mut cuts = Offsets::new();
+        let Some(bookmark) = bookmark else {
+            return Ok(cuts);
+        };
+        let admin = &self.connection.admin;
+        let options = OffsetForLeaderEpochOptions::default();
+        let ends =
+            Box::pin(admin.offset_for_leader_epoch(elections(topic, bookmark), options)).await;
+        for (partition, end) in ends.map_err(|error| failure::of(&topic.name, &error))? {
+            let next = bookmark
+                .places
+                .get(&partition.partition)
+                .map_or(0, |place| place.next);
+            match end.map(|end| end.end_offset) {
+                Ok(end) => cuts.extend((0..next).contains(&end).then_some((partition, end))),
+                Err(error)
+                    if error.protocol_error_kind()
+                        == Some(ProtocolErrorKind::UnknownApiVersion) => {}
+                Err(error) => return Err(failure::of(&name_of(&partition), &error)),
+            }
+        }
+        Ok(cuts)
+    }
+
+    /// Makes the consumer go on at `read`.
+    async fn seek(&self) -> krafka::Result<()> {
+        let states = self.consumer.lag().await;
+        let mut moved = self.read.clone();
+        moved.retain(|partition, next| {
+            states.get(partition).and_then(|state| state.position) != Some(*next)
+        });
+        if moved.is_empty() && states.len() == self.read.len() {
+            return Ok(());
+        }
+        let mut assigning = Vec::new();
+        for topic in &self.inbound.topics {
+            let own = self.read.keys().filter(|own| own.topic == *topic);
+            assigning.push(
+                self.consumer
+                    .assign(topic, own.map(|own| own.partition).collect()),
+            );
+        }
+        krafka::Result::<()>::from_iter(join_all(assigning).await)?;
+        self.consumer.seek_many(moved).await
+    }
+
+    async fn group_offsets(&self, partitions: Vec<TopicPartition>) -> Result<Offsets, Failure> {
+        let group = self.inbound.group.as_str();
+        let failed = |error: KrafkaError| failure::of(&format!("group {group}"), &error);
+        let admin = &self.connection.admin;
+        let options = ListConsumerGroupOffsetsOptions::default().partitions(partitions);
+        let stored = Box::pin(admin.list_consumer_group_offsets(group, options)).await;
+        let mut offsets = Offsets::new();
+        for (partition, stored) in stored.map_err(failed)? {
+            let offset = stored.map_err(failed)?.offset;
+            offsets.extend(offset.map(|offset| (partition, offset)));
+        }
+        Ok(offsets)
+    }
+
+    /// Each topic with its chosen partitions, or the reason why it is unusable. The library makes one request of all.
+    async fn describe_all(
+        &self,
+        names: Vec<&String>,
+    ) -> Result<Vec<(String, Result<TopicInfo, Failure>)>, Failure> {
+        let mut describing = Vec::new();
+        for name in names {
+            describing.push(async move {
+                let metadata = self.consumer.fetch_metadata(Some(name)).await;
+                let mut metadata =
+                    metadata.map_err(|error| failure::of(&format!("topic {name}"), &error))?;
+                Ok((name.clone(), self.chosen(name, metadata.topics.pop()).await))
+            });
+        }
+        join_all(describing).await.into_iter().collect()
+    }
+
+    async fn chosen(&self, name: &str, topic: Option<TopicInfo>) -> Result<TopicInfo, Failure> {
+        let Some(mut topic) = topic else {
+            // Only a description tells a missing topic from a forbidden one.
+            let described = crate::probe::describe(&self.connection, name).await;
+            described.map_err(|error| failure::of(&format!("topic {name}"), &error))?;
+            return Err(Failure::Unavailable(format!("topic {name} is not ready")));
+        };
+        let count = topic.partition_count();
+        topic
+            .partitions
+            .retain(|number, _| self.inbound.partitions.contains(number));
+        match topic.partitions.is_empty() {
+            true => Err(Failure::Misconfigured(format!(
+                "topic {name}: none of its {count} partitions is chosen"
+            ))),
+            false => Ok(topic),
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! An inbound connector finds its place after each change of Kafka's history, and reports it.
+
+use raftmq_cluster_tests::{START, number_of};
+use serde_json::json;
+
+use super::modelled::Scene;
+use crate::connectors::{connector_when, error_with, expect_numbers, lost_position};
+
+#[tokio::test]
+async fn a_new_topic_is_read_from_its_first_record_unless_the_group_has_offsets_in_it() {
+    let orders = json!([["create", "t", 4]]);
+    let Some(mut scene) = Scene::start(orders).await else {
+        return;
+    };
+    scene.read(json!({"topic": "t"})).await;
+    scene.kafka.run(json!([["write", "t", 0, 0, 100]])).await;
+    expect_numbers(&mut scene.device, 0..100).await;
+    scene
+        .kafka
+        .run(json!([["create", "t", 1], ["write", "t", 0, 100, 250]]))
+        .await;
+    // Before version 3.1, a fetch names the topic. So records behind the old offset can come once before their turn.
+    while number_of(&scene.device.next_message(START).await) != 100 {}
+    expect_numbers(&mut scene.device, 101..250).await;
+    lost_position(&scene.cluster, "the topic t is a new one").await;
+    scene.committed(&[150]).await;
+    scene
+        .while_down(json!([["create", "t", 1], ["write", "t", 0, 250, 300]]))
+        .await;
+    expect_numbers(&mut scene.device, 250..300).await;
+    scene
+        .while_paused(json!([
+            ["create", "t", 1],
+            ["write", "t", 0, 0, 310],
+            ["reset", "t", 300]
+        ]))
+        .await;
+    expect_numbers(&mut scene.device, 300..310).await;
+    lost_position(&scene.cluster, "follows the offsets of the group").await;
+}
+
+#[tokio::test]
+async fn a_deleted_group_neither_skips_nor_replays_and_a_reset_wins() {
+    let orders = json!([["create", "t", 2], ["write", "t", 1, 1000, 1100]]);
+    let Some(mut scene) = Scene::start(orders).await else {
+        return;
+    };
+    scene.read(json!({"topic": "t"})).await;
+    scene.kafka.run(json!([["write", "t", 0, 0, 10]])).await;
+    expect_numbers(&mut scene.device, 0..10).await;
+    scene.committed(&[10, 100]).await;
+    scene
+        .while_down(json!([["reset", "t", -1], ["write", "t", 0, 10, 60]]))
+        .await;
+    expect_numbers(&mut scene.device, 10..60).await;
+    lost_position(
+        &scene.cluster,
+        "had lost the offsets of the group raftmq-in",
+    )
+    .await;
+    scene.committed(&[60, 100]).await;
+    scene.kafka.run(json!([["reset", "t", -1]])).await;
+    scene.committed(&[60, 100]).await;
+    scene.while_paused(json!([["reset", "t", 60]])).await;
+    expect_numbers(&mut scene.device, 1060..1100).await;
+}
+
+#[tokio::test]
+async fn a_log_that_was_cut_off_is_reported_and_its_new_records_arrive() {
+    let orders = json!([["create", "t", 1], ["write", "t", 0, 0, 50]]);
+    let Some(mut scene) = Scene::start(orders).await else {
+        return;
+    };
+    scene.read(json!({"topic": "t", "start": "earliest"})).await;
+    expect_numbers(&mut scene.device, 0..50).await;
+    scene
+        .kafka
+        .run(json!([["elect", "t", 50], ["write", "t", 0, 50, 100]]))
+        .await;
+    expect_numbers(&mut scene.device, 50..100).await;
+    scene.committed(&[100]).await;
+    let row = connector_when(&scene.cluster, 1, "in", "all", |row| row["sent"] == 100).await;
+    assert!(row["last_error"].is_null(), "a clean election: {row}");
+    scene
+        .while_down(json!([["elect", "t", 50], ["write", "t", 0, 100, 180]]))
+        .await;
+    expect_numbers(&mut scene.device, 100..180).await;
+    lost_position(&scene.cluster, "cut off before the position 100").await;
+    scene
+        .kafka
+        .run(json!([["elect", "t", 100], ["write", "t", 0, 180, 230]]))
+        .await;
+    expect_numbers(&mut scene.device, 180..230).await;
+    lost_position(&scene.cluster, "cut off before the position 130").await;
+    scene.while_paused(json!([["reset", "t", 500]])).await;
+    lost_position(&scene.cluster, "cut off before the position 500").await;
+    scene.committed(&[150]).await;
+}
+
+#[tokio::test]
+async fn the_offset_moves_over_aborted_records() {
+    let orders = json!([["create", "t", 1], ["write", "t", 0, 0, 10]]);
+    let Some(scene) = Scene::start(orders).await else {
+        return;
+    };
+    scene.read(json!({"topic": "t", "start": "earliest"})).await;
+    scene.committed(&[10]).await;
+    scene.kafka.run(json!([["abort", "t", 50]])).await;
+    scene.committed(&[61]).await;
+}
+
+#[tokio::test]
+async fn a_deleted_topic_stops_no_other_and_is_read_whole_when_it_returns() {
+    let orders = json!([["create", "t", 1], ["create", "u", 1]]);
+    let Some(mut scene) = Scene::start(orders).await else {
+        return;
+    };
+    scene.read(json!({"topic": "t,u"})).await;
+    scene.kafka.run(json!([["delete", "u"]])).await;
+    error_with(&scene.cluster, 1, "in", "no such topic").await;
+    scene.kafka.run(json!([["write", "t", 0, 0, 10]])).await;
+    expect_numbers(&mut scene.device, 0..10).await;
+    scene
+        .kafka
+        .run(json!([["create", "u", 1], ["write", "u", 0, 10, 20]]))
+        .await;
+    expect_numbers(&mut scene.device, 10..20).await;
+}
+
+mod upgrade {
+    mod long {
+        use super::super::*;
+        use crate::upgrade::long::released_program;
+        use raftmq_cluster_tests::{Setup, raftmq_binary};
+
+        #[tokio::test]
+        #[ignore = "long: scripts/test --long runs it"]
+        async fn a_released_connector_adopts_its_topic_without_a_replay() {
+            let mut cluster = Setup::nodes(1).build();
+            cluster
+                .node_mut(1)
+                .set_program(&released_program("af6ea831"));
+            cluster.start_all();
+            cluster.all_ready().await;
+            let orders = json!([["create", "t", 1], ["write", "t", 0, 0, 50]]);
+            let Some(mut scene) = Scene::beside(cluster, orders).await else {
+                return;
+            };
+            scene.read(json!({"topic": "t", "start": "earliest"})).await;
+            scene.committed(&[50]).await;
+            scene.cluster.node_mut(1).set_program(raftmq_binary());
+            scene.while_down(json!([["write", "t", 0, 50, 60]])).await;
+            expect_numbers(&mut scene.device, 50..60).await;
+            // A finding shows that the cluster keeps bookmarks by now.
+            scene.committed(&[60]).await;
+            scene.kafka.run(json!([["reset", "t", -1]])).await;
+            lost_position(&scene.cluster, "had lost the offsets").await;
+            scene
+                .while_down(json!([["reset", "t", -1], ["write", "t", 0, 60, 70]]))
+                .await;
+            expect_numbers(&mut scene.device, 60..70).await;
+        }
+    }
+}
