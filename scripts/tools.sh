@@ -19,11 +19,13 @@ git            apt     git
 haproxy        apt     haproxy
 ip             apt     iproute2
 iptables       apt     iptables
+java           apt     default-jre-headless
 jq             apt     jq
 kcat           apt     kcat
 mandoc         apt     mandoc
 mosquitto      apt     mosquitto
 mosquitto_sub  apt     mosquitto-clients
+mvn            apt     maven
 nats-server    apt     nats-server
 nginx          apt     nginx libnginx-mod-stream
 openssl        apt     openssl
@@ -55,6 +57,8 @@ readonly tsc_program=/usr/share/nodejs/typescript/bin/tsc
 
 scripts_folder=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 readonly scripts_folder prebuilt=${scripts_folder%/*}/target/tools
+readonly kafka_version=${KAFKA_VERSION:-4.4.0}
+readonly kafka_jars=$prebuilt/kafka-$kafka_version
 # shellcheck source=scripts/testing/progress.sh
 . "$scripts_folder/testing/progress.sh"
 
@@ -84,6 +88,7 @@ has() { # <tool>
         eslint) command -v node && [ -e "$eslint_program" ] ;;
         # A program that was linked with a newer C library does not start in the containers, which have Debian 12.
         glibc-2.36) printf '%s\nglibc 2.36\n' "$(getconf GNU_LIBC_VERSION)" | sort -V -C ;;
+        kafka-jars) [ -d "$kafka_jars" ] ;;
         # Debian keeps the server out of the PATH.
         postgres) compgen -G '/usr/lib/postgresql/*/bin/initdb' || command -v initdb ;;
         python3-venv) python3 -c 'import ensurepip, venv' ;;
@@ -105,6 +110,7 @@ why_missing() { # <tool>
         cargo-1.90) printf 'cargo is older than 1.90' ;;
         cgroup-v1) printf 'the control groups are not of version 1' ;;
         conda) printf 'neither micromamba, mamba nor conda is installed' ;;
+        kafka-jars) printf 'the jars of Apache Kafka are missing, and installing them needs Maven Central' ;;
         root) printf 'this user is not root' ;;
         docker) if command -v docker >/dev/null; then printf 'the docker daemon does not answer this user'; else printf 'docker is not installed'; fi ;;
         glibc-2.36) printf 'the C library is newer than that of Debian 12, so the containers cannot run the program' ;;
@@ -189,6 +195,12 @@ install_prebuilt() { # <package of conda-forge>
 install_crates() { # <crate@version>...
     local crate
     for crate; do install_prebuilt "${crate%@*}" || cargo install --locked "$crate" || true; done
+}
+
+# The folder gets its name only when it is complete.
+install_kafka_jars() {
+    with_progress 'Apache Kafka' mvn -q -B -f "$scripts_folder/../cluster-tests/kafka/pom.xml" dependency:copy-dependencies \
+        "-Dkafka.version=$kafka_version" "-DoutputDirectory=$kafka_jars.part" && mv "$kafka_jars.part" "$kafka_jars"
 }
 
 # Installs as many of the tools as possible. On a terminal it lists the packages and asks first, unless it has consent.
