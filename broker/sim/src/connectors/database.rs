@@ -1,6 +1,7 @@
 //! A target with or without transactions, as the contract describes it. It lives outside the nodes, so a request can
 //! outlive its sender.
 
+use super::journal::{Journal, Reader};
 use crate::{
     history::{Item, Row},
     machine::now_ms,
@@ -9,7 +10,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use raftmq_connector_api::{
     Batch, Definition, Direction, Failure, Message, Opened, Position, Preview, Rehearsal, Setting,
-    Setup, Sink, Target,
+    Setup, Sink, Source, Target,
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
@@ -55,6 +56,8 @@ pub struct Server {
     pub was_resent: bool,
     /// It takes the bad messages from this sequence number on.
     pub mended_from: u64,
+    /// The source of the inbound connector.
+    pub journal: Journal,
     connector_id: Option<String>,
     epoch: u64,
     position: Option<Position>,
@@ -116,6 +119,7 @@ impl Database {
             confirmed: BTreeMap::new(),
             was_resent: false,
             mended_from: u64::MAX,
+            journal: Journal::default(),
             connector_id: None,
             epoch: 0,
             position: None,
@@ -305,8 +309,8 @@ impl Target for Database {
         &["model"]
     }
 
-    fn settings(&self, direction: Direction) -> Option<&'static [Setting]> {
-        (direction == Direction::Out).then_some(&[])
+    fn settings(&self, _: Direction) -> Option<&'static [Setting]> {
+        Some(&[])
     }
 
     fn check(&self, _: &Definition) -> Result<(), String> {
@@ -319,6 +323,13 @@ impl Target for Database {
 
     fn probe<'a>(&'a self, _: &'a Setup) -> BoxFuture<'a, Result<Vec<String>, Failure>> {
         Box::pin(async { Ok(Vec::new()) })
+    }
+
+    fn open_source<'a>(
+        &'a self,
+        setup: &'a Setup,
+    ) -> BoxFuture<'a, Result<Box<dyn Source>, Failure>> {
+        Box::pin(async { Ok(Box::new(Reader::open(self, setup)) as Box<dyn Source>) })
     }
 
     fn open_sink<'a>(&'a self, setup: &'a Setup) -> BoxFuture<'a, Result<Opened, Failure>> {

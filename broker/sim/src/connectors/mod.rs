@@ -1,6 +1,7 @@
 //! The connector of a run, and the operator who adds, pauses, changes and rewinds it.
 
 mod database;
+mod journal;
 
 pub use database::Database;
 
@@ -10,7 +11,7 @@ use crate::{
     machine::now_ms,
     run::{RECOVERY_MS, Run, Stuck},
 };
-use raftmq_connector_api::{Definition, retry::ROUND_FAILURES};
+use raftmq_connector_api::{Definition, Direction, retry::ROUND_FAILURES};
 use raftmq_connector_runner::{ConnectorError, Connectors, DeadLetter, Known};
 use raftmq_engine::Engine;
 use raftmq_mqtt::{publication::Publication, stream_filter::Start};
@@ -127,6 +128,13 @@ impl ConnectorOperator {
                 let _ = engine.streams().add(stream).await;
             }
             let connectors = handle(engine, &database);
+            let inbound = Definition {
+                name: journal::JOURNAL.into(),
+                direction: Direction::In,
+                url: definition.url.clone(),
+                ..Definition::default()
+            };
+            let _ = connectors.add(inbound, Start::Latest, "").await;
             let answer = match connectors.add(definition, Start::Earliest, "").await {
                 // The answer to an earlier attempt was lost.
                 Err(ConnectorError::Exists(_)) => connectors.resume(NAME).await,
@@ -147,6 +155,9 @@ impl ConnectorOperator {
         };
         let (length, back) = (1 << dice.random_range(2..8), dice.random_range(1..40));
         self.act_at_ms = now_ms() + dice.random_range(1..1500);
+        if has_faults {
+            database.0.lock().journal.disturb(dice);
+        }
         if roll == 0 {
             database.0.lock().refuses_some = false;
         }
@@ -198,6 +209,13 @@ pub fn await_rest(run: &mut Run) -> Result<(), Stuck> {
     }
     let database = run.cluster.database.clone();
     run.until("the late requests", RECOVERY_MS, |_| database.is_idle())?;
+    run.until("the last record of the journal", RECOVERY_MS, |_| {
+        database.0.lock().journal.is_read()
+    })?;
+    run.cluster
+        .history
+        .violations
+        .append(&mut database.0.lock().journal.violations);
     let reading = |engine: Arc<Engine>| {
         let connectors = handle(engine.clone(), &database);
         let database = database.clone();
