@@ -119,6 +119,8 @@ async fn the_server_decides_on_messages_filters_wills_and_streams() {
         );
     }
 
+    let wild = site.cluster.connect(1, "+").open().await;
+    assert_eq!(wild.publish("open", 1, "x").await, Ok(NOT_AUTHORIZED));
     let many = Vec::from_iter((0..5_000).map(|number| Filter::new(&number.to_string(), 0)));
     assert_eq!(
         writer.subscribe(&many).await.map_err(|closed| closed.code),

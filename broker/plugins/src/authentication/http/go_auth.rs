@@ -41,6 +41,13 @@ impl ResponseMode {
     }
 }
 
+/// mosquitto denies such a client every topic without asking, so servers put names into filters as they are.
+pub(super) fn has_wildcard_in_name(facts: &Facts<'_>) -> bool {
+    [facts.user_name(), &facts.client.client_id]
+        .iter()
+        .any(|name| name.contains(['+', '#']))
+}
+
 /// The fixed parameters of a request.
 pub(super) fn parameters(facts: &Facts<'_>, purpose: Purpose) -> Value {
     match (purpose, facts.request) {

@@ -199,9 +199,14 @@ impl Asker {
         })
     }
 
-    /// `None` if the facts do not fit into the URL.
+    /// `None` if the facts would mislead the server, which counts as its denial.
     pub fn request(&self, facts: &Facts<'_>) -> Option<RequestBuilder> {
         let values = match self.dialect {
+            Dialect::GoAuth
+                if self.purpose != Purpose::Login && go_auth::has_wildcard_in_name(facts) =>
+            {
+                return None;
+            }
             Dialect::GoAuth => go_auth::parameters(facts, self.purpose),
             dialect => Value::from_iter(
                 self.values

@@ -121,7 +121,6 @@ fn report_differences(plugin: &Scope, report: &mut Report) {
             "go-auth asks about each delivery (acc 1). RaftMQ asks once, about the filter of the subscription. If the \
              server never denies a topic within a filter that it allows, convert with --force",
         );
-        line.look(report, "mosquitto keeps user names and client identifiers with + or # from its plugins. Let the server refuse their login");
     }
     if let Some(line) = plugin.on("auth_opt_http_with_tls")
         && plugin.on("auth_opt_http_verify_peer").is_none()
