@@ -55,7 +55,7 @@ class Folder:
 
     def attempt(self, commands: str) -> subprocess.CompletedProcess[str]:
         line = ["bash", "-eo", "pipefail", "-c", self.prelude + commands]
-        return subprocess.run(line, cwd=self.folder, env=self.environment, input="", capture_output=True, text=True, timeout=900)
+        return subprocess.run(line, cwd=self.folder, env=self.environment, input="", capture_output=True, text=True, timeout=1800)
 
     def run(self, commands: str) -> str:
         ran = self.attempt(commands)

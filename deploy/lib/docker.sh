@@ -116,7 +116,7 @@ has_volume() { [ -n "$(on "$1" docker volume ls -q -f "$label.project=$project" 
 
 # Sets $image to that of the nodes, and gets it into this machine's Docker. Only Compose 2 tells that of an override.
 find_image() {
-    image=$(CLUSTER_NODE=1 "${tool[@]}" config --images "$(service_of "${nodes[0]}")" 2>/dev/null) && [[ $image != *$'\n'* ]] ||
+    image=$(CLUSTER_NODE=1 "${tool[@]}" config --images "$(service_of "${nodes[0]}")" 2>/dev/null) && [[ $image =~ ^[^[:space:]]+$ ]] ||
         image=${RAFTMQ_IMAGE:-$(variable RAFTMQ_IMAGE raftmq:local)}
     if docker image inspect "$image" >/dev/null 2>&1; then return; fi
     if [ "$image" = raftmq:local ] && [ -e Dockerfile ]; then compose_on 1 build raftmq1; else docker pull "$image"; fi >&2
