@@ -8,9 +8,11 @@ use std::time::Duration;
 
 /// A node that waits for CPU time keeps its lease and its leadership. The heartbeat and `election_min` stay, so a
 /// cluster starts as quickly as in production. A killed node is declared down after its lease.
-const PATIENT: [(&str, &str); 2] = [
+const PATIENT: [(&str, &str); 3] = [
     ("RAFTMQ_CLUSTER_ELECTION_MAX", "2800ms"),
     ("RAFTMQ_CLUSTER_LEASE", "3s"),
+    // These nodes have no load balancer to wait for. Earlier releases ignore an unknown name in lower case.
+    ("raftmq_node_drain_delay", "0s"),
 ];
 /// The tests of one run that use the timing of production at once.
 const PRODUCTION_TESTS_MAX: u32 = 3;
