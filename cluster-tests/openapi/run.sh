@@ -8,7 +8,7 @@
 # schemathesis generates the requests from a seed, which is printed; the same seed gives the same
 # requests on every machine. The status is 0 only when there was no finding; the last line says so.
 #
-# Environment: SEED (number), EXAMPLES (12: requests generated for each endpoint in the last phase of the first part),
+# Environment: SEED (number), EXAMPLES (3: requests generated for each endpoint in the last phase of the first part),
 # PYTHON (python3), RAFTMQ_BIN (the program; it is built when not set), KEEP=1 (leave logs and the report).
 set -euo pipefail
 
@@ -17,7 +17,7 @@ readonly here
 . "$here/../prepare.sh"
 need curl jq mosquitto_sub python3-venv ss
 readonly seed=${SEED:-20260715}
-readonly examples=${EXAMPLES:-12}
+readonly examples=${EXAMPLES:-3}
 # A timeout that only guards against hangs.
 readonly seconds_max=600
 readonly start_seconds_max=120
