@@ -22,6 +22,7 @@ iptables       apt     iptables
 java           apt     default-jre-headless
 jq             apt     jq
 kcat           apt     kcat
+keepalived     apt     keepalived
 mandoc         apt     mandoc
 mosquitto      apt     mosquitto
 mosquitto_sub  apt     mosquitto-clients
@@ -48,6 +49,7 @@ cargo-nextest  cargo   cargo-nextest@0.9.143
 actionlint     conda   actionlint
 compose-2      conda   docker-compose=2
 helm           conda   kubernetes-helm
+sshd           conda   openssh
 '
 readonly tool_list
 
