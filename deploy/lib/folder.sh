@@ -40,7 +40,8 @@ store_default() { # <variable> <value>
 mend_modes() {
     local haproxy
     haproxy=$(variable HAPROXY_CONFIG .)
-    chmod o= site && chmod -R a+rX site/config || true
+    # Even a chmod that changes nothing makes the nodes load a certificate again.
+    chmod o= site && find site/config \( -type f ! -perm -444 -o -type d ! -perm -555 \) -exec chmod a+rX {} + || true
     find config config/raftmq.toml "$haproxy" "$haproxy/haproxy.cfg" alerts.yml monitoring/http*.yml \
         -prune -group "$(id -g)" -exec chmod a+rX {} + || true
 } 2>/dev/null
