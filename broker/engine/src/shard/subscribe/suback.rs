@@ -14,10 +14,6 @@ use raftmq_mqtt::{
 };
 use raftmq_store::table::Subscribed;
 
-/// A SUBSCRIBE within this time after CONNACK or an acknowledgement continues a series of blocking calls. It covers the
-/// round trip of a slow network.
-const SERIES_PAUSE_MS_MAX: u16 = 500;
-
 impl Request {
     /// Refuses all remaining filters, because the table did not accept the command.
     pub fn refuse(&mut self, reason: ReasonCode) {
@@ -82,8 +78,7 @@ impl Subscriptions<'_> {
             .close(key, ReasonCode::PacketTooLarge, why);
     }
 
-    /// Makes the request's messages wait for its SUBACK. A client in a series of calls takes no messages before their
-    /// end, so those of its earlier subscriptions wait, too.
+    /// Makes the request's messages wait for its SUBACK.
     pub(super) fn keep_messages(&mut self, request: &Request, packet_id: PacketId) {
         let Some(connection) = self
             .deliverer
@@ -92,13 +87,12 @@ impl Subscriptions<'_> {
         else {
             return;
         };
-        let pause_ms = (self.clock.wrapping_ms() as u16).wrapping_sub(connection.answered_at_ms);
         let granted = request
             .entries
             .iter()
             .flat_map(|filter| &filter.subscription);
         // The filters have the mount point, but the topics in the out-buffer do not.
-        let kept = match pause_ms <= SERIES_PAUSE_MS_MAX || connection.recipient.mount_bytes > 0 {
+        let kept = match connection.recipient.mount_bytes > 0 {
             true => Kept::All,
             false => Kept::Matching(granted.map(|granted| granted.filter.clone()).collect()),
         };
@@ -119,7 +113,6 @@ impl Subscriptions<'_> {
         else {
             return false;
         };
-        connection.answered_at_ms = self.clock.wrapping_ms() as u16;
         let suback = SubAck {
             packet_id,
             diagnostics: diagnostics(connection, request, codes),

@@ -12,33 +12,22 @@ fn assert_nothing_is_sent(client: &Client) {
     client.receive(PINGRESP);
 }
 
-/// Subscribes to `old`, pauses, and subscribes to `new`. Each topic gets a message before the table has decided.
-fn subscribe_again_after(rig: &Rig, pause_ms: u64) -> Client {
+#[test]
+fn a_subscribe_delays_only_the_messages_of_its_own_filters() {
+    let rig = Rig::start();
     let [client, _publisher] = ["a", "publisher"].map(|id| rig.client(id));
     client.subscribe("old");
-    rig.pass(pause_ms);
+    // Each topic gets a message before the table has decided.
     client.turn(|shard, key| {
         feed(shard, key, &subscribe("new"));
         let publisher = shard.sessions.find("publisher").expect("a session");
         feed(shard, publisher, &[publish("old"), publish("new")].concat());
         shard.writer().write_dirty();
     });
-    client
-}
-
-#[test]
-fn only_a_series_of_subscribes_delays_the_messages_of_older_subscriptions() {
-    for (pause_ms, expected) in [
-        (0, [SUBACK, PUBLISH, PUBLISH]),
-        (1_000, [PUBLISH, SUBACK, PUBLISH]),
-    ] {
-        let rig = Rig::start();
-        let client = subscribe_again_after(&rig, pause_ms);
-        for first_byte in expected {
-            client.receive(first_byte);
-        }
-        assert!(client.turn(|shard, key| connection(shard, key).holds.is_none()));
+    for first_byte in [PUBLISH, SUBACK, PUBLISH] {
+        client.receive(first_byte);
     }
+    assert!(client.turn(|shard, key| connection(shard, key).holds.is_none()));
 }
 
 /// The client has the subscription `t`, and a SUBSCRIBE that is never answered.
