@@ -10,6 +10,7 @@ use super::{
 };
 use raftmq_api_types::{Diagnosis, Finding, Overview, Severity};
 use serde_json::Value;
+use std::io::{self, IsTerminal};
 
 /// Width of the longest label plus two spaces.
 const LABEL_COLUMNS: usize = "CRITICAL".len() + 2;
@@ -34,8 +35,10 @@ pub async fn doctor(server: &Server, detail: Detail) -> Result<(), Failure> {
             detail,
             Page::of_terminal(),
         ))?;
+        // A script that searches the text would take a past finding for a present one.
+        let shows_history = detail.verbose || io::stdout().is_terminal();
         // A node older than 0.5.0 has no history. The exit status depends on the findings alone.
-        if let Ok(reply) = server.ask(Verb::Get, "/cluster/history").await {
+        if shows_history && let Ok(reply) = server.ask(Verb::Get, "/cluster/history").await {
             print(&history::text(
                 &typed(&json(&reply)?)?,
                 detail,

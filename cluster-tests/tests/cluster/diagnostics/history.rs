@@ -3,7 +3,7 @@
 use raftmq_cluster_tests::{Cluster, START, eventually};
 use serde_json::Value;
 
-use super::prints;
+use super::{printed, prints};
 
 const PATH: &str = "/api/v1/cluster/history";
 
@@ -66,7 +66,8 @@ async fn the_death_of_the_leader_has_a_start_and_an_end_also_after_a_roll_out() 
         from_ms
     );
     let message = ended["message"].as_str().expect("a message");
-    prints(&cluster, "doctor", &["History since", message]).await;
+    prints(&cluster, "doctor --verbose", &["History since", message]).await;
+    assert!(!printed(&cluster, "doctor").await.contains("History since"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
