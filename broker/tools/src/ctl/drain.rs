@@ -198,7 +198,9 @@ fn progress(status: &DrainStatus) -> Vec<String> {
         _ => {
             let time = answer.seconds_left;
             let time = time.map(|seconds| count(seconds, "second", "seconds"));
-            let time = time.map_or_else(String::new, |time| format!(", about {time}"));
+            let time = time.map_or_else(String::new, |time| {
+                format!(", about {time} once node.drain_delay is over")
+            });
             format!(
                 "Node {node} is draining: {left} left{time}. 'raftmq ctl drain {node} --status' shows the progress."
             )
@@ -269,9 +271,9 @@ mod tests {
     fn progress_is_a_sentence() {
         let status = |step: &str| json!({"node_id": 2, "draining": true, "step": step, "clients": 7, "seconds_left": 1});
         let text = |step: &str| progress(&sample(&status(step))).join(" ");
-        assert!(
-            text("sending_away").starts_with("Node 2 is draining: 7 clients left, about 1 second.")
-        );
+        assert!(text("sending_away").starts_with(
+            "Node 2 is draining: 7 clients left, about 1 second once node.drain_delay is over."
+        ));
         assert!(text("drained").starts_with("Node 2 is drained."));
         let ended = json!({"node_id": 2, "draining": false});
         assert_eq!(
