@@ -138,7 +138,7 @@ async fn export_to_pipe(server: &Server, route: &str) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     let written = io::copy(&mut file, &mut out).and_then(|_| out.flush());
     written.map_err(about(Path::new("standard output")))?;
-    note(contents.to_string().trim_end());
+    contents.to_string().lines().for_each(note);
     Ok(())
 }
 
