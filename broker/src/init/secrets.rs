@@ -68,15 +68,15 @@ fn write_service_variables(request: &Request, plan: &Plan, out: &Path) -> Outcom
             .map(|host| format!("https://{host}:{port}")),
     )
     .join(",");
-    let ca = if request.tar || Platform::of_this_process() == Platform::Container {
-        // The operator sees the folder under another path. bash and zsh know that of the file which they load.
-        r#""$(cd "$(dirname "${BASH_SOURCE:-$0}")" && pwd)/ca.crt""#.to_owned()
-    } else {
-        let file = std::path::absolute(out.join("ca.crt"))?;
-        format!("'{}'", file.to_string_lossy().replace('\'', r"'\''"))
-    };
-    let variables =
-        format!("export RAFTMQ_URL={urls}\nexport RAFTMQ_TOKEN={token}\nexport RAFTMQ_CA={ca}\n");
+    let ca = std::path::absolute(out.join("ca.crt"))?;
+    let ca = ca.to_string_lossy().replace('\'', r"'\''");
+    let mut variables =
+        format!("export RAFTMQ_URL={urls}\nexport RAFTMQ_TOKEN={token}\nexport RAFTMQ_CA='{ca}'\n");
+    if request.tar || Platform::of_this_process() == Platform::Container {
+        // The operator may see the folder under another path. bash and zsh know that of the file which they load.
+        variables += r#"[ -e "$RAFTMQ_CA" ] || RAFTMQ_CA="$(cd "$(dirname "${BASH_SOURCE:-$0}")" && pwd)/ca.crt""#;
+        variables += "\n";
+    }
     Ok(files::write(&out.join("ctl.env"), &variables, SECRET_MODE)?)
 }
 
