@@ -187,6 +187,7 @@ impl Http {
     pub async fn post_text(&self, path: &str, body: &str) -> Answer {
         let request = self.authorized(self.client.post(format!("{}{path}", self.base)));
         let request = request
+            .timeout(crate::bound(TIMEOUT))
             .header("content-type", "application/json")
             .body(body.to_owned());
         answer(request)
