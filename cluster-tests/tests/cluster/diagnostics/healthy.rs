@@ -214,6 +214,15 @@ async fn stays_quiet(pace: Pace) {
         }
     };
     let watching = async {
+        // The page loads its list of clients once.
+        eventually("the first meter", START, async || {
+            cluster
+                .node(1)
+                .http()
+                .try_json("/api/v1/clients/meter-0")
+                .await
+        })
+        .await;
         loop {
             assert_no_finding(&cluster).await;
             assert_no_red_mark(&page).await;
