@@ -251,7 +251,11 @@ impl Run {
         let highest_us = scenario.delays_us.iter().copied().max().unwrap_or(0);
         tracing::info!(is_out, highest_us, "the time for the relief is over");
         if !is_out && is_mild {
-            return Ok(());
+            // A delay that has only just crossed the threshold can still cause a drain.
+            scenario.affected.clear();
+            self.fleet.is_calm = true;
+            self.play(scenario, RISE_MS, |_, _| false)?;
+            return self.expect_return(scenario, sick);
         }
         self.demand(is_out, scenario, "standby within a minute")?;
         self.demand(
@@ -266,10 +270,7 @@ impl Run {
         if self.cluster.dice.random_ratio(1, 4) {
             scenario.affected.clear();
             self.fleet.is_calm = true;
-            let is_back = self.play(scenario, RETURN_MS, |scenario, cluster| {
-                scenario.drain_of(cluster, sick).is_none()
-            })?;
-            return self.demand(is_back, scenario, "the return of the node");
+            return self.expect_return(scenario, sick);
         }
         self.cluster.drain(sick, None);
         let is_drained =
@@ -286,6 +287,13 @@ impl Run {
             scenario,
             "no drain after the operator's undrain",
         )
+    }
+
+    fn expect_return(&mut self, scenario: &mut Scenario, sick: usize) -> Result<(), Stuck> {
+        let is_back = self.play(scenario, RETURN_MS, |scenario, cluster| {
+            scenario.drain_of(cluster, sick).is_none()
+        })?;
+        self.demand(is_back, scenario, "the return of the node")
     }
 
     /// The highest median time to SUBACK among the healthy nodes.
