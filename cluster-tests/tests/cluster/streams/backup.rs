@@ -230,6 +230,7 @@ async fn only_a_backup_with_a_stream_has_the_new_format() {
     ctl(&cluster, &["export", &file]).await;
     assert_eq!(format_of(&file), 3);
     cluster.node(1).http().delete(&format!("{STREAMS}/s")).await;
+    std::fs::remove_file(&file).expect("the first backup");
     ctl(&cluster, &["export", "--with-messages", &file]).await;
     assert_eq!(format_of(&file), 1);
 }
