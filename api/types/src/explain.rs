@@ -15,7 +15,7 @@ pub struct Acl<'a> {
     /// The number of the rule that decides, from 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub acl_rule: Option<u32>,
-    /// Whose rule it is: `rmqtt-acl`, `rmqtt-auth-http`, `accounts`, or `client`.
+    /// The source of the rule: `rmqtt-acl`, `rmqtt-auth-http`, `accounts`, or `client`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub acl_source: Option<&'a str>,
     /// The role that decides.
