@@ -34,7 +34,7 @@ impl From<StreamError> for LedgerError {
     }
 }
 
-/// What the cluster knows of the source of an inbound connector. It is stored as JSON, so a field is never renamed.
+/// The cluster's record of an inbound connector's source. It is stored as JSON, so a field is never renamed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SourceState {
     pub bookmarks: Bookmarks,
