@@ -69,7 +69,7 @@ confirm() { # <question> [--yes]
 
 raftmq_on() { in_node "$1" raftmq "${@:2}"; }
 ctl_on() { raftmq_on "$1" ctl "${@:2}"; }
-is_ready() { raftmq_on "$1" health </dev/null; }
+is_ready() { or_older older_is_ready "$1" raftmq_on "$1" health --allow-drained </dev/null; }
 # An election makes a node unready for a moment.
 serves() { is_running "$1" && wait_seconds=10 await is_ready "$1" 2>/dev/null; }
 can_be_spared() { others_are_ready "$1" && or_older older_can_be_spared "$1" ctl_on "$1" drain "$1" --dry-run --exit-code; }

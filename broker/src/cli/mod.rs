@@ -129,7 +129,7 @@ enum Command {
     Convert(raftmq_tools::convert::Request),
     /// Ask the local node whether it is ready
     #[command(
-        after_help = "The exit status is 0 if the node is ready, or drained and up to date, and 1 if not. Takes the same settings as 'run', and needs no token."
+        after_help = "The exit status is 0 if the node is ready, and 1 if not. Takes the same settings as 'run', and needs no token."
     )]
     Health(HealthArgs),
     /// Inspect and control a running cluster
@@ -184,9 +184,9 @@ struct CheckArgs {
 
 #[derive(clap::Args)]
 struct HealthArgs {
-    /// Fail for a drained node, too, as a load balancer's check does
+    /// Also succeed for a drained node that is up to date, as a rolling restart needs
     #[arg(long)]
-    accepts_clients: bool,
+    allow_drained: bool,
     #[command(flatten)]
     config: ConfigArgs,
 }
@@ -381,9 +381,9 @@ fn develop(args: DevArgs, environment: Environment) -> Result<Job, Refusal> {
 /// Needs only the node's HTTP settings, so a health check does not have to repeat the node id.
 fn health(args: HealthArgs, environment: Environment) -> Result<Job, Refusal> {
     let http = raftmq_tools::own_node::find(args.config.sources(environment)?)?.certain()?;
-    let demand = match args.accepts_clients {
-        true => health::Demand::AcceptsClients,
-        false => health::Demand::Current,
+    let demand = match args.allow_drained {
+        true => health::Demand::Current,
+        false => health::Demand::AcceptsClients,
     };
     Ok(Job::Health(health::Question::new(&http), demand))
 }

@@ -5,7 +5,7 @@ use raftmq_cluster_tests::{Cluster, START, eventually, run_program};
 use super::drain::drain;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_drained_node_is_healthy_while_it_is_current() {
+async fn the_wait_of_a_restart_ends_for_a_drained_node_while_it_is_current() {
     let mut cluster = Cluster::start(3).await;
     let address = cluster.node(3).http_address().to_string();
     let ends_with = async |arguments: &[&str], code| {
@@ -19,12 +19,13 @@ async fn a_drained_node_is_healthy_while_it_is_current() {
     };
     drain(&cluster, 1, 3, "").await;
     cluster.node_mut(3).restart();
-    ends_with(&["health"], 0).await;
-    ends_with(&["health", "--accepts-clients"], 1).await;
+    ends_with(&["health", "--allow-drained"], 0).await;
+    // Scripts steer clients by this command.
+    ends_with(&["health"], 1).await;
     for id in [1, 2] {
         cluster.node_mut(id).kill9();
     }
-    ends_with(&["health"], 1).await;
+    ends_with(&["health", "--allow-drained"], 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
