@@ -10,17 +10,19 @@ if [ $# != 1 ] || [[ ! $1 =~ ^[0-9a-f]{7,40}$ ]]; then
     exit 2
 fi
 readonly root commit=$1
-readonly folder=$root/target/released/$commit
+readonly releases=$root/target/released
+readonly folder=$releases/$commit
 readonly program=$folder/raftmq sources=$folder/build
 
-# The build has a target directory of its own, and the profile that compiles fastest.
+# The releases share a target directory, so they compile their common dependencies once, in the profile that compiles fastest.
 build() {
     trap 'rm -rf "$sources"' EXIT
     printf 'building commit %s\n' "$commit"
     mkdir -p "$sources"
-    git -C "$root" archive "$commit" | tar -C "$sources" -x
-    (cd "$sources" && cargo build --locked --quiet --package raftmq --bin raftmq --profile unoptimized --target-dir target)
-    mv "$sources/target/unoptimized/raftmq" "$program"
+    # With the dates of the commit, cargo would take another release's crates for newer than these sources.
+    git -C "$root" archive "$commit" | tar -C "$sources" -x --touch
+    (cd "$sources" && cargo build --locked --quiet --package raftmq --bin raftmq --profile unoptimized --target-dir "$releases/target")
+    mv "$releases/target/unoptimized/raftmq" "$program"
 }
 
 if [ ! -x "$program" ]; then
@@ -29,8 +31,8 @@ if [ ! -x "$program" ]; then
         exit 1
     fi
     mkdir -p "$folder"
-    # A second caller waits for the first one's program.
-    exec 9<"$folder"
+    # A second caller waits for the first one's build.
+    exec 9<"$releases"
     flock 9
     if [ ! -x "$program" ]; then build >&2; fi
 fi
