@@ -74,7 +74,7 @@ export class Chart {
   update(drawn, now) {
     this.drawn = { ...drawn, samples: [...drawn.samples] };
     this.now.textContent = `${this.format(now[this.series.key])}${this.series.unit}`;
-    this.tint.hidden = !drawn.samples.some((sample) => Object.keys(sample.nodes).length < drawn.nodes);
+    this.tint.hidden = !drawn.samples.some((sample) => this.lacksNode(sample));
     this.draw();
   }
 
@@ -121,13 +121,21 @@ export class Chart {
   }
 
   /**
+   * Whether the sum of a sample leaves out a node. The first sample of a rate has no sum.
+   * @param {Sample} sample
+   */
+  lacksNode(sample) {
+    return this.valueOf(sample, "sum") !== null && Object.keys(sample.nodes).length < this.drawn.nodes;
+  }
+
+  /**
    * Marks the times at which not all nodes are in the sum.
    * @param {Scale} scale
    */
   lacking({ x }) {
-    const { samples, nodes, gapMs } = this.drawn;
+    const { samples, gapMs } = this.drawn;
     const bands = samples.map((sample, index) => {
-      if (Object.keys(sample.nodes).length >= nodes) return null;
+      if (!this.lacksNode(sample)) return null;
       const from = Math.max(samples[index - 1]?.at ?? sample.at, sample.at - gapMs);
       return s("rect", { class: "lacking", x: x(from), width: Math.max(1, x(sample.at) - x(from)), y: EDGE.top, height: HEIGHT - EDGE.top - EDGE.bottom });
     });
