@@ -2,7 +2,7 @@
 // The median and the 99th percentile of the last five minutes, for the cluster or for one node.
 
 import { h } from "./dom.js";
-import { count, microseconds } from "./format.js";
+import { count, microseconds, nodeNames } from "./format.js";
 import { keepFresh } from "./polled.js";
 import { table } from "./table.js";
 
@@ -30,10 +30,11 @@ const COLUMNS = [
  * @param {number} [id] The node; all nodes that answer, if it is left out.
  */
 export function followLatencies(place, id) {
-  keepFresh(place, "/cluster/latencies", ({ body }) => {
+  keepFresh(place, "/cluster/latencies", ({ body, unreachable }) => {
     /** @type {Latency[]} */
     const rows = id === undefined ? body.cluster : body.nodes.filter((/** @type {Latency} */ row) => row.node_id === id);
     const attributes = (/** @type {Latency} */ row) => ({ "data-operation": row.operation });
-    return rows.length > 0 && [h("h2", {}, "Latency in the last 5 minutes"), table({ label: "Latency", columns: COLUMNS, rows, attributes })];
+    const lacking = id === undefined && unreachable.length > 0 && h("p", { class: "caption" }, `These figures lack ${nodeNames(unreachable)}.`);
+    return rows.length > 0 && [h("h2", {}, "Latency in the last 5 minutes"), lacking, table({ label: "Latency", columns: COLUMNS, rows, attributes })];
   });
 }
