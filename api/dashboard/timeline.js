@@ -26,6 +26,8 @@ const PATH = "/cluster/history";
 const RECENT_MS = 24 * 3_600_000;
 /** It leaves out shorter findings about one node, which each restart causes. */
 const RESTART_MS = 60_000;
+/** It prefers these findings, during which the cluster was out of service. */
+const OUTAGES = ["no_quorum", "no_leader"];
 /** The most rows on the page of a node. */
 const NODE_ROWS_MAX = 10;
 
@@ -85,8 +87,9 @@ export function followIncidents(place) {
     const ended = /** @type {Episode[]} */ (body.episodes).filter((row) => row.severity === "critical" && (row.end_ms ?? 0) > body.until_ms - RECENT_MS);
     const length = (/** @type {Episode} */ row) => (row.end_ms ?? 0) - row.start_ms;
     const past = ended.filter((row) => !row.node_id || length(row) > RESTART_MS);
-    const [longest] = past.sort((one, other) => length(other) - length(one));
+    const outages = past.filter((row) => OUTAGES.includes(row.code));
+    const [longest] = (outages.length ? outages : past).sort((one, other) => length(other) - length(one));
     return longest && notice("idle", h("a", { href: "#/history" }, `${plural(past.length, "critical finding")} ended in the last 24 hours`),
-      `. The longest began at ${time(longest.start_ms)}, and lasted ${span(length(longest))}: ${longest.message}`);
+      `. The longest${outages.length ? " outage" : ""} began at ${time(longest.start_ms)}, and lasted ${span(length(longest))}: ${longest.message}`);
   });
 }
