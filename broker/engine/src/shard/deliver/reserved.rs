@@ -4,12 +4,13 @@
 //! must wait for its PUBREC [MQTT-4.3.3-4]. Or its PUBREC was lost, and only PUBREL frees the identifier. So the
 //! identifier is reserved for a while. It takes no place in the window.
 
-use super::{Deliverer, output_hold::OutputHold};
+use super::{Deliverer, cursor::Cursor, output_hold::OutputHold};
 use crate::shard::{
     records::RecordBuffer,
     sessions::{SessionEntry, SessionKey},
 };
 use raftmq_mqtt::codec::ReasonCode;
+use raftmq_store::queues::Queue;
 use std::collections::BTreeMap;
 
 /// The patrols, one a second, after which PUBREL comes without PUBREC. A longer time suits longer jobs, but a client
@@ -22,6 +23,18 @@ pub(super) struct Reserved {
     /// The number of each delivery, by its packet identifier.
     pub numbers: BTreeMap<u16, u64>,
     patrols: u8,
+}
+
+impl Cursor {
+    /// The number of the queue's deliveries from streams whose identifiers are reserved.
+    pub(in crate::shard) fn reserved_fed_count(&self, queue: &Queue) -> usize {
+        let is_fed = |number: &&u64| {
+            let found = queue.after(**number - 1).next();
+            found.is_some_and(|delivery| delivery.number == **number && delivery.is_fed())
+        };
+        let reserved = self.reserved.as_ref();
+        reserved.map_or(0, |reserved| reserved.numbers.values().filter(is_fed).count())
+    }
 }
 
 impl SessionEntry {

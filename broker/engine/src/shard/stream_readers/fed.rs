@@ -263,12 +263,14 @@ impl Feeder<'_> {
         };
         let fed = queue.fed();
         let has_sent_all = fed.last_number <= cursor.read_upto;
+        // The client cannot acknowledge a delivery that it has not got, so a reserved one holds up no reader.
+        let is_settled = fed.count == cursor.reserved_fed_count(queue);
         let bytes_max = match queues.fed_allowance(queue) {
-            0 if fed.count == 0 => return Some(Room::Taken),
+            0 if is_settled => return Some(Room::Taken),
             allowance if are_full => allowance.min(BYTES_WHEN_FULL),
             allowance => allowance,
         };
-        if fed.count == 0 || (has_sent_all && fed.bytes < bytes_max && !are_full) {
+        if is_settled || (has_sent_all && fed.bytes < bytes_max && !are_full) {
             let count = usize::from(window).max(RECORD_MESSAGES_MIN);
             return Some(Room::For(count, bytes_max as usize));
         }
