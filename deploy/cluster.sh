@@ -69,7 +69,9 @@ confirm() { # <question> [--yes]
 
 raftmq_on() { in_node "$1" raftmq "${@:2}"; }
 ctl_on() { raftmq_on "$1" ctl "${@:2}"; }
-is_ready() { or_older older_is_ready "$1" raftmq_on "$1" health --allow-drained </dev/null; }
+takes_clients() { raftmq_on "$1" health </dev/null; }
+# Also true for a drained node, which still counts for the quorum.
+is_ready() { or_older takes_clients "$1" raftmq_on "$1" health --allow-drained </dev/null; }
 # An election makes a node unready for a moment.
 serves() { is_running "$1" && wait_seconds=10 await is_ready "$1" 2>/dev/null; }
 can_be_spared() { others_are_ready "$1" && or_older older_can_be_spared "$1" ctl_on "$1" drain "$1" --dry-run --exit-code; }
@@ -110,14 +112,20 @@ await_nodes() {
 
 # Also starts the services of an override.
 await_service() {
-    local machine
+    local machine node
     for machine in $machines; do
         start_haproxy "$machine"
         quietly compose_on "$machine" up -d --no-build --no-recreate
     done
     need_all_machines
     await_nodes
-    await_haproxy "${nodes[@]}"
+    for node in "${nodes[@]}"; do
+        if wait_seconds=10 await takes_clients "$node"; then
+            await_haproxy "$node"
+        else
+            say "warning: node $node takes no clients. To end a drain: cluster.sh ctl undrain $node" >&2
+        fi
+    done
     say "The cluster serves."
 }
 
@@ -300,21 +308,28 @@ restart() { # <node> [node that follows]...
     remains roll-out "${2:+Nodes that remain: ${*:2}. Run: cluster.sh rollout}"
 }
 
+# Nodes that take no clients come first, so that they can take those of the others.
 rollout() { # [option]...
-    local node order=''
+    local node down='' drained='' others=''
     rollout_options "$@"
     check_image
     for node in "${nodes[@]}"; do
         copy_image "$node"
         check_configuration "$node"
-        if serves "$node"; then order="$order $node"; else order="$node $order"; fi
+        if ! serves "$node"; then
+            down+=" $node"
+        elif takes_clients "$node" >/dev/null 2>&1; then
+            others+=" $node"
+        else
+            drained+=" $node"
+        fi
     done
     node=$(any_node)
     [ -d .init ] || check_variables "$node"
     quietly ctl_on "$node" nodes || fail "node $node does not answer with the present settings. No node was touched."
     if [ -n "$new_image" ]; then store RAFTMQ_IMAGE "$new_image"; fi
     # shellcheck disable=SC2086 # Each node is a word.
-    set -- $order
+    set -- $down $drained $others
     for node; do uninterrupted restart "$@"; shift; done
     say "All nodes run with the present settings and image."
     ctl_on "$node" rebalance --clients-per-second "$pace" </dev/null || say "warning: the clients were not rebalanced" >&2

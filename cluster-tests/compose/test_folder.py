@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 
@@ -74,13 +75,20 @@ def test_a_renewal_keeps_the_lifetime(plant):
 def test_a_roll_out_that_loses_its_terminal_finishes_its_node(plant):
     assert plant.attempt("./cluster.sh ctl drain 1 --status --exit-code").returncode == 3
     options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True, "start_new_session": True}
-    task = subprocess.Popen(["./cluster.sh", "rollout"], cwd=plant.folder, env=plant.environment, **options)
+    task = subprocess.Popen(["env", "--default-signal", "./cluster.sh", "rollout"], cwd=plant.folder, env=plant.environment, **options)
     assert "Node 1: restarting.\n" in task.stdout
     task.stdout.close()
     os.killpg(task.pid, signal.SIGHUP)
     assert task.wait() == 130
     status = plant.attempt("./cluster.sh ctl drain 1 --status; docker compose exec -T raftmq1 raftmq health")
     assert status.returncode == 0 and "is not draining" in status.stdout and "Nodes that remain: 2 3" in status.stderr, status
+
+
+def test_a_start_leaves_drained_nodes_alone_and_a_roll_out_begins_with_them(plant):
+    plant.run("./cluster.sh ctl drain 2 --yes; ./cluster.sh ctl drain 3 --yes; docker compose stop raftmq3")
+    assert "ctl undrain 3" in plant.run("./cluster.sh start 2>&1")
+    assert re.findall(r"Node (.): restarting", plant.run("./cluster.sh rollout")) == ["2", "3", "1"]
+    assert [plant.attempt(f"./cluster.sh ctl drain {node} --status --exit-code").returncode for node in (1, 2, 3)] == [3] * 3
 
 
 def test_a_conflict_stops_an_update(plant):

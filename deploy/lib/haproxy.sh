@@ -9,7 +9,7 @@ ask_haproxy() { # <machine> <command>
 }
 
 # Prints each backend that has the node, with the node's state in it.
-states_of() { ask_haproxy "$1" '@1 show stat' | awk -F, -v names="^raftmq($2)\$" '$2 ~ names {print $1, $18}'; }
+states_of() { ask_haproxy "$1" '@1 show stat' | awk -F, -v name="raftmq$2" '$2 == name {print $1, $18}'; }
 gets_clients() { states_of "$@" | awk '{print} $2 != "UP" {waits = 1} END {exit waits || !NR}'; }
 
 set_server() { # <node> <state>
@@ -20,10 +20,10 @@ set_server() { # <node> <state>
     done
 }
 
-await_haproxy() { # <node>...
+await_haproxy() { # <node>
     local machine
     for machine in $machines; do
-        await gets_clients "$machine" "$(tr ' ' '|' <<<"$*")" || fail "HAProxy does not use node $*. See: cluster.sh compose logs haproxy"
+        await gets_clients "$machine" "$1" || fail "HAProxy does not use node $1. See: cluster.sh compose logs haproxy"
     done
 }
 

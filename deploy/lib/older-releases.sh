@@ -19,7 +19,6 @@ says() { # <words> <command>...
     [[ $output == *"$1"* ]]
 }
 
-older_is_ready() { raftmq_on "$1" health; }
 older_can_be_spared() { says 'can be stopped afterwards' ctl_on "$1" drain "$1" --dry-run; }
 older_is_drained() { says "Node $1 is drained." ctl_on "$1" drain "$1" --status; }
 older_check() { says 'the configuration is good' in_new_container "$1" check --id "$1"; }
