@@ -11,7 +11,8 @@ from checkout import ROOT
 
 def shell(folder, commands):
     prelude = f'say() {{ echo "$*"; }}; fail() {{ exit 1; }}; . "{ROOT}/deploy/lib/folder.sh"; '
-    line = ["bash", "-euo", "pipefail", "-c", prelude + commands]
+    # A background job ignores SIGINT, and nohup SIGHUP. Bash cannot trap a signal that it inherits as ignored.
+    line = ["env", "--default-signal", "bash", "-euo", "pipefail", "-c", prelude + commands]
     return subprocess.Popen(line, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, start_new_session=True)
 
 
