@@ -33,7 +33,9 @@ impl Cursor {
             found.is_some_and(|delivery| delivery.number == **number && delivery.is_fed())
         };
         let reserved = self.reserved.as_ref();
-        reserved.map_or(0, |reserved| reserved.numbers.values().filter(is_fed).count())
+        reserved.map_or(0, |reserved| {
+            reserved.numbers.values().filter(is_fed).count()
+        })
     }
 }
 

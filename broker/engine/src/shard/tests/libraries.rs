@@ -113,7 +113,6 @@ fn a_planned_end_waits_a_second_at_most() {
 /// [MQTT-4.3.3-4]
 #[test]
 fn pubrel_for_a_message_that_is_not_resent_waits_a_minute_for_pubrec() {
-    const CONNECT: u8 = 0x10;
     let rig = Rig::start();
     let (first, publisher) = (rig.persistent_client("a"), rig.client("b"));
     first.subscribe("t");
@@ -140,4 +139,35 @@ fn pubrel_for_a_message_that_is_not_resent_waits_a_minute_for_pubrec() {
     assert_nothing_is_sent(&client);
     rig.pass(3_000);
     assert_eq!(client.receive(PUBREL), [0, 1]);
+}
+
+/// Two large messages use up the reader's share of the queue, and neither can be resent.
+#[test]
+fn a_stream_reader_goes_on_while_identifiers_are_reserved() {
+    let rig = Rig::start();
+    let publisher = rig.client("publisher");
+    let engine = rig.engine().clone();
+    let stream = raftmq_proto::v1::Stream {
+        name: "s".into(),
+        filters: vec!["t".into()],
+        max_bytes: 16 << 20,
+        ..Default::default()
+    };
+    publisher.task(|_| async move { engine.streams().add(stream).await.expect("a stream") });
+    let first = rig.persistent_client("a");
+    first.subscribe("$stream/s");
+    for id in [1, 2] {
+        let payload = vec![b'x'; 600_000];
+        let fields: [&[u8]; 4] = [&string("t"), &[0, id], NO_PROPERTIES, &payload];
+        publisher.send(&packet(PUBLISH_QOS_2, &fields));
+        first.receive(PUBLISH_QOS_2);
+    }
+    // Session Expiry Interval 200 s, Maximum Packet Size 1,024.
+    let properties = [10, 0x11, 0, 0, 0, 200, 0x27, 0, 0, 4, 0];
+    let reader = rig.open("a");
+    let fields: [&[u8]; 4] = [&string("MQTT"), &[5, 0, 0, 0], &properties, &string("a")];
+    reader.send(&packet(CONNECT, &fields));
+    reader.receive(CONNACK);
+    publisher.send(&publish_qos_1("t"));
+    reader.receive(PUBLISH_QOS_1);
 }

@@ -36,7 +36,7 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(60);
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 // The first bytes of packets.
-const CONNECT: u8 = 0x10;
+pub(super) const CONNECT: u8 = 0x10;
 pub(super) const CONNACK: u8 = 0x20;
 pub(super) const PUBLISH: u8 = 0x30;
 pub(super) const PUBLISH_QOS_1: u8 = 0x32;
@@ -58,8 +58,12 @@ pub(super) const NO_PROPERTIES: &[u8] = &[0];
 
 pub(super) fn packet(first_byte: u8, fields: &[&[u8]]) -> Vec<u8> {
     let body = fields.concat();
-    assert!(body.len() < 128, "the length has one byte");
-    [vec![first_byte, body.len() as u8], body].concat()
+    let (mut header, mut length) = (vec![first_byte], body.len());
+    while length >= 128 {
+        header.push(length as u8 | 128);
+        length >>= 7;
+    }
+    [header, vec![length as u8], body].concat()
 }
 
 pub(super) fn string(text: &str) -> Vec<u8> {
