@@ -122,7 +122,15 @@ impl CountedNodes {
     /// # Panics
     /// When valgrind is missing or the node does not serve.
     pub async fn single(program: &Path) -> Self {
-        Self::start(program, 1, vec![1]).await
+        Self::single_with(program, |setup| setup).await
+    }
+
+    /// Like [`CountedNodes::single`], with further settings.
+    ///
+    /// # Panics
+    /// As [`CountedNodes::single`].
+    pub async fn single_with(program: &Path, adjust: impl FnOnce(Setup) -> Setup) -> Self {
+        Self::start(program, adjust(Setup::nodes(1)), 1, vec![1]).await
     }
 
     /// Like [`CountedNodes::single`], for a cluster of three nodes. The third is not counted and must get no clients.
@@ -130,17 +138,15 @@ impl CountedNodes {
     /// # Panics
     /// As [`CountedNodes::single`].
     pub async fn two_of_three(program: &Path) -> Self {
-        let nodes = Self::start(program, 3, vec![1, 2]).await;
+        let nodes = Self::start(program, Setup::nodes(3), 3, vec![1, 2]).await;
         nodes.cluster.links_up().await;
         nodes
     }
 
-    async fn start(program: &Path, nodes: u64, counted: Vec<u64>) -> Self {
+    async fn start(program: &Path, setup: Setup, nodes: u64, counted: Vec<u64>) -> Self {
         let setup = SETTINGS
             .iter()
-            .fold(Setup::nodes(nodes), |setup, (name, value)| {
-                setup.set(name, value)
-            });
+            .fold(setup, |setup, (name, value)| setup.set(name, value));
         // From version 16 on, nodes ping a slow peer at a varying rate, which cannot be subtracted.
         let mut cluster = match nodes {
             1 => setup.build(),

@@ -203,6 +203,7 @@ async fn median_cost(
 }
 
 mod long {
+    mod access_server;
     mod accounts;
     mod commit;
     mod streams;
