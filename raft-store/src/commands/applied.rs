@@ -125,7 +125,7 @@ impl Followers {
         self.table_replaced();
     }
 
-    /// Fails the batch in flight: the new table may already contain its effect, but its outcomes are unknown.
+    /// Fails the batches in flight: the new table may already contain their effect, but their outcomes are unknown.
     pub(crate) fn table_replaced(&self) {
         self.in_flight.fail(&ProposeError::Unknown);
         self.observer.lock().table_replaced();

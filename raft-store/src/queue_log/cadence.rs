@@ -15,6 +15,9 @@ const LAZY_WAIT: Duration = Duration::from_millis(20);
 /// The wait of idle records. A chosen bound: a longer wait saves more commits, but more deliveries are repeated if the
 /// node dies.
 const IDLE_WAIT: Duration = Duration::from_millis(100);
+/// [`Urgency::Soon`] waits for this part of a commit. On a slow disk that covers a round trip in a LAN, and on a fast one
+/// it delays nothing noticeably.
+const SOON_PARTS: u32 = 8;
 /// A timer of tokio is up to this late.
 const TIMER_STEP: Duration = Duration::from_millis(1);
 
@@ -25,6 +28,9 @@ pub enum Urgency {
     Idle,
     /// No packet waits for the records, but they free room that may be needed. They may wait 20 ms for others.
     Lazy,
+    /// No packet waits for the records yet, but their client is likely to publish at once. They may wait for an eighth of
+    /// a commit, and at most as long as lazy ones.
+    Soon,
     /// The messages of publishers that have paused for [`Timing::patient_after`](crate::Timing::patient_after). They may
     /// wait for [`Timing::commit_delay`](crate::Timing::commit_delay).
     Patient,
@@ -40,6 +46,8 @@ pub(super) struct Cadence {
     /// When this node last applied a patient batch of any node.
     pub(super) last_patient: Option<Instant>,
     pub(super) has_peers: bool,
+    /// The time that this node's last batch took.
+    pub(super) commit_time: Duration,
 }
 
 impl Cadence {
@@ -50,6 +58,7 @@ impl Cadence {
         match urgency {
             Urgency::Idle if !self.delay.is_zero() => since + IDLE_WAIT,
             Urgency::Idle | Urgency::Lazy => since + LAZY_WAIT,
+            Urgency::Soon => since + LAZY_WAIT.min(self.commit_time / SOON_PARTS),
             Urgency::Patient => self.last_patient.map_or(since, |last| last + on_node),
             Urgency::Awaited => since,
         }
@@ -76,6 +85,7 @@ mod tests {
             delay,
             last_patient: Some(now),
             has_peers: true,
+            commit_time: 40 * MS,
         };
         (cadence, now)
     }
@@ -97,6 +107,14 @@ mod tests {
             assert!(cadence.due(urgency, now) <= now);
             assert!(!cadence.expects_company(urgency, now));
         }
+    }
+
+    #[test]
+    fn a_claim_waits_for_a_small_part_of_a_commit() {
+        let (mut cadence, now) = after_commit(5 * MS);
+        assert_eq!(cadence.due(Urgency::Soon, now), now + 5 * MS);
+        cadence.commit_time = 900 * MS;
+        assert_eq!(cadence.due(Urgency::Soon, now), now + LAZY_WAIT);
     }
 
     #[test]

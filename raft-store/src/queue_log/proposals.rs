@@ -1,7 +1,7 @@
 //! This node's proposals, from the call to the answer.
 //!
-//! One batch is in flight, and the next one grows meanwhile. So a busy node writes few large entries, and its batches
-//! cannot overtake each other. Proposals have no timeout: only the end of the node's life fails them.
+//! The next batch grows while [earlier ones](crate::raft::pipeline) are in flight, so a busy node writes few large
+//! entries. Proposals have no timeout: only the end of the node's life fails them.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -146,6 +146,7 @@ pub(super) struct Answered {
 
 #[derive(Debug)]
 struct InFlight {
+    id: BatchId,
     answers: Vec<Answer>,
     /// Dropping it wakes the sender, too.
     over: oneshot::Sender<Answered>,
@@ -155,7 +156,8 @@ struct InFlight {
 #[derive(Debug)]
 struct Life {
     last_batch: BatchId,
-    in_flight: Option<InFlight>,
+    /// Oldest first.
+    in_flight: VecDeque<InFlight>,
     /// The unsent records of each proposal; `None` for a checkpoint.
     waiting: VecDeque<(Option<Bytes>, Answer)>,
     /// The greatest among `waiting`.
@@ -234,7 +236,7 @@ impl Proposals {
                 life,
                 number: 0,
             },
-            in_flight: None,
+            in_flight: VecDeque::new(),
             waiting: VecDeque::new(),
             urgency: Urgency::Idle,
         });
@@ -264,6 +266,14 @@ impl Proposals {
 
     pub(super) fn is_up(&self) -> bool {
         self.is_up.load(Ordering::Acquire)
+    }
+
+    /// The bytes of the proposals that are in no batch yet.
+    pub(super) fn unsent_bytes(&self) -> u64 {
+        let life = self.life.lock();
+        let in_flight = life.iter().flat_map(|life| &life.in_flight);
+        let sent = in_flight.flat_map(|batch| &batch.answers);
+        self.waiting_bytes() - sent.map(|answer| answer.bytes).sum::<u64>()
     }
 
     pub(super) fn waiting_bytes(&self) -> u64 {
@@ -316,20 +326,20 @@ impl Proposals {
     pub(super) fn next_batch(&self) -> Option<(QueueBatch, oneshot::Receiver<Answered>)> {
         let mut guard = self.life.lock();
         let life = guard.as_mut().filter(|life| !life.waiting.is_empty())?;
-        debug_assert!(life.in_flight.is_none());
         life.last_batch.number += 1;
         let mut batch = super::state::empty_batch(life.last_batch);
         let answers = life.fill(&mut batch);
         let (over, answered) = oneshot::channel();
-        life.in_flight = Some(InFlight { answers, over });
+        let id = life.last_batch;
+        life.in_flight.push_back(InFlight { id, answers, over });
         Some((batch, answered))
     }
 
-    /// Answers the proposals of an applied batch, if it is the one in flight.
+    /// Answers the proposals of an applied batch, if it is the oldest one in flight.
     pub(super) fn applied(&self, id: BatchId, index: u64, stale: Vec<Vec<Claim>>) {
         let mut guard = self.life.lock();
-        let life = guard.as_mut().filter(|life| life.last_batch == id);
-        let Some(batch) = life.and_then(|life| life.in_flight.take()) else {
+        let in_flight = guard.as_mut().map(|life| &mut life.in_flight);
+        let Some(batch) = in_flight.and_then(|all| all.pop_front_if(|batch| batch.id == id)) else {
             return;
         };
         let bytes = batch.answers.iter().map(|answer| answer.bytes).sum();

@@ -39,7 +39,7 @@ pub trait QueueObserver: Effects + Send + 'static {
 struct PendingEffects {
     has_effects: bool,
     /// The last batch of this node, its index, and its stale claims. An earlier one cannot be in flight.
-    own: Option<(BatchId, u64, Vec<Vec<Claim>>)>,
+    own: Vec<(BatchId, u64, Vec<Vec<Claim>>)>,
 }
 
 pub(crate) struct Replica {
@@ -154,7 +154,7 @@ impl Replicated for Replica {
             if let Some(stale) = applied.map_err(io::Error::other)?
                 && id.node == self.local.node_id
             {
-                pending.own = Some((id, index, stale));
+                pending.own.push((id, index, stale));
             }
         }
         self.measure(&state.queues);
@@ -173,7 +173,7 @@ impl Replicated for Replica {
         if has_effects && let Some(observer) = &mut *self.observer.lock() {
             observer.applied();
         }
-        if let Some((id, index, stale)) = own {
+        for (id, index, stale) in own {
             self.proposals.applied(id, index, stale);
         }
         self.applied.send_replace(index);

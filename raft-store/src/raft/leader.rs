@@ -230,7 +230,7 @@ impl LeaderLink {
         Some((id, reply.into_inner()))
     }
 
-    /// Hands a log entry with one batch to the leader; returns the index at which it is committed. An error does not mean
+    /// Hands a log entry with this node's batches to the leader; returns the index at which it is committed. An error does not mean
     /// that it will not be committed.
     pub(crate) async fn submit(&self, batch: EncodedBatch) -> Result<u64, SubmitError> {
         match self.current() {

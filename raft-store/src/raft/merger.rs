@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use crate::config::Limits;
 use crate::types::{Command, Raft};
 
-/// Capacity of the merge queue. Each node has one batch in flight, but may have resent it.
+/// Capacity of the merge queue. Each node has a few submissions in flight, and may have resent them.
 const WAITING_MAX: usize = 64;
 /// Limit on uncommitted entries. The leader writes the second entry to disk while it replicates the first.
 const ENTRIES_UNDER_WAY: usize = 2;

@@ -9,6 +9,7 @@
 //! | `election`, `heartbeats`, `abdication` | the timers of group 0, the table |
 //! | `leader`, `leadership_transfer` | requests to the current leader; changing the leader on purpose |
 //! | `merger` | the leader merges batches into log entries |
+//! | `pipeline` | the batches that a node has in flight |
 //! | `quorum` | when a quorum last acknowledged the leader |
 //! | `read_index` | linearizable reads |
 //! | `silence` | how long a Raft has taken no request |
@@ -22,6 +23,7 @@ pub(crate) mod heartbeats;
 pub(crate) mod leader;
 pub(crate) mod leadership_transfer;
 pub(crate) mod merger;
+pub(crate) mod pipeline;
 pub(crate) mod quorum;
 pub(crate) mod read_index;
 pub(crate) mod silence;

@@ -11,6 +11,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::reply_batches::{Reply, batched};
 use super::{RaftService, unavailable};
+use crate::raft::pipeline::BATCHES_MAX;
 use crate::types::QUEUES_GROUP;
 
 #[tonic::async_trait]
@@ -74,17 +75,21 @@ impl RaftRpc for RaftService {
         requests: Request<Streaming<proto::ForwardRequest>>,
     ) -> Result<Response<Self::ForwardStream>, Status> {
         let parts = Arc::clone(&self.parts);
-        let replies = requests.into_inner().and_then(move |request| {
+        let replies = requests.into_inner().map_ok(move |request| {
             let parts = Arc::clone(&parts);
             let group = request.header.as_ref().map(|header| header.group_id);
             async move { Ok((group, parts.forward(request).await?)) }
         });
-        let replies = replies.map(|answer| match answer {
-            Ok((Some(QUEUES_GROUP), reply)) if matches!(reply.result, Some(CommittedIndex(_))) => {
-                Reply::Unawaited(Ok(reply))
-            }
-            other => Reply::Awaited(other.map(|(_, reply)| reply)),
-        });
+        let replies = replies
+            .try_buffered(BATCHES_MAX)
+            .map(|answer| match answer {
+                Ok((Some(QUEUES_GROUP), reply))
+                    if matches!(reply.result, Some(CommittedIndex(_))) =>
+                {
+                    Reply::Unawaited(Ok(reply))
+                }
+                other => Reply::Awaited(other.map(|(_, reply)| reply)),
+            });
         Ok(Response::new(Box::pin(batched(replies))))
     }
 

@@ -1,4 +1,6 @@
-//! The single batch that this node has in flight.
+//! The batches that this node has in flight.
+
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -10,10 +12,11 @@ use super::encoding::BatchId;
 use crate::error::ProposeError;
 use crate::table::Outcome;
 
-/// Holds the batch in flight until this node applies it or it fails.
+/// Holds each batch in flight until this node applies it or it fails.
 #[derive(Debug, Default)]
 pub(crate) struct InFlight {
-    slot: Mutex<Option<Pending>>,
+    /// Oldest first.
+    batches: Mutex<VecDeque<Pending>>,
 }
 
 /// The proposers that wait for the outcomes of a batch.
@@ -43,7 +46,7 @@ struct Pending {
 }
 
 impl InFlight {
-    /// Stores a batch in the slot. The receiver resolves when the batch is applied or fails.
+    /// Stores a batch. The receiver resolves when the batch is applied or fails.
     pub(crate) fn begin(
         &self,
         id: BatchId,
@@ -52,7 +55,7 @@ impl InFlight {
         waiting: Waiting,
     ) -> oneshot::Receiver<Result<(), ProposeError>> {
         let (done, left) = oneshot::channel();
-        *self.slot.lock() = Some(Pending {
+        self.batches.lock().push_back(Pending {
             id,
             entry,
             ops: Some(ops),
@@ -62,13 +65,13 @@ impl InFlight {
         left
     }
 
-    /// Returns the batch in flight, at most once, if `encoded` is its encoding.
+    /// Returns a batch in flight, at most once, if `encoded` is its encoding.
     ///
     /// Comparing ids is not enough: a node with a new data directory reuses incarnations and sequence numbers that the
     /// log still has from its previous directory.
     pub(crate) fn take(&self, encoded: &[u8]) -> Option<Batch> {
-        let mut slot = self.slot.lock();
-        let batch = slot.as_mut().filter(|batch| batch.entry == encoded)?;
+        let mut batches = self.batches.lock();
+        let batch = batches.iter_mut().find(|batch| batch.entry == encoded)?;
         Some(Batch {
             node_id: batch.id.node_id,
             incarnation: batch.id.incarnation,
@@ -77,21 +80,22 @@ impl InFlight {
         })
     }
 
-    /// Pairs the answers of a taken and applied batch with their outcomes. Empty unless `id` is the batch in flight.
+    /// Pairs the answers of a taken and applied batch with their outcomes. Empty unless `id` is in flight.
     pub(crate) fn complete(
         &self,
         id: BatchId,
         outcomes: Vec<Outcome>,
     ) -> Vec<(Answer, Vec<Outcome>)> {
-        let mut slot = self.slot.lock();
+        let mut batches = self.batches.lock();
         let matches = |batch: &Pending| {
             let is_taken = batch.ops.is_none() && batch.id == id;
             is_taken && batch.waiting.count() == outcomes.len()
         };
-        let Some(batch) = slot.take_if(|batch| matches(batch)) else {
+        let found = batches.iter().position(matches);
+        let Some(batch) = found.and_then(|at| batches.remove(at)) else {
             return Vec::new();
         };
-        drop(slot);
+        drop(batches);
         let _ = batch.done.send(Ok(()));
         let mut outcomes = outcomes.into_iter();
         let answers = batch.waiting.answers.into_iter();
@@ -102,15 +106,25 @@ impl InFlight {
         answered.collect()
     }
 
-    /// Fails the batch in flight, if any.
+    /// Fails all batches in flight.
     pub(crate) fn fail(&self, error: &ProposeError) {
-        let Some(batch) = self.slot.lock().take() else {
-            return;
-        };
-        for answer in batch.waiting.answers {
+        let batches = std::mem::take(&mut *self.batches.lock());
+        batches.into_iter().for_each(|batch| batch.fail(error));
+    }
+
+    /// Fails this batch, if it is the oldest one in flight.
+    pub(crate) fn fail_oldest(&self, id: BatchId, error: &ProposeError) {
+        let oldest = self.batches.lock().pop_front_if(|batch| batch.id == id);
+        oldest.into_iter().for_each(|batch| batch.fail(error));
+    }
+}
+
+impl Pending {
+    fn fail(self, error: &ProposeError) {
+        for answer in self.waiting.answers {
             answer.give(Err(error.clone()));
         }
-        let _ = batch.done.send(Err(error.clone()));
+        let _ = self.done.send(Err(error.clone()));
     }
 }
 

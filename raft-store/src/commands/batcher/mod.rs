@@ -1,9 +1,9 @@
 //! Batches commands into log entries.
 //!
 //! Each Raft entry costs a flush on every node, regardless of its size. So a node packs its queued commands into one
-//! batch (`sender`), keeps one batch in flight, and resends it to the current leader until its own table has applied
+//! batch (`sender`), and resends it to the current leader until its own table has applied
 //! it. The table detects duplicates by node, incarnation and sequence number. The leader merges queued batches into one
-//! entry (`raft::merger`). The next batch grows while the previous one is in flight. Only a busy node waits for more
+//! entry (`raft::merger`). The next batch grows while earlier ones are in flight (`raft::pipeline`). Only a busy node waits for more
 //! (`linger`).
 //!
 //! Commands that are proposed together are encoded once, by their proposer, and answered together. A large command is

@@ -1,10 +1,13 @@
 //! The proposer's side of batching: packs commands into a batch, and resends it until this node has applied it.
 
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::FutureExt;
 use raftmq_proto::v1::Op;
+use tokio::sync::oneshot;
 
 use super::encoding::{self, BatchId};
 use super::in_flight::{InFlight, Waiting};
@@ -18,6 +21,7 @@ use crate::error::ProposeError;
 use crate::node::local::LocalNode;
 use crate::raft::leader::LeaderLink;
 use crate::raft::merger::{EncodedBatch, SubmitError};
+use crate::raft::pipeline::Pipeline;
 
 /// This node normally applies a committed batch within about a heartbeat. After this time it resends the batch, in case
 /// a leader change lost the commit notification.
@@ -37,9 +41,18 @@ pub(crate) struct Sender {
     waiting: VecDeque<Queued>,
     large: LargeCommands,
     pace: Pace,
+    pipeline: Pipeline<Flight>,
     /// The life that `next_seq` belongs to.
     incarnation: u64,
     next_seq: u64,
+}
+
+/// The sender's state of a batch in flight.
+struct Flight {
+    id: BatchId,
+    /// Resolves when the batch is applied or has failed.
+    left: oneshot::Receiver<Result<(), ProposeError>>,
+    deadline: Instant,
 }
 
 /// Commands that are sent to the leader together.
@@ -70,6 +83,7 @@ impl Sender {
             waiting: VecDeque::new(),
             large: LargeCommands::default(),
             pace: Pace::default(),
+            pipeline: Pipeline::default(),
             incarnation: 0,
             next_seq: 1,
         }
@@ -85,7 +99,7 @@ impl Sender {
             let (ops, begun) = (batch.ops.len(), Instant::now());
             if ops > 0 {
                 let load = batch.load();
-                self.commit_batch(batch).await;
+                self.commit_batches(batch).await;
                 self.pace.sent(load);
             }
             if self.waiting.is_empty() {
@@ -162,7 +176,8 @@ impl Sender {
         batch
     }
 
-    async fn commit_batch(&mut self, batch: Batch) {
+    /// Puts a batch in flight.
+    fn add_batch(&mut self, batch: Batch) {
         let id = BatchId {
             node_id: self.local.node_id,
             incarnation: self.incarnation,
@@ -178,45 +193,117 @@ impl Sender {
             may_wait: false,
             from: None,
         };
-        let (only_in_term, has_part) = (batch.only_in_term, batch.has_part);
         let entry = encoded.entry.clone();
-        let mut left = self.in_flight.begin(id, entry, batch.ops, batch.waiting);
-        let error = tokio::select! {
-            left = &mut left => {
-                if has_part && let Ok(Err(error)) = left {
-                    self.large.failed(&error);
-                }
-                return;
-            }
-            () = self.submit_until_cancelled(encoded, only_in_term) => ProposeError::Unknown,
-            () = tokio::time::sleep_until(deadline.into()) => ProposeError::TimedOut,
+        let left = self.in_flight.begin(id, entry, batch.ops, batch.waiting);
+        self.pipeline.push(encoded, Flight { id, left, deadline });
+    }
+
+    /// Commits a batch and those that follow it, until none is in flight.
+    async fn commit_batches(&mut self, first: Batch) {
+        let (only_in_term, has_part) = (first.only_in_term, first.has_part);
+        // A single voter has no second flush to overlap.
+        let mut takes_successors =
+            only_in_term == 0 && !has_part && self.large.is_empty() && !self.leader.is_only_voter();
+        self.add_batch(first);
+        let leader = self.leader.clone();
+        let submit = |pipeline: &Pipeline<Flight>| {
+            submit_until_cancelled(&leader, pipeline.submission(), only_in_term).fuse()
         };
-        self.in_flight.fail(&error);
-        // The batch may have been applied just before `fail`.
-        if has_part && let Ok(Err(error)) = left.await {
-            self.large.failed(&error);
+        let mut submitting = pin!(submit(&self.pipeline));
+        loop {
+            let due = self.pipeline.next_due().filter(|_| takes_successors);
+            let Some(oldest) = self.pipeline.states().next() else {
+                return;
+            };
+            tokio::select! {
+                biased;
+                left = &mut oldest.left => {
+                    if has_part && let Ok(Err(error)) = left {
+                        self.large.failed(&error);
+                    }
+                    self.pipeline.pop();
+                }
+                () = &mut submitting => self.in_flight.fail(&ProposeError::Unknown),
+                () = tokio::time::sleep_until(oldest.deadline.into()) => {
+                    self.in_flight.fail_oldest(oldest.id, &ProposeError::TimedOut);
+                }
+                () = until_successor(due, &mut self.queue, &mut self.waiting) => {
+                    match self.collect_successor() {
+                        Some(batch) => {
+                            self.add_batch(batch);
+                            submitting.set(submit(&self.pipeline));
+                        }
+                        None => takes_successors = false,
+                    }
+                }
+            }
         }
     }
 
-    /// Resends the batch until cancelled. A batch that is bound to a term is submitted once, to this node's Raft.
-    async fn submit_until_cancelled(&self, batch: EncodedBatch, only_in_term: u64) {
-        if only_in_term != 0 {
-            if let Err(error) = self.leader.merger.submit(batch, only_in_term).await {
-                tracing::debug!(?error, "a command of the leader was not committed");
-            }
-            return;
+    /// All waiting commands as a batch that follows those in flight. `None` if they need the rules of [`Sender::collect`].
+    fn collect_successor(&mut self) -> Option<Batch> {
+        self.waiting
+            .extend(std::iter::from_fn(|| self.queue.try_take()));
+        let now = Instant::now();
+        let is_ordinary = |queued: &Queued| {
+            queued.only_in_term == 0
+                && queued.incarnation == self.incarnation
+                && queued.answer.deadline() > now
+        };
+        let ops_in_flight = self.pipeline.submission()?.ops;
+        let ops: usize = self.waiting.iter().map(|queued| queued.ops.len()).sum();
+        let bytes: usize = self.waiting.iter().map(|queued| queued.encoded.len()).sum();
+        let fits = ops_in_flight + ops <= self.limits.batch_ops
+            && bytes <= self.pipeline.free_bytes().min(self.limits.batch_bytes);
+        let is_same_life = self.local.incarnation() == self.incarnation;
+        (fits && is_same_life && self.waiting.iter().all(is_ordinary)).then(|| {
+            let mut batch = Batch::default();
+            self.waiting.drain(..).for_each(|queued| batch.add(queued));
+            batch
+        })
+    }
+}
+
+/// Waits until a command waits and `due` has come. Cancelling it loses no command.
+async fn until_successor(
+    due: Option<tokio::time::Instant>,
+    queue: &mut Taker,
+    waiting: &mut VecDeque<Queued>,
+) {
+    let Some(due) = due else {
+        return std::future::pending().await;
+    };
+    if waiting.is_empty() {
+        waiting.push_back(queue.take().await);
+    }
+    tokio::time::sleep_until(due).await;
+}
+
+/// Resends the batches until cancelled. A batch that is bound to a term is submitted once, to this node's Raft.
+async fn submit_until_cancelled(
+    leader: &LeaderLink,
+    batches: Option<EncodedBatch>,
+    only_in_term: u64,
+) {
+    let Some(batches) = batches else {
+        return;
+    };
+    if only_in_term != 0 {
+        if let Err(error) = leader.merger.submit(batches, only_in_term).await {
+            tracing::debug!(?error, "a command of the leader was not committed");
         }
-        loop {
-            // An unresponsive leader may never answer, so retry as soon as the leader changes.
-            let submitted = tokio::select! {
-                submitted = self.leader.submit(batch.clone()) => submitted,
-                () = self.leader.changed_within(Duration::MAX) => continue,
-            };
-            match submitted {
-                Ok(_) => tokio::time::sleep(APPLY_WAIT).await,
-                Err(SubmitError::NotLeader(_) | SubmitError::Busy) => {
-                    self.leader.changed_within(RETRY).await
-                }
+        return;
+    }
+    loop {
+        // An unresponsive leader may never answer, so retry as soon as the leader changes.
+        let submitted = tokio::select! {
+            submitted = leader.submit(batches.clone()) => submitted,
+            () = leader.changed_within(Duration::MAX) => continue,
+        };
+        match submitted {
+            Ok(_) => tokio::time::sleep(APPLY_WAIT).await,
+            Err(SubmitError::NotLeader(_) | SubmitError::Busy) => {
+                leader.changed_within(RETRY).await
             }
         }
     }
@@ -268,8 +355,6 @@ fn current(queued: Queued, incarnation: u64, now: Instant) -> Option<Queued> {
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt;
-
     use super::*;
     use crate::{Store, fixtures};
 
