@@ -73,6 +73,9 @@ impl Group {
             storage.state_machine,
         );
         let raft = Box::pin(starting).await?;
+        let _ = network
+            .early_commits
+            .set((raft.metrics(), storage.log.clone()));
         let leader = LeaderLink {
             group: network.group,
             local: network.local,

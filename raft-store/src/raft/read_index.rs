@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::config::Timing;
 use crate::raft::leader::{Leader, LeaderLink};
+use crate::types::TABLE_GROUP;
 
 /// Limit on queued requests; more are refused.
 const WAITING_MAX: usize = 65_536;
@@ -62,7 +63,7 @@ impl ReadIndex {
         self.is_failing.load(Ordering::Relaxed)
     }
 
-    /// The leader's committed index at some time after this call began. A follower of the queues can be ahead of it.
+    /// An index that covers all commits before this call. A follower of the queues can be ahead of it.
     pub(crate) async fn ask(&self, scope: Scope) -> Result<u64, NoIndex> {
         let (reply, index) = oneshot::channel();
         self.questions
@@ -142,8 +143,12 @@ async fn own_index(leader: &LeaderLink) -> Result<u64, NoIndex> {
     if leader.merger.is_closed() {
         return Err(NoIndex);
     }
+    // A follower can show an entry before the leader knows of its commit (`client::commit_notice`). The API reads the
+    // table, and must not go back from one node to the next.
+    let is_table = leader.group == TABLE_GROUP;
+    let shown = (leader.raft.metrics().borrow().last_log_index).filter(|_| is_table);
     match leader.raft.get_read_log_id().await {
-        Ok((log_id, _)) => Ok(log_id.map_or(0, |id| id.index)),
+        Ok((log_id, _)) => Ok(log_id.map(|id| id.index).max(shown).unwrap_or(0)),
         Err(RaftError::APIError(
             CheckIsLeaderError::ForwardToLeader(_) | CheckIsLeaderError::QuorumNotEnough(_),
         )) => Err(NoIndex),

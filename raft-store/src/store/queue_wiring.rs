@@ -43,7 +43,6 @@ pub(super) async fn start(
         ..Limits::default()
     };
     let replica = Arc::clone(&storage.state);
-    let early_commits = Arc::clone(&network.early_commits);
     let group = Group::start(
         raft_config_of_queues(&config.timing)?,
         &limits,
@@ -51,7 +50,6 @@ pub(super) async fn start(
         storage,
     )
     .await?;
-    let _ = early_commits.set(group.leader.raft.metrics());
     let health = Health::new(
         group.clone(),
         Arc::clone(&replica),

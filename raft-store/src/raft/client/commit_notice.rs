@@ -3,7 +3,7 @@
 //! After each commit, openraft sends every follower an empty request with the new index. The reply would only repeat
 //! the previous one, and the next entries would wait for it. So such a *notice* gets none.
 //!
-//! With up to three voters, the notice is not even needed. The leader has an entry on disk before it sends it, so the
+//! With up to three voters, the notice is not even needed. If the leader's log writer has flushed an entry, the
 //! follower's copy completes a majority. The request then announces the commit of its own entries, and the follower
 //! applies them after its flush.
 
@@ -40,9 +40,10 @@ impl Confirmed {
     }
 }
 
-/// Whether `entry` is committed as soon as `follower` has it on disk. `leader` is the state of the sender of `vote`.
+/// Whether `entry`, which the leader has flushed, is committed as soon as `follower` has it on disk. `leader` is the state
+/// of the sender of `vote`.
 pub(super) fn commits_with(leader: &RaftMetrics, vote: Vote, follower: u64, entry: LogId) -> bool {
-    // openraft reports an entry after its flush, together with the members at that time.
+    // openraft reports an entry together with the members at that time.
     let is_reported = leader.vote == vote && leader.last_log_index >= Some(entry.index);
     let members = &leader.membership_config;
     let are_its_members = members
@@ -100,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_commits_only_entries_of_this_term_that_the_leader_has_flushed() {
+    fn a_follower_commits_only_entries_of_this_term_and_of_the_reported_members() {
         let leader = leader(&[&[1, 2, 3]]);
         let commits = |term, entry| commits_with(&leader, Vote::new_committed(term, 1), 2, entry);
         assert!(commits(5, entry(5, 11)));

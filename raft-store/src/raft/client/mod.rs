@@ -45,6 +45,7 @@ use crate::node::local::LocalNode;
 use crate::raft::leader::LeaderSeen;
 use crate::raft::quorum::QuorumContact;
 use crate::raft::snapshot_receivers::SnapshotReceivers;
+use crate::storage::log::LogStore;
 use crate::types::wire::{ToRaft, ToWire};
 use crate::types::{LogId, Member, RaftMetrics, ServerMetrics, Snapshot, TypeConfig, Vote};
 
@@ -63,9 +64,9 @@ pub(crate) struct Network {
     /// The table's members, whose addresses override those of this group. A group cannot record a new address while
     /// it needs that member to elect a leader.
     pub(crate) addresses: Option<watch::Receiver<ServerMetrics>>,
-    /// The group's own metrics, if its followers may apply an entry before the leader knows of the commit. The table's
-    /// may not, because a read through the leader could then miss what a follower has shown.
-    pub(crate) early_commits: Arc<OnceLock<watch::Receiver<RaftMetrics>>>,
+    /// The group's own metrics and log, once it has started. They tell which entries a follower may apply before the
+    /// leader knows of the commit.
+    pub(crate) early_commits: Arc<OnceLock<(watch::Receiver<RaftMetrics>, LogStore)>>,
     pub(crate) contact: Arc<QuorumContact>,
     pub(crate) receivers: Arc<SnapshotReceivers>,
     pub(crate) process_exits: ProcessExits,
@@ -244,8 +245,9 @@ impl PeerClient {
 
     /// `entry`, if it is committed as soon as the peer has it.
     fn early_commit(&self, vote: Vote, entry: Option<LogId>) -> Option<LogId> {
-        let leader = self.network.early_commits.get()?.borrow();
-        entry.filter(|entry| commits_with(&leader, vote, self.raft_id, *entry))
+        let (metrics, log) = self.network.early_commits.get()?;
+        let entry = entry.filter(|entry| log.has_flushed(*entry))?;
+        commits_with(&metrics.borrow(), vote, self.raft_id, entry).then_some(entry)
     }
 
     fn request(&self, rpc: AppendEntriesRequest<TypeConfig>) -> proto::AppendRequest {

@@ -115,6 +115,11 @@ impl Memory {
         known.map(|known| known.leader.term)
     }
 
+    /// Whether the log has this entry, and has it on the disk.
+    pub(super) fn is_on_disk(&self, entry: LogId) -> bool {
+        self.term_of(entry.index) == Some(entry.leader_id.term) && !self.awaits_disk(entry.index)
+    }
+
     /// Whether the log has this entry in memory only.
     pub(super) fn awaits_disk(&self, index: u64) -> bool {
         let known = index
@@ -318,6 +323,17 @@ mod tests {
             memory.written(id(1, index), place(index));
         }
         memory
+    }
+
+    #[test]
+    fn an_entry_is_on_the_disk_only_after_its_flush() {
+        let mut memory = long();
+        memory.insert(entry(2, 10, 1));
+        assert!(memory.is_on_disk(id(1, 9)) && !memory.is_on_disk(id(2, 10)));
+        memory.written(id(2, 10), place(10));
+        assert!(memory.is_on_disk(id(2, 10)));
+        assert!(!memory.is_on_disk(id(1, 10)), "a replaced entry");
+        assert!(!memory.is_on_disk(id(2, 11)), "beyond the end");
     }
 
     #[test]

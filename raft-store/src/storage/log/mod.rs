@@ -244,6 +244,11 @@ impl LogStore {
         self.memory.read().bytes()
     }
 
+    /// Whether the writer has put this entry on the disk.
+    pub(crate) fn has_flushed(&self, entry: LogId) -> bool {
+        self.memory.read().is_on_disk(entry)
+    }
+
     pub(crate) fn flush_times(&self) -> FlushTimes {
         *self.shared.flush_times.lock()
     }
