@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::commands::batcher::Answer;
 use crate::commands::progress::Progress;
@@ -23,6 +24,8 @@ use crate::table::Outcome;
 pub(crate) struct Fence {
     progress: Arc<Progress>,
     waiting: Mutex<Waiting>,
+    /// Signals that an answer waits where none did.
+    filled: Notify,
 }
 
 #[derive(Default)]
@@ -57,6 +60,7 @@ impl Fence {
         Self {
             progress,
             waiting: Mutex::default(),
+            filled: Notify::new(),
         }
     }
 
@@ -64,7 +68,19 @@ impl Fence {
     pub(crate) fn hold(&self, index: u64, answers: Vec<(Answer, Vec<Outcome>)>) {
         let answers = answers.into_iter();
         let answers = answers.map(|(answer, outcomes)| (index, answer, outcomes));
-        self.waiting.lock().answers.extend(answers);
+        let mut waiting = self.waiting.lock();
+        if waiting.answers.is_empty() {
+            self.filled.notify_one();
+        }
+        waiting.answers.extend(answers);
+    }
+
+    /// Returns at once if an answer waits, and otherwise when one has begun to.
+    pub(crate) async fn until_used(&self) {
+        let is_empty = self.waiting.lock().answers.is_empty();
+        if is_empty {
+            self.filled.notified().await;
+        }
     }
 
     /// The other nodes for which answers wait.

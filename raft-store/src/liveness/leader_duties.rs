@@ -25,6 +25,7 @@ use crate::network::process_exits::ProcessExits;
 use crate::node::live_nodes::{LifeId, LivesView};
 use crate::node::local::LocalNode;
 use crate::raft::election::LeaderActivity;
+use crate::raft::leader::leads;
 use crate::raft::leader::{LeaderLink, LeaderSeen};
 use crate::raft::quorum::{Closed, QuorumContact};
 use crate::storage::log::LogStore;
@@ -193,8 +194,9 @@ impl LeaderDuties {
         let mut next = None;
         loop {
             let due = next.map_or(LOOK, |next: Moment| next.since(Moment::now()));
+            let has_duties = leads(&metrics.borrow());
             tokio::select! {
-                () = tokio::time::sleep(due.min(until_tick(look))) => {}
+                () = tokio::time::sleep(due.min(until_tick(look))), if has_duties => {}
                 changed = metrics.changed() => if changed.is_err() { return },
             }
             next = self.run_due();

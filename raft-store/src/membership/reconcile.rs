@@ -11,6 +11,7 @@ use raftmq_proto::v1::{ForgetNode, Op, op::Kind};
 
 use super::{Members, MembershipError, is_committed, of_node};
 use crate::clock::Moment;
+use crate::raft::leader;
 use crate::types::{Membership, RaftMetrics, voters};
 
 /// Polling interval for unfinished changes.
@@ -22,6 +23,10 @@ impl Members {
     pub(crate) async fn run(self: Arc<Self>) {
         let mut queues_were_led = Moment::now();
         loop {
+            if self.leader.leadership().is_none() {
+                self.leader.wait_until(leader::leads).await;
+                queues_were_led = Moment::now();
+            }
             tokio::time::sleep(until_tick(LOOK)).await;
             let (leads, now) = (self.leader.leadership().is_some(), Moment::now());
             let contact = self.queues.quorum_contact();

@@ -17,6 +17,7 @@ use raftmq_platform::clock::until_tick;
 
 use crate::clock::Moment;
 use crate::raft::leader::Leadership;
+use crate::raft::leader::leads_others;
 use crate::raft::leadership_transfer::LeadershipTransfer;
 use crate::storage::log::FlushTimes;
 
@@ -73,6 +74,7 @@ impl Abdication {
         let first_grace = timing.answer() * 4;
         let mut grace = first_grace;
         loop {
+            self.transfer.leader.wait_until(leads_others).await;
             tokio::time::sleep(until_tick(timing.heartbeat)).await;
             let now = Moment::now();
             let served = self.served.since(now - timing.lease);

@@ -31,6 +31,7 @@ use crate::config::Timing;
 use crate::network::pool::Purpose;
 use crate::network::process_exits::{Sign, sign};
 use crate::raft::leader::{LeaderLink, LeaderSeen};
+use crate::raft::leader::{leads, leads_others};
 use crate::types::wire::ToRaft;
 use crate::types::{LogId, Member, TABLE_GROUP, Vote};
 
@@ -198,6 +199,8 @@ impl Election {
     pub(crate) async fn run(self) {
         let mut wait = Wait::new(self.leader.vote(), self.started);
         while !self.leader.local.is_removed() {
+            let can_lose_lead = |metrics: &_| !leads(metrics) || leads_others(metrics);
+            self.leader.wait_until(can_lose_lead).await;
             let pause = self.tick(&mut wait).await;
             tokio::time::sleep(pause).await;
         }

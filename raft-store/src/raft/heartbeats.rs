@@ -7,12 +7,13 @@ use openraft::ServerState;
 use raftmq_platform::clock::until_tick;
 
 use crate::config::Timing;
-use crate::raft::leader::LeaderLink;
+use crate::raft::leader::{LeaderLink, leads_others};
 
 /// Runs as long as the store.
 pub(crate) async fn run(leader: LeaderLink, timing: Timing) {
     let peers = &leader.local.peer_timings;
     loop {
+        leader.wait_until(leads_others).await;
         let pause = until_tick(peers.shortest(&timing).heartbeat);
         let _ = tokio::time::timeout(pause, peers.quickened.notified()).await;
         let leads = leader.raft.server_metrics().borrow().state == ServerState::Leader;

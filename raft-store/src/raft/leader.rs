@@ -16,7 +16,7 @@ use crate::network::pool::PeerPool;
 use crate::network::purpose_of;
 use crate::node::local::LocalNode;
 use crate::raft::merger::{EncodedBatch, Merger, SubmitError};
-use crate::types::{LogId, Member, Raft, StoredMembership, Vote};
+use crate::types::{LogId, Member, Raft, ServerMetrics, StoredMembership, Vote};
 
 /// A forwarded batch that is neither committed nor refused within this time is resent.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(3);
@@ -126,6 +126,15 @@ impl Drop for Asked {
 fn moment(nanos: &AtomicU64) -> Option<Moment> {
     let nanos = nanos.load(Ordering::SeqCst);
     (nanos != 0).then(|| Moment::from_nanos(nanos))
+}
+
+pub(crate) fn leads(metrics: &ServerMetrics) -> bool {
+    metrics.state == openraft::ServerState::Leader
+}
+
+/// Whether this node leads, and has other members to lead.
+pub(crate) fn leads_others(metrics: &ServerMetrics) -> bool {
+    leads(metrics) && metrics.membership_config.nodes().nth(1).is_some()
 }
 
 impl LeaderLink {
@@ -295,6 +304,15 @@ impl LeaderLink {
             .stream
             .reply()
             .await
+    }
+
+    /// Returns at once, or as soon as Raft's role and members fulfil `is_met`. Periodic tasks sleep here while they can have
+    /// no work.
+    pub(crate) async fn wait_until(&self, is_met: impl FnMut(&ServerMetrics) -> bool) {
+        let has_stopped = self.raft.server_metrics().wait_for(is_met).await.is_err();
+        if has_stopped {
+            std::future::pending().await
+        }
     }
 
     /// Waits at most `wait` for Raft's role, term or leader to change.

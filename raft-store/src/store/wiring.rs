@@ -457,6 +457,7 @@ async fn warn_of_unlisted_members(raft: Raft, local: Arc<LocalNode>) {
 
 async fn expire_late_answers(followers: Arc<Followers>) {
     loop {
+        followers.fence.until_used().await;
         tokio::time::sleep(until_tick(EXPIRE)).await;
         followers.fence.expire(std::time::Instant::now());
     }
