@@ -208,11 +208,12 @@ impl Replicated for Replica {
 
     /// A node that is up has missed the messages for its connected clients, and the outcomes of its proposals. So it
     /// stops renewing its lease, and the leader declares it down.
-    fn replace(&self, state: State, is_start: bool) {
+    fn replace(&self, mut state: State, is_start: bool) {
         self.measure(&state.queues);
         self.frozen_bytes
             .store(self.snapshot_bytes(), Ordering::Relaxed);
         let mut current = self.state.write();
+        state.queues.succeed(&current.queues);
         let incarnation = self.local.incarnation();
         if self.proposals.end_life() {
             tracing::warn!(

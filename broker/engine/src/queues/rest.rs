@@ -1,7 +1,8 @@
 //! Lets a periodic scan of all sessions rest while it could find nothing new.
 //!
 //! The result of a scan depends on the table, the queues and the time. So it holds until either log has a new entry, or
-//! until the first deadline that the scan has seen.
+//! until the first deadline that the scan has seen. After that, the scan reads only the pages of queues that have changed,
+//! or whose own deadline has come. So its cost follows the traffic, and not the number of sessions.
 
 use crate::engine::Engine;
 use std::ops::Range;
@@ -24,14 +25,24 @@ impl Revision {
 
 /// The conditions under which the result of a scan holds. The default never lasts.
 #[derive(Default)]
-pub(super) struct Rest {
-    revision: Revision,
+pub(super) struct Rest<R = Revision> {
+    revision: R,
     valid_ms: Range<u64>,
 }
 
-impl Rest {
+/// The same for one page of queues, by its [version](raftmq_store::queues::Queues::page_version).
+#[derive(Default)]
+pub(super) struct PageRest(pub Rest<Option<u64>>);
+
+impl PageRest {
+    pub fn lasts(&self, version: Option<u64>, now_ms: u64) -> bool {
+        version.is_some() && self.0.lasts(version, now_ms)
+    }
+}
+
+impl<R: PartialEq> Rest<R> {
     /// For a scan that begins now. A change during the scan causes another one.
-    pub fn after_scan_of(revision: Revision, now_ms: u64) -> Rest {
+    pub fn after_scan_of(revision: R, now_ms: u64) -> Self {
         Rest {
             revision,
             valid_ms: now_ms..u64::MAX,
@@ -43,7 +54,11 @@ impl Rest {
         self.valid_ms.end = self.valid_ms.end.min(deadline_ms);
     }
 
-    pub fn lasts(&self, revision: Revision, now_ms: u64) -> bool {
+    pub fn deadline_ms(&self) -> u64 {
+        self.valid_ms.end
+    }
+
+    pub fn lasts(&self, revision: R, now_ms: u64) -> bool {
         self.revision == revision && self.valid_ms.contains(&now_ms)
     }
 }
@@ -55,7 +70,7 @@ mod tests {
     #[test]
     fn a_rest_ends_with_an_entry_in_either_log_the_first_deadline_or_a_clock_that_is_set_back() {
         let same = Revision::default();
-        assert!(!Rest::default().lasts(same, 0));
+        assert!(!Rest::<Revision>::default().lasts(same, 0));
         let mut rest = Rest::after_scan_of(same, 10);
         rest.end_by(20);
         rest.end_by(30);

@@ -6,7 +6,7 @@
 
 use super::{
     heirs::{Fitness, Heirs, ORDINARY_PASS_BYTES},
-    rest::{Rest, Revision},
+    rest::{PageRest, Rest, Revision},
     walk::Walk,
 };
 use crate::{account::MemberRules, stored::publication_in};
@@ -42,8 +42,9 @@ pub(super) struct Rules {
 
 #[derive(Default)]
 pub(super) struct StaleSearch {
-    /// The notes on the queues that this pass has visited, and on those that only the last one has.
-    notes: BTreeMap<SessionId, Notes>,
+    pages: Vec<Page>,
+    /// The page of the `pending` queues, and the notes from its last visit.
+    page: usize,
     earlier_notes: BTreeMap<SessionId, Notes>,
     walk: Walk,
     /// The queues that the walk has passed, and that wait for their visit. The next is last.
@@ -52,6 +53,13 @@ pub(super) struct StaleSearch {
     rest: Rest,
     /// The jobs and bytes that each ordinary member has got in this pass.
     given: FxHashMap<SessionId, (usize, usize)>,
+}
+
+/// The findings of the last visit of a page of queues.
+#[derive(Default)]
+struct Page {
+    rest: PageRest,
+    notes: BTreeMap<SessionId, Notes>,
 }
 
 /// The findings of earlier passes about one queue. A connect or disconnect of its client resets them.
@@ -95,7 +103,6 @@ impl StaleSearch {
                 return false;
             }
             self.rest = Rest::after_scan_of(revision, now_ms);
-            self.earlier_notes = std::mem::take(&mut self.notes);
             self.given.clear();
             self.walk.begin();
         }
@@ -107,42 +114,45 @@ impl StaleSearch {
             now_ms,
             slice: Slice::default(),
             given: &mut self.given,
-            rest: &mut self.rest,
+            deadline_ms: u64::MAX,
             records,
         };
         let given = round.given.iter();
         let left = given.map(|(session, given)| (*session, places_after(*given, rules)));
         round.heirs.places.extend(left);
-        while round.slice.has_room() && self.walk.is_running() {
-            let Some(&session) = self.pending.last() else {
-                self.walk
-                    .advance(queues, &mut round.slice, |session, queue| {
-                        let oldest = queue.withheld().next();
-                        let lapse_ms = oldest.map_or(u64::MAX, |withheld| withheld.until_ms);
-                        round.rest.end_by(lapse_ms);
-                        if lapse_ms <= now_ms {
-                            round.records.push(&Record::Lapsed {
-                                session,
-                                at_ms: now_ms,
-                            });
-                        }
-                        if queue.epoch() != 0 && queue.counts().waiting > 0 {
-                            self.pending.push(session);
-                        }
-                    });
-                continue;
-            };
-            round.slice.spend(1);
-            let is_done = queues.queue(session).is_none_or(|queue| {
-                round.visit_short(session, queue).unwrap_or_else(|| {
-                    let earlier = || self.earlier_notes.remove(&session).unwrap_or_default();
-                    let notes = self.notes.entry(session).or_insert_with(earlier);
-                    round.visit(session, queue, notes)
-                })
-            });
-            if is_done {
-                self.pending.pop();
+        while round.slice.has_room()
+            && let Some(next_page) = self.walk.next_page()
+        {
+            if let Some(&session) = self.pending.last() {
+                round.slice.spend(1);
+                let notes = &mut self.pages[self.page].notes;
+                let is_done = queues.queue(session).is_none_or(|queue| {
+                    round.visit_short(session, queue).unwrap_or_else(|| {
+                        let earlier = || self.earlier_notes.remove(&session).unwrap_or_default();
+                        round.visit(session, queue, notes.entry(session).or_insert_with(earlier))
+                    })
+                });
+                if is_done {
+                    self.pending.pop();
+                }
+            } else {
+                self.page = next_page;
+                if self.pages.len() <= next_page {
+                    self.pages.resize_with(next_page + 1, Page::default);
+                }
+                let page = &mut self.pages[next_page];
+                let version = queues.page_version(next_page);
+                if queues.page(next_page).is_some() && page.rest.lasts(version, now_ms) {
+                    self.walk.skip(&mut round.slice);
+                } else {
+                    page.rest = PageRest(Rest::after_scan_of(version, now_ms));
+                    self.earlier_notes = std::mem::take(&mut page.notes);
+                    round.read_page(&mut self.walk, &mut self.pending);
+                }
             }
+            let PageRest(rest) = &mut self.pages[self.page].rest;
+            rest.end_by(std::mem::replace(&mut round.deadline_ms, u64::MAX));
+            self.rest.end_by(rest.deadline_ms());
         }
         self.next_pass_ms = now_ms + pause_ms;
         self.walk.is_running()
@@ -170,11 +180,32 @@ struct Round<'s, 'r> {
     now_ms: u64,
     slice: Slice,
     given: &'r mut FxHashMap<SessionId, (usize, usize)>,
-    rest: &'r mut Rest,
+    /// The first deadline that the present step has seen.
+    deadline_ms: u64,
     records: &'r mut Records,
 }
 
 impl<'s> Round<'s, '_> {
+    fn end_by(&mut self, deadline_ms: u64) {
+        self.deadline_ms = self.deadline_ms.min(deadline_ms);
+    }
+
+    /// Ends the grace times on the walk's next page, and lists its queues that have waiting messages.
+    fn read_page(&mut self, walk: &mut Walk, pending: &mut Vec<SessionId>) {
+        let at_ms = self.now_ms;
+        walk.advance(self.queues, &mut self.slice, |session, queue| {
+            let oldest = queue.withheld().next();
+            let lapse_ms = oldest.map_or(u64::MAX, |withheld| withheld.until_ms);
+            self.deadline_ms = self.deadline_ms.min(lapse_ms);
+            if lapse_ms <= at_ms {
+                self.records.push(&Record::Lapsed { session, at_ms });
+            }
+            if queue.epoch() != 0 && queue.counts().waiting > 0 {
+                pending.push(session);
+            }
+        });
+    }
+
     /// Like [`Round::visit`], for the usual queue of a sleeping device: a few messages, and no job. `None` for any other.
     fn visit_short(&mut self, session: SessionId, queue: &'s Queue) -> Option<bool> {
         if queue.is_connected() || queue.counts().deliveries() > SHORT_DELIVERIES {
@@ -191,7 +222,7 @@ impl<'s> Round<'s, '_> {
             let expiry_ms = parsed.and_then(|(publication, _)| expiry_ms_of(&publication));
             match expiry_ms {
                 Some(expiry_ms) if expiry_ms <= self.now_ms => has_expired = true,
-                Some(expiry_ms) => self.rest.end_by(expiry_ms),
+                Some(expiry_ms) => self.end_by(expiry_ms),
                 None => {}
             }
         }
@@ -217,11 +248,9 @@ impl<'s> Round<'s, '_> {
             true => self.hangs(queue, notes),
             false => self.now_ms.abs_diff(notes.seen_ms) >= PAUSE_MS,
         };
-        if !is_unread {
-            self.rest.end_by(self.now_ms);
-        }
         let known = self.table.session(queue.client_id());
         if !is_unread || known.is_none_or(|known| known.id != session) {
+            self.end_by(self.now_ms);
             return true;
         }
         // A member that only hangs gives nothing to one with a backlog, or two slow ones would swap theirs for ever.
@@ -244,7 +273,7 @@ impl<'s> Round<'s, '_> {
             worst,
         );
         // The places of the other members change with each pass, so a waiting job allows no rest.
-        self.rest.end_by(match notes.groups.is_empty() {
+        self.end_by(match notes.groups.is_empty() {
             true => notes.expiry_ms.unwrap_or(u64::MAX),
             false => self.now_ms,
         });

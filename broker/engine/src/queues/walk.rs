@@ -21,6 +21,17 @@ impl Walk {
         self.page.is_some()
     }
 
+    /// The page that the next step visits.
+    pub fn next_page(&self) -> Option<usize> {
+        self.page
+    }
+
+    /// Passes the next page without a visit.
+    pub fn skip(&mut self, slice: &mut Slice) {
+        slice.spend(1);
+        self.page = self.page.map(|number| number + 1);
+    }
+
     /// Visits the next few hundred queues, or ends the walk.
     pub fn advance(
         &mut self,

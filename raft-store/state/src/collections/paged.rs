@@ -29,7 +29,7 @@ impl Handle {
     }
 
     #[inline]
-    fn page(self) -> usize {
+    pub fn page(self) -> usize {
         (self.0 >> POSITION_BITS) as usize
     }
 

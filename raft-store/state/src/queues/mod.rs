@@ -209,6 +209,16 @@ impl Queues {
         self.sessions.page(number)
     }
 
+    /// A number that changes with each queue of a page. `None`: the page can change without it. It differs between nodes.
+    pub fn page_version(&self, number: usize) -> Option<u64> {
+        self.sessions.page_version(number)
+    }
+
+    /// Gives all pages versions that `earlier` has not used. Call it when this state replaces that one.
+    pub fn succeed(&mut self, earlier: &Queues) {
+        self.sessions.succeed(&earlier.sessions);
+    }
+
     /// The message of a delivery of this state.
     pub fn message(&self, delivery: &Delivery) -> &Message {
         self.messages.get(delivery.slot)

@@ -21,6 +21,28 @@ pub(super) struct SessionMap {
     sizes: Option<Vec<Option<Block>>>,
     /// The queue that was lent last. Only its entry in `sizes` can be outdated. The next record often names it again.
     lent: Option<(SessionId, Handle)>,
+    versions: PageVersions,
+}
+
+/// Numbers the changes of the pages, so that a scan can pass those that it knows.
+#[derive(Debug, Default)]
+struct PageVersions {
+    /// The last version of any page.
+    latest: u64,
+    /// The version of a page that has not changed in this map.
+    first: u64,
+    by_page: Vec<u64>,
+}
+
+impl PageVersions {
+    #[inline(always)]
+    fn raise(&mut self, page: usize) {
+        self.latest += 1;
+        if page >= self.by_page.len() {
+            self.by_page.resize(page + 1, self.first);
+        }
+        self.by_page[page] = self.latest;
+    }
 }
 
 impl Default for SessionMap {
@@ -29,6 +51,7 @@ impl Default for SessionMap {
             queues: PagedMap::default(),
             sizes: Some(Vec::new()),
             lent: None,
+            versions: PageVersions::default(),
         }
     }
 }
@@ -39,6 +62,7 @@ impl Clone for SessionMap {
             queues: self.queues.clone(),
             sizes: None,
             lent: None,
+            versions: PageVersions::default(),
         }
     }
 }
@@ -102,6 +126,7 @@ impl SessionMap {
 
     #[inline(always)]
     fn note(&mut self, handle: Handle, size: Size) {
+        self.versions.raise(handle.page());
         let Some(sizes) = &mut self.sizes else {
             return;
         };
@@ -158,6 +183,22 @@ impl SessionMap {
         Some(page.map(|(session, queue)| (*session, queue)))
     }
 
+    /// `None` for the page of the lent queue, whose changes are not counted yet.
+    pub fn page_version(&self, number: usize) -> Option<u64> {
+        let is_lent = self.lent.is_some_and(|(_, lent)| lent.page() == number);
+        let version = self.versions.by_page.get(number);
+        (!is_lent).then(|| version.copied().unwrap_or(self.versions.first))
+    }
+
+    pub fn succeed(&mut self, earlier: &SessionMap) {
+        let first = earlier.versions.latest + 1;
+        self.versions = PageVersions {
+            latest: first,
+            first,
+            by_page: Vec::new(),
+        };
+    }
+
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (SessionId, &Queue)> {
         let all = self.queues.values().iter();
         all.map(|(session, queue)| (*session, queue))
@@ -180,6 +221,24 @@ mod tests {
     fn set(map: &mut SessionMap, session: SessionId, bytes: u64) {
         let queue = map.get_or_insert_with(session, || Queue::unclaimed("a"));
         queue.held.change().bytes = bytes;
+    }
+
+    #[test]
+    fn only_a_change_or_another_state_gives_a_page_a_new_version() {
+        let mut map = SessionMap::default();
+        (1..200).for_each(|session| set(&mut map, SessionId(session), 0));
+        let versions = |map: &SessionMap| [0, 1].map(|page| map.page_version(page));
+        let [first, second] = versions(&map);
+        set(&mut map, SessionId(1), 5);
+        assert_eq!(versions(&map), [None, second]);
+        set(&mut map, SessionId(199), 5);
+        let [changed, same] = versions(&map);
+        assert!(changed > first && same == second);
+        map.remove(&SessionId(2));
+        assert!(map.page_version(0) > changed);
+        let mut restored = map.clone();
+        restored.succeed(&map);
+        assert!(restored.page_version(1) > map.page_version(0));
     }
 
     proptest! {

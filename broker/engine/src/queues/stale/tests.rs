@@ -200,7 +200,7 @@ fn a_fleet_with_an_expiring_broadcast_is_searched_in_slices_and_without_notes() 
     });
     let waiting = |cluster: &Cluster| cluster.queues.offline_on(|_| true).waiting;
     pass(&mut search, &mut cluster, MOVES, 2_000);
-    assert_eq!((waiting(&cluster), search.notes.len()), (devices, 0));
+    assert_eq!((waiting(&cluster), note_count(&search)), (devices, 0));
     let mut goes_on = true;
     while goes_on {
         let (mut records, before) = (Records::default(), waiting(&cluster));
@@ -215,7 +215,7 @@ fn a_fleet_with_an_expiring_broadcast_is_searched_in_slices_and_without_notes() 
         cluster.apply(&records);
         assert!(before - waiting(&cluster) <= Slice::STEPS as u64);
     }
-    assert_eq!((waiting(&cluster), search.notes.len()), (0, 0));
+    assert_eq!((waiting(&cluster), note_count(&search)), (0, 0));
 }
 
 /// Offers a pass every two seconds, and returns the seconds at which one ran.
@@ -253,4 +253,31 @@ fn offline_queues_are_searched_only_after_a_change_and_when_a_message_expires() 
     assert_eq!(claims.map(|claim| length(&cluster, claim)), [0, 20, 0, 0]);
     cluster.connect(1, "new", 60);
     assert_eq!(passes(&mut search, &mut cluster, 1_000..2_000), [1_000]);
+}
+
+fn note_count(search: &StaleSearch) -> usize {
+    search.pages.iter().map(|page| page.notes.len()).sum()
+}
+
+#[test]
+fn a_change_of_one_queue_does_not_make_a_pass_read_the_others() {
+    let (mut cluster, mut search) = (Cluster::up().formed(), StaleSearch::default());
+    let claims = Vec::from_iter((0..Slice::STEPS).map(|number| {
+        let claim = subscriber(&mut cluster, &number.to_string(), "", 1, Some(100));
+        leave(&mut cluster, claim);
+        claim
+    }));
+    pass(&mut search, &mut cluster, MOVES, 2_000);
+    subscriber(&mut cluster, "busy", "", 1, None);
+    let goes_on = search.round(
+        (&cluster.queues, &cluster.table),
+        revision(&cluster),
+        &MemberRules::default(),
+        MOVES,
+        4_000,
+        &mut Records::default(),
+    );
+    assert!(!goes_on, "one slice is enough");
+    pass(&mut search, &mut cluster, MOVES, 100_000);
+    assert!(claims.iter().all(|claim| length(&cluster, *claim) == 0));
 }
