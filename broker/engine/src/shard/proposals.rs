@@ -5,7 +5,8 @@
 
 use super::{
     ShardRef,
-    event_loop::decisions::propose_group,
+    connection::state::ConnectionId,
+    event_loop::decisions::{finish_subscriptions, propose_group},
     handle::Handle,
     publish::pending_acks::AckId,
     sessions::SessionKey,
@@ -75,6 +76,10 @@ pub(super) struct Proposals {
     pledge: Weak<Pledge>,
     /// The number of undecided large commands of each client that has any.
     large_by_client: FxHashMap<Box<str>, usize>,
+    /// The requests of this turn that change nothing. They do not wait for the commands of other clients.
+    unchanged: Vec<(Continuation, Decision)>,
+    /// For each connection that has any, a lower bound on its unanswered requests that change nothing.
+    unchanged_by_connection: FxHashMap<u32, u16>,
 }
 
 /// Commands that are proposed and answered together.
@@ -139,6 +144,30 @@ impl Proposals {
         if let Some(group) = self.take_staged() {
             self.send(group, engine, me);
         }
+        if !self.unchanged.is_empty() {
+            self.finish_unchanged(engine, me);
+        }
+    }
+
+    #[cold]
+    fn finish_unchanged(&mut self, engine: &Arc<Engine>, me: &Handle) {
+        let requests = std::mem::take(&mut self.unchanged);
+        let engine = engine.clone();
+        let me = me.clone();
+        scheduler::spawn(async move { finish_subscriptions(&engine, &me, requests).await });
+    }
+
+    /// Stages a SUBSCRIBE or UNSUBSCRIBE that needs no command, with its outcome.
+    pub fn stage_unchanged(&mut self, id: ConnectionId, request: Continuation, outcome: Outcome) {
+        self.requests += 1;
+        *self.unchanged_by_connection.entry(id.0).or_default() += 1;
+        self.unchanged.push((request, Some(Ok(outcome))));
+    }
+
+    /// If this equals the connection's unanswered requests, none of them changes the table.
+    pub fn unchanged_requests(&self, id: ConnectionId) -> u16 {
+        let count = self.unchanged_by_connection.get(&id.0);
+        count.copied().unwrap_or(0)
     }
 
     fn send(&mut self, group: Group, engine: &Arc<Engine>, me: &Handle) {
@@ -191,8 +220,12 @@ impl Proposals {
     }
 
     /// Counts a SUBSCRIBE or UNSUBSCRIBE as answered.
-    pub fn request_ended(&mut self) {
+    pub fn request_ended(&mut self, id: ConnectionId) {
         self.requests -= 1;
+        match self.unchanged_by_connection.get_mut(&id.0) {
+            Some(count @ 2..) => *count -= 1,
+            _ => _ = self.unchanged_by_connection.remove(&id.0),
+        }
     }
 
     /// Stages a command. Returns the groups that the caller must propose now, in order. Usually there are none.

@@ -119,6 +119,15 @@ impl Session {
         self.find(filter, share).is_ok()
     }
 
+    /// Whether subscribing to `wanted` would replace a subscription by an equal one.
+    pub fn has_exactly(&self, wanted: &v1::Subscription) -> bool {
+        self.find(&wanted.filter, share_of(wanted)).is_ok_and(|at| {
+            let known = &self.subscriptions[at];
+            (u32::from(known.options), known.id, known.limit())
+                == (wanted.options, wanted.id, wanted.limit)
+        })
+    }
+
     pub(super) fn find(&self, filter: &str, share: Option<&str>) -> Result<Position, Position> {
         self.subscriptions.find(|known| {
             let known_share = || known.share().map(|share| &**share);

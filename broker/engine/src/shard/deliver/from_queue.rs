@@ -40,6 +40,7 @@ struct Reading<'s> {
     session: &'s mut Session,
     connection: &'s mut Connection,
     replay: &'s mut Option<Box<Replay>>,
+    has_live_retained: &'s mut bool,
     read_filter: Option<&'s Readable>,
     /// Made at the first denial.
     votes: Option<Box<Votes>>,
@@ -124,6 +125,7 @@ impl Deliverer<'_> {
             session: &mut entry.session,
             connection,
             replay: &mut entry.replay,
+            has_live_retained: &mut entry.has_live_retained,
             votes: None,
             extensions: self.extensions,
             engine: self.engine,
@@ -346,6 +348,7 @@ impl Reading<'_> {
                 )
                 .is_ok();
         if is_sent {
+            *self.has_live_retained |= publication.retain && publication.origin != Origin::Retained;
             self.dequeued.count_sent(publication.origin);
             if qos == QoS::AtMostOnce {
                 self.cursor.done(delivery.number, self.records);
@@ -376,6 +379,8 @@ impl Reading<'_> {
     }
 
     fn is_wanted(&mut self, waiting: &Waiting, delivery: &queues::Delivery) -> bool {
+        let publication = waiting.message().publication();
+        *self.has_live_retained |= publication.retain && publication.origin != Origin::Retained;
         !self.is_replaying() || passes_replay(self.replay, waiting, delivery.options().group)
     }
 

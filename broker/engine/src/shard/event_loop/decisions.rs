@@ -62,7 +62,7 @@ pub(in crate::shard) async fn propose_group(
 
 /// Answers SUBSCRIBE and UNSUBSCRIBE once the table has the retained messages that were routed without the new
 /// subscriptions. A large message delays only the clients that subscribe to its topic.
-async fn finish_subscriptions(
+pub(in crate::shard) async fn finish_subscriptions(
     engine: &Engine,
     me: &Handle,
     requests: Vec<(Continuation, Decision)>,

@@ -108,6 +108,15 @@ impl SessionEntry {
         Some(&mut self.read_filter.as_mut()?.review.as_mut()?.rights)
     }
 
+    /// Whether the review has asked the table or the queue for a change that may still be under way.
+    pub(in crate::shard) fn is_review_changing(&self) -> bool {
+        let review = self
+            .read_filter
+            .as_ref()
+            .and_then(|filter| filter.review.as_ref());
+        review.is_some_and(|review| review.is_changing)
+    }
+
     /// Builds the filter for the session's present connection, and drops the queued messages that it denies.
     pub(in crate::shard) fn renew_read_filter(&mut self, engine: &Engine, extensions: &Extensions) {
         let review = self.read_filter.take().and_then(|readable| readable.review);

@@ -30,6 +30,14 @@ impl Subscriptions<'_> {
         });
     }
 
+    /// The subscriptions that [`Subscriptions::auto_subscribe`] proposes.
+    pub(super) fn automatic_subscriptions(&self, key: SessionKey) -> Vec<v1::Subscription> {
+        let configured = self.configured_filters(key).into_iter().flatten();
+        let checked =
+            configured.filter_map(|(filter, options)| self.automatic_filter(key, &filter, options));
+        checked.flat_map(|filter| filter.subscription).collect()
+    }
+
     /// The configured filters, with the placeholders filled in for a connected client.
     fn configured_filters(&self, key: SessionKey) -> Option<Vec<(String, SubscriptionOptions)>> {
         let entry = self.deliverer.sessions.get(key)?;

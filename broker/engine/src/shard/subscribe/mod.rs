@@ -13,6 +13,7 @@
 //! | `revoke_offline` | the same for offline sessions, and their queued messages |
 //! | `streams` | filters that read a stream |
 //! | `flow` | the steps that all new subscriptions take |
+//! | `unchanged` | requests that need no commit |
 //! | `removal` | the steps that all removals take |
 
 mod auto_subscribe;
@@ -23,10 +24,12 @@ pub(super) mod revoke;
 mod revoke_offline;
 mod streams;
 pub(super) mod suback;
+mod unchanged;
 pub(super) mod unsubscribe;
 
 use super::{
     Shard,
+    connection::state::ConnectionId,
     deliver::{Deliverer, borrow_deliverer},
     disconnect::{Disconnector, releases::Releases},
     handle::Handle,
@@ -37,6 +40,7 @@ use super::{
 use crate::{clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters};
 use raftmq_plugin_api::Extensions;
 use raftmq_proto::v1;
+use raftmq_store::table::Outcome;
 use std::sync::Arc;
 
 /// Adds and removes subscriptions. It cannot route or answer a publisher.
@@ -91,6 +95,12 @@ impl<'s> Subscriptions<'s> {
     fn propose(&mut self, op: Option<v1::Op>, continuation: Continuation) {
         self.proposals
             .submit(op, continuation, self.engine, self.me);
+        self.deliverer.output.wake();
+    }
+
+    /// Continues at the end of this turn with the outcome that a command would have had.
+    fn skip_commit(&mut self, id: ConnectionId, continuation: Continuation, outcome: Outcome) {
+        self.proposals.stage_unchanged(id, continuation, outcome);
         self.deliverer.output.wake();
     }
 }

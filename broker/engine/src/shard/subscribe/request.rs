@@ -6,6 +6,7 @@ use super::{
     flow::{Request, Source},
     suback,
 };
+use crate::router::PendingRequest;
 use crate::shard::{
     connection::{packets::Next, state::ConnectionId},
     proposals::Continuation,
@@ -15,7 +16,10 @@ use raftmq_mqtt::{
     codec::{ReasonCode, Subscribe, Version},
     stream_filter::OFFSET_PROPERTY,
 };
-use raftmq_store::{ProposeError, table::Outcome};
+use raftmq_store::{
+    ProposeError,
+    table::{Outcome, Subscribed},
+};
 use raftmq_telemetry::log_limit::LogLimit;
 
 static TOO_LARGE: LogLimit = LogLimit::new(10);
@@ -61,10 +65,18 @@ impl Subscriptions<'_> {
         else {
             return Next::More;
         };
-        let (table, pending) = (self.engine.store.table(), request.pending_subscriptions());
-        let pending = self.engine.pending.begin(table, &client_id, epoch, pending);
+        let is_unchanged = op.is_some() && self.is_subscribed_already(&request);
         self.request_begun(key);
         self.keep_messages(&request, subscribe.packet_id);
+        if is_unchanged {
+            let each = vec![Subscribed::Replaced; request.pending_subscriptions().count()];
+            let connection = request.connection;
+            let continuation = Continuation::Subscribe(request, PendingRequest::default());
+            self.skip_commit(connection, continuation, Outcome::Subscribed { each });
+            return Next::More;
+        }
+        let (table, pending) = (self.engine.store.table(), request.pending_subscriptions());
+        let pending = self.engine.pending.begin(table, &client_id, epoch, pending);
         self.propose(op, Continuation::Subscribe(request, pending));
         Next::More
     }
@@ -82,7 +94,7 @@ impl Subscriptions<'_> {
 
     /// Ends a SUBSCRIBE or UNSUBSCRIBE that the table has decided. Resumes a paused connection after its last request.
     pub(in crate::shard) fn request_ended(&mut self, key: SessionKey, id: ConnectionId) {
-        self.proposals.request_ended();
+        self.proposals.request_ended(id);
         self.uncount_request(key, id);
     }
 

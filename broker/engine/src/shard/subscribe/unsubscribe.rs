@@ -47,6 +47,8 @@ impl Subscriptions<'_> {
         let Some((removal, op)) = self.begin_unsubscribe(key, filters) else {
             return Next::More;
         };
+        let is_unchanged = self.is_unsubscribed_already(key, &op);
+        let count = allowed.iter().filter(|is_allowed| **is_allowed).count();
         self.request_begun(key);
         let request = Request {
             key,
@@ -56,7 +58,13 @@ impl Subscriptions<'_> {
             removal,
             allowed,
         };
-        self.propose(Some(op), Continuation::Unsubscribe(request));
+        let continuation = Continuation::Unsubscribe(request);
+        if is_unchanged {
+            let existed = vec![false; count];
+            self.skip_commit(connection, continuation, Outcome::Unsubscribed { existed });
+        } else {
+            self.propose(Some(op), continuation);
+        }
         Next::More
     }
 
