@@ -29,6 +29,8 @@ pub(super) enum Wait {
     Ack(AckId),
     /// The session continues to read its queue.
     Serve(SessionKey),
+    /// The session's connection has had its CONNACK, and begins to read its queue.
+    Claimed(SessionKey),
     /// A task. The sender is dropped if the proposal is lost.
     Task(oneshot::Sender<()>),
 }
@@ -139,8 +141,12 @@ impl RecordBuffer {
 
     /// Schedules work for the time when the record that was just staged is applied.
     pub fn wait(&mut self, wait: Wait) {
+        self.wait_as(wait, Urgency::Awaited);
+    }
+
+    pub fn wait_as(&mut self, wait: Wait, urgency: Urgency) {
         debug_assert!(self.position() > self.applied);
-        self.urgency = Urgency::Awaited;
+        self.urgency = self.urgency.max(urgency);
         debug_assert!(
             self.waits
                 .back()

@@ -1,7 +1,7 @@
 //! From a complete CONNECT to an established connection: the claim of the client identifier.
 //!
 //! The replicated table decides which node owns the identifier (guarantee G1). The shard sends CONNACK after every
-//! serving node has applied the claim, and for a persistent session after the queues have applied it. Messages
+//! serving node has applied the claim. A persistent session also claims its queue (`queue_claim`). Messages
 //! for the client can arrive between the claim and CONNACK. QoS 1 and 2 messages for a persistent session wait in its
 //! replicated queue. Others are offered to the session entry, which is created before the claim is proposed.
 
@@ -52,6 +52,8 @@ pub(in crate::shard) struct WonClaim {
     pub session_present: bool,
     /// The claim of a persistent session's queue.
     pub queue: Option<Claim>,
+    /// Set if CONNACK does not wait for that claim.
+    pub pending_queue: Option<queue_claim::PendingClaim>,
     /// The previous claim of the client identifier, if the table still had its session.
     pub previous: Option<Previous>,
 }
@@ -288,7 +290,7 @@ async fn win_session(
     let key = in_flight.key();
     let life = engine.life();
     let outcome = proposals::ask(shard, op).await;
-    let won = match outcome {
+    let mut won = match outcome {
         Ok(Outcome::Claimed {
             epoch,
             session_present,
@@ -299,6 +301,7 @@ async fn win_session(
             epoch: epoch.into(),
             session_present,
             previous,
+            pending_queue: None,
             queue: is_persistent.then_some(Claim {
                 session,
                 epoch: epoch.into(),
@@ -331,6 +334,7 @@ async fn win_session(
     };
     lost_wills::delay_connack(shard).await;
     let claimed = queue_claim::claim_queue(shard, key, request, &won, &listener.settings).await;
+    let claimed = claimed.map(|pending| won.pending_queue = pending);
     // The old connection or the API may have added a subscription before the claim.
     let claimed = claimed.and(ask_server::about_session(shard, request, identity).await);
     // A node that is declared down loses its claims, and returns with a new life. Nothing would close a connection of the

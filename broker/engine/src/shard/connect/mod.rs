@@ -47,7 +47,7 @@ pub(super) mod old_connection;
 mod other_user;
 mod ownership;
 mod prelude;
-mod queue_claim;
+pub(super) mod queue_claim;
 pub(crate) mod stream_login;
 mod table_login;
 pub(super) mod tls_threads;

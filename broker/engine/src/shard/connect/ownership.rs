@@ -65,6 +65,10 @@ impl Claimant<'_> {
         entry.cursor = won
             .queue
             .map(|claim| Cursor::new(claim, settings.durability));
+        if let Some(cursor) = &mut entry.cursor {
+            let applied = self.deliverer.records.applied();
+            cursor.pending_claim = won.pending_queue.filter(|claim| !claim.is_applied(applied));
+        }
         // A share group may have chosen an earlier, ordinary session of this client while the claim was in flight.
         for chosen in entry
             .session

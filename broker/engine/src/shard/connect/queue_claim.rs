@@ -2,6 +2,9 @@
 //!
 //! When this node has applied `Claimed`, its replica has every record of the session's earlier connections, and a
 //! later record that names their claim is refused. So the client can come from any node, dead or alive.
+//!
+//! CONNACK waits for that record, unless the replica shows the session [at rest](is_at_rest). The replica then has all
+//! those records already, and the client's own records follow `Claimed` in the log. Only the reading of the queue waits.
 
 use super::{
     authorize::Refusal,
@@ -11,12 +14,18 @@ use super::{
 use crate::{
     engine::Engine,
     queues::{carry_places, quota_record},
-    shard::{Shard, ShardRef, sessions::SessionKey},
+    shard::{
+        Shard, ShardRef,
+        records::Wait,
+        sessions::{SessionEntry, SessionKey},
+    },
 };
-use raftmq_mqtt::codec::ReasonCode;
+use raftmq_config::Durability;
+use raftmq_mqtt::{codec::ReasonCode, session::QueuedQos0, stream_filter::StreamFilter};
 use raftmq_net::{connect_request::ConnectRequest, engine_settings::EngineSettings};
 use raftmq_plugin_api::NoticeKind;
 use raftmq_store::{
+    Urgency,
     queues::{Claim, Owner, Record, Records, TABLE_LOG},
     table::Previous,
 };
@@ -26,8 +35,60 @@ use tokio::time::{Instant, timeout};
 /// How long a CONNECT waits for the queues. An election takes less.
 const QUEUE_CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
 
+const NO_ANSWER: &str = "the queues of persistent sessions do not answer";
+
 /// How long a CONNECT waits for the leader to carry the will of the client's previous connection.
 const WILL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A `Claimed` record for which CONNACK has not waited.
+#[derive(Clone, Copy)]
+pub(crate) struct PendingClaim {
+    /// The position of its proposal.
+    position: u64,
+    /// The patrols, one a second, that have found it pending.
+    patrols: u8,
+}
+
+impl PendingClaim {
+    pub(in crate::shard) fn new(position: u64) -> PendingClaim {
+        PendingClaim {
+            position,
+            patrols: 0,
+        }
+    }
+
+    pub(super) fn is_applied(self, applied: u64) -> bool {
+        self.position <= applied
+    }
+}
+
+impl SessionEntry {
+    /// Counts a patrol. Returns why the connection must end, if the queues have not applied its claim in time.
+    pub(in crate::shard) fn age_queue_claim(&mut self) -> Option<&'static str> {
+        let pending = self.cursor.as_mut()?.pending_claim.as_mut()?;
+        pending.patrols = pending.patrols.saturating_add(1);
+        (u64::from(pending.patrols) > QUEUE_CLAIM_TIMEOUT.as_secs()).then_some(NO_ANSWER)
+    }
+}
+
+impl Shard {
+    /// Lets a connection read its queue, if its pending claim is applied.
+    pub(in crate::shard) fn finish_queue_claim(&mut self, key: SessionKey) {
+        let applied = self.records.applied();
+        let entry = self.sessions.get_mut(key);
+        let cursor = entry.and_then(|entry| entry.cursor.as_mut());
+        let finished = cursor.and_then(|cursor| {
+            cursor
+                .pending_claim
+                .take_if(|claim| claim.is_applied(applied))
+        });
+        if finished.is_some() {
+            // The replica may have got older messages since CONNACK, and the rules must judge them.
+            self.subscriptions().review_queue(key);
+            self.deliverer().queue_changed(key);
+        }
+    }
+}
 
 /// Refuses a CONNECT whose queue is behind on this node, or is not imported in time. Call it before the claim, which ends
 /// another connection.
@@ -45,14 +106,14 @@ pub(super) async fn require_queue(
     admitted.map_err(|why| Refusal::new(ReasonCode::ServerUnavailable, why))
 }
 
-/// Claims the queue, if the session has one.
+/// Claims the queue, if the session has one. Returns the claim if it is still under way.
 pub(super) async fn claim_queue(
     shard: &ShardRef,
     key: SessionKey,
     request: &ConnectRequest,
     won: &WonClaim,
     settings: &EngineSettings,
-) -> Result<(), Refusal> {
+) -> Result<Option<PendingClaim>, Refusal> {
     let (engine, client_id) = (shard.lock().engine.clone(), &*request.client_id);
     await_will(shard, &engine, client_id).await;
     // The old connection's last records come first. Without them, more messages would be resent than were sent. Plugins
@@ -72,32 +133,64 @@ pub(super) async fn claim_queue(
         }
     }
     let Some(claim) = won.queue else {
-        return Ok(());
+        return Ok(None);
     };
     crate::queues::await_room(&engine).await;
     let window = request.receive_maximum.min(settings.max_inflight);
     let limits = crate::queues::queue_limits(&engine, settings, settings.outbound_limits, window);
     let quota = quota_records(&engine, client_id, claim);
+    let is_early = quota.is_empty() && is_at_rest(&engine, client_id, won, settings);
+    let claimed = Record::Claimed(Owner {
+        claim,
+        client_id,
+        node: engine.node_id,
+        limits,
+    });
     let applied = {
         let mut shard = shard.lock();
         shard.claimant().replace_connection(key, won.epoch);
-        shard.records.push(&Record::Claimed(Owner {
-            claim,
-            client_id,
-            node: engine.node_id,
-            limits,
-        }));
+        if is_early {
+            shard.records.push_as(&claimed, Urgency::Soon);
+            shard.records.wait_as(Wait::Claimed(key), Urgency::Soon);
+            shard.output.wake();
+            return Ok(Some(PendingClaim::new(shard.records.position())));
+        }
+        shard.records.push(&claimed);
         if !quota.is_empty() {
             shard.records.append(&quota);
         }
         shard.records_applied()
     };
     match timeout(QUEUE_CLAIM_TIMEOUT, applied).await {
-        Ok(Ok(())) => Ok(()),
-        _ => Err(Refusal::try_again(
-            "the queues of persistent sessions do not answer",
-        )),
+        Ok(Ok(())) => Ok(None),
+        _ => Err(Refusal::try_again(NO_ANSWER)),
     }
+}
+
+/// Whether the resumed session's last connection has ended, and nothing waits for the next one. Waiting messages come
+/// together with CONNACK, because a device may listen only briefly before it sleeps again.
+fn is_at_rest(engine: &Engine, client_id: &str, won: &WonClaim, settings: &EngineSettings) -> bool {
+    let (Some(claim), Some(previous), true) = (won.queue, won.previous, won.session_present) else {
+        return false;
+    };
+    // Live QoS 0 messages could overtake those that the previous node still puts into the queue.
+    let queues_qos_0 = settings.outbound_limits.queue_qos_0 != QueuedQos0::Dropped;
+    if queues_qos_0 || settings.durability != Durability::Disk {
+        return false;
+    }
+    let reads_stream = {
+        let table = engine.store.table().read();
+        let mut subscriptions = table.subscriptions_of(client_id);
+        table.streams_version() > 0
+            && subscriptions.any(|subscription| StreamFilter::parse(&subscription.filter).is_some())
+    };
+    if reads_stream || !is_end_recorded(engine, claim, previous) {
+        return false;
+    }
+    let queues = engine.store.queues().read();
+    queues.queue(claim.session).is_some_and(|queue| {
+        queue.after(0).len() + queue.withheld_count() + queue.unreleased().len() == 0
+    })
 }
 
 /// The record that gives the queue the limit of its user, if it needs one.

@@ -9,6 +9,7 @@
 use super::{output_hold::OutputHold, reserved::Reserved};
 use crate::engine::Engine;
 use crate::shard::{
+    connect::queue_claim::PendingClaim,
     records::{RecordBuffer, Wait},
     sessions::{SessionEntry, SessionKey},
 };
@@ -44,6 +45,8 @@ pub(crate) struct Cursor {
     /// The urgency of `Done`, by the state of the queue at the last reading.
     pub(super) done_urgency: Urgency,
     pub(super) reserved: Option<Box<Reserved>>,
+    /// Set while `Claimed` is under way after CONNACK. The connection reads nothing from the queue meanwhile.
+    pub(in crate::shard) pending_claim: Option<PendingClaim>,
 }
 
 impl Cursor {
@@ -60,6 +63,7 @@ impl Cursor {
             has_completed_any: Cell::new(false),
             done_urgency: Urgency::Lazy,
             reserved: None,
+            pending_claim: None,
         })
     }
 

@@ -111,6 +111,9 @@ impl Deliverer<'_> {
         let (Some(cursor), Some(connection)) = (&mut entry.cursor, &mut entry.connection) else {
             return;
         };
+        if cursor.pending_claim.is_some() {
+            return;
+        }
         let queues = self.engine.store.queues().read();
         // Otherwise the table has ended the connection, and its event is on the way.
         let Some(queue) = queues.served(cursor.claim) else {

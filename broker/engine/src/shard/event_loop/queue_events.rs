@@ -38,13 +38,18 @@ impl Shard {
             self.close_stale(stale);
         }
         self.records.advance();
+        let mut claimed = Vec::new();
         let mut publishing = self.publishing();
         while let Some(wait) = publishing.deliverer.records.pop_due() {
             match wait {
                 Wait::Ack(ack) => publishing.resolve_condition(ack, Condition::Met),
                 Wait::Serve(key) => publishing.deliverer.queue_changed(key),
+                Wait::Claimed(key) => claimed.push(key),
                 Wait::Task(task) => _ = task.send(()),
             }
+        }
+        for key in claimed {
+            self.finish_queue_claim(key);
         }
         while let Some(key) = self.records.pop_held() {
             self.output.mark_dirty(&mut self.sessions, key);

@@ -192,6 +192,10 @@ impl Shard {
             let Some(entry) = self.sessions.get_mut(key) else {
                 continue;
             };
+            if let Some(why) = entry.age_queue_claim() {
+                self.disconnector().close(key, ReasonCode::ServerBusy, why);
+                continue;
+            }
             entry.session.free_idle_memory();
             role_limits::apply(entry, &self.engine, self.clock.now);
             let has_new_window = tick_window(entry, now_ms);

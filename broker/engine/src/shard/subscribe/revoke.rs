@@ -82,6 +82,20 @@ impl Subscriptions<'_> {
             .spawn(|shard| revoke_offline::run(shard, Change::Missed));
     }
 
+    /// Judges the connected session again, if its queue has any messages.
+    pub(in crate::shard) fn review_queue(&mut self, key: SessionKey) {
+        let entry = self.deliverer.sessions.get(key);
+        let cursor = entry.and_then(|entry| entry.connection.as_ref().and(entry.cursor.as_ref()));
+        let has_messages = cursor.is_some_and(|cursor| {
+            let queues = self.engine.store.queues().read();
+            let queue = queues.queue(cursor.claim.session);
+            queue.is_some_and(|queue| queue.after(0).len() + queue.withheld_count() > 0)
+        });
+        if has_messages {
+            self.review_anew(key);
+        }
+    }
+
     fn review_anew(&mut self, key: SessionKey) {
         if let Some(entry) = self.deliverer.sessions.get_mut(key) {
             entry.follow_server(self.engine, self.extensions, self.clock.now);

@@ -9,6 +9,7 @@ mod caches;
 mod connections;
 mod crowds;
 mod failures;
+mod fewer_commits;
 mod guards;
 mod jobs;
 mod libraries;
