@@ -196,6 +196,9 @@ impl Cluster {
         let ahead_ms = node.skew_ms + node.clock_error_ms;
         process.machine.ahead_ms.store(ahead_ms, Ordering::Relaxed);
         (0..steps).for_each(|_| process.step());
+        for item in process.machine.disk.lock().flushed.drain(..) {
+            self.history.flushed_by.entry(item).or_default().insert(id);
+        }
         if node.condition.free_bytes < Condition::GOOD.free_bytes {
             self.history.is_tight(id);
         }

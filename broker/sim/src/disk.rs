@@ -3,7 +3,10 @@
 //! Between two processes a disk is an [`Image`] in memory. Each process gets a new directory, so nothing that the
 //! previous one does while it is dropped can reach the next.
 
-use crate::network::Network;
+use crate::{
+    history::{Item, tagged_in},
+    network::Network,
+};
 use rand::{RngExt, rngs::StdRng, seq::IteratorRandom};
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -44,6 +47,8 @@ pub fn scratch() -> TempDir {
 pub struct Condition {
     /// The longest time of a flush. The shortest is half of it.
     pub flush_ms: u64,
+    /// Whether each flush takes the longest time.
+    pub is_steady: bool,
     /// The free space that the disk reports.
     pub free_bytes: u64,
     /// Whether flushes fail in spite of free space.
@@ -53,6 +58,7 @@ pub struct Condition {
 impl Condition {
     pub const GOOD: Condition = Condition {
         flush_ms: 2,
+        is_steady: false,
         free_bytes: 100 << 30,
         is_failing: false,
     };
@@ -107,6 +113,8 @@ pub struct Disk {
     pub fuse: Option<Fuse>,
     /// The disk after that failure.
     pub remains: Option<Image>,
+    /// The messages in the log's latest flushes. The cluster takes them after each step.
+    pub flushed: Vec<Item>,
 }
 
 pub struct Fuse {
@@ -126,6 +134,7 @@ impl Disk {
             folders,
             fuse: None,
             remains: None,
+            flushed: Vec::new(),
         };
         let mut folders = vec![disk.path().to_owned()];
         for (path, content) in &image.entries {
@@ -166,16 +175,21 @@ impl Disk {
             self.folders.insert(facts.ino(), entries);
             return Ok(());
         }
+        // Only the log flushes parts of a file.
+        let is_logged = part.is_some() && self.remains.is_none();
         let (file, durable) = self.track_inode(facts.ino(), &path_of(file))?;
         let end = part
             .as_ref()
             .map_or(facts.len(), |part| part.end.max(durable.len() as u64));
         let part = part.unwrap_or(0..end);
         durable.resize(end as usize, 0);
-        file.read_exact_at(
-            &mut durable[part.start as usize..part.end as usize],
-            part.start,
-        )
+        let bytes = &mut durable[part.start as usize..part.end as usize];
+        file.read_exact_at(bytes, part.start)?;
+        if is_logged {
+            let items = tagged_in(bytes);
+            self.flushed.extend(items);
+        }
+        Ok(())
     }
 
     fn track(&mut self, path: &Path) -> io::Result<&mut (File, Vec<u8>)> {

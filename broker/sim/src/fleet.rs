@@ -104,6 +104,11 @@ impl Role {
             && !matches!(self.work, Work::ShareBriefly | Work::ReadAs(_))
     }
 
+    /// Whether every message needs a place in the client's replicated queue.
+    pub fn queues_all(&self) -> bool {
+        self.work == Work::Read && self.session == Session::Persistent && self.qos != AtMostOnce
+    }
+
     pub fn client_id(&self, connection: u32) -> String {
         match self.work {
             Work::Visit => format!("{}-{connection}", self.name),

@@ -15,6 +15,9 @@ use std::{
 /// A lease of 800 ms on a slow clock, and the time of an answer on its way.
 const LEASE_MS: u64 = 900;
 
+/// Above the length of a [tag](tag_of).
+const TAG_BYTES_MAX: usize = 16;
+
 /// The keep alive of the first connection of a client. Each further one has a second more.
 pub const KEEP_ALIVE_SECONDS: u16 = 600;
 
@@ -60,6 +63,26 @@ pub fn numbers_of(payload: &[u8]) -> Option<(ClientIndex, u32)> {
 /// The rest of a payload repeats this text. So a search of a disk finds the message even if the log has it in parts.
 pub fn tag_of(client: ClientIndex, number: u32) -> String {
     format!("<{client} {number}>")
+}
+
+/// The messages whose tags these bytes contain.
+pub fn tagged_in(bytes: &[u8]) -> BTreeSet<Item> {
+    let mut tags = BTreeSet::new();
+    let mut previous: &[u8] = &[];
+    for rest in bytes.split(|byte| *byte == b'<').skip(1) {
+        let end = rest
+            .iter()
+            .take(TAG_BYTES_MAX)
+            .position(|byte| *byte == b'>');
+        if let Some(tag) = end.map(|end| &rest[..end]).filter(|tag| *tag != previous) {
+            tags.insert(tag);
+            previous = tag;
+        }
+    }
+    let numbers = tags.into_iter().filter_map(numbers_of);
+    numbers
+        .map(|(from, number)| Item::Message(from, number))
+        .collect()
 }
 
 #[derive(Clone, Debug)]
@@ -270,6 +293,10 @@ pub struct History {
     pub delivered_at_ms: u64,
     /// For each node, the time of sending the latest message that it has acknowledged.
     pub stored_from_ms: BTreeMap<usize, u64>,
+    /// From this time on, a persistent session subscribes to all messages.
+    pub queued_from_ms: Option<u64>,
+    /// The nodes that have flushed each message to their log.
+    pub flushed_by: BTreeMap<Item, BTreeSet<usize>>,
     isolations: Vec<(usize, Range<u64>)>,
     tight_disks: Periods,
     /// Only in a run with accounts.
@@ -349,6 +376,19 @@ impl History {
 
     pub fn end_isolations(&mut self) {
         self.isolations.clear();
+    }
+
+    /// G3: a node has just acknowledged a message that was first sent at `sent_at_ms`.
+    pub fn count_copies(&mut self, item: Item, sent_at_ms: u64) {
+        let is_queued = self
+            .queued_from_ms
+            .is_some_and(|from_ms| from_ms < sent_at_ms);
+        let holders = self.flushed_by.get(&item).cloned().unwrap_or_default();
+        if is_queued && holders.len() <= self.nodes / 2 {
+            self.violation(format!(
+                "G3: {item:?} is acknowledged, but only the nodes {holders:?} have flushed it"
+            ));
+        }
     }
 
     /// A node has just granted a request.

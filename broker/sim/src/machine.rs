@@ -124,7 +124,10 @@ impl raftmq_platform::Simulation for Seams {
     }
 
     fn disk_time(&self) -> Duration {
-        let limit = current().disk.lock().condition.flush_ms;
-        Duration::from_millis(rand::random_range(limit / 2..=limit))
+        let condition = current().disk.lock().condition;
+        Duration::from_millis(match condition.is_steady {
+            true => condition.flush_ms,
+            false => rand::random_range(condition.flush_ms / 2..=condition.flush_ms),
+        })
     }
 }

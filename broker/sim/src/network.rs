@@ -123,6 +123,11 @@ impl Network {
         self.0.lock().distance
     }
 
+    /// Gives all lines the latency of a LAN.
+    pub fn make_local(&self) {
+        self.0.lock().latency_ms = 1;
+    }
+
     /// A distance replaces the latency that the dice have chosen.
     pub fn set_distance(&self, distance: Distance) {
         if distance.round_trip_ms > 0 {

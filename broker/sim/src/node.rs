@@ -36,7 +36,7 @@ pub struct Setup {
     pub has_little_room: bool,
     /// The cluster admits empty disks without a command.
     pub manages_members: bool,
-    queues_qos_0: bool,
+    pub queues_qos_0: bool,
     shards: usize,
     pub snapshot_log_bytes: u64,
     pub log_keep_bytes: u64,

@@ -1,5 +1,6 @@
 //! One run: the cluster forms, suffers faults, recovers, survives an outage, recovers, and is checked.
 
+mod flushes;
 mod limping;
 mod mistakes;
 
@@ -72,6 +73,8 @@ impl fmt::Display for Report {
 const FIRST_SEED_OF_MISTAKES: u64 = 1_000_000_000;
 /// The seeds from this one on have [`limping`] nodes.
 const FIRST_SEED_OF_LIMPING: u64 = 2_000_000_000;
+/// The seeds from this one on count the [`flushes`] for which a client waits.
+const FIRST_SEED_OF_FLUSHES: u64 = 3_000_000_000;
 
 pub fn run(seed: u64) -> Report {
     let mut dice = StdRng::seed_from_u64(!seed);
@@ -81,12 +84,19 @@ pub fn run(seed: u64) -> Report {
     if has_limping {
         limping::adjust(&mut setup);
     }
+    let counts_flushes = seed >= FIRST_SEED_OF_FLUSHES;
+    if counts_flushes {
+        flushes::adjust(&mut setup);
+    }
     if has_mistakes {
         setup.nodes = if seed % 2 == 1 { 1 } else { 3 };
         setup.has_little_room = false;
     }
     let mut cluster = Cluster::new(setup, dice);
-    cluster.network.set_distance(Distance::of(seed));
+    match counts_flushes {
+        true => cluster.network.make_local(),
+        false => cluster.network.set_distance(Distance::of(seed)),
+    }
     // Each slice of a broadcast waits for a commit. If commits are slow, the clients' repeats and wills pile up.
     if has_limping || outages::has_slow_commits(seed) || cluster.network.is_slow() {
         cluster.setup.broadcasts = Default::default();
@@ -115,6 +125,7 @@ pub fn run(seed: u64) -> Report {
     };
     let ended = match has_mistakes {
         true => run.phases_with_mistakes(),
+        false if counts_flushes => return run.count_flushes(),
         false if has_limping => run.phases_with_limping(),
         false => run.phases(),
     };
@@ -123,7 +134,7 @@ pub fn run(seed: u64) -> Report {
         let found = checker::check(&run.cluster.history, &roles);
         run.cluster.history.violations.extend(found);
     }
-    let Run { mut cluster, .. } = run;
+    let cluster = &run.cluster;
     let records = || cluster.history.clients.values();
     let summary = format!(
         "seed {seed}: {} nodes, {} ms simulated, {} faults, {} messages, {} deliveries, {} captured, {} rows, trace {:08x}",
@@ -142,16 +153,21 @@ pub fn run(seed: u64) -> Report {
         cluster.database.0.lock().rows.len(),
         cluster.network.trace(),
     );
-    cluster
-        .ids()
-        .for_each(|id| cluster.end(id, Ending::Kill, 0));
-    Report {
-        summary,
-        violations: cluster.history.violations,
-    }
+    run.into_report(summary)
 }
 
 impl Run {
+    fn into_report(self, summary: String) -> Report {
+        let Run { mut cluster, .. } = self;
+        cluster
+            .ids()
+            .for_each(|id| cluster.end(id, Ending::Kill, 0));
+        Report {
+            summary,
+            violations: cluster.history.violations,
+        }
+    }
+
     fn phases(&mut self) -> Result<(), Stuck> {
         let has_accounts =
             self.cluster.dice.random_ratio(1, 3) || outages::needs_accounts(self.seed);

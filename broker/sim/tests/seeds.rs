@@ -55,6 +55,11 @@ fn the_guarantees_hold_beside_a_limping_node() {
     simulated(&["2000000000..2000000012"]);
 }
 
+#[test]
+fn a_client_of_an_idle_cluster_waits_for_few_flushes() {
+    simulated(&["3000000000..3000000002"]);
+}
+
 /// `scripts/test --quick` leaves this test out.
 #[test]
 fn the_guarantees_hold_in_two_more_rounds_of_the_outages() {

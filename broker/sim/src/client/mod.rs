@@ -6,6 +6,7 @@ mod streams;
 mod wire;
 
 pub use probe::Probe;
+pub use wire::{Closed, Wire};
 
 use crate::{
     accounts::{Login, USERS},
@@ -23,7 +24,6 @@ use rumqttc::v5::mqttbytes::{
     },
 };
 use std::collections::{BTreeSet, VecDeque};
-use wire::{Closed, Wire};
 
 /// The clients are stirred this long before a fault. Messages cost most of the processor time, and those in flight at
 /// a fault find the most.

@@ -39,6 +39,9 @@ impl Client {
                 history.served(link.node, link.asked_at_ms.take().unwrap_or(0), "SUBSCRIBE");
                 self.connection(link, history).subscribed_at_ms = Some(now_ms());
                 self.is_subscribed = true;
+                if self.role.queues_all() {
+                    history.queued_from_ms.get_or_insert(now_ms());
+                }
             }
             Packet::UnsubAck(ack) if ack.reasons == [UnsubAckReason::Success] => {
                 self.connection(link, history).unsubscribed_at_ms = Some(now_ms());
@@ -116,7 +119,9 @@ impl Client {
             flight.sent_at_ms = now_ms();
             history.of(self.index).sent[flight.number as usize].is_repeated |= !flight.is_released;
         }
-        if !self.role.publishes() && !self.is_subscribed {
+        // Most devices repeat their SUBSCRIBE at each CONNECT.
+        let repeats = self.role.queues_all() && self.dice.random();
+        if !self.role.publishes() && (!self.is_subscribed || repeats) {
             self.subscribe(link, history);
         }
     }
@@ -150,6 +155,7 @@ impl Client {
         sent.acknowledged_at_ms.get_or_insert(now_ms());
         let at_ms = sent.at_ms;
         history.stored_from_ms.insert(link.node, at_ms);
+        history.count_copies(Item::Message(self.index, flight.number), at_ms);
         Some(place)
     }
 

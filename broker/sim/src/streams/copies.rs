@@ -3,12 +3,9 @@
 use crate::{
     cluster::{Cluster, Job},
     disk::Image,
-    history::{Item, numbers_of},
+    history::{Item, tagged_in},
 };
 use std::collections::BTreeSet;
-
-/// Above the length of a [tag](crate::history::tag_of).
-const TAG_BYTES_MAX: usize = 16;
 
 /// G11: a majority of the disks has each message that the stream has not dropped. A replaced disk counts as one of them,
 /// because the promise covers its loss.
@@ -38,19 +35,5 @@ pub fn check_copies(cluster: &mut Cluster) {
 }
 
 fn items_on(disk: &Image) -> BTreeSet<Item> {
-    let mut tags = BTreeSet::new();
-    for file in disk.durable() {
-        let mut previous: &[u8] = &[];
-        for rest in file.split(|byte| *byte == b'<').skip(1) {
-            let end = rest.iter().take(TAG_BYTES_MAX).position(|it| *it == b'>');
-            if let Some(tag) = end.map(|end| &rest[..end]).filter(|it| *it != previous) {
-                tags.insert(tag);
-                previous = tag;
-            }
-        }
-    }
-    let numbers = tags.into_iter().filter_map(numbers_of);
-    numbers
-        .map(|(from, number)| Item::Message(from, number))
-        .collect()
+    disk.durable().flat_map(tagged_in).collect()
 }
