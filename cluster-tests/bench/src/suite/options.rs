@@ -23,6 +23,9 @@ The steps of fleet are quiet, visits, connections, retained, storm and cluster-s
 memory, restart, dashboard, broadcast, snapshot, copy, backlog, expiry, sweep and shortage. It goes on after a failed step,
 and adds its figures to those that the folder of --output has.
 
+With --only flushes as its first arguments, the script counts the disk flushes for which a client waits. That part has
+its own --help.
+
 The exit status is 1 if a broker lost a message, and 2 for wrong arguments.
 ";
 
