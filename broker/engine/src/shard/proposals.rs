@@ -6,7 +6,7 @@
 use super::{
     ShardRef,
     connection::state::ConnectionId,
-    event_loop::decisions::{finish_subscriptions, propose_group},
+    event_loop::decisions::propose_group,
     handle::Handle,
     publish::pending_acks::AckId,
     sessions::SessionKey,
@@ -144,17 +144,11 @@ impl Proposals {
         if let Some(group) = self.take_staged() {
             self.send(group, engine, me);
         }
-        if !self.unchanged.is_empty() {
-            self.finish_unchanged(engine, me);
-        }
     }
 
-    #[cold]
-    fn finish_unchanged(&mut self, engine: &Arc<Engine>, me: &Handle) {
-        let requests = std::mem::take(&mut self.unchanged);
-        let engine = engine.clone();
-        let me = me.clone();
-        scheduler::spawn(async move { finish_subscriptions(&engine, &me, requests).await });
+    #[inline(always)]
+    pub fn take_unchanged(&mut self) -> Option<Vec<(Continuation, Decision)>> {
+        (!self.unchanged.is_empty()).then(|| std::mem::take(&mut self.unchanged))
     }
 
     /// Stages a SUBSCRIBE or UNSUBSCRIBE that needs no command, with its outcome.

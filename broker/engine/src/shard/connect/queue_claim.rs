@@ -63,30 +63,18 @@ impl PendingClaim {
 }
 
 impl SessionEntry {
+    /// Ends a pending claim that is among the proposals up to `applied`. Returns whether there was one.
+    pub(in crate::shard) fn end_queue_claim(&mut self, applied: u64) -> bool {
+        let pending = self.cursor.as_mut().map(|cursor| &mut cursor.pending_claim);
+        let ended = pending.and_then(|claim| claim.take_if(|claim| claim.is_applied(applied)));
+        ended.is_some()
+    }
+
     /// Counts a patrol. Returns why the connection must end, if the queues have not applied its claim in time.
     pub(in crate::shard) fn age_queue_claim(&mut self) -> Option<&'static str> {
         let pending = self.cursor.as_mut()?.pending_claim.as_mut()?;
         pending.patrols = pending.patrols.saturating_add(1);
         (u64::from(pending.patrols) > QUEUE_CLAIM_TIMEOUT.as_secs()).then_some(NO_ANSWER)
-    }
-}
-
-impl Shard {
-    /// Lets a connection read its queue, if its pending claim is applied.
-    pub(in crate::shard) fn finish_queue_claim(&mut self, key: SessionKey) {
-        let applied = self.records.applied();
-        let entry = self.sessions.get_mut(key);
-        let cursor = entry.and_then(|entry| entry.cursor.as_mut());
-        let finished = cursor.and_then(|cursor| {
-            cursor
-                .pending_claim
-                .take_if(|claim| claim.is_applied(applied))
-        });
-        if finished.is_some() {
-            // The replica may have got older messages since CONNACK, and the rules must judge them.
-            self.subscriptions().review_queue(key);
-            self.deliverer().queue_changed(key);
-        }
     }
 }
 

@@ -128,7 +128,7 @@ impl Deliverer<'_> {
             session: &mut entry.session,
             connection,
             replay: &mut entry.replay,
-            has_live_retained: &mut entry.has_live_retained,
+            has_live_retained: &mut entry.ownership.has_live_retained,
             votes: None,
             extensions: self.extensions,
             engine: self.engine,

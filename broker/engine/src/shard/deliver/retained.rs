@@ -399,7 +399,7 @@ impl Deliverer<'_> {
 
 /// Remembers a live message with RETAIN, so that a current or upcoming replay does not send an older message after it.
 pub(super) fn remember_live(entry: &mut SessionEntry, message: impl FnOnce() -> Stored) {
-    entry.has_live_retained = true;
+    entry.ownership.has_live_retained = true;
     if is_subscribing(entry) || entry.replay.is_some() {
         entry.replay.get_or_insert_default().note(message(), None);
     }

@@ -2,6 +2,7 @@
 
 use crate::{
     engine::Engine,
+    scheduler,
     shard::{
         Shard,
         handle::Handle,
@@ -62,7 +63,7 @@ pub(in crate::shard) async fn propose_group(
 
 /// Answers SUBSCRIBE and UNSUBSCRIBE once the table has the retained messages that were routed without the new
 /// subscriptions. A large message delays only the clients that subscribe to its topic.
-pub(in crate::shard) async fn finish_subscriptions(
+async fn finish_subscriptions(
     engine: &Engine,
     me: &Handle,
     requests: Vec<(Continuation, Decision)>,
@@ -112,6 +113,14 @@ fn finish(me: &Handle, decided: Vec<(Continuation, Decision)>) {
 }
 
 impl Shard {
+    /// Answers requests that have needed no command.
+    #[cold]
+    pub(super) fn finish_unchanged(&self, requests: Vec<(Continuation, Decision)>) {
+        let engine = self.engine.clone();
+        let me = self.me.clone();
+        scheduler::spawn(async move { finish_subscriptions(&engine, &me, requests).await });
+    }
+
     fn decided(&mut self, continuation: Continuation, decision: Decision) {
         match continuation {
             Continuation::Reply(reply) => {

@@ -32,6 +32,9 @@ impl Shard {
         let has_had_input = self.output.is_turn_open();
         self.update_gauges();
         self.proposals.submit_staged(&self.engine, &self.me);
+        if let Some(requests) = self.proposals.take_unchanged() {
+            self.finish_unchanged(requests);
+        }
         if self.has_output() {
             self.flush();
         }

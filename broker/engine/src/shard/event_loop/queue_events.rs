@@ -8,6 +8,7 @@ use crate::{
         publish::pending_acks::Condition,
         records::{RecordSender, Wait},
         report::{reasons, tail::named},
+        sessions::SessionKey,
     },
     stored::publication_in,
 };
@@ -53,6 +54,17 @@ impl Shard {
         }
         while let Some(key) = self.records.pop_held() {
             self.output.mark_dirty(&mut self.sessions, key);
+        }
+    }
+
+    /// Lets a connection read its queue, if its pending claim is applied.
+    pub(in crate::shard) fn finish_queue_claim(&mut self, key: SessionKey) {
+        let applied = self.records.applied();
+        let entry = self.sessions.get_mut(key);
+        if entry.is_some_and(|entry| entry.end_queue_claim(applied)) {
+            // The replica may have got older messages since CONNACK, and the rules must judge them.
+            self.subscriptions().review_queue(key);
+            self.deliverer().queue_changed(key);
         }
     }
 

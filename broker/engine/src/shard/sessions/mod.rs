@@ -38,8 +38,6 @@ pub(crate) struct SessionEntry {
     pub connection: Option<Box<Connection>>,
     /// Retained messages still to be sent for new subscriptions.
     pub replay: Option<Box<Replay>>,
-    /// Whether the session has got a live message with RETAIN, which the table may not have yet.
-    pub has_live_retained: bool,
     /// Set while the connection reads streams.
     pub stream_readers: Option<Box<StreamReaders>>,
     /// The topics that the client may receive, as of its latest connection. `None` allows all.
@@ -61,7 +59,6 @@ impl SessionEntry {
             session,
             connection: None,
             replay: None,
-            has_live_retained: false,
             stream_readers: None,
             read_filter: None,
             last_login: None,

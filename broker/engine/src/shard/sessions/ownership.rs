@@ -37,6 +37,9 @@ pub(crate) struct Ownership {
     last_arrival: u64,
     /// A cached route may hold the entry's key, and no command of this node is known to invalidate that route.
     is_routed: bool,
+    /// Whether the session has got a live message with RETAIN on this node, which the table may not have yet. In the
+    /// entry itself, this byte would cost the allocator's next size class.
+    pub has_live_retained: bool,
 }
 
 impl Ownership {
@@ -53,6 +56,7 @@ impl Ownership {
             claims: 0,
             last_arrival: 0,
             is_routed: false,
+            has_live_retained: false,
         }
     }
 

@@ -81,7 +81,7 @@ impl Subscriptions<'_> {
         let skips_own = request.entries.iter().any(|filter| filter.options.no_local);
         let entry = self.deliverer.sessions.get(request.key);
         replays
-            && (entry.is_none_or(|entry| entry.has_live_retained)
+            && (entry.is_none_or(|entry| entry.ownership.has_live_retained)
                 || (skips_own && self.proposals.has_retained()))
     }
 }
