@@ -17,11 +17,17 @@ fn assert_linear(work: impl Fn(usize)) {
         work(count);
         Some(thread_time()? - before).filter(|time| *time > 0)
     };
-    let Some((small, large)) = time(5_000).zip(time(50_000)) else {
-        return println!("LEFT OUT: the system does not report the time of a thread");
-    };
-    println!("{small} ns, and {large} ns for ten times as much");
-    assert!(large < small * 40);
+    // A neighbour on the same core can slow one run down. Quadratic work is slow in each.
+    for _ in 0..5 {
+        let Some((small, large)) = time(5_000).zip(time(50_000)) else {
+            return println!("LEFT OUT: the system does not report the time of a thread");
+        };
+        println!("{small} ns, and {large} ns for ten times as much");
+        if large < small * 40 {
+            return;
+        }
+    }
+    panic!("the time grows faster than the work");
 }
 
 /// The numbers below `count`, in no order.
