@@ -13,9 +13,11 @@ pub(super) fn report(loaded: &Loaded, engine: &Engine) -> SettingsReply {
             value: setting.value,
             origin: (setting.origin != Origin::Default).then(|| setting.origin.to_string()),
         });
+    // The first listener is that of `mqtt.addr`, also if it is not open.
     let listeners = engine
         .listeners
         .iter()
+        .skip(usize::from(!loaded.config.mqtt.listen))
         .filter(|listener| !listener.is_internal);
     let listeners = listeners.map(|listener| ListenerAddress {
         name: listener.name.to_string(),

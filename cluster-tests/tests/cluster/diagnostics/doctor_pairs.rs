@@ -32,6 +32,14 @@ async fn half_a_rollout_of_listeners_is_found() {
         "in its CA: CN=new",
     ];
     prints(&cluster, "doctor", &expected).await;
+    let shown = cluster
+        .node(1)
+        .http()
+        .json("/api/v1/nodes/1/settings")
+        .await;
+    let listeners = shown["listeners"].as_array().expect("a list");
+    let names = Vec::from_iter(listeners.iter().map(|listener| &listener["name"]));
+    assert_eq!(names, ["tls"], "only the open listeners");
 }
 
 mod long {
