@@ -18,6 +18,8 @@ use tokio::sync::watch;
 
 /// Maximum time to wait for the wall clock to pass the restored samples.
 const CLOCK_PATIENCE: Duration = Duration::from_secs(300);
+/// The most by which a timer and the cluster's clock drift apart within a window.
+const EARLY_MS_MAX: u64 = 500;
 
 /// Runs until the node has ended.
 pub(super) async fn keep(node: Arc<LocalNode>, ended: watch::Receiver<bool>) {
@@ -42,6 +44,7 @@ async fn sample(node: Arc<LocalNode>, mut record: Record, mut ended: watch::Rece
         }
         let wait = Duration::from_millis(until_next_window_ms(began_ms, wall_clock_ms()));
         let _ = tokio::time::timeout(wait, ended.changed()).await;
+        tokio::time::sleep(rest_of_window(began_ms, wall_clock_ms())).await;
     }
 }
 
@@ -50,6 +53,15 @@ async fn sample(node: Arc<LocalNode>, mut record: Record, mut ended: watch::Rece
 fn until_next_window_ms(sampled_ms: u64, now_ms: u64) -> u64 {
     let next_ms = sampled_ms - sampled_ms % FINE_MS + FINE_MS;
     next_ms.saturating_sub(now_ms).min(FINE_MS)
+}
+
+/// The time that a timer has woken too early. A sample at the end of a window would replace that from its start, and the
+/// chart would show the traffic of two windows in one. A longer time means that the clock was set back.
+fn rest_of_window(sampled_ms: u64, now_ms: u64) -> Duration {
+    match until_next_window_ms(sampled_ms, now_ms) {
+        early_ms @ 1..=EARLY_MS_MAX => Duration::from_millis(early_ms + 1),
+        _ => Duration::ZERO,
+    }
 }
 
 /// The state of the history file.
@@ -113,6 +125,13 @@ impl Record {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_timer_that_is_early_takes_no_second_sample_in_a_window() {
+        let rest_ms = |now_ms| rest_of_window(20_000, now_ms).as_millis();
+        let next_ms = 20_000 + FINE_MS;
+        assert_eq!([next_ms - 2, next_ms, 5_000].map(rest_ms), [3, 0, 0]);
+    }
 
     #[test]
     fn a_sample_is_taken_at_the_start_of_every_window() {
