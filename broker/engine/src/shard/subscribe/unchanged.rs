@@ -78,10 +78,12 @@ impl Subscriptions<'_> {
             filter.options.retain_handling == RetainHandling::SendAtSubscribe
                 && !filter.subscription.as_ref().is_ok_and(is_shared)
         });
-        let skips_own = request.entries.iter().any(|filter| filter.options.no_local);
-        let entry = self.deliverer.sessions.get(request.key);
-        replays
-            && (entry.is_none_or(|entry| entry.ownership.has_live_retained)
-                || (skips_own && self.proposals.has_retained()))
+        let Some(entry) = self.deliverer.sessions.get(request.key) else {
+            return true;
+        };
+        let connection = entry.connection.as_deref();
+        let has_published = connection.is_some_and(|connection| connection.messages_in > 0);
+        let may_have_own = has_published && self.proposals.has_retained();
+        replays && (entry.ownership.has_live_retained || may_have_own)
     }
 }

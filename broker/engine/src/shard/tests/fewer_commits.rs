@@ -98,6 +98,32 @@ fn a_repeated_subscription_replays_no_value_that_a_live_message_has_replaced() {
     assert!(client.receive(PUBLISH | RETAIN).ends_with(b"new"));
 }
 
+/// The live copy of a QoS 1 message comes only after its commit.
+#[test]
+fn a_device_does_not_get_the_retained_command_that_it_has_just_cleared() {
+    let rig = Rig::start();
+    let operator = rig.client("b");
+    operator.send(&retain("command", b"reboot"));
+    operator.subscribe("after/the/message");
+    let device = rig.persistent_client("a");
+    device.subscribe("command");
+    device.receive(PUBLISH | RETAIN);
+    let fields = [&string("command")[..], PACKET_ID, NO_PROPERTIES];
+    let requests = [
+        packet(PUBLISH_QOS_1 | RETAIN, &fields),
+        subscribe("command"),
+    ];
+    device.turn(|shard, key| connection(shard, key).has_passed_read_barrier = true);
+    let bytes = requests.concat();
+    let length = bytes.len();
+    let (used, unchanged) = device.turn(move |shard, key| {
+        let (used, _) = feed(shard, key, &bytes);
+        let id = connection(shard, key).id;
+        (used, shard.proposals.unchanged_requests(id))
+    });
+    assert_eq!((used, unchanged), (length, 0));
+}
+
 #[test]
 fn waiting_messages_come_before_any_other_answer() {
     let rig = Rig::start();
