@@ -156,6 +156,9 @@ impl Followers {
         let nodes = self.table.nodes();
         let own = nodes.iter().find(|node| node.node_id == self.local.node_id);
         let lives_elsewhere = own.is_some_and(|node| node.raft_id != self.local.raft_id);
+        let listed = own.filter(|_| !lives_elsewhere);
+        self.local
+            .note_listed_life(listed.map(|node| node.incarnation));
         let drain = own.and_then(|node| node.drain);
         self.own_drain
             .send_if_modified(|known| std::mem::replace(known, drain) != drain);

@@ -41,6 +41,8 @@ pub(crate) struct LocalNode {
     incarnation: AtomicU64,
     /// The life that disconnects its clients because the node stops; 0: none.
     closing: AtomicU64,
+    /// The life that the table shows for this data directory, unless it is the present one. Otherwise 0.
+    other_life: AtomicU64,
     /// The last life that this process has announced; 0: none.
     announced: AtomicU64,
     /// The table shows the present life as up.
@@ -81,6 +83,7 @@ impl LocalNode {
                 .map_or_else(OnceLock::new, OnceLock::from),
             incarnation: AtomicU64::new(identity.incarnation),
             closing: AtomicU64::new(0),
+            other_life: AtomicU64::new(0),
             announced: AtomicU64::new(0),
             doubt: Doubt::default(),
             peer_timings: PeerTimings::default(),
@@ -129,7 +132,18 @@ impl LocalNode {
     /// The latest life that has lost its clients.
     pub(crate) fn ended_incarnation(&self) -> u64 {
         let previous = self.incarnation().saturating_sub(1);
-        previous.max(self.closing.load(Ordering::Acquire))
+        let closing = self.closing.load(Ordering::Acquire);
+        previous
+            .max(closing)
+            .max(self.other_life.load(Ordering::Acquire))
+    }
+
+    /// Notes the life that the table shows for this data directory. An older copy of the directory does not know the
+    /// numbers of its later lives, and must still report their end.
+    pub(crate) fn note_listed_life(&self, incarnation: Option<u64>) {
+        let is_present = |listed: &u64| *listed == self.incarnation() && self.has_announced();
+        let other = incarnation.filter(|listed| !is_present(listed));
+        self.other_life.store(other.unwrap_or(0), Ordering::Release);
     }
 
     pub(crate) fn begin_closing(&self) {
