@@ -56,8 +56,8 @@ async fn term(cluster: &Cluster, id: u64) -> u64 {
 
 async fn subscribe_repeatedly(cluster: &Cluster, id: u64) {
     let client = cluster.connect(id, &format!("busy-{id}")).open().await;
-    for _ in 0..5 {
-        client.subscribed("a", 1).await;
+    for number in 0..5 {
+        client.subscribed(&number.to_string(), 1).await;
     }
 }
 
@@ -97,9 +97,9 @@ async fn slow_flushes_cause_no_leader_change_and_a_dead_leader_is_replaced() {
     // An idle leader flushes its committed index about 200 ms after a SUBACK. The next command waits for two flushes.
     let client = cluster.connect(leader, "hesitant").open().await;
     for pause_ms in [205, 210, 215, 220] {
-        client.subscribed("a", 1).await;
+        client.subscribed(&format!("before/{pause_ms}"), 1).await;
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-        client.subscribed("a", 1).await;
+        client.subscribed(&format!("after/{pause_ms}"), 1).await;
     }
     assert_eq!(cluster.roles().await.leader, leader);
     assert_eq!(term(&cluster, leader).await, first_term);
@@ -129,8 +129,11 @@ async fn a_leader_whose_disk_alone_is_slow_gives_way() {
     cluster.start_all();
     cluster.all_ready().await;
     let client = cluster.connect(2, "busy").open().await;
+    let mut filters = 0..;
     eventually("another leader", START, async || {
-        client.subscribed("a", 1).await;
+        // Only a new filter needs a flush.
+        let filter = filters.next().unwrap_or(0).to_string();
+        client.subscribed(&filter, 1).await;
         let leader = cluster.roles().await.leader;
         (leader != 1).then_some(()).ok_or("node 1 leads".to_owned())
     })
