@@ -3,8 +3,8 @@
 //! When this node has applied `Claimed`, its replica has every record of the session's earlier connections, and a
 //! later record that names their claim is refused. So the client can come from any node, dead or alive.
 //!
-//! CONNACK waits for that record, unless the replica shows the session [at rest](is_at_rest). The replica then has all
-//! those records already, and the client's own records follow `Claimed` in the log. Only the reading of the queue waits.
+//! CONNACK waits for that record, unless the replica shows the session [at rest](is_at_rest). The client's own records
+//! follow `Claimed` in the log, so only the reading of the queue and a PUBLISH with QoS 2 wait.
 
 use super::{
     authorize::Refusal,
@@ -64,9 +64,19 @@ impl PendingClaim {
 
 impl SessionEntry {
     /// Ends a pending claim that is among the proposals up to `applied`. Returns whether there was one.
-    pub(in crate::shard) fn end_queue_claim(&mut self, applied: u64) -> bool {
-        let pending = self.cursor.as_mut().map(|cursor| &mut cursor.pending_claim);
-        let ended = pending.and_then(|claim| claim.take_if(|claim| claim.is_applied(applied)));
+    pub(in crate::shard) fn end_queue_claim(&mut self, applied: u64, engine: &Engine) -> bool {
+        let Some(cursor) = &mut self.cursor else {
+            return false;
+        };
+        let ended = cursor
+            .pending_claim
+            .take_if(|claim| claim.is_applied(applied));
+        if ended.is_some()
+            && self.connection.is_some()
+            && let Some(queue) = engine.store.queues().read().served(cursor.claim)
+        {
+            self.session.inbound.restore_qos2(queue.unreleased());
+        }
         ended.is_some()
     }
 

@@ -7,7 +7,7 @@ use crate::shard::{
     report::reasons,
     sessions::SessionKey,
 };
-use raftmq_mqtt::codec::{self, Ack, DecodeError, Disconnect, Packet, PacketType, ReasonCode};
+use raftmq_mqtt::codec::{self, Ack, DecodeError, Disconnect, Packet, PacketType, QoS, ReasonCode};
 use raftmq_telemetry::counters::Metric;
 use std::sync::Arc;
 
@@ -145,6 +145,7 @@ impl PacketHandler<'_> {
         match packet {
             Packet::Publish(publish) => {
                 if self.must_wait(key)
+                    || (publish.qos == QoS::ExactlyOnce && self.awaits_queue_claim(key))
                     || (self.publishing.changes_table(key, publish) && self.table_is_busy())
                 {
                     return Next::Pause;
@@ -311,6 +312,12 @@ impl PacketHandler<'_> {
             expiry_seconds: expiry
                 .map(|seconds| self.engine.settings.limited_expiry_seconds(seconds)),
         }
+    }
+
+    /// Until then, a late record of the previous connection can still take a QoS 2 identifier.
+    fn awaits_queue_claim(&self, key: SessionKey) -> bool {
+        let cursor = self.entry(key).and_then(|entry| entry.cursor.as_ref());
+        cursor.is_some_and(|cursor| cursor.pending_claim.is_some())
     }
 
     /// Whether a PUBLISH must wait regardless of its topic.

@@ -61,7 +61,7 @@ impl Shard {
     pub(in crate::shard) fn finish_queue_claim(&mut self, key: SessionKey) {
         let applied = self.records.applied();
         let entry = self.sessions.get_mut(key);
-        if entry.is_some_and(|entry| entry.end_queue_claim(applied)) {
+        if entry.is_some_and(|entry| entry.end_queue_claim(applied, &self.engine)) {
             // The replica may have got older messages since CONNACK, and the rules must judge them.
             self.subscriptions().review_queue(key);
             self.deliverer().queue_changed(key);

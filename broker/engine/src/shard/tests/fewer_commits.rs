@@ -179,6 +179,25 @@ fn a_message_waits_for_the_claim_of_its_queue() {
     device.receive(PUBLISH_QOS_1);
 }
 
+/// The repeat of a stored message must not be routed or refused, or its identifier would swallow a later message.
+#[test]
+fn qos_2_waits_for_the_identifiers_that_the_claim_brings() {
+    let rig = Rig::start();
+    let device = rig.persistent_client("a");
+    device.begin_qos_2();
+    let repeat = packet(PUBLISH_QOS_2, &[&string("t"), PACKET_ID, NO_PROPERTIES]);
+    device.turn(move |shard, key| {
+        // As if the record had come after CONNACK.
+        let entry = shard.sessions.get_mut(key).expect("a session");
+        entry.session.inbound.forget(1);
+        await_claim(shard, key, 0);
+        assert_eq!(feed(shard, key, &repeat).0, 0);
+        shard.finish_queue_claim(key);
+        let entry = shard.sessions.get(key).expect("a session");
+        assert_eq!(entry.session.inbound.unreleased(), 1);
+    });
+}
+
 #[test]
 fn a_connection_ends_if_its_claim_is_not_applied_in_time() {
     let rig = Rig::start();
