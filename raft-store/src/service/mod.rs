@@ -338,6 +338,11 @@ impl ServiceParts {
         self.working()?;
         let header = self.admission.member(request.header)?;
         if header.group_id == TABLE_GROUP {
+            // A leader that has paused can ask after it was replaced. A candidacy would then depose its successor.
+            let leader = self.raft.server_metrics().borrow().current_leader;
+            if leader.is_some_and(|leader| leader != header.from) {
+                return Ok(proto::CampaignReply {});
+            }
             self.leader_seen.stands_now();
             let elected = self.raft.trigger().elect().await;
             elected.map_err(|error| unavailable(&error))?;
