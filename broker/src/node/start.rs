@@ -203,7 +203,8 @@ impl Ports {
     }
 }
 
-/// The IPv4 wildcard is of no use if the node's own name has only IPv6 addresses. A slow name server does not hold up the start.
+/// The address on which the node listens for other nodes. The IPv6 wildcard replaces that of IPv4 if the node's own name
+/// has only IPv6 addresses. The lookup has a timeout, so that a slow name server does not hold up the start.
 async fn reachable_rpc_addr(config: &Config) -> SocketAddr {
     const LOOKUP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
     let mut addr = config.rpc_listen_addr();
@@ -328,7 +329,7 @@ fn servers(
     Ok((servers, api))
 }
 
-/// The API may ask peers once the node belongs to a cluster.
+/// Gives the API the cluster's id, once the node belongs to a cluster. The API needs the id to query other nodes.
 async fn learn_cluster_id(engine: Arc<Engine>, identity: Arc<Identity>) {
     loop {
         let cluster_id = engine.cluster_id();

@@ -24,7 +24,7 @@ use crate::table::Outcome;
 pub(crate) struct Fence {
     progress: Arc<Progress>,
     waiting: Mutex<Waiting>,
-    /// Signals that an answer waits where none did.
+    /// Notified when `answers` stops being empty.
     filled: Notify,
 }
 
@@ -34,15 +34,16 @@ struct Waiting {
     routing: BTreeSet<u64>,
     /// For each node, the total time in which it has held up the oldest answer.
     waited: BTreeMap<u64, Duration>,
-    /// The nodes that do so now, and when that was last counted.
+    /// The nodes that hold up the oldest answer now.
     late: Vec<u64>,
+    /// When `waited` was last updated.
     counted_at: Option<Instant>,
     /// In the order of their log indexes.
     answers: VecDeque<(u64, Answer, Vec<Outcome>)>,
 }
 
 impl Waiting {
-    /// Call it after the answers or the progress have changed.
+    /// Adds the time since the last call to each late node. Call it after the answers or the progress have changed.
     fn count_wait(&mut self, progress: &Progress, now: Instant) {
         let passed = now.saturating_duration_since(self.counted_at.replace(now).unwrap_or(now));
         for node in self.late.drain(..) {
@@ -75,7 +76,7 @@ impl Fence {
         waiting.answers.extend(answers);
     }
 
-    /// Returns at once if an answer waits, and otherwise when one has begun to.
+    /// Waits until the fence holds an answer.
     pub(crate) async fn until_used(&self) {
         let is_empty = self.waiting.lock().answers.is_empty();
         if is_empty {

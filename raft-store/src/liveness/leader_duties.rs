@@ -34,9 +34,11 @@ use crate::time::Timekeeper;
 
 /// The longest interval between two checks for due work.
 const LOOK: Duration = Duration::from_millis(100);
-/// The interval while `Tick`s work off a backlog. It is a few times as long as a slice, so messages get most of the time.
+/// The interval while `Tick`s work off a backlog. It is a few times as long as the work of one `Tick`, so that messages
+/// get most of the time.
 const LOOK_IN_BACKLOG: Duration = Duration::from_millis(10);
-/// A leader that fails to give way spares a silent node for this multiple of [`Timing::patience`]. All clients wait meanwhile.
+/// A leader that causes a node's silence should hand over. If that fails, it declares the node down after this multiple
+/// of [`Timing::patience`], because all clients wait meanwhile.
 const SPARED_FACTOR: u32 = 5;
 
 /// The latest `Tick` that this node has proposed.
@@ -265,9 +267,11 @@ impl LeaderDuties {
         is_to_blame
     }
 
+    /// Proposes a `Tick` if something in the table is due. Returns whether there is a backlog of due work.
+    ///
     /// One `Tick` is under way at a time, and shares its entry with other commands. On a slow disk, more would come
-    /// faster than they are committed, and hold up all other commands. Returns whether there is a backlog. Each slice of
-    /// it waits for the fence, and so for the slowest node.
+    /// faster than they are committed, and hold up all other commands. Each `Tick` of a backlog waits for the fence, and
+    /// so for the slowest node.
     fn propose_tick(&self) -> bool {
         let now_ms = steady_ms();
         let Some(due_ms) = self.table.next_due_ms().filter(|due| *due <= now_ms) else {

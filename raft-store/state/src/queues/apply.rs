@@ -32,8 +32,8 @@ impl From<Malformed> for Refusal {
 }
 
 impl Queues {
-    /// Applies encoded [`Records`](super::Records). Returns the claims that were stale for a record that a packet waits
-    /// for. The proposer must close their connections without sending that packet.
+    /// Applies encoded [`Records`](super::Records). Some have a packet waiting for them, such as a PUBACK. Returns the
+    /// stale claims among those records. The proposer must close these connections without sending the packet.
     ///
     /// # Errors
     /// The bytes are not records. Some records may have been applied, so the node must stop.
@@ -256,7 +256,8 @@ impl Queues {
         Ok(())
     }
 
-    /// Messages of share groups go to other members, except QoS 2 messages that the client may have [MQTT-4.8.2-5].
+    /// Removes the queue of a session that has ended. Messages of share groups go to other members, except QoS 2
+    /// messages that the client may have [MQTT-4.8.2-5].
     fn end(&mut self, session: SessionId, effects: &mut dyn Effects) {
         self.streams.end_session(session);
         self.orphan_withheld_jobs(session, effects);
@@ -279,8 +280,8 @@ impl Queues {
         }
     }
 
-    /// Puts the imported deliveries before those that have arrived meanwhile. No connection has seen these, so their
-    /// numbers and packet identifiers can change.
+    /// Adds imported deliveries to a queue, before those that have arrived meanwhile. No connection has seen the latter,
+    /// so their numbers and packet identifiers can change.
     fn import(
         &mut self,
         owner: &Owner<'_>,

@@ -105,6 +105,7 @@ impl Run<'_> {
         }
     }
 
+    /// Decides whether the command with the number `seq` is new, and comes from the present life of a node that is up.
     fn admit(&mut self, batch: &Batch, seq: u64, op: &Op) -> Admission {
         let known = self.table.nodes.get_mut(&NodeId(batch.node_id));
         let known = known.filter(|node| node.incarnation == batch.incarnation);
@@ -302,7 +303,7 @@ impl Run<'_> {
             }
         };
         let known = self.table.sessions.get(&op.client_id);
-        // Ids and kinds are not fixed before `FormQueues`: see `persistence`.
+        // From `FormQueues` on, a session keeps its id, and stays persistent or ordinary: see `persistence`.
         let fixed = known.filter(|_| self.table.queues_formed.is_some());
         Session {
             id: fixed.map_or(SessionId(epoch.0), |session| session.id),
@@ -326,7 +327,8 @@ impl Run<'_> {
         }
     }
 
-    /// Also invalidates the routes of a session that stays on its node, because they depend on its latest claim.
+    /// Points a session's routes to its new node, and invalidates their cached copies. It invalidates them also if the
+    /// node is the same, because they depend on the latest claim.
     fn move_routes(&mut self, client_id: &str, from: NodeId, to: NodeId) {
         let Some(session) = self.table.sessions.get(client_id) else {
             return;
@@ -440,7 +442,8 @@ impl Run<'_> {
         self.counted(node, Countable::SessionTerminated { session, reason });
     }
 
-    /// If `concerned` is down, another node counts the event, so that the cluster's totals stay correct.
+    /// Has the node `concerned` count an event in its metrics. If it is down, another node does, so that the cluster's
+    /// totals stay correct.
     fn counted(&mut self, concerned: NodeId, what: Countable) {
         let by = match self.table.is_node_up(concerned) {
             true => concerned,

@@ -4,6 +4,9 @@
 //! serving node has applied the claim. A persistent session also claims its queue (`queue_claim`). Messages
 //! for the client can arrive between the claim and CONNACK. QoS 1 and 2 messages for a persistent session wait in its
 //! replicated queue. Others are offered to the session entry, which is created before the claim is proposed.
+//!
+//! Start reading at `admit`. Its `win_session` has the steps in order: wait until the node serves, authenticate, let the
+//! client's old connection finish, propose the claim, and claim the queue.
 
 use super::{
     ask_server,
@@ -310,7 +313,8 @@ async fn win_session(
         Ok(other) => {
             shard.lock().claimant().abandon_claim(in_flight);
             if other == Outcome::Refused(table::Refusal::OtherUser) {
-                // The session has changed since it was judged. If the client may have it, its next CONNECT gets it.
+                // The session has changed since `guard_for_claim` checked it, so check again. A client that passes
+                // is still refused now, and gets the session with its next CONNECT.
                 Box::pin(other_user::guard_for_claim(
                     shard,
                     &request.client_id,

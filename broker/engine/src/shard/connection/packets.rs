@@ -1,4 +1,7 @@
 //! Decodes the packets of an established connection, and dispatches them by type.
+//!
+//! The read loop calls `packets` with the bytes that it has read, and `packet` is the dispatch. Nothing here awaits. A
+//! packet that must wait stays unconsumed, and `Next` tells the read loop when to offer it again.
 
 use super::{PacketHandler, back_pressure::is_any_mailbox_full, state::ConnectionId};
 use crate::shard::{
@@ -200,7 +203,7 @@ impl PacketHandler<'_> {
         }
     }
 
-    /// Charges the checks of a request's filters, and the client identifier in its command.
+    /// Charges the turn's budget for checking a request's filters, and for copying the client identifier into its command.
     pub(super) fn charge_filters(&mut self, key: SessionKey, count: usize) {
         let id_bytes = self.entry(key).map_or(0, |entry| entry.client_id.len());
         let turn = &mut self.deliverer().output.turn;
@@ -314,7 +317,8 @@ impl PacketHandler<'_> {
         }
     }
 
-    /// Until then, a late record of the previous connection can still take a QoS 2 identifier.
+    /// Whether the claim of the session's queue is still pending. A PUBLISH with QoS 2 waits for it, because a late record
+    /// of the previous connection could still take its packet identifier.
     fn awaits_queue_claim(&self, key: SessionKey) -> bool {
         let cursor = self.entry(key).and_then(|entry| entry.cursor.as_ref());
         cursor.is_some_and(|cursor| cursor.pending_claim.is_some())
@@ -349,8 +353,9 @@ const REQUESTS_PER_CLIENT_WHEN_BUSY: u16 = 10;
 /// A publisher with this many pending acknowledgements is paused.
 const PENDING_ACKS_PER_CLIENT_MAX: usize = 4096;
 
-/// Whether the packet at offset `used` waits in an overdrawn turn. A single PINGREQ or acknowledgement does not, and
-/// neither does a SUBSCRIBE, which a later PUBLISH must not overtake.
+/// Whether the packet at offset `used` waits for the next turn, once this turn has overdrawn its budget. Only the first
+/// packet of a read goes on, unless it is a PUBLISH. So a single PINGREQ or acknowledgement does not wait, and neither
+/// does a SUBSCRIBE, which a later PUBLISH must not overtake.
 #[cold]
 fn must_defer(bytes: &[u8], used: usize) -> bool {
     bytes

@@ -1,9 +1,9 @@
-//! QoS 1 and 2 messages that need the replicated queues.
+//! Proposes QoS 1 and 2 messages to the replicated queues. A *record* is one change of the queues in their Raft log.
 //!
-//! A message for persistent sessions and streams is one record, and its other subscribers get it over the links. A QoS 2
-//! message from a persistent session reaches all its subscribers through one record, which also holds its packet
-//! identifier. So after the death of the publisher's node either all have the message and the repeat is known, or none
-//! has it.
+//! One record carries a message to all persistent sessions and streams. Its other subscribers get it directly. A QoS 2
+//! message from a persistent session is the exception: it reaches all its subscribers through the record, which also
+//! holds its packet identifier. So if the publisher's node dies, either all subscribers get the message and the queues
+//! recognise the publisher's repeat, or none gets it.
 
 use super::{
     Publishing,
@@ -42,7 +42,7 @@ pub(super) struct PersistentPublisher {
     /// 0 with QoS 1.
     pub packet_id: u16,
     claim: Claim,
-    /// The name of the client, if the record may have it.
+    /// A hash of the client identifier, or `None` if records may not name the publisher.
     client: Option<u64>,
     durability: Durability,
 }
@@ -101,8 +101,8 @@ impl Publishing<'_> {
             || (qos == QoS::ExactlyOnce && self.persistent_publisher(reply_to).is_some())
     }
 
-    /// Like [`Publishing::publish`]. Full queues and streams refuse the message before any subscriber has it, so its
-    /// repeat is no duplicate.
+    /// The part of [`Publishing::publish`] for a message that needs a record. Full queues and streams refuse the message
+    /// before any subscriber has it, so its repeat is no duplicate.
     pub(super) fn publish_replicated(
         &mut self,
         publication: &Publication<'_>,
@@ -272,7 +272,8 @@ impl Publishing<'_> {
         is_refused.then_some("the queue of a subscriber is full, and its queue_drop is refuse")
     }
 
-    /// A share group refuses only if no member has room, or if the member to which the message is pinned has none.
+    /// Whether a subscriber's queue is full, and has `queue_drop = "refuse"`. A share group refuses only if no member has
+    /// room, or if the member to which the message is pinned has none.
     #[cold]
     fn meets_refusing_queue(
         &self,

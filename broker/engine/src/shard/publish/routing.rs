@@ -30,7 +30,8 @@ use raftmq_mqtt::{
 use raftmq_store::queues::Source;
 use tokio::sync::oneshot;
 
-/// An HTTP request or a connector waits for its retained message also with QoS 0. Further ones would otherwise pile up.
+/// Whether the answer waits until the table has the retained message, even with QoS 0. It does for an HTTP request and a
+/// connector, whose further messages would otherwise pile up.
 fn awaits_table(publication: &Publication<'_>, reply_to: &ReplyTo) -> bool {
     publication.retain
         && matches!(publication.origin, Origin::Admin | Origin::Bridge)
@@ -73,7 +74,7 @@ impl Publishing<'_> {
         if let Some(captors) = route.captors() {
             self.capture_at_most_once(publication, captors, &reply_to);
         }
-        // Only these can add a condition. Without one, the answer needs no entry in `PendingAcks`.
+        // Only RETAIN, links and share groups can add a condition. Without one, `PendingAcks` needs no entry.
         let may_get_conditions =
             publication.retain || !route.lanes.links.is_empty() || route.has_groups();
         let client = reply_to.client();
@@ -254,7 +255,7 @@ impl Publishing<'_> {
         }
     }
 
-    /// The other node's confirmation becomes a condition of the pending acknowledgement `ack`.
+    /// Stages a publication for another node, whose confirmation becomes a condition of the acknowledgement `ack`.
     #[inline]
     fn stage_for_link(&mut self, link: usize, publication: &Publication<'_>, ack: Option<AckId>) {
         let routed_at = self.routes.routed_at();

@@ -1,4 +1,4 @@
-//! The steps that all new subscriptions take, whatever their source.
+//! The steps that all new subscriptions take, whatever their source. A client's SUBSCRIBE comes here from `request.rs`.
 //!
 //! 1. [`Subscriptions::begin_subscribe`] checks the filters and builds the command. A limit on subscriptions belongs here.
 //! 2. The table decides. Commands of clients go with the batch of their turn, the others through [`Request::propose`].
@@ -21,7 +21,7 @@ use raftmq_proto::v1;
 use raftmq_store::table::{Outcome, Subscribed};
 use raftmq_telemetry::counters::Metric;
 
-/// The history gets this many refused filters of one request, which can have thousands.
+/// The most refused filters of one request that the client's history records. A request can have thousands.
 const RECORDED_MAX: usize = 8;
 
 /// The origin of a request.
@@ -246,7 +246,8 @@ impl Subscriptions<'_> {
         codes
     }
 
-    /// Records the filters that the table has refused. A limited subscription is meant to have losers.
+    /// Records in the client's history the filters that the table has refused. Limited subscriptions are left out,
+    /// because refusing further subscribers is their purpose.
     fn record_full(&mut self, request: &Request, each: &[Subscribed]) {
         let proposed = request
             .entries
