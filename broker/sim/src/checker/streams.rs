@@ -39,8 +39,12 @@ fn net_gap(before: &[Delivery], connection: u32, place: Place) -> u64 {
     };
     let is_unconfirmed =
         |it: &&Delivery| it.qos == QoS::AtLeastOnce && last.at_ms - it.at_ms <= UNCONFIRMED_MS_MAX;
-    let unconfirmed = before.iter().rev().take_while(is_unconfirmed).count() as u64;
-    let next = last.place.map_or(0, |it| it.sequence + 1);
+    let sequence_of = |delivery: &Delivery| Some(delivery.place?.sequence);
+    let unconfirmed = before.iter().rev().take_while(is_unconfirmed);
+    let unconfirmed = BTreeSet::from_iter(unconfirmed.filter_map(sequence_of)).len() as u64;
+    // The last delivery can be the repeat of an older message.
+    let highest = before.iter().filter_map(sequence_of).max();
+    let next = highest.map_or(0, |sequence| sequence + 1);
     let excess = (next + place.gap).saturating_sub(place.sequence);
     place.gap - excess.min(unconfirmed).min(place.gap)
 }

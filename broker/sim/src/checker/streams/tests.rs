@@ -178,6 +178,31 @@ fn a_gap_may_count_only_the_unconfirmed_deliveries_of_an_earlier_connection() {
 }
 
 #[test]
+fn a_gap_may_count_unconfirmed_deliveries_that_a_short_connection_did_not_repeat() {
+    let found = |gap| {
+        found(|history| {
+            trim(history, 4, MAX_BYTES);
+            let deliveries = &mut history.of(HISTORIAN).deliveries;
+            deliveries
+                .iter_mut()
+                .for_each(|delivery| delivery.qos = QoS::AtLeastOnce);
+            // Connection 0 has the messages 1 and 2, connection 1 only repeats 1, and connection 2 begins at 4.
+            deliveries[2] = Delivery {
+                connection: 1,
+                at_ms: deliveries[2].at_ms,
+                ..deliveries[0]
+            };
+            deliveries[3].place = Some(Place { sequence: 4, gap });
+            deliveries[3..]
+                .iter_mut()
+                .for_each(|delivery| delivery.connection = 2);
+        })
+    };
+    assert_eq!(found(2), "");
+    assert!(found(4).contains("is told a gap"));
+}
+
+#[test]
 fn a_lost_message_is_reported() {
     assert_reports("the stream lacks Message(0, 5)", publish_again);
 }
