@@ -50,9 +50,10 @@ fn withheld_messages_cost_no_live_one() {
     simulated(&["1000000006..1000000008"]);
 }
 
+/// Each of the eight cases on the leader, and the first one on a follower.
 #[test]
 fn the_guarantees_hold_beside_a_limping_node() {
-    simulated(&["2000000000..2000000012"]);
+    simulated(&["2000000000..2000000009"]);
 }
 
 #[test]
@@ -60,18 +61,12 @@ fn a_client_of_an_idle_cluster_waits_for_few_flushes() {
     simulated(&["3000000000..3000000002"]);
 }
 
-/// `scripts/test --quick` leaves this test out.
-#[test]
-fn the_guarantees_hold_in_two_more_rounds_of_the_outages() {
-    simulated(&["20..60"]);
-}
-
 mod long {
     #[test]
     #[ignore = "long: scripts/test --long runs it"]
     fn the_guarantees_hold_in_a_thousand_seeds() {
-        super::simulated(&["60..1000"]);
+        super::simulated(&["20..1000"]);
         super::simulated(&["1000000006..1000000100"]);
-        super::simulated(&["2000000012..2000000200"]);
+        super::simulated(&["2000000009..2000000200"]);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use raftmq_cluster_tests::{Answer, Cluster, Connect, Crowd, Http, RawClient};
+use raftmq_cluster_tests::{Answer, Cluster, Connect, Crowd, Http, RawClient, rounds};
 
 const CROWD: Crowd = Crowd {
     clients: 10_000,
@@ -110,7 +110,6 @@ async fn hop(connects: Vec<Connect>, ends: Arc<AtomicBool>) -> usize {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_that_go_from_node_to_node_are_on_one_page_each() {
     const HOPPING: u32 = 50;
-    const LISTS: u32 = 60;
     let cluster = Cluster::start(3).await;
     let ends = Arc::new(AtomicBool::new(false));
     let mut everybody = BTreeMap::new();
@@ -125,8 +124,8 @@ async fn clients_that_go_from_node_to_node_are_on_one_page_each() {
         hopping.push(tokio::spawn(hop(connects.collect(), ends.clone())));
         everybody.insert(id, 1);
     }
-    for list in 0..LISTS {
-        let http = cluster.node(u64::from(list % 3) + 1).http();
+    for list in 0..rounds(60) {
+        let http = cluster.node(list % 3 + 1).http();
         let seen = pages(http, "/api/v1/clients?", "clientid", 7).await;
         assert_eq!(seen, everybody, "list {list}");
     }

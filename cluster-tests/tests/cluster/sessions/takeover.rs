@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raftmq_cluster_tests::{
     Client, Cluster, NumberedStream, RawClient, Receiver, SOON, START, Seed, Sender, Setup,
-    Version, Will, kind, numbered, packet, within,
+    Version, Will, kind, numbered, packet, rounds, within,
 };
 
 async fn publish_numbers(publisher: &Client, topic: &str, qos: u8, numbers: std::ops::Range<u64>) {
@@ -251,12 +251,12 @@ async fn both_change_nodes(manner: Manner, messages: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn publisher_and_subscriber_change_nodes_and_everything_comes_once_and_in_order() {
-    both_change_nodes(Manner::Patient, 1_000).await;
+    both_change_nodes(Manner::Patient, rounds(1_000)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_that_do_not_wait_for_connack_miss_nothing_and_get_nothing_twice() {
-    both_change_nodes(Manner::Hasty, 400).await;
+    both_change_nodes(Manner::Hasty, rounds(400)).await;
 }
 
 /// Each will goes to the node that owns the subscriber's session at the log entry that publishes the will.

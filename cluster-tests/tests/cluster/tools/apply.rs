@@ -400,10 +400,8 @@ async fn a_repeat_completes_a_run_that_the_death_of_ctl_or_of_the_leader_has_cut
     let (site, (_server, url)) = (Site::of(&cluster), http_target(&cluster).await);
     site.apply(&numbered(100, &url), "").await;
     let expected = site.definitions().await;
-    let of_leader = (1..STEPS).filter(|step| is_long() || step % 4 == 1);
-    let cuts = (1..STEPS)
-        .map(|step| (step, "ctl"))
-        .chain(of_leader.map(|step| (step, "leader")));
+    let steps = (1..STEPS).filter(|step| is_long() || step % 4 == 1);
+    let cuts = steps.flat_map(|step| [(step, "ctl"), (step, "leader")]);
     for (round, (step, victim)) in (101..).zip(cuts) {
         let (text, leader) = (numbered(round, &url), cluster.roles().await.leader);
         let line = [
