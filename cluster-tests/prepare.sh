@@ -39,7 +39,7 @@ python_environment() { # <folder>
 # Prints where the program is: RAFTMQ_BIN, or the one of this source tree, built with the profile of scripts/test.
 program() {
     if [ -z "${RAFTMQ_BIN:-}" ]; then
-        (cd "$source_tree" && cargo build --locked --profile ci --workspace --bins --tests) >&2 || return 1
+        (cd "$source_tree" && scripts/testing/cargo build --locked --profile ci --workspace --bins --tests) >&2 || return 1
     fi
     realpath "${RAFTMQ_BIN:-${CARGO_TARGET_DIR:-$source_tree/target}/ci/raftmq}"
 }

@@ -95,6 +95,10 @@ fn build(profile_folder: &Path, targets: &[&str]) {
             build.env_remove(name);
         }
     }
+    // `scripts/testing/cargo` sets the wrapper for the profile `ci`. A measured program is built as users build it.
+    if profile == "release" {
+        build.env_remove("RUSTC_WORKSPACE_WRAPPER");
+    }
     let status = build
         .arg("build")
         .args(targets)
