@@ -1,7 +1,5 @@
 //! The messages that wait for a target are on disk: neither the outage nor the recovery needs memory for them.
 
-use std::time::Duration;
-
 use raftmq_cluster_tests::{Cluster, HookServer, RawClient, START, eventually, kind, packet};
 use serde_json::json;
 
@@ -24,25 +22,21 @@ async fn publish(client: &mut RawClient, count: u64, payload: &[u8]) {
     }
 }
 
+/// Only a pause fails, because the rate depends on the machine.
 async fn receive(server: &HookServer, count: u64) {
     let mut received = 0;
-    eventually(
-        "all messages",
-        START + Duration::from_millis(count / 2),
-        async || {
-            let taken = server
-                .take_log()
-                .into_iter()
-                .filter(|request| request.status == 200);
-            received += taken
-                .map(|request| request.body.matches("\"sequence\"").count() as u64)
-                .sum::<u64>();
-            (received >= count)
-                .then_some(())
+    while received < count {
+        let batch = eventually("more messages", START, async || {
+            let batch: usize = (server.take_log().iter())
+                .filter(|request| request.status == 200)
+                .map(|request| request.body.matches("\"sequence\"").count())
+                .sum();
+            (batch > 0)
+                .then_some(batch as u64)
                 .ok_or(format!("{received} of {count}"))
-        },
-    )
-    .await;
+        });
+        received += batch.await;
+    }
 }
 
 #[tokio::test]

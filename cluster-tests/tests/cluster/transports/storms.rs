@@ -64,12 +64,18 @@ mod timed {
         let authority = Authority::new("ca");
         let setup = Setup::nodes(1).set("RAFTMQ_MQTT_CONNECT_TIMEOUT", "500ms");
         let cluster = started(setup, &authority).await;
-        let mut sockets = hellos(cluster.node(1), &authority).await;
-        for (number, socket) in sockets.iter_mut().enumerate() {
+        let sockets = hellos(cluster.node(1), &authority).await;
+        let answers = sockets.into_iter().map(async |mut socket| {
             let mut answer = Vec::new();
-            let closed = timeout(START, socket.read_to_end(&mut answer)).await;
-            assert!(closed.is_ok(), "the client's own silence counts: {number}");
-            assert_eq!(answer.first(), Some(&22), "no ServerHello: {number}");
+            let _ = socket.read_to_end(&mut answer).await;
+            answer
+        });
+        // The node chooses the order, and the machine the rate. So only a pause fails.
+        let mut answers = FuturesUnordered::from_iter(answers);
+        for closed in 0..DEVICES {
+            let answer = timeout(START, answers.next()).await.ok().flatten();
+            let answer = answer.expect("the client's own silence counts");
+            assert_eq!(answer.first(), Some(&22), "no ServerHello after {closed}");
         }
     }
 
