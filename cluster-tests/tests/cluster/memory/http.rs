@@ -1,7 +1,7 @@
 //! Careless callers of the HTTP API.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use futures::future::join_all;
+use futures::future::{join_all, select_all};
 use raftmq_cluster_tests::{Cluster, SOON, START, Setup, Tail, eventually, run_program, within};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -47,7 +47,11 @@ async fn silent_connections_make_room_for_the_probes() {
         b"GET /live HTTP/1.1\r\n",
         &post("/mqtt/publish", 10, 1),
     ] {
-        let _held = join_all((0..80).map(|_| begun(&cluster, start))).await;
+        let mut held = join_all((0..80).map(|_| begun(&cluster, start))).await;
+        // A probe can overtake connections that have no place yet. The first closed one shows that all places are taken.
+        let ends = held.iter_mut().map(|stream| Box::pin(stream.read_u8()));
+        let (end, ..) = within("a closed connection", SOON, select_all(ends)).await;
+        assert!(end.is_err(), "the node has answered");
         for probe in ["/live", "/ready"] {
             let request = format!("GET {probe} HTTP/1.1\r\nHost: localhost\r\n\r\n");
             assert_eq!(
