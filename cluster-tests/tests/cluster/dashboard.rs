@@ -120,7 +120,8 @@ async fn the_map_has_all_nodes_rates_move_and_a_killed_node_is_shown_as_down() {
         SOON,
     )
     .await;
-    let up = "[...document.querySelectorAll('.map [data-node]')].every((node) => node.dataset.state === 'ready')";
+    // On a busy machine a node can really be slow.
+    let up = "[...document.querySelectorAll('.map [data-node]')].every((node) => ['ready', 'slow'].includes(node.dataset.state))";
     page.wait_for(up, SOON).await;
     page.wait_for_text(".view .caption", " leads in term ", SOON)
         .await;

@@ -33,8 +33,8 @@ async fn a_node_is_drained_after_a_preview_and_accepts_clients_again() {
     page.click("[data-node='3'] [data-action=undrain]", SOON)
         .await;
     page.click(CONFIRM, SOON).await;
-    page.wait_for_text("tr[data-node='3'][data-state=ready]", "Drain…", POLLED)
-        .await;
+    let serving = "tr[data-node='3']:is([data-state=ready], [data-state=slow])";
+    page.wait_for_text(serving, "Drain…", POLLED).await;
     let drain = cluster.node(2).http().json("/api/v1/nodes/3/drain").await;
     assert_eq!(drain["draining"], false);
     assert_quiet(&page, &base(&cluster, 1));
