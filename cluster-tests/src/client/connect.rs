@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use bytes::Bytes;
 use rumqttc::{TlsConfiguration, Transport};
@@ -12,7 +13,6 @@ use tokio::sync::{mpsc, watch};
 use super::acknowledgements::Ledger;
 use super::events::{Events, Sinks, read};
 use super::{Client, Requests, v4, v5};
-use crate::wait::within;
 
 /// Version of the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -216,12 +216,15 @@ impl Connect {
     ///
     /// # Errors
     /// The broker refused, closed the connection, or could not be reached.
-    ///
-    /// # Panics
-    /// When there is neither a CONNACK nor an end of the connection within [`crate::SOON`].
     pub async fn try_open(self) -> Result<Client, Refused> {
-        let what = format!("CONNACK for {}", self.id);
-        within(&what, crate::SOON, Box::pin(self.opened())).await
+        /// Tests of faults try a node that is cut off, and then the next one.
+        const SILENCE_MAX: Duration = Duration::from_secs(5);
+        // A node checks passwords at low priority, and a slow check must not look like a refusal.
+        let patience = match self.username {
+            Some(_) => crate::START,
+            None => SILENCE_MAX,
+        };
+        Box::pin(self.opened(patience)).await
     }
 
     /// Connects and waits for a CONNACK that accepts.
@@ -230,20 +233,20 @@ impl Connect {
     /// When the broker does not accept.
     pub async fn open(self) -> Client {
         let id = self.id.clone();
-        match self.try_open().await {
+        match Box::pin(self.opened(crate::START)).await {
             Ok(client) => client,
             Err(refused) => panic!("CONNECT of {id}: {refused:?}"),
         }
     }
 
-    async fn opened(self) -> Result<Client, Refused> {
+    async fn opened(self, patience: Duration) -> Result<Client, Refused> {
         match self.version {
             Version::V4 => {
-                let (requests, events, session_present) = v4::connect(&self).await?;
+                let (requests, events, session_present) = v4::connect(&self, patience).await?;
                 Ok(self.client(Requests::V4(requests), events, session_present))
             }
             Version::V5 => {
-                let (requests, events, session_present) = v5::connect(&self).await?;
+                let (requests, events, session_present) = v5::connect(&self, patience).await?;
                 Ok(self.client(Requests::V5(requests), events, session_present))
             }
         }

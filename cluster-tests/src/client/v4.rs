@@ -17,10 +17,14 @@ const REQUESTS_MAX: usize = 1_000;
 /// The maximum size of incoming and outgoing packets.
 const PACKET_BYTES_MAX: usize = 20 << 20;
 
-pub(super) async fn connect(options: &Connect) -> Result<(AsyncClient, V4Events, bool), Refused> {
+pub(super) async fn connect(
+    options: &Connect,
+    patience: Duration,
+) -> Result<(AsyncClient, V4Events, bool), Refused> {
     let (client, mut events) = AsyncClient::new(mqtt_options(options), REQUESTS_MAX);
     let mut network = NetworkOptions::new();
     network.set_tcp_nodelay(true);
+    network.set_connection_timeout(patience.as_secs());
     events.set_network_options(network);
     match events.poll().await {
         Ok(Event::Incoming(Packet::ConnAck(connack))) => {

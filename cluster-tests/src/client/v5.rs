@@ -21,8 +21,13 @@ const REQUESTS_MAX: usize = 1_000;
 /// The maximum size of incoming packets.
 const PACKET_BYTES_MAX: u32 = 20 << 20;
 
-pub(super) async fn connect(options: &Connect) -> Result<(AsyncClient, V5Events, bool), Refused> {
-    let (client, mut events) = AsyncClient::new(mqtt_options(options), REQUESTS_MAX);
+pub(super) async fn connect(
+    options: &Connect,
+    patience: Duration,
+) -> Result<(AsyncClient, V5Events, bool), Refused> {
+    let mut mqtt = mqtt_options(options);
+    mqtt.set_connection_timeout(patience.as_secs());
+    let (client, mut events) = AsyncClient::new(mqtt, REQUESTS_MAX);
     match events.poll().await {
         Ok(Event::Incoming(Packet::ConnAck(connack))) => {
             Ok((client, V5Events(events), connack.session_present))
