@@ -60,16 +60,18 @@ fn end_after_panic(panic: &PanicHookInfo<'_>) -> ! {
         .unwrap_or("a panic without a message");
     exit_after(panic, || {
         let location = panic.location().map(ToString::to_string);
-        let backtrace = Backtrace::capture();
-        let backtrace =
-            (backtrace.status() == BacktraceStatus::Captured).then(|| backtrace.to_string());
         tracing::error!(
             panic = message,
             location = location.as_deref().unwrap_or("unknown"),
             thread = std::thread::current().name().unwrap_or("unnamed"),
-            backtrace = backtrace.as_deref(),
             "this thread panicked: a bug in raftmq. The node ends; start it again"
         );
+        // On a busy machine, finding the names of the functions can take longer than `LOG_TIMEOUT`.
+        let backtrace = Backtrace::capture();
+        if backtrace.status() == BacktraceStatus::Captured {
+            let backtrace = backtrace.to_string();
+            tracing::error!(backtrace, "the backtrace of the panic");
+        }
     })
 }
 
