@@ -77,12 +77,12 @@ async fn no_message_overtakes_a_refused_one(
     order(cluster, "out/resume").await;
     error_with(cluster, 1, "out", "maximum bytes").await;
     numbers_of(&nats.stored("S", 40).await).assert_exactly(40);
-    nats.ask(
-        "STREAM.UPDATE.S",
-        &stream(json!({"num_replicas": replicas})),
-    )
-    .await;
+    // A cluster of version 2.10 takes the refused message only when its id has left the window. This one has a second.
+    let unlimited = json!({"num_replicas": replicas, "duplicate_window": 1_000_000_000});
+    nats.ask("STREAM.UPDATE.S", &stream(unlimited)).await;
     numbers_of(&nats.stored("S", 100).await).assert_exactly(100);
+    let usual = json!({"num_replicas": replicas});
+    nats.ask("STREAM.UPDATE.S", &stream(usual)).await;
 }
 
 /// The connector chains messages only on a newer server than Debian's. Without mirrors, that one takes chains, too.
