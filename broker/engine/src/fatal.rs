@@ -11,6 +11,7 @@ use std::{
     fmt::Display,
     io::Write,
     panic::PanicHookInfo,
+    sync::mpsc,
     time::{Duration, Instant},
 };
 use tokio::sync::watch;
@@ -19,6 +20,9 @@ use tokio::sync::watch;
 const EXIT_STATUS: i32 = 1;
 /// The time for the last log line. Writing it blocks if the reader of standard error has stopped reading.
 const LOG_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time for finding the names of a backtrace's functions. A busy machine may need longer, and then logs the panic
+/// without them.
+const BACKTRACE_TIMEOUT: Duration = Duration::from_secs(2);
 
 thread_local! {
     static SURVIVES_PANICS: Cell<bool> = const { Cell::new(false) };
@@ -58,21 +62,30 @@ fn end_after_panic(panic: &PanicHookInfo<'_>) -> ! {
         .copied()
         .or_else(|| payload.downcast_ref::<String>().map(String::as_str))
         .unwrap_or("a panic without a message");
+    let backtrace = Backtrace::capture();
+    let backtrace = match backtrace.status() {
+        BacktraceStatus::Captured => format_within(BACKTRACE_TIMEOUT, backtrace),
+        _ => None,
+    };
     exit_after(panic, || {
         let location = panic.location().map(ToString::to_string);
         tracing::error!(
             panic = message,
             location = location.as_deref().unwrap_or("unknown"),
             thread = std::thread::current().name().unwrap_or("unnamed"),
+            backtrace = backtrace.as_deref(),
             "this thread panicked: a bug in raftmq. The node ends; start it again"
         );
-        // On a busy machine, finding the names of the functions can take longer than `LOG_TIMEOUT`.
-        let backtrace = Backtrace::capture();
-        if backtrace.status() == BacktraceStatus::Captured {
-            let backtrace = backtrace.to_string();
-            tracing::error!(backtrace, "the backtrace of the panic");
-        }
     })
+}
+
+/// Formats the value on another thread, and gives up after the timeout.
+#[expect(clippy::disallowed_methods, reason = "the process ends")]
+fn format_within(timeout: Duration, value: impl Display + Send + 'static) -> Option<String> {
+    let (sender, receiver) = mpsc::channel();
+    let format = move || sender.send(value.to_string());
+    std::thread::Builder::new().spawn(format).ok()?;
+    receiver.recv_timeout(timeout).ok()
 }
 
 /// Logs the reason, and ends the process at once.
@@ -115,6 +128,24 @@ pub fn permanent<F: Future<Output = ()>>(
 mod tests {
     use super::*;
     use futures::FutureExt;
+
+    /// Its text is known only when the test sends it.
+    struct Late(mpsc::Receiver<&'static str>);
+
+    impl Display for Late {
+        fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            formatter.write_str(self.0.recv().unwrap_or_default())
+        }
+    }
+
+    #[test]
+    fn a_slow_backtrace_is_left_out_and_a_quick_one_is_kept() {
+        let (_sender, receiver) = mpsc::channel();
+        let slow = format_within(Duration::from_millis(10), Late(receiver));
+        assert_eq!(slow, None);
+        let quick = format_within(Duration::from_secs(60), "0: main");
+        assert_eq!(quick.as_deref(), Some("0: main"));
+    }
 
     /// The child process of the test below.
     #[test]
