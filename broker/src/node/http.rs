@@ -62,17 +62,17 @@ pub(super) struct Http {
 
 impl Http {
     /// Describes the exposure of the API, and logs a warning if it is open to the network without a token.
-    pub fn face(&self, data_dir: &Path) -> HttpEndpoint {
+    pub fn endpoint(&self, data_dir: &Path) -> HttpEndpoint {
         let settings = self.control.settings();
         let address = self.listener.local_addr().unwrap_or(settings.address);
         let needs_token = settings.token.is_some() || api_tokens::existed(data_dir);
-        let face = HttpEndpoint {
+        let endpoint = HttpEndpoint {
             encrypted: self.tls.is_some(),
             needs_token,
             is_open: !needs_token && !address.ip().is_loopback(),
             address: reachable(address),
         };
-        if face.is_open {
+        if endpoint.is_open {
             let remedy = match Platform::of_this_process() {
                 Platform::Machine | Platform::Development => {
                     "set http.bearer_token, or listen on 127.0.0.1"
@@ -82,7 +82,7 @@ impl Http {
             };
             tracing::warn!(%address, "the HTTP API asks for no token, and everybody who reaches this address can publish, disconnect clients and change plugins: {remedy}");
         }
-        face
+        endpoint
     }
 }
 

@@ -94,7 +94,7 @@ impl Node {
             plugins: plugins.clone(),
             host,
         };
-        let http_face = http.face(&config.node.data_dir);
+        let http_endpoint = http.endpoint(&config.node.data_dir);
         let query_threads = QueryThreads::start().map_err(StartError::Thread)?;
         let (mut servers, api) = servers(
             loaded,
@@ -125,7 +125,7 @@ impl Node {
             plugins,
             lifecycle,
             addresses,
-            http: http_face,
+            http: http_endpoint,
             phase,
             servers,
             supervisor,

@@ -81,7 +81,7 @@ impl Queues {
             } => {
                 if self.admit(source)? && !targets.is_empty() {
                     // Memory that was freed since the last message can end a shortage.
-                    self.ease();
+                    self.note_freed_memory();
                     let slot = self.messages.insert_from(proposal, frame, at_ms);
                     if let Source::Holder { epoch_max } = source {
                         self.distribute_upto(epoch_max, slot, targets, effects)?;
@@ -94,7 +94,7 @@ impl Queues {
                     // If memory is short, the largest queues drop messages. An import makes none drop.
                     match source {
                         Source::Carried { log, .. } if log != TABLE_LOG => self.keep_all(),
-                        _ => self.relieve(at_ms, effects),
+                        _ => self.drop_beyond_mark(at_ms, effects),
                     }
                 }
             }

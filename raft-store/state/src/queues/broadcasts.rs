@@ -231,7 +231,7 @@ impl Queues {
             return Ok(());
         };
         let (slot, at_ms) = (oldest.delivery.slot, self.message(&oldest.delivery).at_ms);
-        self.ease();
+        self.note_freed_memory();
         self.without_overshoot(|queues| {
             queues.distribute(slot, targets, Overflow::Orphan, effects)
         })?;
@@ -239,7 +239,7 @@ impl Queues {
             "" => self.finish_oldest(effects)?,
             upto => self.broadcasts.after = upto.into(),
         }
-        self.relieve(at_ms, effects);
+        self.drop_beyond_mark(at_ms, effects);
         Ok(())
     }
 

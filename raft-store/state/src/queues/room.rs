@@ -220,10 +220,10 @@ impl Queues {
         if is_resized {
             self.keep_all();
         }
-        self.relieve(now_ms, effects);
+        self.drop_beyond_mark(now_ms, effects);
     }
 
-    /// Protects the messages that the queues have now from [`Queues::relieve`].
+    /// Protects the messages that the queues have now from [`Queues::drop_beyond_mark`].
     pub(super) fn keep_all(&mut self) {
         let kept_bytes = self.bytes();
         if let Some(pressure) = &mut self.pressure {
@@ -233,7 +233,7 @@ impl Queues {
 
     /// Notes the memory that was freed since the last message.
     #[inline]
-    pub(super) fn ease(&mut self) {
+    pub(super) fn note_freed_memory(&mut self) {
         let bytes = self.bytes();
         if let Some(pressure) = &mut self.pressure {
             pressure.kept_bytes = pressure.kept_bytes.min(bytes);
@@ -272,7 +272,7 @@ impl Queues {
 
     /// Has the largest queues drop messages if all together are beyond the mark. Withheld deliveries go first.
     #[inline]
-    pub(super) fn relieve(&mut self, now_ms: u64, effects: &mut dyn Effects) {
+    pub(super) fn drop_beyond_mark(&mut self, now_ms: u64, effects: &mut dyn Effects) {
         if self.can_evict() {
             self.evict_while_crowded(effects);
         }

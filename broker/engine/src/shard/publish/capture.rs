@@ -22,19 +22,20 @@ use std::sync::Arc;
 static REFUSED: LogLimit = LogLimit::new(1);
 
 /// The streams that capture a topic.
-pub(super) struct Captors {
+pub(super) struct CapturingStreams {
     pub ids: Vec<StreamId>,
     /// Whether one of them refuses messages when it is full. Only then does a message lock the queues.
     may_refuse: bool,
     _charge: Charge,
 }
 
-impl Captors {
-    pub fn new(table: &Table, ids: Vec<StreamId>, meter: &Arc<Meter>) -> Captors {
+impl CapturingStreams {
+    pub fn new(table: &Table, ids: Vec<StreamId>, meter: &Arc<Meter>) -> CapturingStreams {
         let refuses = |id: &StreamId| table.stream_by_id(*id).is_some_and(|it| it.refuses);
-        Captors {
+        CapturingStreams {
             may_refuse: ids.iter().any(refuses),
-            _charge: meter.charge(ALLOCATION_BYTES + size_of::<Captors>() + bytes_of(&ids)),
+            _charge: meter
+                .charge(ALLOCATION_BYTES + size_of::<CapturingStreams>() + bytes_of(&ids)),
             ids,
         }
     }
@@ -54,7 +55,7 @@ impl Publishing<'_> {
     pub(super) fn capture_at_most_once(
         &mut self,
         publication: &Publication<'_>,
-        captors: &Captors,
+        streams: &CapturingStreams,
         reply_to: &ReplyTo,
     ) {
         if matches!(reply_to, ReplyTo::Delayed(_)) {
@@ -62,14 +63,14 @@ impl Publishing<'_> {
         }
         let client = reply_to.client();
         let closed = match self.engine.store.queues().is_half_congested() {
-            true => captors.ids.clone(),
-            false => self.closed_streams(publication, captors, client),
+            true => streams.ids.clone(),
+            false => self.closed_streams(publication, streams, client),
         };
         // The record is ignored if a fault holds it up until the client's next connection has published (G6).
         let source = self.ordinary_source(client);
         let user = user_of(self.deliverer.sessions, client);
         let mut draft = self.deliverer.records.draft(publication);
-        for id in captors.ids.iter().filter(|id| !closed.contains(id)) {
+        for id in streams.ids.iter().filter(|id| !closed.contains(id)) {
             draft.add_target(Target::stream(*id, user));
         }
         draft.stage_if_addressed(source, self.clock.steady_ms());
@@ -89,10 +90,10 @@ impl Publishing<'_> {
         route: &Route,
         client: Option<SessionKey>,
     ) -> bool {
-        let Some(captors) = route.captors() else {
+        let Some(streams) = route.streams() else {
             return false;
         };
-        let closed = self.closed_streams(publication, captors, client);
+        let closed = self.closed_streams(publication, streams, client);
         if let Some(first) = closed.first() {
             self.engine.streaming.uncaptured.add_refused(&closed);
             self.log_stream_refusal(*first);
@@ -104,14 +105,14 @@ impl Publishing<'_> {
     fn closed_streams(
         &self,
         publication: &Publication<'_>,
-        captors: &Captors,
+        streams: &CapturingStreams,
         client: Option<SessionKey>,
     ) -> Vec<StreamId> {
         let log = self.engine.store.queues();
         if log.lacks_disk_space_for_streams() {
-            return captors.ids.clone();
+            return streams.ids.clone();
         }
-        if !captors.may_refuse {
+        if !streams.may_refuse {
             return Vec::new();
         }
         let bytes = publication.frame_len() + user_of(self.deliverer.sessions, client).len();
@@ -121,7 +122,7 @@ impl Publishing<'_> {
                 .stream(*id)
                 .is_some_and(|it| it.refuses(bytes as u64))
         };
-        captors.ids.iter().copied().filter(refuses).collect()
+        streams.ids.iter().copied().filter(refuses).collect()
     }
 
     #[cold]

@@ -5,7 +5,7 @@
 use super::{
     Publishing,
     packet::NotPublished,
-    route::{Lent, Route},
+    route::{BorrowedRoute, Route},
 };
 use crate::shard::sessions::SessionKey;
 use raftmq_mqtt::{
@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// The route of one message, with an older pledge if RETAIN is set. [`Publishing::publish`] accepts no other route.
 pub(in crate::shard) struct PledgedRoute {
-    route: Lent,
+    route: BorrowedRoute,
     pledge: Option<Arc<Pledge>>,
 }
 
@@ -36,7 +36,7 @@ impl PledgedRoute {
     }
 
     #[inline(always)]
-    pub fn into_parts(self) -> (Lent, Option<Arc<Pledge>>) {
+    pub fn into_parts(self) -> (BorrowedRoute, Option<Arc<Pledge>>) {
         (self.route, self.pledge)
     }
 }
@@ -63,9 +63,9 @@ impl Publishing<'_> {
     ) -> Result<PledgedRoute, NotPublished> {
         let pledge = publish.retain.then(|| self.proposals.pledge(self.engine));
         let route = match self.routes.lend(publish.topic) {
-            Some(lent) if !lent.route.is_empty() => lent,
+            Some(borrowed) if !borrowed.route.is_empty() => borrowed,
             _ if self.needs_read_barrier(key) => return Err(NotPublished::NeedsReadBarrier),
-            Some(lent) => lent,
+            Some(borrowed) => borrowed,
             None => self.first_route(publish)?.into(),
         };
         Ok(PledgedRoute { route, pledge })

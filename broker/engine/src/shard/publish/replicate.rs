@@ -97,7 +97,7 @@ impl Publishing<'_> {
         reply_to: &ReplyTo,
     ) -> bool {
         route.queued(self.engine, self.extensions, topic).is_some()
-            || route.captors().is_some()
+            || route.streams().is_some()
             || (qos == QoS::ExactlyOnce && self.persistent_publisher(reply_to).is_some())
     }
 
@@ -156,9 +156,9 @@ impl Publishing<'_> {
                     draft.add_subscriber(subscriber);
                 }
             }
-            if let Some(captors) = route.captors().filter(|_| !is_delayed) {
+            if let Some(streams) = route.streams().filter(|_| !is_delayed) {
                 is_awaited = true;
-                draft.add_streams(&captors.ids, user_of(self.deliverer.sessions, client));
+                draft.add_streams(&streams.ids, user_of(self.deliverer.sessions, client));
             }
             if draft.stage_if_addressed(source, self.clock.steady_ms()) && is_awaited {
                 self.defer_to_queues(ack);
@@ -223,10 +223,10 @@ impl Publishing<'_> {
             is_awaited |= member.is_queued() && !member.recipient.in_memory;
             draft.add_member(&group.name, member);
         }
-        if let Some(captors) = route.captors() {
+        if let Some(streams) = route.streams() {
             is_awaited = true;
             let user = user_of(self.deliverer.sessions, Some(publisher.key));
-            draft.add_streams(&captors.ids, user);
+            draft.add_streams(&streams.ids, user);
         }
         let (source, now_ms) = (publisher.source(), self.clock.steady_ms());
         if publication.retain || self.parked.has_any(publisher.key) {

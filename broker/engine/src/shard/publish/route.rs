@@ -2,7 +2,7 @@
 
 use super::{
     audience::{Addressees, Audience, DirectAudience, Groups, Lookup, Queued},
-    capture::Captors,
+    capture::CapturingStreams,
 };
 use crate::{
     engine::Engine,
@@ -32,7 +32,7 @@ pub(crate) struct Route {
     /// `None` instead of an empty list.
     groups: Option<Arc<Groups>>,
     /// `None` instead of an empty list.
-    captors: Option<Arc<Captors>>,
+    streams: Option<Arc<CapturingStreams>>,
     /// Computed for the first QoS 1 or 2 message, because QoS 0 needs no list of remote subscribers.
     queued: OnceLock<Option<Arc<Queued>>>,
     /// Computed for the first QoS 2 message of a persistent publisher.
@@ -58,7 +58,7 @@ impl Route {
             topic: topic.into(),
             audience: Arc::new(audience),
             groups,
-            captors: None,
+            streams: None,
             queued: OnceLock::new(),
             everybody: OnceLock::new(),
             turn: AtomicUsize::new(0),
@@ -71,7 +71,7 @@ impl Route {
             && self.lanes.links.is_empty()
             && !self.has_groups()
             && !self.has_only_stranded
-            && self.captors.is_none()
+            && self.streams.is_none()
             && self.size == Size::Usual
     }
 
@@ -104,8 +104,8 @@ impl Route {
 
     /// The streams that capture the topic.
     #[inline(always)]
-    pub(super) fn captors(&self) -> Option<&Captors> {
-        self.captors.as_deref()
+    pub(super) fn streams(&self) -> Option<&CapturingStreams> {
+        self.streams.as_deref()
     }
 
     #[inline(always)]
@@ -189,15 +189,15 @@ impl Route {
 }
 
 /// The route of one message. [`Routes::give_back`] saves the look-up for the next message on the same topic.
-pub(in crate::shard) struct Lent {
+pub(in crate::shard) struct BorrowedRoute {
     pub route: Arc<Route>,
     /// See [`TopicCache::version`].
     version: Option<u64>,
 }
 
-impl From<Arc<Route>> for Lent {
-    fn from(route: Arc<Route>) -> Lent {
-        Lent {
+impl From<Arc<Route>> for BorrowedRoute {
+    fn from(route: Arc<Route>) -> BorrowedRoute {
+        BorrowedRoute {
             route,
             version: None,
         }
@@ -208,7 +208,7 @@ impl From<Arc<Route>> for Lent {
 pub(in crate::shard) struct Routes {
     id: ShardId,
     cache: TopicCache<Route>,
-    last: Option<Lent>,
+    last: Option<BorrowedRoute>,
     /// An empty route for any topic.
     pub(super) nobody: Arc<Route>,
     /// The initial round-robin counter for the share groups of the next new route.
@@ -277,18 +277,18 @@ impl Routes {
 
     /// Like `cached`, for a caller that needs the other routes meanwhile.
     #[inline(always)]
-    pub fn lend(&mut self, topic: &str) -> Option<Lent> {
+    pub fn lend(&mut self, topic: &str) -> Option<BorrowedRoute> {
         let version = Some(self.cache.version());
         let last = self.last.take();
         last.filter(|last| last.version == version && *last.route.topic == *topic)
             .or_else(|| {
                 let route = self.cache.get(topic)?.clone();
-                Some(Lent { route, version })
+                Some(BorrowedRoute { route, version })
             })
     }
 
     #[inline(always)]
-    pub fn give_back(&mut self, route: Lent) {
+    pub fn give_back(&mut self, route: BorrowedRoute) {
         self.last = Some(route);
     }
 
@@ -350,10 +350,10 @@ impl Routes {
                     false => common,
                 }
             });
-            let streams = table.streams_matching(topic);
-            let captors = (streams.len() > 0).then(|| {
+            let matching = table.streams_matching(topic);
+            let streams = (matching.len() > 0).then(|| {
                 lists.get_or_build(None, topic, |meter, _| {
-                    Captors::new(table, streams.collect(), meter)
+                    CapturingStreams::new(table, matching.collect(), meter)
                 })
             });
             let own = (self.id, sessions);
@@ -373,7 +373,7 @@ impl Routes {
             };
             Route {
                 topic: topic.clone(),
-                captors,
+                streams,
                 audience,
                 groups: groups.filter(|groups| !groups.all.is_empty()),
                 queued: match table.has_persistent_sessions() {

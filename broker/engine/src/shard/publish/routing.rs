@@ -1,9 +1,9 @@
 //! Routes publications that originate in this shard: from its clients, from the HTTP API, or after a delay.
 //!
 //! The route of a topic names its destinations: subscribers on this shard, *lanes* (other shards, and links to other
-//! nodes), share groups, replicated queues, and *captors* (the streams that store the topic). To *stage* a message is
-//! to buffer it for a destination until the shard's turn ends. A destination that must confirm the message adds a
-//! *condition* to the publisher's acknowledgement, which is sent when all conditions are met.
+//! nodes), share groups, replicated queues, and the streams that capture the topic. To *stage* a message is to buffer
+//! it for a destination until the shard's turn ends. A destination that must confirm the message adds a *condition*
+//! to the publisher's acknowledgement, which is sent when all conditions are met.
 
 use super::{
     Publishing,
@@ -49,11 +49,11 @@ impl Publishing<'_> {
         reply_to: ReplyTo,
     ) {
         // The cache lends the route until `give_back`. A pledge makes new subscribers wait for a retained message.
-        let (mut lent, pledge) = route.into_parts();
-        if lent.route.lacks_subscribers(publication.qos) {
-            lent = (self.routes.complete(publication.topic, &mut self.deliverer)).into();
+        let (mut borrowed, pledge) = route.into_parts();
+        if borrowed.route.lacks_subscribers(publication.qos) {
+            borrowed = (self.routes.complete(publication.topic, &mut self.deliverer)).into();
         }
-        let route = &*lent.route;
+        let route = &*borrowed.route;
         self.counters
             .add(counters::published(publication.origin), 1);
         let reason = match route.is_empty() {
@@ -69,10 +69,10 @@ impl Publishing<'_> {
             && self.needs_queues(publication.topic, publication.qos, route, &reply_to)
         {
             self.publish_replicated(publication, route, from, reply_to, pledge, reason);
-            return self.routes.give_back(lent);
+            return self.routes.give_back(borrowed);
         }
-        if let Some(captors) = route.captors() {
-            self.capture_at_most_once(publication, captors, &reply_to);
+        if let Some(streams) = route.streams() {
+            self.capture_at_most_once(publication, streams, &reply_to);
         }
         // Only RETAIN, links and share groups can add a condition. Without one, `PendingAcks` needs no entry.
         let may_get_conditions =
@@ -102,7 +102,7 @@ impl Publishing<'_> {
             (None, Some(reply_to)) => self.acknowledger().answer(reply_to, reason),
             (None, None) => {}
         }
-        self.routes.give_back(lent);
+        self.routes.give_back(borrowed);
     }
 
     /// Stages a publication for other shards and nodes.
