@@ -32,9 +32,10 @@ impl Record {
 impl Drop for Record {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            // One write, because other conversations may fail at the same time.
+            // One write, because other conversations may fail at the same time. On stderr the long transcript follows
+            // the panic's message, so a log that is cut short still names the violated rule.
             let lines = self.lines.join("\n");
-            println!("---- conversation RAFTMQ_SEED={}\n{lines}\n----", self.seed);
+            eprintln!("---- conversation RAFTMQ_SEED={}\n{lines}\n----", self.seed);
         }
     }
 }
