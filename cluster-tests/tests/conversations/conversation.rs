@@ -151,6 +151,7 @@ impl Conversation<'_> {
             "MQTT-3.1.3-7"
         );
         let client_id = assigned.unwrap_or_else(|| connect.client_id.clone());
+        self.world.model.claimed(&connect);
         self.end_earlier(&client_id).await;
         self.world
             .model

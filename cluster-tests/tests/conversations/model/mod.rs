@@ -144,6 +144,15 @@ impl Model {
         !connect.clean && session.is_some_and(|session| session.outlives)
     }
 
+    /// Records a CONNACK before the client's earlier connection is read to its end. The takeover has already published
+    /// that connection's will. A resumed session may subscribe to it, and the old node may send it from the session's
+    /// queue before it learns of the takeover.
+    pub fn claimed(&mut self, connect: &Connect) {
+        if self.goes_on(connect) {
+            self.lost(&connect.client_id);
+        }
+    }
+
     /// Records an accepted CONNECT, which closes any earlier connection of the client.
     pub fn connected(
         &mut self,

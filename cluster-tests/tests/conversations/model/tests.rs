@@ -1,7 +1,7 @@
 //! The model reports violations and accepts valid behaviour.
 
 use super::{Expected, Model, payload};
-use crate::wire::{Connect, Delivery, Publish, Request};
+use crate::wire::{Connect, Delivery, Publish, Request, Will};
 
 fn connect(client_id: &str, clean: bool) -> Connect {
     Connect {
@@ -151,4 +151,34 @@ fn a_session_resumes_unless_it_ended_or_a_clean_start_discards_it() {
         Vec::<String>::new(),
         "its messages end with it"
     );
+}
+
+/// Whether the connection that is taken over may still get its own will.
+fn old_connection_may_get(is_delayed: bool, successor: &Connect) -> bool {
+    let (mut model, delivery) = published(1);
+    let number = model.new_message("reader", "a/b", 1, false);
+    let payload = payload(number, "a/b");
+    let mut first = connect("reader", false);
+    first.will = Some(Will {
+        topic: "a/b".into(),
+        payload: payload.clone(),
+        qos: 1,
+        retain: false,
+        is_delayed,
+    });
+    model.connected("reader", &first, Some(number), 1);
+    model.claimed(successor);
+    let will = Delivery {
+        payload,
+        ..delivery
+    };
+    model.arrived("reader", &will).is_ok()
+}
+
+#[test]
+fn a_takeover_gives_the_will_only_to_a_resumed_session_and_only_without_a_delay() {
+    assert!(old_connection_may_get(false, &connect("reader", false)));
+    assert!(!old_connection_may_get(true, &connect("reader", false)));
+    assert!(!old_connection_may_get(false, &connect("reader", true)));
+    assert!(!old_connection_may_get(false, &connect("writer", false)));
 }
