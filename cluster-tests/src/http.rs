@@ -6,7 +6,10 @@ use std::time::Duration;
 use reqwest::{Client, RequestBuilder};
 use serde_json::Value;
 
-/// Longer than a node waits for its peers (5 s).
+use crate::bound;
+
+/// Longer than a node waits for its peers (5 s). Only the methods `try_*` always give up after it, because their callers
+/// poll, or ask a node that may be frozen. The others pass it to [`bound`].
 const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A change of the membership may have to wait for a new leader.
@@ -74,7 +77,7 @@ impl Http {
             .no_proxy()
             .tls_certs_only([])
             .pool_max_idle_per_host(0)
-            .timeout(TIMEOUT);
+            .timeout(bound(TIMEOUT));
         Self {
             base: format!("http://{address}"),
             client: client.build().expect("an HTTP client"),
@@ -96,12 +99,20 @@ impl Http {
         }
     }
 
+    fn get_request(&self, path: &str) -> RequestBuilder {
+        self.authorized(self.client.get(format!("{}{path}", self.base)))
+    }
+
+    fn delete_request(&self, path: &str) -> RequestBuilder {
+        self.authorized(self.client.delete(format!("{}{path}", self.base)))
+    }
+
     /// GET.
     ///
     /// # Errors
     /// No answer came.
     pub async fn try_get(&self, path: &str) -> Result<Answer, String> {
-        answer(self.authorized(self.client.get(format!("{}{path}", self.base)))).await
+        answer(self.get_request(path).timeout(TIMEOUT)).await
     }
 
     /// GET.
@@ -109,7 +120,7 @@ impl Http {
     /// # Panics
     /// When no answer came.
     pub async fn get(&self, path: &str) -> Answer {
-        self.try_get(path)
+        answer(self.get_request(path))
             .await
             .unwrap_or_else(|error| panic!("GET {path}: {error}"))
     }
@@ -119,8 +130,8 @@ impl Http {
     /// # Panics
     /// When no answer came.
     pub async fn get_events(&self, path: &str) -> Answer {
-        let request = self.authorized(self.client.get(format!("{}{path}", self.base)));
-        let response = request
+        let response = self
+            .get_request(path)
             .send()
             .await
             .unwrap_or_else(|error| panic!("GET {path}: {error}"));
@@ -153,9 +164,9 @@ impl Http {
     /// # Panics
     /// When there is no answer, another status, or no JSON.
     pub async fn json(&self, path: &str) -> Value {
-        self.try_json(path)
-            .await
-            .unwrap_or_else(|error| panic!("GET {path}: {error}"))
+        let answer = self.get(path).await;
+        assert_eq!(answer.status, 200, "GET {path}: {}", answer.body);
+        answer.json()
     }
 
     /// The paths of all GET endpoints that the API lists, with `{...}` for parameters. Excludes the endless ones.
@@ -187,7 +198,6 @@ impl Http {
     pub async fn post_text(&self, path: &str, body: &str) -> Answer {
         let request = self.authorized(self.client.post(format!("{}{path}", self.base)));
         let request = request
-            .timeout(crate::bound(TIMEOUT))
             .header("content-type", "application/json")
             .body(body.to_owned());
         answer(request)
@@ -248,13 +258,13 @@ impl Http {
     /// # Panics
     /// When no answer came.
     pub async fn delete(&self, path: &str) -> Answer {
-        self.try_delete(path)
+        answer(self.delete_request(path))
             .await
             .unwrap_or_else(|error| panic!("DELETE {path}: {error}"))
     }
 
     pub(crate) async fn try_delete(&self, path: &str) -> Result<Answer, String> {
-        answer(self.authorized(self.client.delete(format!("{}{path}", self.base)))).await
+        answer(self.delete_request(path).timeout(TIMEOUT)).await
     }
 }
 
@@ -268,7 +278,10 @@ async fn answer(request: RequestBuilder) -> Result<Answer, String> {
         )
     };
     let headers = response.headers().iter().map(line).collect();
-    let body = response.text().await.map_err(|error| error.to_string())?;
+    let body = response
+        .text()
+        .await
+        .map_err(|error| format!("{error:?}"))?;
     Ok(Answer {
         status,
         headers,
