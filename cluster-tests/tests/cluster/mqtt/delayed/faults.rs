@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use raftmq_cluster_tests::{Client, Cluster, SOON, eventually};
 
 use super::{next, publish, sleeping, subscriber, waiting};
@@ -28,11 +29,17 @@ async fn a_delayed_message_survives_the_death_of_the_node_that_accepted_it() {
     let mut one = subscriber(&cluster, 1, "one", &["later/+", "fence"]).await;
     let mut two = subscriber(&cluster, 2, "two", &["later/+"]).await;
     // Use several publishers, so that some messages would be assigned to the node that dies.
+    let mut publishers = Vec::new();
     for number in 0..9 {
         let id = format!("publisher-{number}");
         let publisher = cluster.connect(3, &id).open().await;
-        publish(&publisher, &format!("$delayed/5/later/{number}"), 1, "x").await;
+        publishers.push((publisher, format!("$delayed/5/later/{number}")));
     }
+    // They share one commit, so none is due at the kill. A node that dies while it publishes a message causes a repeat.
+    let publishing = publishers
+        .iter()
+        .map(|(publisher, topic)| publish(publisher, topic, 1, "x"));
+    join_all(publishing).await;
     cluster.node_mut(3).kill9();
     for subscriber in [&mut one, &mut two] {
         let mut topics = Vec::new();
