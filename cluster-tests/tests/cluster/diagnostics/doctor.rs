@@ -32,7 +32,11 @@ pub(crate) async fn advised(cluster: &Cluster, asked: u64, code: &str, advice: &
 /// joins later, because it would otherwise get the jobs of the slow one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_detects_a_stalled_member_of_a_share_group() {
+    // With the default strategy the other member gets the waiting jobs after a few seconds, and the finding ends.
+    let plugin = "rmqtt-shared-subscription";
+    let folder = tempfile::tempdir().expect("a folder");
     let cluster = Setup::nodes(3)
+        .plugins(folder.path(), plugin, &[(plugin, "strategy = \"sticky\"")])
         .set("RAFTMQ_MQTT_MAX_INFLIGHT", "10")
         .set("RAFTMQ_NODE_STALL_AFTER", "2s")
         .start()
