@@ -57,7 +57,12 @@ async fn the_table_of_a_node_that_the_leader_cannot_reach_is_not_compared() {
     cluster.links_up().await;
     let roles = cluster.roles().await;
     let (asked, behind) = (roles.followers[0], roles.followers[1]);
-    cluster.link(roles.leader, behind).set(LinkState::BlackHole);
+    // A leader gives way if it alone misses a node that is up. So first nobody reaches the node, until it is down.
+    // SUBACK waits for that.
+    let client = cluster.connect(asked, "client").open().await;
+    cluster.set_links_of(behind, LinkState::Cut);
+    client.subscribed("t", 0).await;
+    cluster.link(asked, behind).set(LinkState::Open);
     let found = advised(&cluster, asked, "table_not_compared", "doctor again").await;
     assert_eq!(found["node_id"], behind, "{found}");
 }
