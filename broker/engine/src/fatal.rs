@@ -80,12 +80,21 @@ fn end_after_panic(panic: &PanicHookInfo<'_>) -> ! {
 }
 
 /// Formats the value on another thread, and gives up after the timeout.
+///
+/// A second thread sleeps for the timeout, because `recv_timeout` reads the clock. If a failing clock has caused the panic,
+/// that would panic again and abort the process without a log line.
 #[expect(clippy::disallowed_methods, reason = "the process ends")]
 fn format_within(timeout: Duration, value: impl Display + Send + 'static) -> Option<String> {
     let (sender, receiver) = mpsc::channel();
-    let format = move || sender.send(value.to_string());
+    let timer = sender.clone();
+    let give_up = move || {
+        std::thread::sleep(timeout);
+        timer.send(None)
+    };
+    let format = move || sender.send(Some(value.to_string()));
+    std::thread::Builder::new().spawn(give_up).ok()?;
     std::thread::Builder::new().spawn(format).ok()?;
-    receiver.recv_timeout(timeout).ok()
+    receiver.recv().ok()?
 }
 
 /// Logs the reason, and ends the process at once.

@@ -2,7 +2,10 @@
 //!
 //! The program has no switch for such faults. A preloaded library makes calls of the C library fail instead.
 
-use std::process::Command;
+use std::{
+    process::Command,
+    time::{Duration, Instant},
+};
 
 use raftmq_cluster_tests::{Cluster, Exit, START, Setup, eventually, needed_program, packet};
 use tempfile::TempDir;
@@ -46,10 +49,14 @@ ssize_t pwrite64(int file, const void *bytes, size_t length, off64_t offset) {
 }
 "#;
 
+/// A node leaves out a backtrace that takes longer than this.
+const BACKTRACE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// A single node with [`FAILING_CALLS`].
 struct Faulty {
     cluster: Cluster,
     faults: TempDir,
+    caused_at: Instant,
 }
 
 impl Faulty {
@@ -66,10 +73,15 @@ impl Faulty {
         let cluster = setup
             .set("LD_PRELOAD", &library.display().to_string())
             .build();
-        Some(Faulty { cluster, faults })
+        Some(Faulty {
+            cluster,
+            faults,
+            caused_at: Instant::now(),
+        })
     }
 
-    fn cause(&self, fault: &str) {
+    fn cause(&mut self, fault: &str) {
+        self.caused_at = Instant::now();
         std::fs::write(self.faults.path().join(fault), "").expect("a file");
     }
 
@@ -112,14 +124,18 @@ async fn a_panic_on_any_thread_is_logged_and_ends_the_process() {
     let Some(mut node) = Faulty::new() else {
         return;
     };
+    node.cluster.node_mut(1).set("RUST_BACKTRACE", "1");
     for thread in ["shard-0", "cluster", "raft-log", "questions"] {
         let log = node.ended_by(&format!("clock-{thread}")).await.log;
         let line = log
             .lines()
-            .find(|line| line.contains("this thread panicked"));
-        let named = format!("thread=\"{thread}\"");
-        assert!(line.is_some_and(|line| line.contains(&named)), "{log}");
+            .find(|line| line.contains("this thread panicked"))
+            .unwrap_or_default();
+        assert!(line.contains(&format!("thread=\"{thread}\"")), "{log}");
+        let was_slow = node.caused_at.elapsed() >= BACKTRACE_TIMEOUT;
+        assert!(line.contains("backtrace=") || was_slow, "{log}");
     }
+    node.cluster.node_mut(1).set("RUST_BACKTRACE", "0");
     node.cluster.node_mut(1).set("RAFTMQ_LOG_FILTER", "off");
     let log = node.ended_by("clock-shard-0").await.log;
     assert!(log.contains("raftmq: panicked at"), "{log}");
