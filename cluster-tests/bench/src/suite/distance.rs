@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
-pub(super) use page::section;
+pub(super) use page::{section, summary};
 
 use super::client::Client;
 use super::flow::{Load, Publisher};

@@ -30,7 +30,7 @@ const OPTIONAL_PARTS: [(Part, &str, Text); 6] = [
     (Part::Fleet, PERFORMANCE, fleet::summary),
     (Part::Everyday, PERFORMANCE, everyday::summary),
     (Part::Replicated, PERFORMANCE, replicated::summary),
-    (Part::Distance, "docs/sites.md", distance::section),
+    (Part::Distance, "docs/sites.md", distance::summary),
 ];
 
 fn begin_of(part: Part) -> String {
