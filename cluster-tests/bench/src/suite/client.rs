@@ -37,7 +37,15 @@ impl Client {
 
     /// Time from SUBSCRIBE to SUBACK.
     pub(super) async fn subscribe(&mut self, filter: &str) -> Result<Duration, Failure> {
-        let request = subscribe(Version::V3, 1, &[filter.into()], 1);
+        self.subscribe_with_qos(filter, 1).await
+    }
+
+    pub(super) async fn subscribe_with_qos(
+        &mut self,
+        filter: &str,
+        qos: u8,
+    ) -> Result<Duration, Failure> {
+        let request = subscribe(Version::V3, 1, &[filter.into()], qos);
         self.request(&request, kind::SUBACK).await
     }
 

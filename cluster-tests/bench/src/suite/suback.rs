@@ -53,12 +53,19 @@ pub(super) async fn subscribe(
     let mut client = Client::open(node).await?;
     client.connect("subscriber").await?;
     let (mut times, end) = (Times::default(), Instant::now() + duration);
-    for number in (0..100).cycle().take_while(|_| Instant::now() < end) {
-        let suback = client.subscribe(&format!("suback/{number}")).await?;
+    for (filter, qos) in changes().take_while(|_| Instant::now() < end) {
+        let suback = client.subscribe_with_qos(&filter, qos).await?;
         times.add(suback.as_micros() as u64);
     }
     let ms = |share| times.percentile_us(share) as f64 / 1_000.0;
     Ok([("suback_p50_ms", ms(0.5)), ("suback_p99_ms", ms(0.99))])
+}
+
+/// Endless subscriptions to a few filters. Each filter returns with another QoS, because a SUBSCRIBE that changes nothing
+/// is answered without a commit.
+fn changes() -> impl Iterator<Item = (String, u8)> {
+    let round = |qos| (0..100).map(move |number| (format!("suback/{number}"), qos));
+    [1, 0].into_iter().cycle().flat_map(round)
 }
 
 /// Returns the messages per second. Waits for each PUBACK, so a broker that takes longer than the interval gets the
@@ -76,4 +83,20 @@ async fn publish(node: SocketAddr, duration: Duration) -> Result<f64, Failure> {
         ticks.tick().await;
     }
     Ok(f64::from(published) / begun.elapsed().as_secs_f64())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashMap;
+
+    use super::*;
+
+    #[test]
+    fn each_subscribe_changes_the_session_and_the_session_stays_small() {
+        let mut session = HashMap::new();
+        for (filter, qos) in changes().take(1_000) {
+            assert_ne!(session.insert(filter, qos), Some(qos));
+        }
+        assert_eq!(session.len(), 100);
+    }
 }
