@@ -121,7 +121,8 @@ mod tests {
             let figures = [("killed_puback_ms", ms), ("silent_puback_ms", ms)];
             report.add((Part::Distance, scenario, "RaftMQ"), figures);
         }
-        let (all, short) = (section(&report), summary(&report));
+        let all = section(&report);
+        let short = summary(&report);
         assert!(all.contains("| leader killed: until PUBACK, ms | 300 | 900 |"));
         assert!(short.contains("| leader killed: until PUBACK, ms | – | 900 |"));
         assert!(short.contains("| leader silent: until PUBACK, ms | 300 | 900 |"));
