@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use raftmq_cluster_tests::START;
@@ -26,6 +26,9 @@ const ROWS_AT_ONCE: usize = 6;
 /// The pause between the attempts of `until`. An attempt can start a process.
 const UNTIL_PAUSE: Duration = Duration::from_millis(400);
 const BRIDGE_FILE: &str = "rmqtt-bridge-egress-mqtt.toml";
+
+/// A crowd takes 10,000 open files of this process, and many machines do not allow twice as many.
+static ONE_CROWD_AT_ONCE: Mutex<()> = Mutex::new(());
 
 /// Whether the rows' limits on delays hold.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,6 +64,8 @@ pub(super) fn run_all(
 
 /// Each row has its own runtime, so that its blocking calls do not change the timing of another row's clients.
 fn run_and_report(program: &Program, row: &Row, machine: Machine) -> Result<Outcome, String> {
+    let has_crowd = row.steps.iter().any(|step| step.verb() == "crowd");
+    let _turn = has_crowd.then(|| ONE_CROWD_AT_ONCE.lock().expect("a row's panic is caught"));
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().build().expect("a runtime");
     let start = Instant::now();
