@@ -25,6 +25,7 @@ use raftmq_mqtt::{
     session::{Delivery, DropReason, InflightState, Pumped, Session, Waiting},
 };
 use raftmq_plugin_api::{Extensions, NoticeKind};
+use raftmq_proto::versions::WITH_BUDGETS;
 use raftmq_store::Urgency;
 use raftmq_store::queues::{self, Queue, Queues, Record, Stage, Withheld};
 use std::sync::Arc;
@@ -259,7 +260,21 @@ impl Reading<'_> {
         }
     }
 
+    /// A queue of an earlier protocol version cannot grow. Once its limit is reached behind the window, the client gets
+    /// the full window of those versions. One that acknowledges only whole batches would otherwise lose messages.
+    fn open_window_before_overflow(&mut self) {
+        if self.engine.store.uses_protocol(WITH_BUDGETS) {
+            return;
+        }
+        let waiting = self.queue.after(self.cursor.read_upto).len();
+        if waiting > self.queue.limits().waiting_max as usize {
+            self.connection.window.open();
+            self.session.outbound.follow_window(&self.connection.window);
+        }
+    }
+
     fn send(&mut self) {
+        self.open_window_before_overflow();
         self.session.outbound.repeat(
             &mut self.connection.wire(),
             self.now_ms,
