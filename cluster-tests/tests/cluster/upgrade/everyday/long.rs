@@ -3,7 +3,10 @@
 use super::outcome::{Outcome, regressions};
 use super::releases::{Program, Release};
 use super::run::{Machine, run_all};
-use super::table;
+use super::table::{self, Row};
+
+/// A release's fault can be a race. So a row that has passed with the release gets this many further runs to show it.
+const FURTHER_RUNS: usize = 5;
 
 #[test]
 #[ignore = "long: scripts/test --long runs it"]
@@ -39,7 +42,8 @@ fn all_uses_work_in_time() {
 fn compare_with(release: Release) {
     let mut rows = table::rows();
     rows.retain(|row| row.since <= release);
-    let outcomes = run_all(&Program::released(release), &rows, Machine::Quiet);
+    let released = Program::released(release);
+    let outcomes = run_all(&released, &rows, Machine::Quiet);
     let mut faults = Vec::new();
     let mut working = Vec::new();
     let mut baselines = Vec::new();
@@ -47,7 +51,7 @@ fn compare_with(release: Release) {
         let Ok(Outcome::Passed(measures)) = outcome else {
             continue;
         };
-        if row.fails_on.contains(&release) {
+        if row.fails_on.contains(&release) && !fails_in_further_runs(&released, &row) {
             faults.push(format!("{}: does not show the release's fault", row.name));
         }
         working.push(row);
@@ -67,4 +71,10 @@ fn compare_with(release: Release) {
         }
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+fn fails_in_further_runs(program: &Program, row: &Row) -> bool {
+    let run = |_| run_all(program, std::slice::from_ref(row), Machine::Quiet);
+    let mut outcomes = (0..FURTHER_RUNS).flat_map(run);
+    outcomes.any(|outcome| outcome.is_err())
 }
