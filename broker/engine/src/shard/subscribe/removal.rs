@@ -15,7 +15,9 @@ use raftmq_telemetry::counters::Metric;
 pub(super) enum Cause {
     /// A request of the client or the HTTP API. Leaving a share group does not stop retained messages.
     Requested,
-    /// The access rules deny the filters.
+    /// The access rules deny the filters, and the table keeps them for a correction.
+    Suspended,
+    /// The access rules deny the filters while a member is too old to suspend them.
     Denied,
 }
 
@@ -56,7 +58,7 @@ impl Subscriptions<'_> {
     ) -> Option<(Removal, v1::Op)> {
         let replayed = subscriptions
             .iter()
-            .filter(|s| cause == Cause::Denied || s.share.is_empty());
+            .filter(|s| cause != Cause::Requested || s.share.is_empty());
         let removal = Removal {
             key,
             cause,
@@ -83,8 +85,8 @@ impl Subscriptions<'_> {
     pub(in crate::shard) fn finish_removal(&mut self, removal: Removal, existed: &[bool]) {
         for source in &removal.streams {
             match removal.cause {
-                Cause::Requested => self.feeder().stop(removal.key, source),
-                Cause::Denied => self.feeder().pause(removal.key, source),
+                Cause::Requested | Cause::Denied => self.feeder().stop(removal.key, source),
+                Cause::Suspended => self.feeder().pause(removal.key, source),
             }
         }
         self.deliverer
@@ -93,7 +95,7 @@ impl Subscriptions<'_> {
         let filters = ended.filter_map(|(subscription, had)| had.then_some(&*subscription.filter));
         let reason = match removal.cause {
             Cause::Requested => "on request",
-            Cause::Denied => "the access rules no longer allow the filter",
+            Cause::Suspended | Cause::Denied => "the access rules no longer allow the filter",
         };
         self.deliverer
             .reporter()

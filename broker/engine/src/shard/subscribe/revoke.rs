@@ -228,10 +228,13 @@ impl Subscriptions<'_> {
         }
         let client_id = entry.client_id.clone();
         let ops = commands_for(self.engine, &client_id, entry.ownership.epoch(), &verdict);
-        if ops.is_empty() {
-            return;
-        }
-        let Some((removal, _)) = self.begin_removal(key, verdict.denied, Cause::Denied) else {
+        // The commands decide, because the protocol version can rise at any moment.
+        let cause = match ops.last().and_then(|op| op.kind.as_ref()) {
+            None => return,
+            Some(v1::op::Kind::Suspend(_)) => Cause::Suspended,
+            Some(_) => Cause::Denied,
+        };
+        let Some((removal, _)) = self.begin_removal(key, verdict.denied, cause) else {
             return;
         };
         let resumed = verdict
