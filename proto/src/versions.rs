@@ -22,7 +22,7 @@ pub struct Version {
 }
 
 /// All versions, the latest last.
-pub const VERSIONS: [Version; 17] = [
+pub const VERSIONS: [Version; 18] = [
     Version {
         number: 1,
         since: "0.1.0",
@@ -147,6 +147,11 @@ pub const VERSIONS: [Version; 17] = [
                   nodes report their latencies, timelines and settings; \
                   an operator's undrain outlasts the automatic drain; \
                   denied and unsent jobs go to other members",
+    },
+    Version {
+        number: 18,
+        since: "0.6.0",
+        changes: "the queue of each connected client has the larger bound in messages",
     },
 ];
 
@@ -345,7 +350,7 @@ impl Spoken {
     /// The versions that this program speaks.
     pub const OWN: Self = Self {
         oldest: 4,
-        newest: 17,
+        newest: 18,
     };
     /// The versions of a node that announces none.
     pub const FIRST: Self = Self {

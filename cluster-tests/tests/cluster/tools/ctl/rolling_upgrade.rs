@@ -95,7 +95,7 @@ async fn no_message_is_lost_and_the_new_version_waits_for_the_last_node() {
             shown(&cluster, 1, &["export", file]).await;
             held_back(&cluster, file, "node 3 speaks version 4").await;
             let state = json(&cluster, 1, &["cluster"]).await;
-            assert_eq!(state["nodes"][0]["protocol_version"], 17);
+            assert_eq!(state["nodes"][0]["protocol_version"], 18);
             assert_eq!(state["nodes"][2]["protocol_version"], 4);
             let doctor = ctl(&cluster, 1, &["doctor", "--json"]).await;
             assert!(doctor.stdout.contains("protocol_differs"), "{doctor:?}");
