@@ -64,7 +64,8 @@ class Operator:
     def __init__(self) -> None:
         self.topics: dict[str, list[Partition]] = {}
         self.ids: dict[str, bytes] = {}
-        self.settings = {"members": 0, "group_denied": 0, "writes_denied": 0, "throttle_ms": 0}
+        self.settings = {"members": 0, "group_denied": 0, "writes_denied": 0, "throttle_ms": 0, "cluster": 1, "flow": 0}
+        """With `flow`, a producer is as fast as the reader: each fetch finds a new record at once."""
 
     def set(self, name: str, value: int) -> None:
         self.settings[name] = value
@@ -73,6 +74,13 @@ class Operator:
         """Replaces a topic of this name, with the group's offsets."""
         self.topics[topic] = [Partition() for _ in range(partitions)]
         self.ids[topic] = uuid.uuid4().bytes
+
+    def recreate(self, topic: str, partitions: int) -> None:
+        """Replaces the topic while the group's coordinator is down, so the offsets stay. A late commit has the same effect."""
+        offsets = self.offsets(topic)
+        self.create(topic, partitions)
+        for log, offset in zip(self.topics[topic], offsets, strict=False):
+            log.committed = offset
 
     def delete(self, topic: str) -> None:
         del self.topics[topic]
@@ -123,12 +131,18 @@ def each(topics: list[Any], answer: Callable[..., list[Any]], unknown: list[Any]
     return answers
 
 
+def cluster() -> list[Any]:
+    """The id, the controller and the brokers."""
+    return [b"model-%d" % kafka.settings["cluster"], 1, [[1, HOST.encode(), PORT, b""]]]
+
+
 def metadata(asked: list[Any]) -> list[Any]:
     topics = []
     for name in [name.decode() for _, name in asked] or kafka.topics:
         logs = [[0, number, 1, log.epoch, [1], [1], []] for number, log in enumerate(kafka.topics.get(name, []))]
         topics.append([0 if logs else UNKNOWN_TOPIC, name.encode(), kafka.ids[name] if logs else b"", 0, logs, 0])
-    return [0, [[1, HOST.encode(), PORT, b""]], b"model", 1, topics]
+    name, controller, brokers = cluster()
+    return [0, brokers, name, controller, topics]
 
 
 def produce(log: Partition, batch: bytes) -> list[Any]:
@@ -151,6 +165,8 @@ def fetch(log: Partition, epoch: int, offset: int, last_epoch: int, _start: int,
         return [0, log.end, log.end, 0, [], -1, b"", encode("iq", [last_epoch, log.end_of(last_epoch)])]
     if offset > log.end:
         return no_records(OFFSET_OUT_OF_RANGE)
+    if kafka.settings["flow"]:
+        log.append([b"%d" % log.end])
     aborted = [[ABORTING_PRODUCER, offsets.start] for offsets in log.aborted if offset < offsets.stop]
     return [0, log.end, log.end, 0, aborted, -1, b"".join(batch for end, batch in log.batches if end > offset)[:bytes_max]]
 
@@ -202,6 +218,7 @@ REQUESTS: dict[int, tuple[int, str, str, Callable[[Any], list[Any]]]] = {
     API_VERSIONS: (4, "s", "h[hhh]i", lambda _client: [0, [[key, spec[0], spec[0]] for key, spec in REQUESTS.items()], 0]),
     22: (2, "s", "ihqh", lambda _transaction: [0, CLUSTER_DENIED * kafka.settings["writes_denied"], 1, 0]),
     23: (4, "i[s[iii]]", "i[s[hiiq]]", epoch_ends),
+    60: (0, "b", "ihssi[isis]i", lambda _with_rights: [0, 0, b"", *cluster(), 0]),
 }
 
 
@@ -212,7 +229,7 @@ def serve(client: socket.socket) -> None:
             key, _, correlation, name_bytes = struct.unpack_from(">hh4sh", request)
             _, asked, answered, handler = REQUESTS[key]
             values = decode(asked, io.BytesIO(request[11 + name_bytes :]))
-            if key == FETCH:
+            if key == FETCH and not kafka.settings["flow"]:
                 time.sleep(values[1] / 1000)
             with lock:
                 answer = handler(values[-1])

@@ -3,7 +3,7 @@
 //! A position is only a number. So the cluster keeps it with the identity of its *log*: a Kafka topic or a JetStream stream.
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The bookmark of each log. The key also has the settings with which an operator asks for a new start.
 pub type Bookmarks = BTreeMap<String, Bookmark>;
@@ -15,6 +15,26 @@ pub struct Bookmark {
     pub identity: Option<String>,
     /// By partition.
     pub places: BTreeMap<i32, Place>,
+    /// Only for a server whose positions can outlive their log. Version 0.5.0 ignores the field, and drops it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commits: Option<Commits>,
+}
+
+/// The numbers that a connector has committed beside its places. They tell its own positions from those of an operator.
+/// Each pair is a partition and a number.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Commits {
+    /// The id of the servers' cluster. `None`: they show none.
+    pub cluster: Option<String>,
+    /// The last commit that the server has confirmed, by partition.
+    pub confirmed: BTreeMap<i32, i64>,
+    /// Earlier commits without an answer, the oldest first. They may still arrive.
+    pub unconfirmed: Vec<(i32, i64)>,
+    /// The commits for an earlier log of this name. They are no positions in this one.
+    pub inherited: BTreeSet<(i32, i64)>,
+    /// Whether commits beyond the places may have followed. The runner sets it while commits do not wait for the cluster.
+    pub is_behind: bool,
 }
 
 /// A position in one partition.
@@ -128,6 +148,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn versions_with_and_without_commits_read_each_other() {
+        /// The bookmark of version 0.5.0.
+        #[derive(Deserialize)]
+        struct Released {
+            identity: Option<String>,
+            places: BTreeMap<i32, Place>,
+        }
+        let released = r#"{"identity":"old","places":{"0":{"next":100,"stamp":3}}}"#;
+        let mut bookmark: Bookmark = serde_json::from_str(released).unwrap();
+        assert_eq!(serde_json::to_string(&bookmark).unwrap(), released);
+        bookmark.commits = Some(Commits {
+            confirmed: [(0, 50)].into(),
+            inherited: [(0, 70)].into(),
+            ..Commits::default()
+        });
+        let text = serde_json::to_string(&bookmark).unwrap();
+        assert_eq!(serde_json::from_str::<Bookmark>(&text).unwrap(), bookmark);
+        let Released { identity, places } = serde_json::from_str(&text).unwrap();
+        assert_eq!((identity, places), (bookmark.identity, bookmark.places));
+    }
+
+    #[test]
     fn the_server_wins_and_else_the_identity_decides() {
         let place = Place {
             next: 100,
@@ -136,6 +178,7 @@ mod tests {
         let bookmark = Bookmark {
             identity: Some("old".into()),
             places: [(0, place)].into(),
+            commits: None,
         };
         let own = Some(&bookmark);
         for (bookmark, identity, partition, stored, expected) in [

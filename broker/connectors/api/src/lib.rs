@@ -20,7 +20,7 @@ mod target;
 mod template;
 pub mod tls;
 
-pub use bookmark::{Bookmark, Bookmarks, Break, Place, Resume, Sighting};
+pub use bookmark::{Bookmark, Bookmarks, Break, Commits, Place, Resume, Sighting};
 pub use carryover::{Carried, Carryover};
 pub use change::ConnectorChange;
 pub use definition::{Definition, Direction, WhenFull};

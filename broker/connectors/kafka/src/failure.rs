@@ -75,6 +75,12 @@ pub(crate) fn is_missing_topic(error: &KrafkaError) -> bool {
     code(error) == Some(ErrorCode::UnknownTopicOrPartition)
 }
 
+/// Whether the server lacks the request, or refuses it for good.
+pub(crate) fn is_declined(error: &KrafkaError) -> bool {
+    error.protocol_error_kind() == Some(ProtocolErrorKind::UnknownApiVersion)
+        || code(error).is_some_and(|code| !code.is_retriable())
+}
+
 /// Whether the error concerns one topic and leaves the others usable.
 pub(crate) fn is_of_topic(error: &KrafkaError) -> bool {
     is_missing_topic(error)

@@ -6,9 +6,11 @@
 //!
 //! | module | concern |
 //! | --- | --- |
+//! | `commits` | the connector's own offsets, which are no positions in a new topic |
 //! | `locating` | the partitions, and the offset at which each goes on |
 //! | `turns` | no partition's backlog starves the others |
 
+mod commits;
 mod locating;
 mod turns;
 
@@ -168,6 +170,16 @@ impl KafkaSource {
         .await;
         for answer in answers.map_err(failed)?.into_values() {
             answer.map_err(failed)?;
+        }
+        for (partition, offset) in &offsets {
+            let key = self.inbound.bookmark_key(&partition.topic);
+            if let Some(own) = self
+                .bookmarks
+                .get_mut(&key)
+                .and_then(|log| log.commits.as_mut())
+            {
+                commits::confirm(own, partition.partition, *offset);
+            }
         }
         self.committed.extend(offsets);
         Ok(())

@@ -143,18 +143,19 @@ impl Run {
             return Err(self.unless_stopped(Box::pin(self.fork())).await?);
         }
         setup.next = recorder.progress().next.max(self.connector.forked_at);
-        let working = async {
-            match self.connector.definition.direction {
-                Direction::Out => outbound.send(self, &setup, &recorder).await,
-                Direction::In => inbound.receive(self, &setup, &recorder).await,
-            }
-        };
         let ending = async {
+            let working = async {
+                match self.connector.definition.direction {
+                    Direction::Out => outbound.send(self, &setup, &recorder).await,
+                    Direction::In => inbound.receive(self, &setup, &recorder).await,
+                }
+            };
             let Err(setback) = tokio::select! {
                 biased;
                 ended = working => ended,
                 () = self.grace_has_passed() => Err(Setback::Stop),
             };
+            inbound.end(self, &recorder);
             recorder.close();
             Ok(setback)
         };

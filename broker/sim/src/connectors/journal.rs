@@ -140,6 +140,11 @@ impl Source for Reader {
             },
         )]
         .into();
-        [(JOURNAL.to_owned(), Bookmark { identity, places })].into()
+        let bookmark = Bookmark {
+            identity,
+            places,
+            commits: None,
+        };
+        [(JOURNAL.to_owned(), bookmark)].into()
     }
 }

@@ -3,16 +3,17 @@
 //! An offset belongs to a topic id and a leader epoch. With a new id, the topic was made anew. With a new epoch, the log
 //! may have been cut off, and other records may have the same offsets.
 
-use super::{EARLIEST, KafkaSource, LATEST, Offsets, name_of};
+use super::{EARLIEST, KafkaSource, LATEST, Offsets, commits, name_of};
 use crate::failure;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures::future::join_all;
 use krafka::{
     KrafkaError, ProtocolErrorKind, TopicInfo,
-    admin::{ListConsumerGroupOffsetsOptions, OffsetForLeaderEpochOptions},
+    admin::{DescribeClusterOptions, ListConsumerGroupOffsetsOptions, OffsetForLeaderEpochOptions},
     consumer::TopicPartition,
 };
-use raftmq_connector_api::{Bookmark, Failure, Place, Resume, Sighting, Source};
+use raftmq_connector_api::{Bookmark, Break, Commits, Failure, Place, Resume, Sighting, Source};
+use std::collections::BTreeMap;
 
 /// The topic's id, as Kafka's tools write it. Kafka has ids from version 2.8 on.
 fn identity_of(topic: &TopicInfo) -> Option<String> {
@@ -66,7 +67,8 @@ impl KafkaSource {
         if let ([], Some((_, Err(failure)))) = (&partitions[..], topics.first()) {
             return Err(failure.clone());
         }
-        let stored = self.group_offsets(partitions).await?;
+        let mut stored = self.group_offsets(partitions).await?;
+        let mut skips = Vec::new();
         let mut read = Offsets::new();
         self.bookmarks.clear();
         self.unusable.clear();
@@ -75,9 +77,10 @@ impl KafkaSource {
             let mut bookmark = before.remove(&key);
             match topic {
                 Ok(topic) => {
-                    let found = self
-                        .locate_in(&topic, bookmark.as_ref(), &stored, out_of_range)
+                    let (found, skip) = self
+                        .locate_in(&topic, bookmark.as_ref(), &mut stored, out_of_range)
                         .await?;
+                    skips.extend(skip);
                     read.extend(
                         found.places.iter().map(|(number, place)| {
                             (TopicPartition::new(&name, *number), place.next)
@@ -90,6 +93,10 @@ impl KafkaSource {
             self.bookmarks
                 .extend(bookmark.map(|bookmark| (key, bookmark)));
         }
+        // The doctor shows only the last break.
+        let text = skips.join("; ");
+        self.breaks
+            .extend((!text.is_empty()).then_some(Break { missed: 0, text }));
         // All offsets are committed again, except those that an operator has reset for the next start.
         self.committed
             .retain(|partition, own| stored.get(partition).is_some_and(|offset| offset != own));
@@ -101,29 +108,40 @@ impl KafkaSource {
             .map_err(|error| failure::of("cannot assign the partitions", &error))
     }
 
-    /// The places in one topic.
+    /// The places in one topic, and the report if it is a new one in which the group's offsets count.
+    /// Removes the connector's commits for an earlier topic from `stored`.
     async fn locate_in(
         &mut self,
         topic: &TopicInfo,
         before: Option<&Bookmark>,
-        stored: &Offsets,
+        stored: &mut Offsets,
         out_of_range: &[(String, i32)],
-    ) -> Result<Bookmark, Failure> {
+    ) -> Result<(Bookmark, Option<String>), Failure> {
         let mut found = Bookmark {
             identity: identity_of(topic),
             ..Bookmark::default()
         };
         let same = before.filter(|before| before.is_of(found.identity.as_deref()) != Some(false));
+        let is_new = same.is_none() && before.is_some();
+        if found.identity.is_some() {
+            let own = Box::pin(self.commits_in(topic, before, stored)).await?;
+            stored.retain(|key, offset| {
+                key.topic != topic.name || !own.inherited.contains(&(key.partition, *offset))
+            });
+            found.commits = Some(own);
+        }
         let cuts = self.cuts(topic, same).await?;
         let plans = self.plans(topic, before, stored);
-        let unsure = Vec::from_iter(plans.iter().filter_map(|(partition, resume)| {
+        let unsure = Vec::from_iter(plans.iter().filter_map(|(partition, resume, _)| {
             let is_lacking = out_of_range.contains(&(topic.name.clone(), partition.partition));
-            (is_lacking || !matches!(resume, Resume::At(_))).then(|| partition.clone())
+            (is_new || is_lacking || !matches!(resume, Resume::At(_))).then(|| partition.clone())
         }));
         let firsts = self.bounds(&unsure, EARLIEST).await?;
         let ends = self.bounds(&unsure, LATEST).await?;
         let has_begun = stored.keys().any(|partition| partition.topic == topic.name);
-        for (partition, resume) in plans {
+        let mut followed = None;
+        let mut passed = 0_i64;
+        for (partition, resume, lost) in plans {
             let first = firsts.get(&partition).copied().unwrap_or(0);
             let end = ends.get(&partition).copied().unwrap_or(i64::MAX);
             let start = self.inbound.start.within(first, end);
@@ -139,6 +157,12 @@ impl KafkaSource {
             let next = wanted
                 .min(cuts.get(&partition).copied().unwrap_or(end))
                 .max(first);
+            if is_new && matches!(resume, Resume::At(_)) {
+                followed = lost;
+                passed = passed.saturating_add(next.saturating_sub(first));
+            } else {
+                self.breaks.extend(lost);
+            }
             self.note_move(&partition, wanted, next);
             // A partition without a leader has no epoch.
             let earlier = same.and_then(|same| same.places.get(&partition.partition));
@@ -153,35 +177,70 @@ impl KafkaSource {
                 .places
                 .insert(partition.partition, Place { next, stamp });
         }
-        if same.is_none() && before.is_some() {
+        if is_new {
             // The library forgets the records, epochs and pauses of the old topic.
             let forgetting = self.consumer.assign(&topic.name, Vec::new()).await;
             forgetting.map_err(|error| failure::of("cannot assign the partitions", &error))?;
             self.ends.clear();
         }
-        Ok(found)
+        let skip = followed.map(|lost| format!("{}, which pass over {passed} records", lost.text));
+        Ok((found, skip))
+    }
+
+    /// The connector's commits for the topic as it is now.
+    async fn commits_in(
+        &self,
+        topic: &TopicInfo,
+        before: Option<&Bookmark>,
+        stored: &Offsets,
+    ) -> Result<Commits, Failure> {
+        let stored = stored.iter().filter(|(key, _)| key.topic == topic.name);
+        let stored = BTreeMap::from_iter(stored.map(|(key, offset)| (key.partition, *offset)));
+        let known = before.and_then(|before| before.commits.as_ref()?.cluster.as_ref());
+        let is_same = before.and_then(|before| before.is_of(identity_of(topic).as_deref()));
+        let cluster = match known.filter(|_| is_same == Some(true)) {
+            Some(known) => Some(known.clone()),
+            None => self.cluster_id().await?,
+        };
+        // A mirror can have the same offsets. Without ids, only an open source knows that it has stayed in its cluster.
+        let has_stayed = match known.zip(cluster.as_ref()) {
+            Some((known, cluster)) => known == cluster,
+            None => self.read.keys().any(|key| key.topic == topic.name),
+        };
+        let own = match before {
+            Some(before) if is_same != Some(false) => commits::keep(before, &stored),
+            Some(before) if has_stayed => commits::inherit(before, &stored),
+            _ => Commits::default(),
+        };
+        Ok(Commits { cluster, ..own })
+    }
+
+    /// `None`: the server lacks the request, or refuses it.
+    async fn cluster_id(&self) -> Result<Option<String>, Failure> {
+        let options = DescribeClusterOptions::default();
+        match self.connection.admin.describe_cluster(options).await {
+            Ok(cluster) => Ok(Some(cluster.cluster_id)),
+            Err(error) if failure::is_declined(&error) => Ok(None),
+            Err(error) => Err(failure::of("cannot get the cluster's id", &error)),
+        }
     }
 
     /// Applies the rule to each partition of a topic.
     fn plans(
-        &mut self,
+        &self,
         topic: &TopicInfo,
         before: Option<&Bookmark>,
         stored: &Offsets,
-    ) -> Vec<(TopicPartition, Resume)> {
+    ) -> Vec<(TopicPartition, Resume, Option<Break>)> {
         let identity = identity_of(topic);
         let is_new = before.and_then(|before| before.is_of(identity.as_deref())) == Some(false);
         let mut plans = Vec::new();
         for partition in partitions_of(topic) {
             let stored = stored.get(&partition);
             let stored = match self.read.get(&partition) {
-                // The last commit for the old topic can have reached the new one.
-                Some(own) if is_new => {
-                    stored.filter(|offset| *offset != self.committed.get(&partition).unwrap_or(own))
-                }
                 // A reset takes effect at the next start. Otherwise a second reader of the group would cause gaps.
-                Some(own) => stored.and(Some(own)),
-                None => stored,
+                Some(own) if !is_new => stored.and(Some(own)),
+                _ => stored,
             };
             let sighting = Sighting {
                 log: &format!("the topic {}", topic.name),
@@ -191,8 +250,7 @@ impl KafkaSource {
                 stored: stored.copied(),
             };
             let (resume, lost) = sighting.resume(before);
-            self.breaks.extend(lost);
-            plans.push((partition, resume));
+            plans.push((partition, resume, lost));
         }
         plans
     }

@@ -296,9 +296,12 @@ impl Source for ConsumerSource {
     }
 
     fn bookmarks(&self) -> Bookmarks {
-        let identity = self.identity.clone();
-        let places = [(0, self.place)].into();
-        [(self.consumer.key.clone(), Bookmark { identity, places })].into()
+        let bookmark = Bookmark {
+            identity: self.identity.clone(),
+            places: [(0, self.place)].into(),
+            commits: None,
+        };
+        [(self.consumer.key.clone(), bookmark)].into()
     }
 
     fn short_bookmark(&self) -> Option<u64> {

@@ -22,6 +22,9 @@ use std::{
 const READ_WAIT: Duration = Duration::from_secs(2);
 /// The most messages of earlier failed commits that are remembered: five default batches, in under 1 MiB.
 const UNCOMMITTED_MAX: usize = 50_000;
+/// So many commits in a row wait until the cluster has their bookmarks. The last one marks them as behind, so a steady
+/// flow waits no more.
+const AWAITED_MOVES: u32 = 2;
 
 /// The knowledge that outlives a connection.
 #[derive(Default)]
@@ -31,6 +34,8 @@ pub(crate) struct Inbound {
     noted: SourceState,
     /// The fingerprints of published messages whose commit has failed. The next source returns them again.
     uncommitted: HashSet<u64>,
+    /// The reads in a row that have moved a bookmark with [commits](raftmq_connector_api::Commits).
+    moves: u32,
 }
 
 impl Inbound {
@@ -41,6 +46,12 @@ impl Inbound {
         }
         self.noted = stored;
         self.latest.bookmarks.clone()
+    }
+
+    /// Ends an attempt. The cluster learns that no further commit follows.
+    pub fn end(&mut self, run: &Run, recorder: &Recorder) {
+        self.moves = 0;
+        self.note(run, recorder, None);
     }
 
     /// Opens a source, and publishes until something fails.
@@ -124,20 +135,27 @@ impl Inbound {
             let (count, bytes) = intake.take(&messages).await?;
             run.report.sent(count, bytes);
         }
+        let has_moved = bookmarks != self.latest.bookmarks
+            && bookmarks.values().any(|log| log.commits.is_some());
+        self.moves = match has_moved && !is_new_history {
+            true => self.moves.saturating_add(1),
+            false => 0,
+        };
         // After a break, the target's position can be wrong until the commit. Only the old bookmarks show that.
         if breaks.is_empty() {
-            self.latest.bookmarks = bookmarks.clone();
+            self.latest.bookmarks = bookmarks;
         }
         self.report(intake, breaks);
-        self.note(intake, source.short_bookmark());
-        if is_new_history {
-            // The commit removes the traces from which a successor could learn of it.
-            recorder.store(&[], |_| ()).await?;
-        }
-        let committed = guarded(setup, setup.timeout, "a commit", async {
-            source.commit().await
-        })
-        .await;
+        self.note(run, recorder, source.short_bookmark());
+        let committing = async {
+            // A successor must learn of a new history before the commit removes its traces, and recognise each commit.
+            if is_new_history || (1..=AWAITED_MOVES).contains(&self.moves) {
+                recorder.store(&[], |_| ()).await?;
+            }
+            let call = async { source.commit().await };
+            Ok::<_, Setback>(guarded(setup, setup.timeout, "a commit", call).await?)
+        };
+        let committed = committing.await;
         if committed.is_err() {
             if self.uncommitted.len() > UNCOMMITTED_MAX && !messages.is_empty() {
                 self.uncommitted.clear();
@@ -145,8 +163,11 @@ impl Inbound {
             self.uncommitted.extend(messages.iter().map(fingerprint));
         }
         committed?;
-        self.latest.bookmarks = bookmarks;
-        self.note(intake, None);
+        self.latest.bookmarks = source.bookmarks();
+        // In a steady flow, the record of the next batch has this commit.
+        if self.moves < AWAITED_MOVES {
+            self.note(run, recorder, None);
+        }
         Ok(())
     }
 
@@ -167,12 +188,19 @@ impl Inbound {
     }
 
     /// Gives the recorder as much of the state as all nodes understand.
-    fn note(&mut self, intake: &Intake<'_>, short_bookmark: Option<u64>) {
-        let recorder = intake.recorder;
-        let protocol = intake.run.engine.store.table().read().protocol_in_use();
-        if protocol >= WITH_BOOKMARKS && self.noted != self.latest {
-            self.noted = self.latest.clone();
-            recorder.note_source(self.latest.clone());
+    fn note(&mut self, run: &Run, recorder: &Recorder, short_bookmark: Option<u64>) {
+        let protocol = run.engine.store.table().read().protocol_in_use();
+        let mut state = self.latest.clone();
+        for commits in state
+            .bookmarks
+            .values_mut()
+            .flat_map(|log| &mut log.commits)
+        {
+            commits.is_behind |= self.moves >= AWAITED_MOVES;
+        }
+        if protocol >= WITH_BOOKMARKS && self.noted != state {
+            self.noted = state.clone();
+            recorder.note_source(state);
         }
         if let Some(bookmark) =
             short_bookmark.filter(|bookmark| *bookmark != recorder.progress().next)

@@ -59,11 +59,15 @@ impl Scene {
     pub async fn while_down(&mut self, orders: Value) {
         pause(&self.cluster, "in").await;
         self.kafka.run(orders).await;
+        self.restart().await;
+        command(&self.cluster, "in", "resume").await;
+    }
+
+    pub async fn restart(&mut self) {
         self.cluster.node_mut(1).restart();
         self.cluster.all_ready().await;
         self.device = self.cluster.connect(1, "device").open().await;
         self.device.subscribed("kafka/#", 1).await;
-        command(&self.cluster, "in", "resume").await;
     }
 
     /// Waits until the group has these offsets in the topic `t`.

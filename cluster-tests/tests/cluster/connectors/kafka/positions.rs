@@ -25,7 +25,7 @@ async fn a_new_topic_is_read_from_its_first_record_unless_the_group_has_offsets_
     lost_position(&scene.cluster, "the topic t is a new one").await;
     scene.committed(&[150]).await;
     scene
-        .while_down(json!([["create", "t", 1], ["write", "t", 0, 250, 300]]))
+        .while_down(json!([["recreate", "t", 1], ["write", "t", 0, 250, 300]]))
         .await;
     expect_numbers(&mut scene.device, 250..300).await;
     scene
@@ -36,7 +36,92 @@ async fn a_new_topic_is_read_from_its_first_record_unless_the_group_has_offsets_
         ]))
         .await;
     expect_numbers(&mut scene.device, 300..310).await;
-    lost_position(&scene.cluster, "follows the offsets of the group").await;
+    lost_position(&scene.cluster, "raftmq-in, which pass over 300 records").await;
+}
+
+#[tokio::test]
+async fn the_commits_for_an_earlier_topic_are_no_position() {
+    let orders = json!([["create", "t", 1], ["write", "t", 0, 0, 100]]);
+    let Some(mut scene) = Scene::start(orders).await else {
+        return;
+    };
+    scene.read(json!({"topic": "t", "start": "earliest"})).await;
+    expect_numbers(&mut scene.device, 0..100).await;
+    scene.committed(&[100]).await;
+    let orders = json!([["recreate", "t", 1], ["write", "t", 0, 100, 250]]);
+    scene.while_paused(orders).await;
+    expect_numbers(&mut scene.device, 100..250).await;
+    scene.committed(&[150]).await;
+
+    // The commits fail, so the group keeps the offset 150.
+    let orders = json!([["set", "members", 1], ["write", "t", 0, 250, 260]]);
+    scene.kafka.run(orders).await;
+    error_with(&scene.cluster, 1, "in", "members of the group").await;
+    scene
+        .while_paused(json!([
+            ["set", "members", 0],
+            ["recreate", "t", 1],
+            ["write", "t", 0, 300, 310]
+        ]))
+        .await;
+    // A periodic commit can fail first, and then the last records of the old topic never come.
+    while number_of(&scene.device.next_message(START).await) != 300 {}
+    expect_numbers(&mut scene.device, 301..310).await;
+    scene.committed(&[10]).await;
+
+    // A late commit arrives behind those for the new topic.
+    let orders = json!([["reset", "t", 150], ["write", "t", 0, 310, 500]]);
+    scene.while_paused(orders).await;
+    expect_numbers(&mut scene.device, 310..500).await;
+}
+
+#[tokio::test]
+async fn the_offsets_of_a_mirror_win_also_if_they_equal_the_bookmark() {
+    let orders = json!([
+        ["create", "t", 3],
+        ["write", "t", 0, 0, 100],
+        ["write", "t", 1, 0, 20]
+    ]);
+    let Some(mut scene) = Scene::start(orders).await else {
+        return;
+    };
+    scene.read(json!({"topic": "t"})).await;
+    scene.committed(&[100, 20, 0]).await;
+    scene
+        .while_paused(json!([
+            ["set", "cluster", 2],
+            ["recreate", "t", 4],
+            ["write", "t", 0, 0, 110],
+            ["write", "t", 1, 0, 20]
+        ]))
+        .await;
+    expect_numbers(&mut scene.device, 100..110).await;
+    lost_position(&scene.cluster, "which pass over 120 records").await;
+}
+
+/// In a steady flow, Kafka has commits that the cluster has not heard of yet.
+#[tokio::test]
+async fn the_last_commit_of_a_killed_node_is_no_position_in_a_new_topic() {
+    let Some(mut scene) = Scene::start(json!([["create", "t", 1]])).await else {
+        return;
+    };
+    scene.read(json!({"topic": "t"})).await;
+    scene.kafka.run(json!([["set", "flow", 1]])).await;
+    expect_numbers(&mut scene.device, 0..30).await;
+    scene.cluster.node_mut(1).kill9();
+    // The member holds the connector back until the device has subscribed.
+    scene
+        .kafka
+        .run(json!([
+            ["set", "flow", 0],
+            ["set", "members", 1],
+            ["recreate", "t", 1],
+            ["write", "t", 0, 1000, 1100]
+        ]))
+        .await;
+    scene.restart().await;
+    scene.kafka.run(json!([["set", "members", 0]])).await;
+    expect_numbers(&mut scene.device, 1000..1100).await;
 }
 
 #[tokio::test]

@@ -136,8 +136,8 @@ impl Consumer {
             let next = self.place_of(setup.next)?.cast_signed();
             let places = [(0, Place { next, stamp: None })].into();
             Some(Bookmark {
-                identity: None,
                 places,
+                ..Bookmark::default()
             })
         })
     }
