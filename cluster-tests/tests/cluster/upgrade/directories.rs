@@ -41,8 +41,8 @@ async fn the_backups_are_imported_without_loss() {
     let mut unpacked: Vec<_> = files.iter().map(|file| Archive::open(file)).collect();
     unpacked.retain(|archive| archive.backup().exists());
     assert!(
-        unpacked.len() >= 6,
-        "127ce49f, 0dd0e25c and af6ea831 have two backups each"
+        unpacked.len() >= 8,
+        "each release since 127ce49f has two backups"
     );
     for archive in unpacked {
         let released: Released = archive.expected();

@@ -32,6 +32,12 @@ fn no_use_is_worse_than_with_af6ea831() {
     compare_with(Release::of("af6ea831"));
 }
 
+#[test]
+#[ignore = "long: scripts/test --long runs it"]
+fn no_use_is_worse_than_with_48640ff9() {
+    compare_with(Release::of("48640ff9"));
+}
+
 /// The comparisons leave out the rows that a release fails, and the ordinary run those that need a quiet machine.
 #[test]
 #[ignore = "long: scripts/test --long runs it"]
