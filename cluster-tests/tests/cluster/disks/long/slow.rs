@@ -1,52 +1,15 @@
 //! Disks that take 300 ms for each flush. The leader stays stable unless only its disk is slow, and a dead leader is still
 //! replaced.
 
-use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use raftmq_cluster_tests::{Cluster, SOON, START, Setup, eventually, needed_program, within};
+use raftmq_cluster_tests::{
+    Cluster, SOON, START, Setup, eventually, needed_program, slow_flushes, within,
+};
 
 const FLUSH: Duration = Duration::from_millis(300);
 /// How long clients are served before the leader is killed.
 const AT_WORK: Duration = Duration::from_secs(5);
-
-/// A preloaded library that replaces each flush with a sleep of FLUSH_US microseconds. A real flush on a busy disk
-/// would add an unknown time. A write that includes its flush is prolonged to that time.
-const SLOW_FLUSHES: &str = r"
-#define _GNU_SOURCE
-#include <fcntl.h>
-#include <sys/syscall.h>
-#include <time.h>
-#include <unistd.h>
-int fsync(int file) { usleep(FLUSH_US); return 0; }
-int fdatasync(int file) { usleep(FLUSH_US); return 0; }
-int sync_file_range(int file, off_t offset, off_t length, unsigned int flags) {
-    usleep(FLUSH_US);
-    return 0;
-}
-ssize_t pwrite64(int file, const void *bytes, size_t length, off64_t offset) {
-    struct timespec end;
-    clock_gettime(CLOCK_MONOTONIC, &end);
-    long ns = end.tv_nsec + FLUSH_US * 1000L;
-    end = (struct timespec){end.tv_sec + ns / 1000000000, ns % 1000000000};
-    ssize_t written = syscall(SYS_pwrite64, file, bytes, length, offset);
-    if (written > 0 && fcntl(file, F_GETFL) & O_DSYNC) clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &end, 0);
-    return written;
-}
-";
-
-/// Compiles [`SLOW_FLUSHES`] in the folder.
-fn slow_flushes(compiler: &Path, folder: &Path) -> String {
-    let (source, library) = (folder.join("slow.c"), folder.join("slow.so"));
-    std::fs::write(&source, SLOW_FLUSHES).expect("a file");
-    let mut compile = Command::new(compiler);
-    compile.arg(format!("-DFLUSH_US={}", FLUSH.as_micros()));
-    compile.args(["-shared", "-fPIC", "-o"]).arg(&library);
-    let compiled = compile.arg(&source).status().expect("cc runs");
-    assert!(compiled.success());
-    library.display().to_string()
-}
 
 async fn term(cluster: &Cluster, id: u64) -> u64 {
     let overview = cluster.node(id).http().try_json("/api/v1/cluster").await;
@@ -68,7 +31,7 @@ async fn slow_flushes_cause_no_leader_change_and_a_dead_leader_is_replaced() {
         return;
     };
     let folder = tempfile::tempdir().expect("a folder");
-    let library = slow_flushes(&compiler, folder.path());
+    let library = slow_flushes(&compiler, folder.path(), FLUSH);
     let setup = Setup::nodes(3)
         .production_timing()
         .set("LD_PRELOAD", &library);
@@ -122,7 +85,7 @@ async fn a_leader_whose_disk_alone_is_slow_gives_way() {
         return;
     };
     let folder = tempfile::tempdir().expect("a folder");
-    let library = slow_flushes(&compiler, folder.path());
+    let library = slow_flushes(&compiler, folder.path(), FLUSH);
     let mut cluster = Setup::nodes(3).production_timing().build();
     // The first node forms the cluster, and leads it.
     cluster.node_mut(1).set("LD_PRELOAD", &library);

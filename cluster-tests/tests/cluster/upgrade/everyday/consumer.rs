@@ -258,11 +258,9 @@ impl Connection {
     /// When the client will acknowledge the message that has just arrived.
     fn end_of_work(&self) -> Instant {
         let now = Instant::now();
-        let time = self
-            .subscription
-            .step
-            .seconds("seconds")
-            .unwrap_or_default();
+        let paced = self.subscription.inbox.lock().job_time;
+        let time = paced.or(self.subscription.step.seconds("seconds"));
+        let time = time.unwrap_or_default();
         match self.subscription.kind() {
             Kind::Serial => {
                 let last = self.pending.keys().next_back();

@@ -1,6 +1,7 @@
 //! The record of published and received messages. A payload is `BATCH:NUMBER:`, followed by padding.
 
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -31,6 +32,8 @@ pub(super) struct Received {
     pub unacknowledged_max: usize,
     /// The unacknowledged messages at the latest SUBACK.
     pub ahead_of_suback: usize,
+    /// From the step `pace`. It replaces the option `seconds`.
+    pub job_time: Option<Duration>,
 }
 
 /// A receiver's task writes here, and the checks read.

@@ -136,16 +136,21 @@ impl Run {
     async fn take(&mut self, step: &Step) -> Result<(), String> {
         match step.verb() {
             // These have taken effect at the start.
-            "set" | "old-node" | "mosquitto" => {}
+            "set" | "old-node" | "slow-disk" | "mosquitto" => {}
             "subscribe" => self.subscribe(step).await?,
             "sleep" => self.disconnect(step.word(1)).await,
             "wake" => self.connect(step.word(1)).await?,
+            "pace" => {
+                let job_time = Duration::from_secs_f64(step.argument(2));
+                self.traffic.inbox(step.word(1)).lock().job_time = Some(job_time);
+            }
             "publish" => {
                 let batch = publish(self.broker_of(step), step).await?;
                 self.traffic.batches.insert(step.word(1).into(), batch);
             }
             "open" => self.scripted.open(self.broker_of(step), step).await?,
             "crowd" => self.scripted.open_crowd(self.broker_of(step), step).await?,
+            "silent" => self.scripted.open_silent(self.broker_of(step)).await,
             "send" => self.scripted.send(step).await,
             "reads" => self.scripted.reads(step).await?,
             "repeaters" => {
@@ -166,9 +171,10 @@ impl Run {
                 let password = self.site.add_user(step).await?;
                 self.passwords.insert(step.word(1).into(), password);
             }
-            "file" => self
-                .site
-                .write(step.option("node"), step.word(1), step.word(2)),
+            "file" => {
+                let text = self.targets.resolve(step.word(2));
+                self.site.write(step.option("node"), step.word(1), &text);
+            }
             "bridge" => self
                 .site
                 .write(None, BRIDGE_FILE, &self.targets.bridge_file(step)),

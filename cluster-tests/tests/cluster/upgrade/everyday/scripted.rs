@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use bytes::Buf;
 use raftmq_cluster_tests::{Frame, RawClient, START, kind, packet};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::consumer::{connect, skip_properties};
@@ -12,6 +13,7 @@ use super::table::Step;
 
 /// The clients of a crowd that connect at once. More could overflow the listener's backlog.
 const CROWD_STEP: usize = 100;
+const TOPIC_ALIAS: u8 = 0x23;
 /// The packets that consist of an identifier and a reason code, with their first bytes.
 const ANSWERS: [(&str, u8); 4] = [
     ("PUBACK", 0x40),
@@ -51,6 +53,12 @@ impl Scripted {
         Ok(())
     }
 
+    /// Opens a connection that never sends CONNECT.
+    pub async fn open_silent(&mut self, address: SocketAddr) {
+        let stream = TcpStream::connect(address).await.expect("an open port");
+        self.crowd.push(RawClient::over(stream));
+    }
+
     pub async fn send(&mut self, step: &Step) {
         let packets = step.words[2..]
             .iter()
@@ -61,7 +69,11 @@ impl Scripted {
     pub async fn reads(&mut self, step: &Step) -> Result<(), String> {
         for expected in &step.words[2..] {
             let frame = self.client(step).frame_within(START).await;
-            let found = frame.as_ref().map_or("nothing".into(), describe);
+            let mut found = frame.as_ref().map_or("nothing".into(), describe);
+            if expected.contains(" alias=") {
+                let alias = frame.as_ref().and_then(alias_of);
+                found += &format!(" alias={}", alias.unwrap_or(0));
+            }
             if found != *expected {
                 return Err(format!("{found} has come instead of {expected}"));
             }
@@ -133,7 +145,6 @@ fn encode_subscribe(text: &Step) -> Vec<u8> {
 
 fn encode_publish(text: &Step) -> Vec<u8> {
     const MESSAGE_EXPIRY: u8 = 0x02;
-    const TOPIC_ALIAS: u8 = 0x23;
 
     text.assert_options(3, "qos id alias expiry dup retain");
     let qos: u8 = text.option("qos").unwrap_or(1);
@@ -154,6 +165,15 @@ fn encode_publish(text: &Step) -> Vec<u8> {
     let flags =
         (u8::from(text.has_flag("dup")) << 3) | (qos << 1) | u8::from(text.has_flag("retain"));
     packet::framed((kind::PUBLISH << 4) | flags, &body)
+}
+
+/// The alias of a PUBLISH that has no other property.
+fn alias_of(publish: &Frame) -> Option<u8> {
+    let id_bytes = if publish.first & 0b110 == 0 { 0 } else { 2 };
+    match publish.body[2 + publish.topic().len() + id_bytes..] {
+        [3, TOPIC_ALIAS, 0, alias, ..] => Some(alias),
+        _ => None,
+    }
 }
 
 fn describe(frame: &Frame) -> String {

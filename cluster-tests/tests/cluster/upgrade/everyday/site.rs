@@ -2,8 +2,9 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use raftmq_cluster_tests::{Cluster, START, Setup};
+use raftmq_cluster_tests::{Cluster, START, Setup, slow_flushes};
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -17,7 +18,7 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Starts the nodes, with the row's steps `set` and `old-node` applied.
+    /// Starts the nodes, with the row's steps `set`, `old-node` and `slow-disk` applied.
     pub async fn start(program: &Program, row: &Row) -> Self {
         let mut setup = patient_setup(row.nodes);
         if let Some(version) = program.max_protocol_version {
@@ -42,6 +43,12 @@ impl Site {
             if row.nodes > 1 && has_auto_drain(&file).await {
                 node.set("RAFTMQ_CLUSTER_AUTO_DRAIN", "false");
             }
+        }
+        for step in row.steps.iter().filter(|step| step.verb() == "slow-disk") {
+            let id = step.argument(1);
+            let flush = Duration::from_secs_f64(step.argument(2));
+            let library = slow_flushes(Path::new("cc"), &site.folder_of(id), flush);
+            site.cluster.node_mut(id).set("LD_PRELOAD", &library);
         }
         site.start_nodes().await;
         site
@@ -86,7 +93,7 @@ impl Site {
     /// Writes a file for one node, or for all.
     pub fn write(&self, node: Option<u64>, name: &str, text: &str) {
         for id in node.map_or(self.cluster.ids(), |id| vec![id]) {
-            fs::write(self.folder_of(id).join(name), text).expect("a file");
+            fs::write(self.folder_of(id).join(name), text.replace("\\n", "\n")).expect("a file");
         }
     }
 

@@ -57,9 +57,8 @@ impl Targets {
     /// Replaces the placeholder of a server with its URL.
     pub fn resolve(&self, word: &str) -> String {
         match word {
-            "<server>" => format!("http://{}/in", self.http_address),
             "<postgres>" => self.postgres().url(),
-            _ => word.into(),
+            _ => word.replace("<server>", &format!("http://{}/in", self.http_address)),
         }
     }
 
