@@ -195,15 +195,6 @@ impl Engine {
         self.observed.lives.load(Ordering::Acquire)
     }
 
-    /// Waits until all records that the shards have staged for the queues are applied or lost.
-    pub async fn records_applied(&self) {
-        for mailbox in &self.mailboxes {
-            if let Some(applied) = mailbox.ask(|shard| shard.records_applied()).await {
-                let _ = applied.await;
-            }
-        }
-    }
-
     /// Reports messages that were dropped outside of the shards to the counters, the log and the doctor.
     pub fn count_loss(&self, client_id: &str, reason: LossReason, messages: u64) {
         self.counters.add_dropped(reason, messages);

@@ -297,10 +297,9 @@ async fn serve(
             }
         });
     }
-    let supervisor = Supervisor::new(engine.clone(), vec![Arc::new(database)], || {
+    let supervision = Supervisor::launch(engine.clone(), vec![Arc::new(database)], || {
         Ok(Handle::current())
     });
-    let supervisor = tokio::spawn(supervisor.run());
     shared.engine.get_or_init(|| engine.clone());
     let exit = tokio::select! {
         () = shared.stop.notified() => Ok(()),
@@ -308,9 +307,9 @@ async fn serve(
     };
     let limit = config.node.stop_timeout;
     let deadline = Instant::now() + limit;
-    lifecycle.close_connections(limit / 3).await;
-    let _ = tokio::time::timeout(limit / 6, engine.records_applied()).await;
-    let _ = tokio::time::timeout(limit / 6, supervisor).await;
+    supervision.hand_over(limit / 3).await;
+    lifecycle.leave(limit).await;
+    lifecycle.await_sockets(deadline - limit / 3).await;
     lifecycle.stop(deadline, servers).await;
     exit
 }

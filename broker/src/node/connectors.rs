@@ -3,15 +3,12 @@
 use parking_lot::Mutex;
 use raftmq_connector_api::{Definition, Failure, Message, Preview, Setup, Target};
 use raftmq_connector_runner::{
-    Connectors, Status, Statuses, Supervisor, dry_run, probe, secrets, timeout_of,
+    Connectors, Status, Statuses, Supervision, Supervisor, dry_run, probe, secrets, timeout_of,
 };
-use raftmq_engine::{Engine, permanent, survive_panics};
+use raftmq_engine::{Engine, survive_panics};
 use raftmq_proto::v1::{ClaimConnector, ConnectorTestReply};
 use std::{fmt::Display, io, sync::Arc, time::Duration};
-use tokio::{
-    runtime::{Builder, Handle, Runtime},
-    task::JoinHandle,
-};
+use tokio::runtime::{Builder, Handle, Runtime};
 
 /// One thread encodes a batch while another serves its connection. More let several connectors work at once.
 const THREADS_MIN: usize = 2;
@@ -69,20 +66,17 @@ pub(super) struct NodeConnectors {
 }
 
 impl NodeConnectors {
-    /// Starts the supervisor. Its task ends when the stopping node has handed its connectors over.
-    pub fn start(engine: &Arc<Engine>) -> (NodeConnectors, JoinHandle<()>) {
+    /// Starts the supervisor.
+    pub fn start(engine: &Arc<Engine>) -> (NodeConnectors, Supervision) {
         let threads = Arc::<Threads>::default();
         let shared = threads.clone();
-        let supervisor = Supervisor::new(engine.clone(), targets(), move || shared.handle());
+        let supervision = Supervisor::launch(engine.clone(), targets(), move || shared.handle());
         let connectors = NodeConnectors {
             cluster: Connectors::new(engine.clone(), targets()),
-            statuses: supervisor.statuses(),
+            statuses: supervision.statuses.clone(),
             threads,
         };
-        (
-            connectors,
-            tokio::spawn(permanent("connectors", &engine.stopping, supervisor.run())),
-        )
+        (connectors, supervision)
     }
 
     /// The connectors that this node runs or has run.

@@ -76,8 +76,7 @@ pub struct Node {
     http: HttpEndpoint,
     phase: watch::Sender<Phase>,
     servers: Vec<JoinHandle<()>>,
-    /// Ends when this node has handed its connectors over.
-    supervisor: JoinHandle<()>,
+    supervision: raftmq_connector_runner::Supervision,
     /// The threads that serve the HTTP API, including the queries that other nodes send for it.
     query_threads: query_threads::QueryThreads,
     stop_timeout: std::time::Duration,

@@ -83,7 +83,7 @@ impl Node {
         }
         let started = lifecycle.start(config, ports.listen_sockets, ports.quic);
         started.map_err(StartError::Thread)?;
-        let (connectors, supervisor) = NodeConnectors::start(&engine);
+        let (connectors, supervision) = NodeConnectors::start(&engine);
         // The task for the connectors that RMQTT's plugin files define.
         let of_files = bridges.keep(connectors.cluster.clone());
         let http = Http {
@@ -128,7 +128,7 @@ impl Node {
             http: http_endpoint,
             phase,
             servers,
-            supervisor,
+            supervision,
             query_threads,
             stop_timeout,
         })

@@ -1,15 +1,13 @@
-//! Stops a node within a deadline. The node stops accepting connections, sends clients DISCONNECT 0x8B (Server shutting
-//! down), sends the messages in flight, notifies the cluster, and only then closes its ports.
+//! Stops a node within a deadline. The node hands its connectors over, sends clients DISCONNECT 0x8B (Server shutting
+//! down), leaves the cluster, lets its plugins finish, and only then closes its ports.
 
 use super::Node;
 use raftmq_api::Phase;
 use raftmq_store::MembershipError;
 use std::time::{Duration, Instant};
 
-/// Sending the messages in flight may take 1 / `FINISH_SHARE` of the stop timeout.
+/// The connectors may take 1 / `FINISH_SHARE` of the stop timeout, and so may the plugins.
 const FINISH_SHARE: u32 = 3;
-/// Likewise for the last records of the queues. Without a majority they are never applied.
-const RECORD_SHARE: u32 = 6;
 
 /// The interval at which a node that has to wait asks again.
 const ASK_INTERVAL: Duration = Duration::from_millis(250);
@@ -62,16 +60,17 @@ impl Node {
     /// Stops the node. Takes at most about `node.stop_timeout`.
     pub async fn stop(self) {
         let deadline = Instant::now() + self.stop_timeout;
+        let share = self.stop_timeout / FINISH_SHARE;
+        self.supervision.hand_over(share).await;
         tracing::info!("stopping: no new connections");
         self.phase.send_replace(Phase::Draining);
-        let limit = self.stop_timeout / FINISH_SHARE;
-        let handed_over = tokio::time::timeout(limit, self.supervisor);
-        let _ = tokio::join!(self.lifecycle.close_connections(limit), handed_over);
-        let plugins_deadline = tokio::time::Instant::now() + self.stop_timeout / FINISH_SHARE;
-        // The queues get the clients' last acknowledgements, and the plugins their last events.
-        let recorded = self.engine.records_applied();
-        let _ = tokio::time::timeout(self.stop_timeout / RECORD_SHARE, recorded).await;
-        self.plugins.stop(plugins_deadline).await;
+        self.lifecycle.leave(self.stop_timeout).await;
+        // The last share is for the webhook's unsent events.
+        let finish_by = (Instant::now() + share).min(deadline - share);
+        tokio::join!(
+            self.plugins.stop(finish_by.into()),
+            self.lifecycle.await_sockets(finish_by)
+        );
         self.lifecycle.stop(deadline, self.servers).await;
         drop(self.query_threads);
         tracing::info!("stopped");

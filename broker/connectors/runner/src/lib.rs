@@ -34,4 +34,4 @@ pub use ledger::{Ledger, LedgerError};
 pub use operations::{ConnectorError, Connectors, Known, checked};
 pub use status::{Counts, LastError, State, Status};
 pub use stored::{Connector, Fate, without_secrets};
-pub use supervisor::{Statuses, Supervisor};
+pub use supervisor::{Statuses, Supervision, Supervisor};

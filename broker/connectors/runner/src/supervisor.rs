@@ -19,7 +19,7 @@ use crate::{
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use raftmq_connector_api::{Room, Target};
-use raftmq_engine::Engine;
+use raftmq_engine::{Engine, permanent};
 use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1;
 use raftmq_store::table::Table;
@@ -93,6 +93,8 @@ impl Drop for Running {
 /// Runs this node's share of the connectors.
 pub struct Supervisor {
     engine: Arc<Engine>,
+    /// Set before the node closes its connections, because a hand-over needs a node that serves.
+    stopping: watch::Receiver<bool>,
     targets: Vec<Arc<dyn Target>>,
     runtime: Box<dyn Fn() -> io::Result<Handle> + Send>,
     statuses: Statuses,
@@ -116,17 +118,33 @@ pub struct Supervisor {
     balanced_at: Instant,
 }
 
+/// A running [`Supervisor`].
+pub struct Supervision {
+    /// The status of its connectors.
+    pub statuses: Statuses,
+    stop: watch::Sender<bool>,
+    task: JoinHandle<()>,
+}
+
+impl Supervision {
+    /// Lets the runs finish their batches, and releases the connectors to the other nodes. Waits at most `limit`.
+    pub async fn hand_over(self, limit: Duration) {
+        self.stop.send_replace(true);
+        let _ = tokio::time::timeout(limit, self.task).await;
+    }
+}
+
 impl Supervisor {
-    /// `runtime` gives the place for the runs, and so for all calls of targets. It is first called when this node gets a
-    /// connector.
-    pub fn new(
+    fn new(
         engine: Arc<Engine>,
+        stopping: watch::Receiver<bool>,
         targets: Vec<Arc<dyn Target>>,
         runtime: impl Fn() -> io::Result<Handle> + Send + 'static,
     ) -> Supervisor {
         let room = Room::new(&engine.budget);
         Supervisor {
             engine,
+            stopping,
             targets,
             runtime: Box::new(runtime),
             statuses: Statuses::default(),
@@ -145,14 +163,25 @@ impl Supervisor {
         }
     }
 
-    /// The status of this supervisor's connectors.
-    pub fn statuses(&self) -> Statuses {
-        self.statuses.clone()
+    /// Starts the supervisor's task. `runtime` gives the place for the runs, and so for all calls of targets. It is first
+    /// called when this node gets a connector.
+    pub fn launch(
+        engine: Arc<Engine>,
+        targets: Vec<Arc<dyn Target>>,
+        runtime: impl Fn() -> io::Result<Handle> + Send + 'static,
+    ) -> Supervision {
+        let (stop, stopping) = watch::channel(false);
+        let supervisor = Supervisor::new(engine, stopping.clone(), targets, runtime);
+        Supervision {
+            statuses: supervisor.statuses.clone(),
+            stop,
+            task: tokio::spawn(permanent("connectors", &stopping, supervisor.run())),
+        }
     }
 
     /// Returns when the node stops, and has handed its connectors over or has tried to for two seconds.
-    pub async fn run(mut self) {
-        let mut stopping = self.engine.stopping.clone();
+    async fn run(mut self) {
+        let mut stopping = self.stopping.clone();
         loop {
             let pause = if self.tick(Instant::now()) {
                 TICK
@@ -206,7 +235,7 @@ impl Supervisor {
             let loads = Loads::new(takers, wanted.iter().filter_map(|it| it.owner));
             (wanted, loads)
         };
-        let is_stopping = *engine.stopping.borrow();
+        let is_stopping = *self.stopping.borrow();
         let mut own: Vec<_> = wanted.iter().filter(|it| it.owner == Some(me)).collect();
         let is_all_placed = wanted.iter().all(|it| it.owner.is_some());
         if !is_all_placed || !loads.is_overloaded(me) {

@@ -16,7 +16,7 @@ use crate::{
     engine::Engine,
     fatal::permanent,
     link, queues, quic,
-    shard::{self, ListenSockets, ShardThreads, event_loop::mailbox::Mail},
+    shard::{self, ListenSockets, ShardThreads},
 };
 use cluster_threads::ClusterThreads;
 use futures::FutureExt;
@@ -33,7 +33,7 @@ use tokio::{sync::watch, task::JoinHandle};
 const DRAIN_POLL: Duration = Duration::from_millis(10);
 
 /// Owns the threads and tasks of an engine. The caller uses [`open`](Self::open), [`start`](Self::start),
-/// [`serve_peers`](Self::serve_peers), [`close_connections`](Self::close_connections) and
+/// [`serve_peers`](Self::serve_peers), [`leave`](Self::leave), [`await_sockets`](Self::await_sockets) and
 /// [`stop`](Self::stop), in this order.
 pub struct Lifecycle {
     engine: Arc<Engine>,
@@ -96,34 +96,40 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Accepts no more connections, and sends DISCONNECT 0x8B (Server shutting down) to the clients. Waits at most
-    /// `limit` until connections are closed and links have been acknowledged.
-    pub async fn close_connections(&self, limit: Duration) {
+    /// Sends DISCONNECT 0x8B (Server shutting down) to the clients, and leaves the cluster.
+    ///
+    /// From the first disconnect to the node's `NodeDown`, new connections of all nodes wait for its wills (G6). So
+    /// this waits only for the things that must precede `NodeDown`. The limits matter only without a majority.
+    pub async fn leave(&self, stop_timeout: Duration) {
         self.stopping.send_replace(true);
         if let Some(queue) = &self.engine.extensions.current().event_queue {
             queue.begin_stop();
         }
-        for mailbox in &self.engine.mailboxes {
-            mailbox.put(Mail::Stop);
-        }
-        let end = Instant::now() + limit;
-        while Instant::now() < end {
+        let _ = tokio::time::timeout(stop_timeout / 3, shard::close_all(&self.engine)).await;
+        self.engine.store.shutdown(stop_timeout / 3).await;
+    }
+
+    /// Waits until all sockets are closed and the links are acknowledged, at most until `end`.
+    pub async fn await_sockets(&self, end: Instant) {
+        loop {
             let links_are_empty = self.engine.links.list();
             let links_are_empty = links_are_empty.iter().all(|link| link.held_bytes() == 0);
             if links_are_empty && self.engine.entrance.admission.open() == 0 {
                 return;
             }
+            if Instant::now() >= end {
+                tracing::warn!("stopping with connections or links that were not finished in time");
+                return;
+            }
             tokio::time::sleep(DRAIN_POLL).await;
         }
-        tracing::warn!("stopping with connections or links that were not finished in time");
     }
 
-    /// Notifies the cluster and ends all threads. `others` are the caller's tasks that end with [`Engine::ended`].
+    /// Keeps the webhook's unsent events, and ends all threads. `others` are the caller's tasks that end with [`Engine::ended`].
     pub async fn stop(self, deadline: Instant, others: Vec<JoinHandle<()>>) {
         let left = || deadline.saturating_duration_since(Instant::now());
         let kept = self.unsent.hand_over(&self.engine).await;
-        self.engine.store.shutdown(left()).await;
-        self.unsent.save(&self.engine, kept).await;
+        self.unsent.save(kept);
         self.ended.send_replace(true);
         for task in others.into_iter().chain(self.tasks) {
             let _ = tokio::time::timeout(left().max(DRAIN_POLL), task).await;

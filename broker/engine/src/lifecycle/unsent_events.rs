@@ -50,7 +50,7 @@ impl Unsent {
         queue.take_unsent(deadline).await
     }
 
-    /// Offers the events to each node that is up. Returns those that none has adopted.
+    /// Offers the events to each node that was up when this one left. Returns those that none has adopted.
     pub async fn hand_over(&self, engine: &Engine) -> Vec<UnsentEvents> {
         let mut kept = self.take(engine).await;
         let store = &engine.store;
@@ -81,9 +81,8 @@ impl Unsent {
         kept
     }
 
-    /// Writes the events to the file, with those of the sessions that have ended with the last node of the cluster.
-    pub async fn save(&self, engine: &Engine, mut kept: Vec<UnsentEvents>) {
-        kept.extend(self.take(engine).await);
+    /// Writes the events to the file.
+    pub fn save(&self, mut kept: Vec<UnsentEvents>) {
         let events = count(&kept);
         if events == 0 {
             return;

@@ -79,6 +79,7 @@ pub use admin::{
     live_sessions::{DrainLoad, LiveSession, SubscribeRefusal},
 };
 pub(crate) use connect::{handshake::AcceptedSocket, hear_out::serve_hear_out};
+pub(crate) use event_loop::shutdown::close_all;
 pub use event_loop::threads::{ListenSockets, ShardThreads, start};
 pub use policy::retain_limits::NotRetained;
 pub(crate) use policy::retain_limits::{Candidate, fits_table, has_room_to_delay, may_retain};

@@ -71,7 +71,7 @@ async fn commands_applied(shard: &ShardRef, client_id: &str) {
 }
 
 /// Waits for the shard's records and publications so far. Telling the client's from the others would cost every message.
-async fn output_arrived(shard: &ShardRef) {
+pub(in crate::shard) async fn output_arrived(shard: &ShardRef) {
     let (id, applied, links) = {
         let mut shard = Shard::enter(shard);
         (

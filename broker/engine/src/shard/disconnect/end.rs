@@ -5,7 +5,7 @@ use crate::{
     events::RefusedClient,
     scheduler,
     shard::{
-        connection::state::Connection,
+        connection::state::{Connection, Written},
         proposals,
         report::{plugins::client_of, reasons},
         sessions::SessionKey,
@@ -70,6 +70,14 @@ pub(in crate::shard) async fn linger(stream: &Transport) -> bool {
     })
     .await
     .unwrap_or(false)
+}
+
+/// At a planned end, a client that reads slowly still gets its answers.
+async fn write_rest(mut connection: Box<Connection>, applied: u64) {
+    let stream = connection.stream.clone();
+    while stream.writable().await.is_ok()
+        && matches!(connection.write(applied), Ok(Written::Blocked))
+    {}
 }
 
 impl Disconnector<'_> {
@@ -297,12 +305,19 @@ impl Disconnector<'_> {
 
     /// Sends the remaining output and closes the connection. After a takeover, `taken_over` is the client identifier.
     fn finish(&self, mut connection: Connection, taken_over: Option<Arc<str>>) {
-        let _ = connection.write(self.deliverer.records.applied());
+        let applied = self.deliverer.records.applied();
+        let is_blocked = matches!(connection.write(applied), Ok(Written::Blocked));
         // The connection's task exits when it finds that the session entry no longer has this connection.
         connection.wake();
-        let stream: Arc<Transport> = connection.stream;
+        let stream: Arc<Transport> = connection.stream.clone();
+        // A stopping node waits for its tickets.
+        let unsent = (is_blocked && connection.is_closing())
+            .then(|| (Box::new(connection), self.engine.entrance.admission.enter()));
         let me = self.me.clone();
         scheduler::spawn(async move {
+            if let Some((connection, _ticket)) = unsent {
+                let _ = timeout(LINGER, write_rest(connection, applied)).await;
+            }
             if linger(&stream).await
                 && let Some(client_id) = taken_over
             {

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 /// The longest wait for answers. A commit takes milliseconds, and the default `node.stop_timeout` is ten times as long.
 const ANSWERS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval of the checks, which is about one commit.
-const POLL: Duration = Duration::from_millis(5);
+pub(in crate::shard) const POLL: Duration = Duration::from_millis(5);
 
 /// The cause of a planned end.
 pub(in crate::shard) enum Plan {
@@ -38,8 +38,7 @@ fn has_answers_due(entry: &SessionEntry) -> bool {
             && (entry.session.inbound.deferred() > 0
                 || connection.requests > 0
                 || connection.awaits_suback()
-                || connection.awaits_records()
-                || connection.blocked)
+                || connection.awaits_records())
     })
 }
 

@@ -61,8 +61,6 @@ pub(crate) enum Mail {
     LinksAcknowledged,
     /// The shard needs a turn: a visitor has left bytes in out-buffers, or the accounts have changed.
     EndTurn,
-    /// The node is stopping: disconnect all clients.
-    Stop,
     /// Runs in a task of the shard.
     Run(Box<dyn FnOnce(&ShardRef) + Send>),
 }
@@ -253,7 +251,6 @@ async fn open(shard: &ShardRef, mail: Mail) {
         Mail::LinksAcknowledged => shard.lock().publishing().links_acknowledged(),
         // All mail begins a turn.
         Mail::EndTurn => {}
-        Mail::Stop => shard.lock().stop(),
         Mail::Run(run) => run(shard),
     }
 }

@@ -24,7 +24,7 @@ mod inbox;
 mod lease;
 pub(crate) mod mailbox;
 mod queue_events;
-mod shutdown;
+pub(super) mod shutdown;
 pub(crate) mod table_events;
 pub(super) mod threads;
 pub(super) mod timers;

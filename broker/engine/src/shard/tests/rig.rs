@@ -308,7 +308,7 @@ impl Drop for Rig {
     fn drop(&mut self) {
         if let Some(lifecycle) = self.lifecycle.take() {
             self.runtime.block_on(async {
-                lifecycle.close_connections(STOP_TIMEOUT).await;
+                lifecycle.leave(STOP_TIMEOUT).await;
                 lifecycle
                     .stop(Instant::now() + STOP_TIMEOUT, Vec::new())
                     .await;
