@@ -6,7 +6,7 @@
 //!
 //! The node measures both in *rounds*. A round begins when over half of the window is in use, and ends after as many
 //! completions as there were deliveries in flight. A client that waits for a larger batch never ends its round, so
-//! silence widens a full window.
+//! silence widens a full window. An unused window narrows again, but not below the size that silence gave it.
 
 #[cfg(test)]
 mod tests;
@@ -85,8 +85,6 @@ enum Manner {
     Prompt,
     /// Its answers were spread over a round. If they later come all at once, its library or the network has held them back.
     Gradual,
-    /// It has held many messages at once.
-    Parallel,
 }
 
 /// Times the first answer after nothing was in flight. That message has waited behind no other.
@@ -122,6 +120,8 @@ pub struct Window {
     size: u16,
     min: u16,
     max: u16,
+    /// The size that silence has given the window. The client may need it for a batch.
+    floor: u16,
     /// The latest result of the stopwatch.
     latency_ms: u16,
     /// The start of the stopwatch, or else the latest answer in a round.
@@ -134,14 +134,27 @@ pub struct Window {
     round: Round,
 }
 
+impl WindowLimits {
+    /// The smallest and the largest size.
+    fn sizes(self) -> (u16, u16) {
+        let max = self.receive_maximum.min(self.max_inflight);
+        match self.receive_maximum {
+            u16::MAX => (self.min_inflight.unwrap_or(DEFAULT_MIN).min(max), max),
+            _ => (max, max),
+        }
+    }
+
+    /// Whether the node chooses the size, and not the client or the operator.
+    pub fn adapts(self) -> bool {
+        let (min, max) = self.sizes();
+        min < max
+    }
+}
+
 impl Window {
     /// The window for a new session.
     pub fn new(limits: WindowLimits) -> Window {
-        let max = limits.receive_maximum.min(limits.max_inflight);
-        let min = match limits.receive_maximum {
-            u16::MAX => limits.min_inflight.unwrap_or(DEFAULT_MIN).min(max),
-            _ => max,
-        };
+        let (min, max) = limits.sizes();
         let keep_alive_seconds = match limits.keep_alive_seconds {
             0 => NO_KEEP_ALIVE_SECONDS,
             seconds => seconds.min(KEEP_ALIVE_SECONDS_MAX),
@@ -150,6 +163,7 @@ impl Window {
             size: min,
             min,
             max,
+            floor: min,
             latency_ms: 0,
             waiting_since_ms: 0,
             keep_alive_seconds: keep_alive_seconds as u8,
@@ -244,9 +258,6 @@ impl Window {
         if held > self.round.held.into() {
             self.round.held = held as u16;
             self.grow_to(held as u32 * GROWTH_MAX);
-            if held >= usize::from(self.min / 2) {
-                self.manner = Manner::Parallel;
-            }
         }
         match answer.progress {
             Progress::Received => self.round.has_qos_2 = true,
@@ -297,17 +308,15 @@ impl Window {
         // The wait before a batch is a timer or a long line, and a larger batch does not prolong it.
         if is_mostly(wait_ms, took_ms) && self.manner != Manner::Gradual {
             let answers_ms = took_ms.saturating_sub(wait_ms);
-            if answers_ms < MOMENT_MS {
-                self.manner = Manner::Parallel;
-            }
             return self.grow_to(size_for(answers_ms));
         }
         let is_spread = pause_ms < took_ms / 2 || round.has_qos_2;
-        if is_spread && took_ms >= MOMENT_MS && self.manner != Manner::Parallel {
+        if is_spread && took_ms >= MOMENT_MS {
             self.manner = Manner::Gradual;
         }
         // A window in use shrinks only to save the connection of a client that works steadily, and too slowly.
         if pause_ms < took_ms / 8 && took_ms > horizon_ms.max(self.safe_delay_ms()) {
+            self.floor = self.min;
             self.size = self.min;
             self.grow_to(u32::from(round.held) * GROWTH_MAX);
         }
@@ -324,15 +333,15 @@ impl Window {
                 self.size = self.min;
             }
         } else if self.round.left == 0 {
-            // A parallel client would pay for a narrow window with a whole batch, any other with a round trip.
-            if flight.deliveries > usize::from(self.size / 8) || self.manner == Manner::Parallel {
+            if flight.deliveries > usize::from(self.size / 8) {
                 self.quiet_ticks = 0;
             } else if quiet_ms >= IDLE_MS {
-                self.size = self.min.max(self.size / 2);
+                self.size = self.floor.max(self.size / 2);
             }
         } else if flight.deliveries >= self.size.into() && self.size < self.max {
             if quiet_ms >= self.patience_ms() {
                 self.grow_to(u32::from(self.size) * 2);
+                self.floor = self.size;
                 self.quiet_ticks = 1;
             } else if quiet_ms > 0 && flight.is_received && !self.round.is_probing {
                 self.round.is_probing = true;

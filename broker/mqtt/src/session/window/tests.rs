@@ -214,8 +214,10 @@ fn a_client_that_flushes_by_a_timer_is_at_most_one_flush_behind() {
                     }
                     let case = format!("{period} s, {per_second} a second, {lone_messages}");
                     line.run(period, per_second, &client);
+                    assert_eq!(line.window.size(), 1_000, "{case}");
                     for _ in 0..240 {
-                        assert_eq!(line.window.size(), 1_000, "{case}");
+                        let flush = (period * per_second).min(1_000) as u16;
+                        assert!(line.window.size() >= flush, "{case}: {:?}", line.window);
                         line.run(1, per_second, &client);
                     }
                 }
@@ -287,6 +289,37 @@ fn a_serial_worker_keeps_its_pingresp_after_a_stall() {
                 line.run(300, BACKLOG, serial(250));
                 assert!(line.longest_flight_ms < 40_000, "{:?}", line.window);
             }
+        }
+    }
+}
+
+/// The pause can also be the node's: the window sees only that the answers are late.
+#[test]
+fn one_pause_of_a_serial_worker_opens_nothing_for_good() {
+    for pause_seconds in [1, 2, 5] {
+        for jobs in [11, 15, 20, 50] {
+            for per_second_between in [0, 1] {
+                for mut line in Line::both(60) {
+                    line.published_thousandths = jobs * 1_000;
+                    line.run(pause_seconds, 0, silent);
+                    line.run(22, per_second_between, serial(5));
+                    assert!(line.window.size() <= 40, "{jobs}: {:?}", line.window);
+                    line.run(300, BACKLOG, serial(250));
+                    assert!(line.longest_flight_ms < 20_000, "{:?}", line.window);
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_client_that_flushes_by_a_timer_has_its_window_back_at_the_first_flush_after_a_quiet_time() {
+    for per_second in [50, 1_000] {
+        for mut line in Line::both(60) {
+            line.run(30, per_second, flushing(10_000));
+            line.run(90, 0, flushing(10_000));
+            line.run(10, per_second, flushing(10_000));
+            assert_eq!(line.window.size(), 1_000);
         }
     }
 }
