@@ -1,7 +1,7 @@
 //! The memory that a session holds. A [`StoredMeter`](crate::publication::StoredMeter) counts the frames of its
 //! messages, because sessions share them.
 
-use super::{Outbound, Session, Waiting, Window, inflight::Inflight};
+use super::{Outbound, OutboundLimits, Session, Waiting, Window, inflight::Inflight};
 
 impl Session {
     /// The heap memory without the frames. It assumes that each delivery in flight keeps its message.
@@ -31,6 +31,11 @@ impl Outbound {
     /// The length of the queued frames.
     pub fn queued_bytes(&self) -> usize {
         self.queue.frame_bytes()
+    }
+
+    /// Applies new limits. Messages that are already queued stay, even above the new limit.
+    pub fn set_limits(&mut self, limits: OutboundLimits) {
+        self.queue.set_limits(limits);
     }
 
     /// Limits the bytes of the queue; 0: no limit. Messages that are already queued stay.

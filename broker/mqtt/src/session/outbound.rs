@@ -109,11 +109,6 @@ impl Outbound {
         }
     }
 
-    /// Applies new limits. Messages that are already queued stay, even above the new limit.
-    pub fn set_limits(&mut self, limits: OutboundLimits) {
-        self.queue.set_limits(limits);
-    }
-
     /// Delivers `message` now if it can be, else queues it.
     /// [MQTT-3.3.1-3], [MQTT-4.3.1-1], [MQTT-4.3.2-2], [MQTT-4.3.3-2]
     #[inline(always)]
@@ -133,12 +128,13 @@ impl Outbound {
             return self.offer_trimmed(wire, message, delivery);
         }
         if delivery.qos == QoS::AtMostOnce {
+            if self.queue.may_hold(message.publication())
+                && let Some(offer) = self.offer_behind_queue(wire, message, delivery)
+            {
+                return offer;
+            }
             if wire.is_congested() {
                 return Offer::Dropped(DropReason::SlowReader);
-            }
-            // Nothing overtakes a message of its own topic and QoS [MQTT-4.6.0-5].
-            if self.queue.has_qos_0() {
-                return self.enqueue(message.stored(), delivery);
             }
             message.append_to(wire, delivery, 0);
             return Offer::Sent;
@@ -168,7 +164,7 @@ impl Outbound {
         let is_sent = delivery.qos == QoS::AtMostOnce
             && message.fits(wire, delivery)
             && !wire.is_congested()
-            && !self.queue.has_qos_0();
+            && !self.queue.may_hold(message.publication());
         is_sent.then(|| {
             message.append_head_to(wire, delivery);
             message.publication().payload

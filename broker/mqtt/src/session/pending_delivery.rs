@@ -74,6 +74,8 @@ pub struct Waiting {
     pub(super) number: u64,
     pub(super) qos: QoS,
     pub(super) retain: bool,
+    /// It has QoS 0, and waits only because of an earlier message of its topic.
+    pub(super) is_behind_topic: bool,
     pub(super) subscription_ids: Option<Box<[SubscriptionIdentifier]>>,
 }
 
@@ -87,8 +89,14 @@ impl Waiting {
             number,
             qos: delivery.qos,
             retain: delivery.retain,
+            is_behind_topic: false,
             subscription_ids: (!ids.is_empty()).then(|| ids.into()),
         }
+    }
+
+    /// Whether a larger window would have spared it the queue.
+    pub(super) fn waits_for_window(&self) -> bool {
+        self.qos != QoS::AtMostOnce || self.is_behind_topic
     }
 
     /// The message to deliver.

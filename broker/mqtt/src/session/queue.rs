@@ -3,12 +3,15 @@
 //! A full queue drops QoS 0 messages first, because they have no delivery guarantee. After that, [`QueueDrop`] chooses
 //! between the newest and the oldest message.
 
+mod topic_order;
+
 use super::{
     outbound::{DropReason, Offer},
     pending_delivery::Waiting,
 };
 use crate::codec::{QoS, SubscriptionIdentifier};
 use std::collections::VecDeque;
+use topic_order::Topics;
 
 /// The drop policy of a queue that is full of QoS 1 and 2 messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -67,6 +70,9 @@ struct Content {
     messages: VecDeque<Waiting>,
     /// The number of queued QoS 0 messages.
     qos_0: usize,
+    /// Those of them that wait only for their own topic.
+    behind_topic: usize,
+    topics: Topics,
     /// The length of the queued frames.
     frame_bytes: usize,
     /// The number of subscription identifiers in the queue.
@@ -88,6 +94,8 @@ impl Queue {
         const EMPTY: &Content = &Content {
             messages: VecDeque::new(),
             qos_0: 0,
+            behind_topic: 0,
+            topics: Topics::EMPTY,
             frame_bytes: 0,
             subscription_ids: 0,
         };
@@ -121,6 +129,7 @@ impl Queue {
             size_of::<Content>()
                 + content.messages.capacity() * size_of::<Waiting>()
                 + content.subscription_ids * size_of::<SubscriptionIdentifier>()
+                + content.topics.heap_bytes()
         })
     }
 
@@ -162,29 +171,29 @@ impl Queue {
         const LARGE_BYTES: usize = 1 << 20;
         let is_scarce = |last: &Waiting| !last.message.has_plenty_of_room();
         let last = self.content().messages.back();
-        self.len() >= self.messages_max(QoS::AtLeastOnce)
+        self.len() >= self.messages_max()
             || last.is_some_and(|last| self.exceeds_bytes(last, 1))
             || (self.frame_bytes() >= LARGE_BYTES && last.is_some_and(is_scarce))
     }
 
     /// See [`Outbound::has_ample_room`](super::Outbound::has_ample_room).
     pub fn has_ample_room(&self, queued: usize) -> bool {
-        self.bytes_max == 0
-            && (self.limits.grows || queued < self.messages_max(QoS::AtLeastOnce) / 2)
+        self.bytes_max == 0 && (self.limits.grows || queued < self.messages_max() / 2)
     }
 
-    fn messages_max(&self, qos: QoS) -> usize {
-        self.limits.queue_messages_max as usize + self.window_places_for(qos)
+    /// The limit for a message that waits for the window.
+    fn messages_max(&self) -> usize {
+        self.limits.queue_messages_max as usize + usize::from(self.window_places)
     }
 
-    fn window_places_for(&self, qos: QoS) -> usize {
-        match qos {
-            QoS::AtMostOnce => 0,
-            _ => self.window_places.into(),
+    fn places_for(&self, message: &Waiting) -> usize {
+        match message.waits_for_window() {
+            true => self.messages_max(),
+            false => self.limits.queue_messages_max as usize,
         }
     }
 
-    pub fn has_qos_0(&self) -> bool {
+    fn has_qos_0(&self) -> bool {
         self.content().qos_0 > 0
     }
 
@@ -233,7 +242,7 @@ impl Queue {
 
     /// Queues a message. A full queue drops either this message or another one.
     pub fn push(&mut self, message: Waiting) -> Offer {
-        let has_place = self.len() < self.messages_max(message.qos)
+        let has_place = self.len() < self.places_for(&message)
             || (self.limits.grows && message.message.has_plenty_of_room());
         if has_place && !self.exceeds_bytes(&message, 1) {
             self.append(message);
@@ -261,8 +270,8 @@ impl Queue {
         let frame_bytes = self.content().frame_bytes + message.message.frame().len();
         let count = self.len() + 1;
         let bytes = frame_bytes + count * MESSAGE_BYTES;
-        let of_window =
-            (bytes.div_ceil(count) * self.window_places_for(message.qos)).min(WINDOW_BYTES_MAX);
+        let places = usize::from(self.window_places) * usize::from(message.waits_for_window());
+        let of_window = (bytes.div_ceil(count) * places).min(WINDOW_BYTES_MAX);
         bytes.saturating_sub(of_window) as u64 > u64::from(self.bytes_max) * factor
     }
 
@@ -289,12 +298,16 @@ impl Queue {
 impl Content {
     fn count(&mut self, message: &Waiting) {
         self.qos_0 += usize::from(message.qos == QoS::AtMostOnce);
+        self.behind_topic += usize::from(message.is_behind_topic);
+        self.topics.add(message);
         self.frame_bytes += message.message.frame().len();
         self.subscription_ids += message.subscription_ids().len();
     }
 
     fn uncount(&mut self, message: &Waiting) {
         self.qos_0 -= usize::from(message.qos == QoS::AtMostOnce);
+        self.behind_topic -= usize::from(message.is_behind_topic);
+        self.topics.remove(message);
         self.frame_bytes -= message.message.frame().len();
         self.subscription_ids -= message.subscription_ids().len();
     }

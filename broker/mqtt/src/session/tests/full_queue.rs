@@ -98,6 +98,67 @@ fn qos_0_does_not_overtake_queued_qos_0() {
     assert_eq!(peer.sent(), expected);
 }
 
+impl Peer {
+    /// Each word is a message: its topic, its payload, and `1` for QoS 1, `r` for RETAIN, or `w` for a will with QoS 1.
+    fn offer_words(&mut self, words: &str) {
+        for word in words.split(' ') {
+            let (session, mut wire, scratch) = self.split();
+            let is_will = word[2..].contains('w');
+            let message = Publication {
+                topic: &word[..1],
+                retain: word[2..].contains('r'),
+                origin: [Origin::Client, Origin::Will][usize::from(is_will)],
+                ..publication(&word.as_bytes()[1..2])
+            };
+            let qos = [AtMostOnce, AtLeastOnce][usize::from(is_will || word[2..].contains('1'))];
+            let mut message = Fanout::new(message, 0, scratch);
+            let outbound = &mut session.outbound;
+            let offer = outbound.offer(Some(&mut wire), &mut message, delivery(qos));
+            assert!(matches!(offer, Offer::Sent | Offer::Queued), "{word}");
+        }
+    }
+
+    /// Acknowledges the oldest delivery, and returns the payloads since the last call.
+    fn acknowledge_one(&mut self) -> String {
+        let oldest = self.session.outbound.packet_ids_in_flight().next();
+        self.session.outbound.puback(oldest.expect("a delivery"));
+        self.pump();
+        let mut payloads = String::new();
+        let mut rest = &self.sent()[..];
+        while let [_, length, ..] = rest {
+            let (packet, behind) = rest.split_at(2 + usize::from(*length));
+            payloads.push(packet[packet.len() - 1].into());
+            rest = behind;
+        }
+        payloads
+    }
+}
+
+/// The first message fills the window. A capital letter is a payload that must not pass the queue.
+#[test]
+fn qos_0_waits_only_if_its_topic_would_end_on_an_older_state() {
+    for (words, expected) in [
+        ("ta1 sbwr sCr td ter", "adebC"),
+        ("ta1 sb1 sCr sD te", "aebCD"),
+        ("ta1 sbw sC", "abC"),
+        ("ta1 sb1r sc", "acb"),
+    ] {
+        let mut peer = Peer::with_window(1);
+        peer.offer_words(words);
+        assert_eq!(peer.acknowledge_one(), expected, "{words}");
+    }
+}
+
+#[test]
+fn qos_0_passes_again_when_its_topic_has_left_the_queue() {
+    let mut peer = Peer::with_window(1);
+    peer.offer_words("ta1 sbwr sCr td1");
+    assert_eq!(peer.acknowledge_one(), "abC");
+    peer.offer_words("ser sfwr sGr");
+    assert_eq!(peer.acknowledge_one(), "ed");
+    assert_eq!(peer.acknowledge_one(), "fG");
+}
+
 #[test]
 fn a_limit_in_bytes_fills_a_queue_like_a_number_but_admits_one_message() {
     let mut peer = Peer::with_limits(1, QueueDrop::Oldest, QueuedQos0::Kept);
