@@ -250,16 +250,18 @@ fn own_packet<'a>(
 
 /// Replaces the topic name with an alias. The first use of an alias carries both, so the packet grows, and it must
 /// still respect the client's Maximum Packet Size [MQTT-3.1.2-24].
+///
+/// QoS 2 always carries both. MQTT.js stores such a message until PUBREL, and then does not resolve its alias.
 fn alias(packet: &mut OutgoingPublish<'_>, aliases: &mut OutboundAliases, max_packet_size: u32) {
-    // MQTT.js stores a QoS 2 message until PUBREL, and then passes it on without resolving its alias.
-    if packet.qos == QoS::ExactlyOnce || !OutboundAliases::shortens(packet.topic) {
+    if !OutboundAliases::shortens(packet.topic) {
         return;
     }
-    if let Some(known) = aliases.known(packet.topic) {
-        packet.topic_alias = Some(known);
+    let known = aliases.known(packet.topic);
+    if known.is_some() && packet.qos != QoS::ExactlyOnce {
+        packet.topic_alias = known;
         packet.topic = "";
     } else if packet.encoded_len(Version::V5) + ALIAS_BYTES_MAX <= max_packet_size as usize {
-        packet.topic_alias = aliases.assign(packet.topic);
+        packet.topic_alias = known.or_else(|| aliases.assign(packet.topic));
     }
 }
 

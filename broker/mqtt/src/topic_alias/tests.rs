@@ -50,6 +50,7 @@ struct Reader {
     scratch: Scratch,
     maximum: u16,
     max_packet_size: u32,
+    qos: QoS,
 }
 
 impl Reader {
@@ -60,6 +61,7 @@ impl Reader {
             scratch: Scratch::default(),
             maximum,
             max_packet_size: u32::MAX,
+            qos: QoS::AtMostOnce,
         }
     }
 
@@ -91,11 +93,12 @@ impl Reader {
             aliases: Some(&mut self.outbound),
         };
         let delivery = Delivery {
-            qos: QoS::AtMostOnce,
+            qos: self.qos,
             retain: false,
             subscription_ids: &[],
         };
-        Fanout::new(publication, 0, &mut self.scratch).append_to(&mut wire, delivery, 0);
+        let packet_id = self.qos.number().into();
+        Fanout::new(publication, 0, &mut self.scratch).append_to(&mut wire, delivery, packet_id);
         let whole = frame(&out, u32::MAX).expect("a frame").expect("whole");
         let Ok(Packet::Publish(publish)) = decode(Version::V5, &whole) else {
             panic!("no PUBLISH: {out:?}");
@@ -123,6 +126,17 @@ fn a_repeated_topic_is_sent_as_an_alias_without_its_name() {
     let (first, _) = Reader::new(4).take("a/long/topic");
     let (later, _) = reader.take("a/long/topic");
     assert_eq!(first - later, "a/long/topic".len());
+}
+
+#[test]
+fn qos_2_has_its_topic_and_also_its_alias_if_both_fit() {
+    let mut reader = Reader::new(4);
+    reader.qos = QoS::ExactlyOnce;
+    let both = reader.take("a/long/topic");
+    assert!(both.1 && !reader.outbound.by_topic.is_empty());
+    assert_eq!(reader.take("a/long/topic"), both);
+    reader.max_packet_size = both.0 as u32 - 1;
+    assert_eq!(reader.take("a/long/topic"), (both.0 - 3, true));
 }
 
 #[test]
