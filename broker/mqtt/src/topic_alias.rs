@@ -118,6 +118,12 @@ impl OutboundAliases {
         Some(&self.given.get(usize::from(alias.get() - 1))?.topic)
     }
 
+    /// The aliases that are set, with their topic names.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (u16, &str)> {
+        let numbered = self.given.iter().enumerate();
+        numbered.map(|(index, given)| (index as u16 + 1, &*given.topic))
+    }
+
     /// `maximum` is the lower of the client's Topic Alias Maximum and our limit [MQTT-3.1.2-26], [MQTT-3.3.2-11].
     /// Returns `None` if it is 0, which allows no aliases [MQTT-3.1.2-27].
     pub fn new(maximum: u16) -> Option<OutboundAliases> {

@@ -7,40 +7,91 @@
 //! themselves. Other answers pass them, too, so that the keep alive goes on.
 
 use raftmq_mqtt::{
-    codec::{self, Frame, PACKET_SIZE_MAX, PacketType},
+    codec::{self, Frame, PACKET_SIZE_MAX, Packet, PacketType, Version},
     topic,
+    topic_alias::OutboundAliases,
 };
+use std::borrow::Cow;
 
-/// The most bytes of filters that a connection keeps, and compares with each message. Further requests keep all messages.
-const FILTER_BYTES_MAX: usize = 512;
+/// The most bytes of filters that a connection keeps, and compares with each message: some hundred filters. Further
+/// requests keep all messages.
+const FILTER_BYTES_MAX: usize = 16 << 10;
+/// A request that needs more comparisons of a filter with an alias keeps all messages. They take about a millisecond.
+const COMPARISONS_MAX: usize = 16_384;
 
 /// The messages that wait for a SUBACK.
 pub(crate) enum Kept {
     All,
-    /// All from the first one that may match one of these filters.
-    Matching(Vec<String>),
+    /// All from the first one that matches one of the filters.
+    Matching(Filters),
+}
+
+/// The granted filters of a SUBSCRIBE.
+pub(crate) struct Filters {
+    filters: Vec<String>,
+    /// The filters begin with the client's mount point, but the topics in the out-buffer do not.
+    mount_point: String,
+    /// The aliases of matching topics at the time of the request, ascending. A later one first comes with its topic.
+    aliases: Vec<u16>,
+}
+
+impl Filters {
+    fn match_topic(&self, name: &str) -> bool {
+        let name = match self.mount_point.is_empty() {
+            true => Cow::Borrowed(name),
+            false => Cow::Owned([&self.mount_point, name].concat()),
+        };
+        let mut filters = self.filters.iter();
+        filters.any(|filter| topic::matches(filter, &name))
+    }
 }
 
 impl Kept {
+    /// `mount_bytes` is the length of the connection's mount point.
+    pub fn new(filters: Vec<String>, mount_bytes: usize, set: Option<&OutboundAliases>) -> Kept {
+        let mount_point = filters.first().and_then(|first| first.get(..mount_bytes));
+        let comparisons = filters.len() * set.map_or(0, |set| set.iter().len());
+        // The filter of a stream has the mount point further back.
+        let is_plain = |filter: &String| mount_bytes == 0 || !filter.starts_with('$');
+        if comparisons > COMPARISONS_MAX || !filters.iter().all(is_plain) {
+            return Kept::All;
+        }
+        let mut new = Filters {
+            mount_point: mount_point.unwrap_or_default().to_owned(),
+            filters,
+            aliases: Vec::new(),
+        };
+        let set = set.into_iter().flat_map(OutboundAliases::iter);
+        let matching = set.filter(|(_, name)| new.match_topic(name));
+        new.aliases = matching.map(|(alias, _)| alias).collect();
+        Kept::Matching(new)
+    }
+
     fn includes(&self, publish: &Frame<'_>) -> bool {
         let Kept::Matching(filters) = self else {
             return true;
         };
         let length = usize::from(leading_number(publish));
         match publish.body.get(2..2 + length).map(str::from_utf8) {
-            Some(Ok(name)) if length > 0 => {
-                filters.iter().any(|filter| topic::matches(filter, name))
+            Some(Ok(name)) if length > 0 => filters.match_topic(name),
+            _ => {
+                alias_of(publish).is_none_or(|alias| filters.aliases.binary_search(&alias).is_ok())
             }
-            // An alias stands for the topic.
-            _ => true,
         }
     }
 
     fn filter_bytes(&self) -> usize {
         match self {
             Kept::All => 0,
-            Kept::Matching(filters) => filters.iter().map(String::len).sum(),
+            Kept::Matching(matching) => matching.filters.iter().map(String::len).sum(),
         }
+    }
+}
+
+fn alias_of(publish: &Frame<'_>) -> Option<u16> {
+    match codec::decode(Version::V5, publish) {
+        Ok(Packet::Publish(publish)) => Some(publish.properties.topic_alias()?.get()),
+        _ => None,
     }
 }
 

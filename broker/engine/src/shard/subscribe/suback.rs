@@ -91,11 +91,11 @@ impl Subscriptions<'_> {
             .entries
             .iter()
             .flat_map(|filter| &filter.subscription);
-        // The filters have the mount point, but the topics in the out-buffer do not.
-        let kept = match connection.recipient.mount_bytes > 0 {
-            true => Kept::All,
-            false => Kept::Matching(granted.map(|granted| granted.filter.clone()).collect()),
-        };
+        let kept = Kept::new(
+            granted.map(|granted| granted.filter.clone()).collect(),
+            connection.recipient.mount_bytes.into(),
+            connection.outbound_aliases.as_deref(),
+        );
         connection.await_suback(packet_id.get(), kept);
     }
 

@@ -14,7 +14,7 @@ fn packets(text: &str) -> Vec<u8> {
 fn subscribing(filters: &[&str]) -> SubackOrder {
     let mut order = SubackOrder::new(0);
     for (filter, packet_id) in filters.iter().zip(1..) {
-        order.add(packet_id, Kept::Matching(vec![(*filter).to_owned()]));
+        order.add(packet_id, Kept::new(vec![(*filter).to_owned()], 0, None));
     }
     order
 }
@@ -60,6 +60,17 @@ fn a_message_waits_for_its_own_suback_in_any_order_of_the_answers() {
 fn unsuback_stays_behind_the_messages() {
     assert_turns(subscribing(&["a"]), &[("a-", ""), ("1", "1a-")]);
     assert_turns(subscribing(&["a"]), &[("-1", "-1")]);
+}
+
+#[test]
+fn twenty_long_filters_and_a_mount_point_keep_only_their_own_messages() {
+    for mount_point in ["", "tenant/"] {
+        let long = (0..20).map(|number| format!("{mount_point}{number:0>100}"));
+        let filters = long.chain([format!("{mount_point}n")]).collect();
+        let mut order = SubackOrder::new(0);
+        order.add(1, Kept::new(filters, mount_point.len(), None));
+        assert_turns(order, &[("o", "o"), ("no", ""), ("1", "1no")]);
+    }
 }
 
 #[test]
