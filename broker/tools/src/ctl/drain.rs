@@ -11,6 +11,10 @@ use super::{
 };
 use raftmq_api_types::{DrainAnswer, DrainForecast, DrainStatus, StayBehind};
 use serde_json::Value;
+use std::time::Duration;
+
+/// The interval of the questions during `node.drain_delay`.
+const DELAY_POLL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, PartialEq, clap::Args)]
 pub struct Drain {
@@ -75,13 +79,34 @@ pub async fn drain(server: &Server, wish: Drain) -> Result<(), Failure> {
         };
     }
     confirmation::seek(server, &answer, &forecast, &wish.consent)?;
-    show_progress(server, &order(None).await?)
+    let mut status = order(None).await?;
+    while is_before_first_disconnect(&typed(&status)?) {
+        tokio::time::sleep(DELAY_POLL).await;
+        // The order stands, even if a load balancer has just cut this connection to the drained node.
+        let Ok(later) = server.get(&path).await else {
+            break;
+        };
+        status = later;
+    }
+    show_progress(server, &status)
 }
 
 pub async fn undrain(server: &Server, Undrain { node }: Undrain) -> Result<(), Failure> {
     let path = format!("/nodes/{node}/drain");
     let reply = server.ask(Verb::Delete, &path).await?;
     show_progress(server, &json(&reply)?)
+}
+
+/// Whether the node has clients to disconnect, and waits for `node.drain_delay` or for the next leader.
+fn is_before_first_disconnect(status: &DrainStatus) -> bool {
+    status.answer.as_ref().is_some_and(|answer| {
+        matches!(
+            answer.step.as_deref(),
+            Some("sending_away" | "handing_over")
+        ) && answer.seconds_left.is_some()
+            && answer.clients > 0
+            && answer.sent_away == Some(0)
+    })
 }
 
 fn is_drained(status: &DrainStatus) -> bool {
@@ -198,8 +223,9 @@ fn progress(status: &DrainStatus) -> Vec<String> {
         _ => {
             let time = answer.seconds_left;
             let time = time.map(|seconds| count(seconds, "second", "seconds"));
-            let time = time.map_or_else(String::new, |time| {
-                format!(", about {time} once node.drain_delay is over")
+            let time = time.map_or_else(String::new, |time| match answer.sent_away {
+                Some(1..) => format!(", about {time}"),
+                _ => format!(", about {time} once node.drain_delay is over"),
             });
             format!(
                 "Node {node} is draining: {left} left{time}. 'raftmq ctl drain {node} --status' shows the progress."
