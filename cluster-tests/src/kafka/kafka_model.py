@@ -24,7 +24,7 @@ from typing import Any
 from kafka_wire import decode, encode, record_batch, values_of
 
 OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC, NOT_ENOUGH_REPLICAS, UNKNOWN_MEMBER, GROUP_DENIED, CLUSTER_DENIED = 1, 3, 19, 25, 30, 31
-FENCED_LEADER_EPOCH, UNKNOWN_TOPIC_ID = 74, 100
+NOT_LEADER, FENCED_LEADER_EPOCH, UNKNOWN_TOPIC_ID = 6, 74, 100
 PRODUCE, FETCH, API_VERSIONS = 0, 1, 18
 EARLIEST = -2
 TRANSACTIONAL, CONTROL = 0x10, 0x20
@@ -44,6 +44,8 @@ class Partition:
     end: int = 0
     committed: int = -1
     lacks_replicas: bool = False
+    refusals: list[int] = field(default_factory=list)
+    """The errors for the next requests for offsets."""
 
     @property
     def epoch(self) -> int:
@@ -105,6 +107,10 @@ class Operator:
     def lose_replicas(self, topic: str, partitions: list[int]) -> None:
         for number, log in enumerate(self.topics[topic]):
             log.lacks_replicas = number in partitions
+
+    def delay_leader(self, topic: str, partition: int) -> None:
+        """The metadata names the leader of a new partition before that broker serves it. Kafka 4.4.0 has answered NOT_LEADER."""
+        self.topics[topic][partition].refusals = [NOT_LEADER, UNKNOWN_TOPIC, NOT_LEADER]
 
     def reset(self, topic: str, offset: int) -> None:
         """-1 deletes the group's offsets."""
@@ -172,6 +178,8 @@ def fetch(log: Partition, epoch: int, offset: int, last_epoch: int, _start: int,
 
 
 def list_offset(log: Partition, _epoch: int, timestamp: int) -> list[Any]:
+    if log.refusals:
+        return [log.refusals.pop(0), -1, -1, -1]
     return [0, -1, 0 if timestamp == EARLIEST else log.end, log.epoch]
 
 

@@ -52,6 +52,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A partition with new records that has not moved for this many checks is stuck.
 const STUCK_CHECKS: u32 = 3;
 
+/// How long a partition is asked for its bounds, and the pause between two requests. A new one needs about a second.
+const BOUNDS_WAIT: Duration = Duration::from_secs(5);
+const BOUNDS_PAUSE: Duration = Duration::from_millis(100);
+
 /// The timestamps of ListOffsets for the two ends of a partition.
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
@@ -138,12 +142,25 @@ impl KafkaSource {
             named.push((partition.topic.as_str(), partition.partition));
         }
         let mut offsets = Offsets::new();
-        for ((topic, number), offset) in self.consumer.offsets_for_times(&named, end).await {
-            let offset = offset
-                .map_err(|error| failure::of(&format!("partition {number} of {topic}"), &error))?;
-            offsets.insert(TopicPartition::new(topic, number), offset);
+        // Kafka names the leader of a new partition before that broker serves it.
+        let deadline = Instant::now() + BOUNDS_WAIT.min(self.connection.request_timeout);
+        loop {
+            for ((topic, number), offset) in self.consumer.offsets_for_times(&named, end).await {
+                let partition = TopicPartition::new(topic, number);
+                match offset {
+                    Ok(offset) => _ = offsets.insert(partition, offset),
+                    Err(error) if error.is_retriable() && Instant::now() < deadline => {}
+                    Err(error) => return Err(failure::of(&name_of(&partition), &error)),
+                }
+            }
+            named.retain(|(topic, number)| {
+                !offsets.contains_key(&TopicPartition::new(*topic, *number))
+            });
+            if named.is_empty() {
+                return Ok(offsets);
+            }
+            tokio::time::sleep(BOUNDS_PAUSE).await;
         }
-        Ok(offsets)
     }
 
     /// The numbers of the waiting records and of the partitions. Fails if one of the topics is unusable.

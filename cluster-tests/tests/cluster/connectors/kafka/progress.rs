@@ -56,6 +56,16 @@ async fn a_timeout_of_one_partition_repeats_nothing_in_the_others() {
 }
 
 #[tokio::test]
+async fn a_topic_that_was_just_created_passes_the_test() {
+    let orders = json!([["create", "t", 12], ["delay_leader", "t", 7]]);
+    let Some(scene) = Scene::start(orders).await else {
+        return;
+    };
+    scene.read(json!({"topic": "t"})).await;
+    scene.committed(&[0; 12]).await;
+}
+
+#[tokio::test]
 async fn a_failed_commit_publishes_nothing_again() {
     let orders = json!([["create", "t", 1]]);
     let Some(mut scene) = Scene::start(orders).await else {
