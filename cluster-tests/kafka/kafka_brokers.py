@@ -171,7 +171,18 @@ class Kafka(Servers):
     def create(self, topic: str, partitions: int = 3, replicas: list[list[int]] | None = None, **settings: object) -> str:
         config = {name.replace("_", "."): str(value) for name, value in settings.items()}
         placement = {"replica_assignment": replicas} if replicas else {"replication_factor": len(self.ids)}
-        results(self.admin.create_topics([admin.NewTopic(topic, partitions, config=config, **placement)]))
+
+        def is_created() -> bool:
+            """With ZooKeeper, a deleted topic leaves the metadata before its name is free."""
+            try:
+                results(self.admin.create_topics([admin.NewTopic(topic, partitions, config=config, **placement)]))
+            except rd.KafkaException as error:
+                if error.args[0].code() != rd.KafkaError.TOPIC_ALREADY_EXISTS:
+                    raise
+                return False
+            return True
+
+        need(is_created, f"the name {topic}")
         need(lambda: len(self.partitions(topic)) == partitions, f"topic {topic}")
         return topic
 
