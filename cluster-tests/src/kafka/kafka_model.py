@@ -177,6 +177,12 @@ def fetch(log: Partition, epoch: int, offset: int, last_epoch: int, _start: int,
     return [0, log.end, log.end, 0, aborted, -1, b"".join(batch for end, batch in log.batches if end > offset)[:bytes_max]]
 
 
+def fetch_all(topics: list[Any]) -> list[Any]:
+    """Above the quota, the answer has only the time to wait."""
+    throttle_ms = kafka.settings["throttle_ms"]
+    return [throttle_ms, 0, 0, [] if throttle_ms else each(topics, fetch, no_records(UNKNOWN_TOPIC))]
+
+
 def list_offset(log: Partition, _epoch: int, timestamp: int) -> list[Any]:
     if log.refusals:
         return [log.refusals.pop(0), -1, -1, -1]
@@ -216,7 +222,7 @@ def produce_all(topics: list[Any]) -> list[Any]:
 # By key: the version, the request up to the field that the handler gets, the answer, and the handler.
 REQUESTS: dict[int, tuple[int, str, str, Callable[[Any], list[Any]]]] = {
     PRODUCE: (9, "shi[s[is]]", "[s[ihqqq[is]s]]i", produce_all),
-    FETCH: (12, "iiiibii[s[iiqiqi]]", "ihi[s[ihqqq[qq]is]]", lambda topics: [0, 0, 0, each(topics, fetch, no_records(UNKNOWN_TOPIC))]),
+    FETCH: (12, "iiiibii[s[iiqiqi]]", "ihi[s[ihqqq[qq]is]]", fetch_all),
     2: (6, "ib[s[iiq]]", "i[s[ihqqi]]", lambda topics: [0, each(topics, list_offset, [UNKNOWN_TOPIC, -1, -1, -1])]),
     3: (12, "[us]", "i[isis]si[hsub[hiiiIII]i]", metadata),
     8: (8, "siss[s[iqis]]", "i[s[ih]]", commit),

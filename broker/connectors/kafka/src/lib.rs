@@ -21,6 +21,7 @@ mod sink;
 mod source;
 #[cfg(test)]
 mod tests;
+mod throttle;
 mod topics;
 
 use cluster::Cluster;

@@ -1,4 +1,4 @@
-//! The library's producer: its settings, its answers, and its waits for a quota.
+//! The library's producer: its settings and its answers.
 
 use crate::{cluster::Connection, failure, outbound::Outbound};
 use krafka::{
@@ -7,7 +7,6 @@ use krafka::{
 };
 use raftmq_connector_api::Failure;
 use std::{sync::Arc, time::Duration};
-use tokio::time::Instant;
 
 /// The longest delay for a quota that the library obeys.
 const THROTTLE_MAX: Duration = Duration::from_secs(300);
@@ -65,33 +64,4 @@ pub(crate) async fn answer_to(deliveries: Vec<DeliveryHandle>) -> Answer {
         }
     }
     (sent, None)
-}
-
-/// The time for which a quota holds a wave back. The library shows it only in a metric, when the wait begins.
-pub(crate) struct Throttle {
-    pub until: Instant,
-    counted_ms: u64,
-}
-
-impl Throttle {
-    pub fn new(connection: &Connection) -> Self {
-        Self {
-            until: Instant::now(),
-            counted_ms: connection.kafka.metrics().connections.throttle_delay_ms,
-        }
-    }
-
-    pub fn is_active(&mut self, connection: &Connection) -> bool {
-        let Self {
-            until: now,
-            counted_ms,
-        } = Self::new(connection);
-        if counted_ms > self.counted_ms {
-            self.until = self
-                .until
-                .max(now + Duration::from_millis(counted_ms - self.counted_ms));
-            self.counted_ms = counted_ms;
-        }
-        now < self.until
-    }
 }

@@ -8,7 +8,8 @@ use crate::{
     cluster::{Cluster, Connection},
     failure,
     outbound::Outbound,
-    producer::{Answer, ClosingProducer, Throttle, answer_to},
+    producer::{Answer, ClosingProducer, answer_to},
+    throttle::Throttle,
     topics::{Topics, blame_message},
 };
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};

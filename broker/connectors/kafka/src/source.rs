@@ -18,6 +18,7 @@ use crate::{
     cluster::{Cluster, Connection, MissingTopics},
     failure,
     inbound::Inbound,
+    throttle::Throttle,
 };
 use futures::future::BoxFuture;
 use krafka::{
@@ -83,6 +84,7 @@ pub(crate) struct KafkaSource {
     ends: Offsets,
     /// The partitions in which records wait: their offset, and the checks in a row that have found it.
     standing: HashMap<TopicPartition, (i64, u32)>,
+    throttle: Throttle,
     /// Whether a record has come since the latest check.
     has_read: bool,
     waiting: Option<u64>,
@@ -116,6 +118,7 @@ impl KafkaSource {
             .map_err(|error| failure::of("cannot start a consumer", &error))?;
         let mut source = Self {
             inbound,
+            throttle: Throttle::new(&connection),
             connection,
             consumer: Arc::new(consumer),
             polled: VecDeque::new(),
@@ -231,6 +234,8 @@ impl KafkaSource {
         let ends = self.consumer.offsets_for_times(&named, LATEST).await;
         // The library has passed the markers of transactions, which are no records.
         let states = self.consumer.lag().await;
+        // Kafka answers a fetch above the quota without records. So such a time proves nothing.
+        let is_throttled = self.throttle.is_active(&self.connection);
         let before = std::mem::take(&mut self.standing);
         for ((topic, number), end) in ends {
             let partition = TopicPartition::new(topic, number);
@@ -240,7 +245,8 @@ impl KafkaSource {
                 let same = before
                     .get(&partition)
                     .filter(|(earlier, _)| *earlier == offset);
-                let checks = same.map_or(1, |(_, checks)| checks + 1);
+                let is_excused = is_throttled && end.is_ok();
+                let checks = same.map_or(0, |(_, checks)| *checks) + u32::from(!is_excused);
                 self.standing.insert(partition.clone(), (offset, checks));
             }
             self.ends.extend(end.ok().map(|end| (partition, end)));

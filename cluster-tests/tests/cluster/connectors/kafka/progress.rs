@@ -165,3 +165,28 @@ async fn the_test_fails_for_a_commit_or_write_that_kafka_will_refuse() {
     let refusal = refusal_of(&scene.cluster, &to_kafka("x", &with_tls, json!({}))).await;
     assert!(refusal.contains("TLS (kafkas://)"), "{refusal}");
 }
+
+mod long {
+    use super::*;
+    use std::time::Duration;
+
+    /// A partition counts as stuck after three checks, 5 s apart.
+    #[tokio::test]
+    #[ignore = "long: scripts/test --long runs it"]
+    async fn a_partition_that_waits_for_the_quota_is_not_stuck() {
+        let orders = json!([
+            ["create", "t", 1],
+            ["write", "t", 0, 0, 50],
+            ["set", "throttle_ms", 500]
+        ]);
+        let Some(mut scene) = Scene::start(orders).await else {
+            return;
+        };
+        scene.read(json!({"topic": "t", "start": "earliest"})).await;
+        tokio::time::sleep(Duration::from_secs(25)).await;
+        scene.kafka.run(json!([["set", "throttle_ms", 0]])).await;
+        expect_numbers(&mut scene.device, 0..50).await;
+        let row = connector_when(&scene.cluster, 1, "in", "all", |row| row["sent"] == 50).await;
+        assert!(row["last_error"].is_null(), "{row}");
+    }
+}
