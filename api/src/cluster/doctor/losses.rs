@@ -1,6 +1,7 @@
 //! The clients that lose the most messages, with the cause and the remedy. Intended discards share one notice.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use raftmq_api_types::Severity;
 use raftmq_telemetry::counters::{Gravity, LossReason};
@@ -21,9 +22,27 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let (discarded, mut lost): (Vec<_>, Vec<_>) =
         lost.partition(|(_, loss)| gravity(loss) == Some(Gravity::Chosen));
     lost.sort_by_key(|(node, loss)| (severity(loss), Reverse(loss.count), &loss.client_id, *node));
-    let worst = lost.into_iter().take(NAMED_MAX);
-    let found = worst.map(|(node, loss)| finding(node, loss));
+    let (worst, others) = lost.split_at(lost.len().min(NAMED_MAX));
+    let found = worst.iter().map(|(node, loss)| finding(*node, loss));
+    let found = found.chain(of_others(others));
     found.chain(of_discards(&discarded)).collect()
+}
+
+/// Counts the losses that have no finding of their own. It is a lower bound, because each node reports only its worst.
+fn of_others(others: &[(u64, &ClientLoss)]) -> Option<Finding> {
+    let (_, worst) = others.first()?;
+    let clients = BTreeSet::from_iter(others.iter().map(|(_, loss)| &loss.client_id)).len();
+    let messages: u64 = others.iter().map(|(_, loss)| loss.count).sum();
+    let plural = |count: u64| if count == 1 { "" } else { "s" };
+    let message = format!(
+        "Beside the named losses, at least {clients} client{} lost {messages} message{} in the last minutes.",
+        plural(clients as u64),
+        plural(messages)
+    );
+    let finding = Finding::new(severity(worst), "more_messages_lost", message)
+        .shown_by("clients", clients)
+        .shown_by("messages", messages);
+    Some(finding.fixed_by("To see all losses: raftmq ctl tail --event dropped"))
 }
 
 /// Names the client with the most discards for each reason.
@@ -141,7 +160,21 @@ mod tests {
             .iter()
             .map(|name| (0, name.as_str(), "queue_full", 100))
             .collect();
-        assert_eq!(with_losses(&losses).len(), NAMED_MAX);
+        assert_eq!(with_losses(&losses[..NAMED_MAX]).len(), NAMED_MAX);
+        assert_eq!(with_losses(&losses).len(), NAMED_MAX + 1);
+    }
+
+    #[test]
+    fn the_clients_that_are_not_named_are_counted() {
+        let names = ["a", "b", "c", "d", "e", "f", "g"];
+        let mut losses = Vec::from(names.map(|name| (0, name, "unknown_alias", 10)));
+        losses.push((1, "g", "unknown_alias", 3));
+        let others = with_losses(&losses).pop().unwrap();
+        assert_eq!(others.severity, Severity::Warning);
+        assert_eq!(
+            others.message,
+            "Beside the named losses, at least 2 clients lost 23 messages in the last minutes."
+        );
     }
 
     #[test]
