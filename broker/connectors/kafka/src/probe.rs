@@ -27,7 +27,7 @@ const READ: i32 = 1 << 3;
 const WRITE: i32 = 1 << 4;
 
 const EXPERIMENTAL: &str =
-    "the connector for Kafka is experimental: only version 0.4.0 has run against Apache Kafka";
+    "the connector for Kafka is experimental: this version has not run against Apache Kafka";
 
 pub(crate) async fn run(setup: &Setup) -> Result<Vec<String>, Failure> {
     let cluster = Cluster::read(&setup.definition).map_err(Failure::Misconfigured)?;
