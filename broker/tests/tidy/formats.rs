@@ -50,7 +50,7 @@ const FORMATS: [(&str, &str, &str); 14] = [
     ),
     (
         "queues",
-        "raft-store/state/src/queues/snapshot.rs",
+        "raft-store/state/src/queues/formats.rs",
         r"const QUEUES_FORMAT: u16 = ",
     ),
     (

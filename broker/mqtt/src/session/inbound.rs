@@ -4,16 +4,23 @@
 //! The packet identifier is remembered until PUBREL, so a retransmission is never routed again
 //! [MQTT-4.3.3-10]. Acknowledgements leave in the order of the publishes [MQTT-4.6.0-2],
 //! [MQTT-4.6.0-3], though other nodes may answer in another order.
+//!
+//! A client that restarts without its state uses the identifiers of its earlier connections again. So the first PUBLISH
+//! of a connection with such an identifier is a new message if its [`Fingerprint`] differs. The standard would drop it.
 
-use super::wire::Wire;
+use super::{Fingerprint, wire::Wire};
 use crate::codec::{QoS, ReasonCode};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::num::NonZeroU64;
 
 /// The caller's next step for a publish that has just arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acceptance {
     /// New: route it, then call [`Inbound::acknowledge`] or [`Inbound::defer`].
     Route,
+    /// New, but an earlier connection has left its identifier unreleased. Release the stored one, then go on as with
+    /// `Route`.
+    Reused,
     /// A retransmission of a stored QoS 2 publish. PUBREC is sent again, in order; the caller does nothing.
     Repeated,
     /// A retransmission of a QoS 2 publish that is still being routed. PUBREC follows later.
@@ -36,8 +43,10 @@ pub struct Inbound {
 struct Unfinished {
     /// Acknowledgements not yet sent, oldest first.
     acks: VecDeque<PendingAck>,
-    /// QoS 2 packet identifiers between PUBLISH and PUBREL, ascending.
+    /// QoS 2 packet identifiers between a PUBLISH of this connection and PUBREL, ascending.
     received: Vec<Received>,
+    /// The unreleased identifiers of earlier connections, until this one names them.
+    restored: BTreeMap<u16, Option<Fingerprint>>,
 }
 
 #[derive(Debug)]
@@ -81,17 +90,19 @@ impl Inbound {
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        self.unfinished.as_ref().map_or(0, |it| {
+        self.unfinished.as_ref().map_or(0, |lists| {
             size_of::<Unfinished>()
-                + it.acks.capacity() * size_of::<PendingAck>()
-                + it.received.capacity() * size_of::<Received>()
+                + lists.acks.capacity() * size_of::<PendingAck>()
+                + lists.received.capacity() * size_of::<Received>()
+                + lists.restored.len() * size_of::<(u16, Fingerprint)>()
         })
     }
 
     /// Frees the empty lists. Call it now and then: a busy client empties them many times a second.
     pub fn free_idle_memory(&mut self) {
-        self.unfinished
-            .take_if(|it| it.acks.is_empty() && it.received.is_empty());
+        if self.deferred() + self.unreleased() == 0 {
+            self.unfinished = None;
+        }
     }
 
     #[inline(always)]
@@ -99,6 +110,7 @@ impl Inbound {
         const NONE: &Unfinished = &Unfinished {
             acks: VecDeque::new(),
             received: Vec::new(),
+            restored: BTreeMap::new(),
         };
         self.unfinished.as_deref().unwrap_or(NONE)
     }
@@ -108,32 +120,43 @@ impl Inbound {
         self.unfinished.get_or_insert_default()
     }
 
-    /// Checks whether a QoS 1 or 2 publish is new or a retransmission.
-    pub fn accept(&mut self, qos: QoS, packet_id: u16, wire: &mut Wire<'_>) -> Acceptance {
+    /// Checks whether a QoS 1 or 2 publish is new or a retransmission. Without both fingerprints, the identifier alone
+    /// decides.
+    pub fn accept(
+        &mut self,
+        qos: QoS,
+        packet_id: u16,
+        fingerprint: Option<Fingerprint>,
+        wire: &mut Wire<'_>,
+    ) -> Acceptance {
         if qos != QoS::ExactlyOnce {
             return Acceptance::Route;
         }
-        match self.find(packet_id) {
-            Ok(at) if self.lists().received[at].kept => {
-                if self.lists().acks.iter().any(PendingAck::is_pubrec) {
-                    self.answer_in_turn(packet_id);
-                } else {
-                    wire.pubrec(packet_id, ReasonCode::Success);
-                }
-                Acceptance::Repeated
-            }
+        let acceptance = match self.find(packet_id) {
+            Ok(at) if self.lists().received[at].kept => Acceptance::Repeated,
             Ok(_) => Acceptance::UnderWay,
             Err(at) => {
-                self.lists_mut().received.insert(
-                    at,
-                    Received {
-                        packet_id,
-                        kept: false,
-                    },
-                );
-                Acceptance::Route
+                let lists = self.lists_mut();
+                let acceptance = match (lists.restored.remove(&packet_id), fingerprint) {
+                    (None, _) => Acceptance::Route,
+                    (Some(Some(stored)), Some(new)) if new.contradicts(stored) => {
+                        Acceptance::Reused
+                    }
+                    (Some(_), _) => Acceptance::Repeated,
+                };
+                let kept = acceptance == Acceptance::Repeated;
+                lists.received.insert(at, Received { packet_id, kept });
+                acceptance
+            }
+        };
+        if acceptance == Acceptance::Repeated {
+            if self.lists().acks.iter().any(PendingAck::is_pubrec) {
+                self.answer_in_turn(packet_id);
+            } else {
+                wire.pubrec(packet_id, ReasonCode::Success);
             }
         }
+        acceptance
     }
 
     /// Acknowledges a publish that was stored or refused without waiting, after any earlier acknowledgements.
@@ -201,10 +224,13 @@ impl Inbound {
     /// PUBREL: forgets the packet identifier. Returns the reason code for [`Wire::pubcomp`] [MQTT-4.3.3-11].
     /// [MQTT-4.3.3-12], [MQTT-4.3.3-13]
     pub fn release(&mut self, packet_id: u16) -> ReasonCode {
-        let Ok(at) = self.find(packet_id) else {
-            return ReasonCode::PacketIdentifierNotFound;
-        };
-        self.lists_mut().received.remove(at);
+        match self.find(packet_id) {
+            Ok(at) => _ = self.lists_mut().received.remove(at),
+            Err(_) if self.is_restored(packet_id) => {
+                self.lists_mut().restored.remove(&packet_id);
+            }
+            Err(_) => return ReasonCode::PacketIdentifierNotFound,
+        }
         ReasonCode::Success
     }
 
@@ -215,14 +241,16 @@ impl Inbound {
     }
 
     /// Whether this publish exceeds the broker's Receive Maximum [MQTT-3.3.4-7]. A known publish is not counted twice,
-    /// because a reconnecting client may retransmit a full window.
+    /// because a reconnecting client may retransmit a full window. Only the publishes of this connection count (§4.9),
+    /// because a client that has lost its state never releases the others.
     ///
     /// Only QoS 2 counts. Common libraries ignore the limit, and reach it with QoS 1 only because PUBACK waits for other
     /// nodes. The caller pauses such a publisher by [`Inbound::deferred`].
     pub fn exceeds(&self, qos: QoS, packet_id: u16, receive_maximum: u16) -> bool {
         qos == QoS::ExactlyOnce
-            && self.unreleased() >= usize::from(receive_maximum)
+            && self.lists().received.len() >= usize::from(receive_maximum)
             && self.find(packet_id).is_err()
+            && !self.is_restored(packet_id)
     }
 
     /// Number of deferred acknowledgements.
@@ -232,22 +260,22 @@ impl Inbound {
 
     /// QoS 2 publishes that are received and not released.
     pub fn unreleased(&self) -> usize {
-        self.lists().received.len()
+        self.lists().received.len() + self.lists().restored.len()
     }
 
-    /// Adds the identifiers that earlier connections of a persistent session have not released.
-    pub fn restore_qos2(&mut self, packet_ids: impl IntoIterator<Item = u16>) {
-        for packet_id in packet_ids {
-            if let Err(at) = self.find(packet_id) {
-                self.lists_mut().received.insert(
-                    at,
-                    Received {
-                        packet_id,
-                        kept: true,
-                    },
-                );
+    /// Adds the identifiers that earlier connections of a persistent session have not released, each with the number of
+    /// its fingerprint.
+    pub fn restore_qos2(&mut self, stored: impl IntoIterator<Item = (u16, Option<NonZeroU64>)>) {
+        for (packet_id, number) in stored {
+            if self.find(packet_id).is_err() {
+                let fingerprint = number.map(Fingerprint);
+                self.lists_mut().restored.insert(packet_id, fingerprint);
             }
         }
+    }
+
+    fn is_restored(&self, packet_id: u16) -> bool {
+        self.lists().restored.contains_key(&packet_id)
     }
 
     /// Queues the PUBREC for a retransmitted QoS 2 publish that is stored, once and in order [MQTT-4.6.0-3].

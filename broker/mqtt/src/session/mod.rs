@@ -8,6 +8,7 @@
 //! Subscriptions are not here: the replicated table has them. A persistent session restores both halves from its
 //! replicated queue for each connection.
 
+mod fingerprint;
 mod inbound;
 mod inflight;
 mod memory;
@@ -22,6 +23,7 @@ mod wire;
 #[cfg(test)]
 mod tests;
 
+pub use fingerprint::Fingerprint;
 pub use inbound::{Acceptance, AckTicket, Inbound};
 pub use outbound::{Delivery, DropReason, Offer, Outbound, Pumped};
 pub use pending_delivery::{Acknowledged, InflightState, Waiting};

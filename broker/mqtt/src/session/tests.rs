@@ -1,6 +1,7 @@
 mod full_queue;
 mod receive_maximum;
 mod replicated;
+mod reused_ids;
 
 use super::*;
 use crate::{
@@ -288,7 +289,7 @@ fn sending_a_queued_message_is_reported_and_a_retransmission_is_not() {
 
 fn accept(peer: &mut Peer, qos: QoS, packet_id: u16) -> Acceptance {
     let (session, mut wire, _) = peer.split();
-    session.inbound.accept(qos, packet_id, &mut wire)
+    session.inbound.accept(qos, packet_id, None, &mut wire)
 }
 
 fn complete(peer: &mut Peer, ticket: AckTicket) {
@@ -378,7 +379,7 @@ fn a_new_connection_gets_no_late_acknowledgement_and_knows_only_restored_identif
         peer.session.inbound.defer(qos, id)
     });
     peer.session.inbound.connection_lost();
-    peer.session.inbound.restore_qos2([2]);
+    peer.session.inbound.restore_qos2([(2, None)]);
     for ticket in tickets {
         assert!(!peer.session.inbound.awaits(ticket));
         complete(&mut peer, ticket);
@@ -404,7 +405,7 @@ fn a_qos_2_publish_that_is_repeated_while_it_is_routed_gets_one_pubrec() {
 #[test]
 fn retransmitted_qos_2_publishes_get_one_pubrec_each_in_retransmission_order() {
     let mut peer = Peer::with_window(1);
-    peer.session.inbound.restore_qos2([2, 3]);
+    peer.session.inbound.restore_qos2([(2, None), (3, None)]);
     assert_eq!(accept(&mut peer, ExactlyOnce, 1), Acceptance::Route);
     let not_stored = peer.session.inbound.defer(ExactlyOnce, 1);
     for id in [3, 2, 3] {
@@ -418,7 +419,7 @@ fn retransmitted_qos_2_publishes_get_one_pubrec_each_in_retransmission_order() {
 #[test]
 fn the_outcome_of_a_retransmission_does_not_affect_the_next_message_with_its_identifier() {
     let mut peer = Peer::with_window(1);
-    peer.session.inbound.restore_qos2([1]);
+    peer.session.inbound.restore_qos2([(1, None)]);
     accept(&mut peer, ExactlyOnce, 5);
     let earlier = peer.session.inbound.defer(ExactlyOnce, 5);
     assert_eq!(accept(&mut peer, ExactlyOnce, 1), Acceptance::Repeated);
@@ -438,7 +439,8 @@ fn a_retransmission_does_not_exceed_the_receive_maximum() {
     peer.session.inbound.defer(AtLeastOnce, 2);
     assert!(peer.session.inbound.exceeds(ExactlyOnce, 3, 1));
     peer.session.inbound.connection_lost();
-    peer.session.inbound.restore_qos2([1]);
+    peer.session.inbound.restore_qos2([(1, None)]);
+    accept(&mut peer, ExactlyOnce, 1);
     assert!(!peer.session.inbound.exceeds(ExactlyOnce, 1, 1));
     assert!(!peer.session.inbound.exceeds(ExactlyOnce, 2, 2));
     assert!(peer.session.inbound.exceeds(ExactlyOnce, 2, 1));

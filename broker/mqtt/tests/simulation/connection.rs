@@ -66,7 +66,7 @@ fn check_bounds(engine: &Engine) {
         let begun = engine.replica.deliveries.range(..=engine.replica.read_upto);
         assert_eq!(outbound.inflight_len(), begun.count(), "an unreported end");
     }
-    let unreleased_max = engine.restored.max(RECEIVE_MAXIMUM.into());
+    let unreleased_max = engine.restored + usize::from(RECEIVE_MAXIMUM);
     assert!(engine.session.inbound.unreleased() <= unreleased_max);
 }
 

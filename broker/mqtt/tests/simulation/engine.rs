@@ -326,7 +326,7 @@ impl Engine {
         if inbound.exceeds(qos, packet_id, self.receive_maximum) {
             return Err(ReasonCode::ReceiveMaximumExceeded);
         }
-        if inbound.accept(qos, packet_id, &mut line.wire()) != Acceptance::Route {
+        if inbound.accept(qos, packet_id, None, &mut line.wire()) != Acceptance::Route {
             return Ok(());
         }
         self.routed.push((qos, number));

@@ -52,7 +52,7 @@ impl Replica {
     pub fn restore(&self, session: &mut Session) {
         session
             .inbound
-            .restore_qos2(self.unreleased.iter().copied());
+            .restore_qos2(self.unreleased.iter().map(|id| (*id, None)));
         for (number, (packet_id, state)) in self.deliveries.range(..=self.read_upto) {
             session.outbound.restore(*packet_id, *number, state.clone());
         }

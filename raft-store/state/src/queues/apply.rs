@@ -13,6 +13,7 @@ use super::messages::Proposal;
 use super::packet_ids::IdCounter;
 use super::queue::Presence;
 use super::session_map::SessionMap;
+use super::source::Fingerprint;
 use super::{
     Claim, DropPolicy, Effects, ImportedDelivery, Loss, Owner, Path, Queue, Queues, Record,
     SessionId, Source, Stage, TABLE_LOG, Target,
@@ -203,7 +204,7 @@ impl Queues {
     fn admit(&mut self, source: Source) -> Result<bool, Refusal> {
         Ok(match source {
             Source::Unchecked | Source::Holder { .. } => true,
-            Source::Session { claim, packet_id } => self.admit_packet(claim, packet_id)?,
+            Source::Session { claim, packet_id } => self.admit_packet(claim, packet_id, None)?,
             Source::Ordinary { client, epoch } => {
                 // An ordinary session has only one claim.
                 let session = SessionId(epoch);
@@ -214,9 +215,10 @@ impl Queues {
                 client,
                 claim,
                 packet_id,
+                fingerprint,
             } => {
                 self.admit_publisher(client, claim)?;
-                self.admit_packet(claim, packet_id)?
+                self.admit_packet(claim, packet_id, fingerprint)?
             }
             Source::Carried { log, place } => self.admit_place(log, place),
             Source::Outbox { place, .. } => self.admit_place(TABLE_LOG, place),
@@ -231,13 +233,19 @@ impl Queues {
         is_new
     }
 
+    /// The identifier alone decides. A connection that finds it reused proposes [`Record::Released`] first.
     #[inline(always)]
-    fn admit_packet(&mut self, claim: Claim, packet_id: u16) -> Result<bool, Refusal> {
+    fn admit_packet(
+        &mut self,
+        claim: Claim,
+        packet_id: u16,
+        fingerprint: Option<Fingerprint>,
+    ) -> Result<bool, Refusal> {
         let queue = owned(&mut self.sessions, claim)?;
         Ok(packet_id == 0
             || self
                 .sums
-                .change(queue, |queue| queue.unreleased_mut().insert(packet_id)))
+                .change(queue, |queue| queue.hold_id(packet_id, fingerprint)))
     }
 
     /// Refuses a message that a later connection of its client has overtaken (G6).
@@ -310,9 +318,9 @@ impl Queues {
             .iter()
             .filter(|delivery| delivery.stage != Stage::Waiting);
         let used: FxHashSet<u16> = begun.map(|delivery| delivery.packet_id).collect();
-        queue
-            .unreleased_mut()
-            .extend(unreleased.iter().map(|id| u16::from_le_bytes(*id)));
+        for packet_id in unreleased {
+            queue.hold_id(u16::from_le_bytes(*packet_id), None);
+        }
         let (mut from, mut all) = (Fields(deliveries), Vec::new());
         while !from.is_empty() {
             let imported = ImportedDelivery::read(&mut from)?;

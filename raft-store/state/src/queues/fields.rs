@@ -1,5 +1,7 @@
 //! The fields of records and snapshots: numbers in little endian, and bytes behind a 32-bit length.
 
+use std::num::NonZeroU64;
+
 /// The bytes are not records of this version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a record of the queues is damaged, or comes from a newer version")]
@@ -33,6 +35,10 @@ impl<'a> Fields<'a> {
 
     pub fn u64(&mut self) -> Result<u64, Malformed> {
         self.array().map(u64::from_le_bytes)
+    }
+
+    pub fn non_zero(&mut self) -> Result<NonZeroU64, Malformed> {
+        NonZeroU64::new(self.u64()?).ok_or(Malformed)
     }
 
     pub fn bytes(&mut self) -> Result<&'a [u8], Malformed> {

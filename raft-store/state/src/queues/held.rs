@@ -1,12 +1,13 @@
 //! The part of a queue that an offline session without messages lacks. Most sessions of a fleet are such.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use super::Delivery;
 use super::fed::FedPart;
+use super::source::Fingerprint;
 use super::withheld::WithheldPart;
+use super::{Delivery, Queue};
 use crate::collections::{Chunked, unshared};
 
 /// The deliveries of a queue, and the QoS 2 packet identifiers of its client.
@@ -16,7 +17,8 @@ pub(super) struct Content {
     pub deliveries: Chunked<Delivery>,
     pub qos_0_count: usize,
     pub bytes: u64,
-    pub unreleased: BTreeSet<u16>,
+    /// An identifier has no fingerprint if it is older than protocol version 18, or imported.
+    pub unreleased: BTreeMap<u16, Option<Fingerprint>>,
     /// `None` until the first delivery from a stream.
     pub fed: Option<Box<FedPart>>,
     /// Never an empty list. `bytes` includes these.
@@ -27,7 +29,7 @@ static NOTHING: Content = Content {
     deliveries: Chunked::new(),
     qos_0_count: 0,
     bytes: 0,
-    unreleased: BTreeSet::new(),
+    unreleased: BTreeMap::new(),
     fed: None,
     withheld: None,
 };
@@ -64,6 +66,33 @@ impl Held {
         } else if head.capacity() > head.len() {
             self.change().deliveries.shrink_head_to(0);
         }
+    }
+}
+
+impl Queue {
+    /// The identifiers of the client's QoS 2 messages between PUBLISH and PUBREL, ascending.
+    pub fn unreleased(&self) -> impl ExactSizeIterator<Item = u16> {
+        self.held.unreleased.keys().copied()
+    }
+
+    /// The same, each with the fingerprint of its PUBLISH.
+    pub fn fingerprints(&self) -> impl Iterator<Item = (u16, Option<Fingerprint>)> {
+        let all = self.held.unreleased.iter();
+        all.map(|(packet_id, fingerprint)| (*packet_id, *fingerprint))
+    }
+
+    #[inline]
+    pub(super) fn unreleased_mut(&mut self) -> &mut BTreeMap<u16, Option<Fingerprint>> {
+        &mut self.held.change().unreleased
+    }
+
+    /// Returns `false`, and changes nothing, if the identifier is in use.
+    #[inline]
+    pub(super) fn hold_id(&mut self, packet_id: u16, fingerprint: Option<Fingerprint>) -> bool {
+        let all = self.unreleased_mut();
+        let before = all.len();
+        all.entry(packet_id).or_insert(fingerprint);
+        all.len() > before
     }
 }
 

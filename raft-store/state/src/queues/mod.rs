@@ -22,7 +22,7 @@
 //! | `messages`, `frame` | message bodies, stored once for all their deliveries |
 //! | `session_map`, `held` | the compact storage of the queues, which a snapshot shares with the live state |
 //! | `counts` | message counts for operators |
-//! | `snapshot`, `backup` | the state as bytes; one queue in a backup |
+//! | `snapshot`, `formats`, `backup` | the state as bytes; one queue in a backup |
 
 mod apply;
 mod backup;
@@ -35,6 +35,7 @@ mod fed;
 mod fed_frames;
 mod fed_room;
 mod fields;
+mod formats;
 mod frame;
 mod held;
 mod largest;
@@ -69,6 +70,7 @@ use self::eviction::WithheldIndex;
 pub use self::fed::Fed;
 pub use self::fed_room::QUEUES_PER_READERS;
 pub use self::fields::Malformed;
+pub use self::formats::QUEUES_FORMAT;
 pub use self::frame::Frame;
 pub use self::limits::{DropPolicy, Growth, QueueLimits};
 use self::messages::Messages;
@@ -82,7 +84,6 @@ pub use self::records::Records;
 use self::room::Pressure;
 pub use self::room::{Room, WAITING_MAX_BEFORE_AUTO};
 use self::session_map::SessionMap;
-pub use self::snapshot::QUEUES_FORMAT;
 pub use self::source::Source;
 pub use self::streams::StreamRecord;
 use self::streams::{StreamId, Streams};

@@ -5,7 +5,6 @@
 //! `window` QoS 2 messages whose PUBREC is not recorded. So the state knows which messages these can be.
 
 use std::cell::LazyCell;
-use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -108,16 +107,6 @@ impl Queue {
     /// Whether no record has ended the latest connection.
     pub fn is_connected(&self) -> bool {
         self.presence != Presence::Offline
-    }
-
-    /// The identifiers of the client's QoS 2 messages between PUBLISH and PUBREL, ascending.
-    pub fn unreleased(&self) -> impl ExactSizeIterator<Item = u16> {
-        self.held.unreleased.iter().copied()
-    }
-
-    #[inline]
-    pub(super) fn unreleased_mut(&mut self) -> &mut BTreeSet<u16> {
-        &mut self.held.change().unreleased
     }
 
     /// The deliveries with numbers above `number`, in order.

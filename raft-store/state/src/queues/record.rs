@@ -43,7 +43,7 @@ pub enum Record<'a> {
         frame: &'a [u8],
         targets: &'a [u8],
     },
-    /// The publisher sent PUBREL. PUBCOMP waits for this record.
+    /// The publisher sent PUBREL, or another message with the identifier. PUBCOMP waits for this record.
     Released { claim: Claim, packet_id: u16 },
     /// The subscriber sent PUBREC. PUBREL waits for this record.
     Received { claim: Claim, number: u64 },

@@ -12,6 +12,7 @@ use super::broadcasts::Waiting;
 use super::fed::FedPart;
 use super::fed_frames::SHARED_FRAME_BYTES_MIN;
 use super::fields::{Fields, Malformed, put_bytes, put_u16, put_u64};
+use super::formats::{WITHOUT_FINGERPRINTS, is_known};
 use super::loans::Loans;
 use super::messages::Slot;
 use super::packet_ids::IdCounter;
@@ -19,32 +20,9 @@ use super::queue::Presence;
 use super::recent::GENERATION_MAX;
 use super::room::Pressure;
 use super::{
-    Claim, Delivery, DropPolicy, Growth, IdSpace, Options, Owner, Queue, Queues, Quota, SessionId,
-    Stage, Withheld,
+    Claim, Delivery, DropPolicy, IdSpace, Options, Owner, Queue, Queues, Quota, SessionId, Stage,
+    Withheld,
 };
-
-/// The version of the records and of the snapshot.
-pub const QUEUES_FORMAT: u16 = 10;
-/// The format of a state without anything of protocol version 17.
-const WITHOUT_LIVE_FIRST: u16 = 9;
-/// The format of a state without anything of protocol version 16.
-const WITHOUT_WITHHELD: u16 = 8;
-/// The format of a state without anything of protocol version 15. Nodes of
-/// version 14 read and hash only this one and lower ones.
-const WITHOUT_OFFSETS: u16 = 7;
-/// The format of a state that never had a broadcast. Nodes of protocol version 11 read and hash only this one and lower
-/// ones.
-const WITHOUT_BROADCASTS: u16 = 6;
-/// The format of a state without connectors. Nodes of protocol version 10 read and hash only this one and lower ones.
-const WITHOUT_CONNECTORS: u16 = 5;
-/// The format of a state that never had a stream. Nodes of protocol version 9 read and hash only this one and lower ones.
-const WITHOUT_STREAMS: u16 = 4;
-/// The format of a state without a quota. Nodes of protocol versions 7 and 8 read and hash only this one and lower ones.
-const WITHOUT_QUOTAS: u16 = 3;
-/// The format of a state without anything of protocol version 7. Nodes of version 6 read and hash only this one and 1.
-const WITHOUT_GROWTH: u16 = 2;
-/// The format of a state without publishers. Nodes of protocol versions 4 and 5 read and hash only this one.
-const WITHOUT_PUBLISHERS: u16 = 1;
 
 const HEADER: u8 = 1;
 const QUEUE: u8 = 2;
@@ -63,10 +41,9 @@ const LOANS: u8 = 14;
 /// A message with the frame of an earlier one.
 const MESSAGE_AGAIN: u8 = 15;
 const WITHHELD: u8 = 16;
-
-fn is_known(format: u16) -> bool {
-    (WITHOUT_PUBLISHERS..=QUEUES_FORMAT).contains(&format)
-}
+const LIVE_FIRST: u8 = 17;
+/// Those of the unreleased identifiers of the latest queue.
+const FINGERPRINTS: u8 = 18;
 
 impl Queues {
     /// Whether this program reads the format that the first item names.
@@ -75,33 +52,6 @@ impl Queues {
         input.read_exact(&mut start)?;
         let [.., tag, low, high] = start;
         Ok(tag == HEADER && is_known(u16::from_le_bytes([low, high])))
-    }
-
-    /// The oldest format that can hold the state.
-    fn oldest_format(&self) -> u16 {
-        let streams = &self.streams;
-        let states_growth = |(_, queue): (_, &Queue)| queue.limits().growth != Growth::Unstated;
-        if self.is_live_first() || streams.has_bookmarks() {
-            QUEUES_FORMAT
-        } else if self.withheld_count() > 0 || streams.salt != 0 {
-            WITHOUT_LIVE_FIRST
-        } else if streams.is_budgeted || streams.has_offsets() || streams.has_delivery_limits() {
-            WITHOUT_WITHHELD
-        } else if self.broadcasts.is_used() {
-            WITHOUT_OFFSETS
-        } else if streams.has_connectors() {
-            WITHOUT_BROADCASTS
-        } else if streams.is_used() {
-            WITHOUT_CONNECTORS
-        } else if self.iter().any(|(_, queue)| queue.quota().is_some()) {
-            WITHOUT_STREAMS
-        } else if self.pressure.is_some() || self.iter().any(states_growth) {
-            WITHOUT_QUOTAS
-        } else if !self.publishers.is_empty() {
-            WITHOUT_GROWTH
-        } else {
-            WITHOUT_PUBLISHERS
-        }
     }
 
     /// Writes the state.
@@ -123,6 +73,9 @@ impl Queues {
                 put_u64(out, *place);
             }
         })?;
+        if format > WITHOUT_FINGERPRINTS && self.is_live_first() {
+            writer.item(LIVE_FIRST, |_| {})?;
+        }
         if let Some(pressure) = &self.pressure {
             writer.item(PRESSURE, |out| pressure.append_to(out))?;
         }
@@ -152,6 +105,7 @@ impl Queues {
         sessions.sort_unstable_by_key(|(session, _)| *session);
         for (session, queue) in sessions {
             writer.item(QUEUE, |out| put_queue(out, session, queue))?;
+            writer.fingerprints(queue)?;
             if queue.quota().is_some() {
                 writer.item(QUOTA, |out| Quota::append(queue.quota(), out))?;
             }
@@ -223,6 +177,22 @@ impl<W: Write> Writer<'_, W> {
         self.out
             .write_all(&(self.item.len() as u32).to_le_bytes())?;
         self.out.write_all(&self.item)
+    }
+
+    fn fingerprints(&mut self, queue: &Queue) -> io::Result<()> {
+        let all = queue.fingerprints();
+        let mut known = all
+            .filter_map(|(packet_id, fingerprint)| Some((packet_id, fingerprint?)))
+            .peekable();
+        if known.peek().is_none() {
+            return Ok(());
+        }
+        self.item(FINGERPRINTS, |out| {
+            for (packet_id, fingerprint) in known {
+                put_u16(out, packet_id);
+                put_u64(out, fingerprint.get());
+            }
+        })
     }
 
     fn broadcasts(&mut self, queues: &Queues) -> io::Result<()> {
@@ -315,7 +285,7 @@ fn read_queue(from: &mut Fields<'_>) -> Result<(SessionId, Queue), Malformed> {
     queue.last_number = read_counter(from)?;
     queue.ids = IdCounter::after(from.u16()?);
     while !from.is_empty() {
-        queue.unreleased_mut().insert(from.u16()?);
+        queue.hold_id(from.u16()?, None);
     }
     Ok((owner.claim.session, queue))
 }
@@ -345,7 +315,15 @@ impl Loader {
             _ if !self.has_header => return Err(Malformed),
             PUBLISHERS => self.publishers(from)?,
             PRESSURE => self.state.pressure = Some(Pressure::read(from)?),
+            LIVE_FIRST => self.state.streams.is_live_first = true,
             QUEUE => self.queue(from)?,
+            FINGERPRINTS => {
+                let (_, queue) = self.last.as_mut().ok_or(Malformed)?;
+                while !from.is_empty() {
+                    let stored = queue.unreleased_mut().get_mut(&from.u16()?);
+                    *stored.ok_or(Malformed)? = Some(from.non_zero()?);
+                }
+            }
             QUOTA => {
                 let (_, queue) = self.last.as_mut().ok_or(Malformed)?;
                 queue.set_quota(Quota::read(from)?);
@@ -469,7 +447,7 @@ impl Loader {
             return Err(Malformed);
         }
         self.has_header = true;
-        self.state.streams.is_live_first = format > WITHOUT_LIVE_FIRST;
+        self.state.streams.is_live_first = format == WITHOUT_FINGERPRINTS;
         self.state.id_space = IdSpace {
             highest,
             front: front.into(),

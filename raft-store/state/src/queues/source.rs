@@ -3,6 +3,9 @@
 use super::Claim;
 use super::fields::{Fields, Malformed, put_u16, put_u64};
 
+/// Stands for the topic and the payload of a QoS 2 PUBLISH. The queues only store it.
+pub(super) type Fingerprint = std::num::NonZeroU64;
+
 /// The origin of a message, which decides whether the message counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
@@ -31,6 +34,8 @@ pub enum Source {
         claim: Claim,
         /// As in [`Source::Session`].
         packet_id: u16,
+        /// Of a QoS 2 message. It is kept with the identifier, for the client's next connection. Protocol version 18.
+        fingerprint: Option<Fingerprint>,
     },
     /// Another log, read in its order. Each place counts once.
     Carried {
@@ -90,11 +95,15 @@ impl Source {
                 client,
                 claim,
                 packet_id,
+                fingerprint,
             } => {
-                out.push(4);
+                out.push(if fingerprint.is_some() { 7 } else { 4 });
                 put_u64(out, client);
                 claim.append_to(out);
                 put_u16(out, packet_id);
+                if let Some(fingerprint) = fingerprint {
+                    put_u64(out, fingerprint.get());
+                }
             }
             Source::Outbox { client, place } => {
                 out.push(5);
@@ -123,10 +132,11 @@ impl Source {
                 client: from.u64()?,
                 epoch: from.u64()?,
             },
-            4 => Source::Persistent {
+            tag @ (4 | 7) => Source::Persistent {
                 client: from.u64()?,
                 claim: Claim::read(from)?,
                 packet_id: from.u16()?,
+                fingerprint: (tag == 7).then(|| from.non_zero()).transpose()?,
             },
             5 => Source::Outbox {
                 client: from.u64()?,

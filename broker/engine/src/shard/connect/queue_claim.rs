@@ -75,7 +75,7 @@ impl SessionEntry {
             && self.connection.is_some()
             && let Some(queue) = engine.store.queues().read().served(cursor.claim)
         {
-            self.session.inbound.restore_qos2(queue.unreleased());
+            self.session.inbound.restore_qos2(queue.fingerprints());
         }
         ended.is_some()
     }

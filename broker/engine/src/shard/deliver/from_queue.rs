@@ -166,7 +166,7 @@ impl Deliverer<'_> {
 impl Reading<'_> {
     fn resume(&mut self) {
         let queue = self.queue;
-        self.session.inbound.restore_qos2(queue.unreleased());
+        self.session.inbound.restore_qos2(queue.fingerprints());
         self.cursor.has_more = true;
         self.cursor.qos_0_upto = queue.last_qos_0().unwrap_or(0);
         for delivery in queue.after(0).take(queue.begun()) {

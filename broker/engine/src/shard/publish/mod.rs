@@ -3,7 +3,7 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `packet` | checks a client's PUBLISH |
-//! | `packet_id` | tells a new packet identifier from one in flight; PUBREL |
+//! | `packet_id` | tells a new packet identifier from one in flight, and a reused one from a resend; PUBREL |
 //! | `amend` | properties that name the publisher; certificates of Sparkplug's births |
 //! | `routing` | passes a publication to local subscribers, other shards and links |
 //! | `acknowledge` | when and how PUBACK and PUBREC are sent |
@@ -56,6 +56,7 @@ use crate::{clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters
 use broadcast::OpenBroadcasts;
 use parked::Parked;
 use pending_acks::PendingAcks;
+use raftmq_mqtt::session::Fingerprint;
 use raftmq_plugin_api::Extensions;
 use raftmq_proto::{v1, versions::WITH_PUBLISHER_EPOCHS};
 use route::{Route, Routes};
@@ -79,6 +80,8 @@ pub(crate) struct Publishing<'s> {
     pub(super) listeners_differ: bool,
     /// Set while a due delayed message is published: the user for which it counts if it is retained.
     pub(super) owner_of_delayed: Option<Box<str>>,
+    /// That of the latest PUBLISH with QoS 2, if its session is persistent.
+    pub(super) fingerprint: Option<Fingerprint>,
 }
 
 impl Publishing<'_> {
@@ -138,6 +141,7 @@ macro_rules! borrow_publishing {
             limits_levels: $shard.limits_levels,
             listeners_differ: $shard.listeners_differ,
             owner_of_delayed: None,
+            fingerprint: None,
         }
     };
 }

@@ -43,6 +43,9 @@ impl Publishing<'_> {
         publish: &Publish<'_>,
         client_id: &mut Option<Arc<str>>,
     ) -> Result<(), NotPublished> {
+        if publish.qos == QoS::ExactlyOnce {
+            self.take_fingerprint(key, publish);
+        }
         let named = match self.unaliased_name(key, publish) {
             Ok(named) => named,
             Err(reason) => return Ok(self.refuse_alias(key, publish, reason)?),

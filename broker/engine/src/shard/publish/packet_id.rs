@@ -4,9 +4,11 @@ use super::Publishing;
 use crate::shard::sessions::SessionKey;
 use raftmq_mqtt::{
     codec::{Publish, QoS, ReasonCode, Version},
-    session::Acceptance,
+    session::{Acceptance, Fingerprint},
 };
+use raftmq_store::queues::Record;
 use raftmq_telemetry::counters::Metric;
+use twox_hash::XxHash32;
 
 /// The result of checking the packet identifier of a PUBLISH.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +31,14 @@ impl Publishing<'_> {
             entry.pubrel(packet_id, self.deliverer.records, self.engine);
             self.deliverer.mark_dirty(key);
         }
+    }
+
+    /// Notes the fingerprint of a QoS 2 PUBLISH as the client has written it. Only a persistent session needs one.
+    pub(super) fn take_fingerprint(&mut self, key: SessionKey, publish: &Publish<'_>) {
+        let entry = self.deliverer.sessions.get(key);
+        self.fingerprint = entry
+            .filter(|entry| entry.cursor.is_some())
+            .map(|_| Fingerprint::new(publish.topic, publish.payload, hash));
     }
 
     /// Registers the packet identifier of a QoS 1 or 2 PUBLISH. For a duplicate, the client gets the acknowledgement
@@ -55,8 +65,24 @@ impl Publishing<'_> {
         {
             return Err(ReasonCode::ReceiveMaximumExceeded);
         }
-        match inbound.accept(publish.qos, packet_id, &mut connection.wire()) {
+        match inbound.accept(
+            publish.qos,
+            packet_id,
+            self.fingerprint,
+            &mut connection.wire(),
+        ) {
             Acceptance::Route => Ok(PacketIdUse::Fresh),
+            Acceptance::Reused => {
+                // The client has given up the stored exchange, so it ends even if the new message is refused.
+                if let Some(cursor) = &entry.cursor {
+                    let claim = cursor.claim;
+                    self.deliverer
+                        .records
+                        .push(&Record::Released { claim, packet_id });
+                    self.deliverer.output.wake();
+                }
+                Ok(PacketIdUse::Fresh)
+            }
             Acceptance::Repeated | Acceptance::UnderWay => {
                 self.counters.add(Metric::ClientPublishDuplicate, 1);
                 self.deliverer.mark_dirty(key);
@@ -64,4 +90,10 @@ impl Publishing<'_> {
             }
         }
     }
+}
+
+/// The queues store these hashes, so the function must never change. A CRC would not do: it is equal for all payloads
+/// that end with their own CRC, as the frames of many devices do.
+fn hash(bytes: &[u8]) -> u32 {
+    XxHash32::oneshot(0, bytes)
 }

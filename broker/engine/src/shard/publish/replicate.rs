@@ -22,7 +22,9 @@ use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::{
     codec::{QoS, ReasonCode},
     publication::Publication,
+    session::Fingerprint,
 };
+use raftmq_proto::versions::WITH_REUSED_IDS;
 use raftmq_store::{
     Pledge, Urgency,
     queues::{Claim, Source, Target},
@@ -41,6 +43,8 @@ pub(super) struct PersistentPublisher {
     pub key: SessionKey,
     /// 0 with QoS 1.
     pub packet_id: u16,
+    /// `None` with QoS 1, or if records may not have one yet.
+    fingerprint: Option<Fingerprint>,
     claim: Claim,
     /// A hash of the client identifier, or `None` if records may not name the publisher.
     client: Option<u64>,
@@ -55,6 +59,7 @@ impl PersistentPublisher {
                 client,
                 claim,
                 packet_id,
+                fingerprint: self.fingerprint.map(|fingerprint| fingerprint.0),
             },
             None => Source::Session { claim, packet_id },
         }
@@ -72,13 +77,14 @@ impl Publishing<'_> {
             return None;
         };
         let cursor = self.deliverer.sessions.get(key)?.cursor.as_ref()?;
+        let (packet_id, fingerprint) = match qos {
+            QoS::ExactlyOnce => (packet_id, self.fingerprint),
+            _ => (0, None),
+        };
         Some(PersistentPublisher {
             key,
-            packet_id: if qos == QoS::ExactlyOnce {
-                packet_id
-            } else {
-                0
-            },
+            packet_id,
+            fingerprint: fingerprint.filter(|_| self.engine.store.uses_protocol(WITH_REUSED_IDS)),
             claim: cursor.claim,
             client: self
                 .named_publisher(Some(key))

@@ -17,6 +17,7 @@ mod messages;
 mod operator;
 mod queued_qos_0;
 mod reconnects;
+mod reused_ids;
 mod rig;
 mod share_groups;
 mod streams;

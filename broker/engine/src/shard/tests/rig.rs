@@ -209,13 +209,17 @@ impl Rig {
     }
 
     pub(super) fn with_sizes(sizes: BroadcastSizes, change: impl FnOnce(&mut MqttConfig)) -> Rig {
+        Rig::with_config(sizes, |config| change(&mut config.mqtt))
+    }
+
+    pub(super) fn with_config(sizes: BroadcastSizes, change: impl FnOnce(&mut Config)) -> Rig {
         let data_dir = tempfile::tempdir().expect("a directory");
         let mut loaded = config::load(&Sources::default()).expect("valid defaults");
         let (config, local) = (&mut loaded.config, SocketAddr::from(([127, 0, 0, 1], 0)));
         config.node.data_dir = data_dir.path().to_owned();
         config.mqtt.addr = local;
         config.mqtt.shards = 1;
-        change(&mut config.mqtt);
+        change(config);
         let runtime = Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()

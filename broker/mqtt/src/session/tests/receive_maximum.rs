@@ -27,13 +27,26 @@ fn a_resumed_client_may_repeat_all_its_qos_2_publishes() {
         complete(&mut peer, ticket);
     }
     peer.session.inbound.connection_lost();
-    peer.session.inbound.restore_qos2(1..=2);
+    peer.session.inbound.restore_qos2([(1, None), (2, None)]);
     for packet_id in 1..=2 {
         assert!(!exceeds(&peer, ExactlyOnce, packet_id, 2), "{packet_id}");
         let repeated = accept(&mut peer, ExactlyOnce, packet_id);
         assert_eq!(repeated, Acceptance::Repeated);
     }
     assert!(exceeds(&peer, ExactlyOnce, 3, 2), "a third one is new");
+}
+
+/// A client that has lost its state could otherwise never publish with QoS 2 again.
+#[test]
+fn the_identifiers_of_earlier_connections_leave_the_whole_receive_maximum() {
+    let mut peer = Peer::with_window(1);
+    peer.session.inbound.restore_qos2([(8, None), (9, None)]);
+    for packet_id in 1..=2 {
+        assert!(!exceeds(&peer, ExactlyOnce, packet_id, 2), "{packet_id}");
+        accept(&mut peer, ExactlyOnce, packet_id);
+    }
+    assert!(exceeds(&peer, ExactlyOnce, 3, 2));
+    assert!(!exceeds(&peer, ExactlyOnce, 9, 2), "it can be a repeat");
 }
 
 /// [MQTT-4.4.0-1]

@@ -68,6 +68,7 @@ fn the_repeat_of_a_qos_2_broadcast_is_known_before_the_last_slice() {
         client: 7,
         claim,
         packet_id: 1,
+        fingerprint: None,
     };
     replica.broadcast(source(FIRST));
     replica.slice(1, ("", "a"), &[OTHER]);

@@ -185,6 +185,7 @@ fn later_records() -> Records {
         client: 10,
         claim: OTHER,
         packet_id: 11,
+        fingerprint: None,
     };
     let moves = &[5_u64.to_le_bytes().to_vec(), encoded(&[target(OTHER, 1)])].concat();
     let (session, mut records) = (FIRST.session, Records::default());

@@ -6,6 +6,7 @@ mod counts;
 mod encoding;
 mod eviction;
 mod fed_room;
+mod fingerprints;
 mod limits;
 mod packet_ids;
 mod publishers;

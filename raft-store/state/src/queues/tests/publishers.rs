@@ -29,6 +29,7 @@ fn a_persistent_session_publishes_once_and_not_behind_the_next_session_of_its_cl
         client: 7,
         claim: OTHER,
         packet_id,
+        fingerprint: None,
     };
     for source in [persistent(1), persistent(1), ordinary(7, 20)] {
         assert_eq!(publish(&mut replica, source), []);
