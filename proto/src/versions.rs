@@ -151,11 +151,13 @@ pub const VERSIONS: [Version; 18] = [
     Version {
         number: 18,
         since: "0.6.0",
-        changes: "the queue of each connected client has the larger bound in messages; \
+        changes: "a queue can cover the backlog behind a window that the node chooses; \
                   the queues keep a fingerprint with each QoS 2 identifier",
     },
 ];
 
+/// The version from which the number that limits a queue leaves room for the backlog behind an adapting window.
+pub const WITH_COVERED_WINDOWS: u32 = 18;
 /// The version from which the queues tell a new QoS 2 message from the resend of one with the same identifier.
 pub const WITH_REUSED_IDS: u32 = 18;
 /// The version from which data that is kept for a correction gives way to live data, and a denial costs no job.

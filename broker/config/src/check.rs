@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::load::Layers;
-use super::types::{ByteCount, Compatibility, Peer, QueueDrop};
+use super::types::{ByteCount, Peer};
 
 /// Heartbeats that must fit into the shortest election timeout. One lost and one late heartbeat must not start an
 /// election.
@@ -15,9 +15,8 @@ pub(super) fn complete(layers: &mut Layers) {
     own_rpc_port(layers);
     buffers(layers);
     lease(layers);
-    let is_rmqtt = layers.config.node.compatibility == Compatibility::Rmqtt;
-    if is_rmqtt && !layers.given("mqtt.queue_drop") {
-        layers.config.mqtt.queue_drop = QueueDrop::Oldest;
+    if !layers.given("mqtt.queue_drop") {
+        layers.config.mqtt.queue_drop = layers.config.node.compatibility.queue_drop();
     }
 }
 

@@ -126,8 +126,8 @@ settings! {
         min_inflight: Option<u16> = None, 1 => 65_535;
         /// Messages that can wait for one session, in addition to those in flight. With `auto`, a queue grows while all
         /// queues together have room, and the HTTP API shows a limit of 1,000. A full queue drops and counts messages:
-        /// QoS 0 first, then as `queue_drop` says. During a burst, a persistent session whose client keeps up can hold
-        /// 8 times the sum of a number and its messages in flight.
+        /// QoS 0 first, then as `queue_drop` says. A connected client can have 8 times the sum of a number and its
+        /// window: during a burst, or if the node chooses that window and `queue_drop` has its default.
         max_queued_messages: QueueLength = QueueLength::Auto, 0 => 10_000_000;
         /// Memory for the messages of all persistent sessions of the cluster. Every node holds all of them. From 90 %
         /// on, the largest queues are full. At the limit, QoS 1 and 2 messages with a persistent subscriber are

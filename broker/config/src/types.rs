@@ -225,6 +225,16 @@ words! {
     }
 }
 
+impl Compatibility {
+    /// The default of `mqtt.queue_drop`.
+    pub fn queue_drop(self) -> QueueDrop {
+        match self {
+            Compatibility::Off => QueueDrop::Newest,
+            Compatibility::Rmqtt => QueueDrop::Oldest,
+        }
+    }
+}
+
 words! {
     /// The QoS 1 or 2 message that a full queue drops.
     pub enum QueueDrop {

@@ -7,7 +7,7 @@ use raftmq_config::{
 };
 use raftmq_mqtt::{
     codec::{QoS, ReasonCode, Version},
-    session::{self, OutboundLimits, QueuedQos0},
+    session::{self, OutboundLimits, QueuedQos0, WindowLimits},
     topic::SharedFilter,
 };
 use std::{net::IpAddr, time::Duration};
@@ -32,6 +32,8 @@ pub struct EngineSettings {
     pub max_inflight: u16,
     /// See `mqtt.min_inflight`.
     pub min_inflight: Option<u16>,
+    /// Whether `queue_drop` has its default. Any other value asks for a queue that is full at its number.
+    has_default_queue_drop: bool,
     /// Whether `mqtt.queue_drop` is `refuse`.
     pub refuses_when_full: bool,
     /// See `mqtt.max_queued_messages`.
@@ -118,6 +120,7 @@ impl EngineSettings {
             max_inflight: mqtt.max_inflight,
             min_inflight: mqtt.min_inflight,
             outbound_limits: outbound_limits(mqtt),
+            has_default_queue_drop: mqtt.queue_drop == config.node.compatibility.queue_drop(),
             refuses_when_full: mqtt.queue_drop == QueueDrop::Refuse,
             max_queue_time: mqtt.max_queue_time,
             durability: mqtt.sessions,
@@ -177,6 +180,7 @@ impl EngineSettings {
         }
         if let Some(policy) = listener.queue_drop {
             self.outbound_limits.queue_drop = queue_drop(policy);
+            self.has_default_queue_drop = policy == self.compatibility.queue_drop();
             self.refuses_when_full = policy == QueueDrop::Refuse;
         }
         self.max_queue_time = listener.max_queue_time.unwrap_or(self.max_queue_time);
@@ -209,6 +213,21 @@ impl EngineSettings {
         self.max_queue_time = Duration::ZERO;
         self.proxy_protocol = ProxyProtocol::Off;
         self
+    }
+
+    /// The bounds of a client's window.
+    pub fn window_limits(&self, request: &ConnectRequest) -> WindowLimits {
+        WindowLimits {
+            min_inflight: self.min_inflight,
+            max_inflight: self.max_inflight,
+            receive_maximum: request.receive_maximum,
+            keep_alive_seconds: request.keep_alive_seconds,
+        }
+    }
+
+    /// Whether the client's queue takes more than its number, because the node may keep its window too small.
+    pub fn covers_window(&self, request: &ConnectRequest) -> bool {
+        self.has_default_queue_drop && self.window_limits(request).adapts()
     }
 
     /// Limits for a session whose client has not connected here yet. A bridge has the default bridge limit until it

@@ -3,8 +3,8 @@
 use crate::engine::Engine;
 use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::session::{OutboundLimits, QueueDrop};
-use raftmq_net::engine_settings::EngineSettings;
-use raftmq_proto::versions::WITH_BUDGETS;
+use raftmq_net::{connect_request::ConnectRequest, engine_settings::EngineSettings};
+use raftmq_proto::versions::{WITH_BUDGETS, WITH_COVERED_WINDOWS};
 use raftmq_store::queues::{DropPolicy, Growth, QueueLimits, Room, WAITING_MAX_BEFORE_AUTO};
 use std::time::Duration;
 
@@ -33,6 +33,23 @@ pub(crate) async fn await_room(engine: &Engine) {
     if !awaited.initialized() {
         Box::pin(awaited.get_or_init(once)).await;
     }
+}
+
+/// The limits of the queue of a client that connects.
+pub(crate) fn limits_of_claim(
+    engine: &Engine,
+    settings: &EngineSettings,
+    request: &ConnectRequest,
+) -> QueueLimits {
+    let window = request.receive_maximum.min(settings.max_inflight);
+    let mut limits = queue_limits(engine, settings, settings.outbound_limits, window);
+    if limits.growth == Growth::Fixed
+        && settings.covers_window(request)
+        && engine.store.uses_protocol(WITH_COVERED_WINDOWS)
+    {
+        limits.growth = Growth::CoversWindow;
+    }
+    limits
 }
 
 /// The limits of a queue for a claim or an import. The caller may hold the table's lock.

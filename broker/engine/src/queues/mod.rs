@@ -49,7 +49,7 @@ pub use duties::Duties;
 pub use forwarding::carry_all;
 pub(crate) use forwarding::carry_places;
 pub use gauges::count_offline;
-pub(crate) use limits::{await_room, queue_limits};
+pub(crate) use limits::{await_room, limits_of_claim, queue_limits};
 pub(crate) use observer::{Inbox, Lost, News, Passed};
 pub use purge::{PurgeError, purge};
 pub(crate) use quotas::quota_record;

@@ -2,6 +2,7 @@
 //! messages, because sessions share them.
 
 use super::{Outbound, OutboundLimits, Session, Waiting, Window, inflight::Inflight};
+use std::num::NonZeroU16;
 
 impl Session {
     /// The heap memory without the frames. It assumes that each delivery in flight keeps its message.
@@ -47,6 +48,12 @@ impl Outbound {
     #[inline(always)]
     pub fn follow_window(&mut self, window: &Window) {
         self.queue.window_places = window.max() - window.size();
+    }
+
+    /// Lets the queue take the backlog behind a window that the node chooses, and that can reach `size_max`. `None`: the
+    /// plain limit binds. Limits in bytes stay, and so does the point at which a share group prefers another member.
+    pub fn cover_window(&mut self, size_max: Option<u16>) {
+        self.queue.covered_window = size_max.and_then(NonZeroU16::new);
     }
 
     /// The length of the frames that deliveries in flight keep. Takes time in proportion to the window.

@@ -10,7 +10,7 @@ use super::{
     pending_delivery::Waiting,
 };
 use crate::codec::{QoS, SubscriptionIdentifier};
-use std::collections::VecDeque;
+use std::{collections::VecDeque, num::NonZeroU16};
 use topic_order::Topics;
 
 /// The drop policy of a queue that is full of QoS 1 and 2 messages.
@@ -53,6 +53,9 @@ const MESSAGE_BYTES: usize = 96;
 /// The most bytes in the places of the window. The default out-buffer would not let more be in flight.
 const WINDOW_BYTES_MAX: usize = 1 << 20;
 
+/// The multiple of limit and window that a queue takes if it covers the window. The replicated queues have the same.
+const BURST_FACTOR: usize = 8;
+
 /// Queued messages, oldest first. Holds no heap memory while empty.
 #[derive(Debug)]
 pub(super) struct Queue {
@@ -61,6 +64,8 @@ pub(super) struct Queue {
     pub bytes_max: u32,
     /// The places by which the window is below its maximum. As many messages wait here without counting as queued.
     pub window_places: u16,
+    /// See [`Outbound::cover_window`](super::Outbound::cover_window).
+    pub covered_window: Option<NonZeroU16>,
     /// `None` while the queue is empty, as it is in most sessions.
     content: Option<Box<Content>>,
 }
@@ -85,6 +90,7 @@ impl Queue {
             limits,
             bytes_max: 0,
             window_places: 0,
+            covered_window: None,
             content: None,
         }
     }
@@ -187,10 +193,12 @@ impl Queue {
     }
 
     fn places_for(&self, message: &Waiting) -> usize {
-        match message.waits_for_window() {
-            true => self.messages_max(),
-            false => self.limits.queue_messages_max as usize,
+        let limit = self.limits.queue_messages_max as usize;
+        if !message.waits_for_window() {
+            return limit;
         }
+        let covered = |window: NonZeroU16| limit + usize::from(window.get());
+        self.messages_max() + (BURST_FACTOR - 1) * self.covered_window.map_or(0, covered)
     }
 
     fn has_qos_0(&self) -> bool {

@@ -37,9 +37,11 @@ impl Queues {
     pub(super) fn oldest_format(&self) -> u16 {
         let streams = &self.streams;
         let states_growth = |(_, queue): (_, &Queue)| queue.limits().growth != Growth::Unstated;
-        let has_fingerprint =
-            |(_, queue): (_, &Queue)| queue.held.unreleased.values().any(Option::is_some);
-        if self.iter().any(has_fingerprint) {
+        let needs_18 = |(_, queue): (_, &Queue)| {
+            queue.limits().growth == Growth::CoversWindow
+                || queue.held.unreleased.values().any(Option::is_some)
+        };
+        if self.iter().any(needs_18) {
             QUEUES_FORMAT
         } else if self.is_live_first() || streams.has_bookmarks() {
             WITHOUT_FINGERPRINTS

@@ -22,6 +22,9 @@ pub enum Growth {
     Fixed = 1,
     /// Only the memory of all queues limits this one.
     Auto = 2,
+    /// Like `Fixed`, but a connected client always has the bound of a burst. The node chooses its window, so a backlog
+    /// is no sign that the client is slow. Since protocol version 18.
+    CoversWindow = 3,
 }
 
 /// The limits of one queue.
@@ -48,7 +51,12 @@ impl QueueLimits {
     pub(super) fn read(from: &mut Fields<'_>) -> Result<QueueLimits, Malformed> {
         let (waiting_max, window, rules) = (from.u32()?, from.u16()?, usize::from(from.u8()?));
         let policies = [DropPolicy::Newest, DropPolicy::Oldest, DropPolicy::Refuse];
-        let growths = [Growth::Unstated, Growth::Fixed, Growth::Auto];
+        let growths = [
+            Growth::Unstated,
+            Growth::Fixed,
+            Growth::Auto,
+            Growth::CoversWindow,
+        ];
         Ok(QueueLimits {
             waiting_max,
             window,

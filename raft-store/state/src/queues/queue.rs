@@ -231,12 +231,17 @@ impl Queue {
         if self.limits.growth == Growth::Auto {
             return usize::MAX;
         }
-        let keeps_up = self.presence == Presence::Acknowledging
-            && !self.held.deliveries.is_empty()
-            && self.is_up_to_date(now_ms, messages);
+        let takes_burst = match self.limits.growth {
+            Growth::CoversWindow => self.is_connected(),
+            _ => {
+                self.presence == Presence::Acknowledging
+                    && !self.held.deliveries.is_empty()
+                    && self.is_up_to_date(now_ms, messages)
+            }
+        };
         let most = self.limits.waiting_max as usize + self.in_flight();
         let limited = self.held.deliveries.len() - self.fed().count;
-        (most * if keeps_up { BURST_FACTOR } else { 1 }).saturating_sub(limited)
+        (most * if takes_burst { BURST_FACTOR } else { 1 }).saturating_sub(limited)
     }
 
     /// Whether the client is connected, and no message has waited long for it.

@@ -22,7 +22,7 @@ use crate::{
 };
 use raftmq_mqtt::{
     codec::{PACKET_SIZE_MAX, ReasonCode},
-    session::{Recipient, Window, WindowLimits},
+    session::{Recipient, Window},
     topic_alias::OutboundAliases,
     user_properties::ClientKind,
 };
@@ -123,9 +123,12 @@ impl Installer<'_> {
         sessions.connect(key, connection);
         if let Some(entry) = sessions.get_mut(key) {
             entry.last_login = Some(login);
+            let limits = listener.settings.window_limits(request);
+            let is_covered = listener.settings.covers_window(request);
+            let outbound = &mut entry.session.outbound;
+            outbound.cover_window(is_covered.then_some(limits.max_inflight));
             entry.update_window(|window, _| {
                 if won.session_present {
-                    let limits = window_limits(request, &listener);
                     *window = Window::resuming(limits, self.clock.wrapping_ms());
                 }
             });
@@ -189,7 +192,7 @@ impl Installer<'_> {
             waker: None,
             version: request.version,
             identity: Box::new(identity),
-            window: Window::new(window_limits(request, &listener)),
+            window: Window::new(listener.settings.window_limits(request)),
             recipient: Recipient {
                 max_packet_size: request.maximum_packet_size.min(PACKET_SIZE_MAX),
                 mount_bytes: u16::try_from(mount_bytes).unwrap_or(u16::MAX),
@@ -236,12 +239,3 @@ impl Installer<'_> {
 
 /// A connection's transport, and the listener that accepted it.
 type Endpoint = (Arc<Transport>, Arc<Listener>);
-
-fn window_limits(request: &ConnectRequest, listener: &Listener) -> WindowLimits {
-    WindowLimits {
-        min_inflight: listener.settings.min_inflight,
-        max_inflight: listener.settings.max_inflight,
-        receive_maximum: request.receive_maximum,
-        keep_alive_seconds: request.keep_alive_seconds,
-    }
-}

@@ -134,8 +134,7 @@ pub(super) async fn claim_queue(
         return Ok(None);
     };
     crate::queues::await_room(&engine).await;
-    let window = request.receive_maximum.min(settings.max_inflight);
-    let limits = crate::queues::queue_limits(&engine, settings, settings.outbound_limits, window);
+    let limits = crate::queues::limits_of_claim(&engine, settings, request);
     let quota = quota_records(&engine, client_id, claim);
     let is_early = quota.is_empty() && is_at_rest(&engine, client_id, won, settings);
     let claimed = Record::Claimed(Owner {

@@ -160,6 +160,17 @@ fn qos_0_passes_again_when_its_topic_has_left_the_queue() {
 }
 
 #[test]
+fn a_covered_window_takes_eight_times_the_limit_and_the_window() {
+    for (covered, taken) in [(None, 3 + 2), (Some(2), 8 * (3 + 2))] {
+        let mut peer = Peer::with_window(2);
+        peer.session.outbound.cover_window(covered);
+        let is_taken =
+            |_: &u8| peer.offer(AtLeastOnce, b'a') != Offer::Dropped(DropReason::QueueFull);
+        assert_eq!((0..50).filter(is_taken).count(), taken);
+    }
+}
+
+#[test]
 fn a_limit_in_bytes_fills_a_queue_like_a_number_but_admits_one_message() {
     let mut peer = Peer::with_limits(1, QueueDrop::Oldest, QueuedQos0::Kept);
     peer.session.outbound.limit_queued_bytes(1);

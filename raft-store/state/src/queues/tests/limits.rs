@@ -52,6 +52,22 @@ fn a_client_that_keeps_up_may_have_eight_times_as_many() {
 }
 
 #[test]
+fn a_covered_window_gives_a_silent_client_as_many_until_it_disconnects() {
+    let covering = crate::queues::QueueLimits {
+        growth: crate::queues::Growth::CoversWindow,
+        ..limits(3, 2, Newest)
+    };
+    let mut replica = Replica::connected(covering);
+    replica.fill(&[1]);
+    replica.now_ms = 60_000;
+    replica.fill(&[1; 50]);
+    assert_eq!(replica.serials().len(), 40);
+    let mut replica = Replica::offline(covering);
+    replica.fill(&[1; 50]);
+    assert_eq!(replica.serials().len(), 3);
+}
+
+#[test]
 fn qos_0_goes_first_and_displaces_no_higher_qos() {
     for policy in [Newest, Oldest] {
         let mut replica = Replica::offline(limits(3, 2, policy));
