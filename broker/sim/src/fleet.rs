@@ -244,6 +244,15 @@ impl Fleet {
         fleet
     }
 
+    /// Lets the persistent publishers with QoS 2 lose their state now and then.
+    pub fn make_forgetful(&mut self) {
+        for client in &mut self.clients {
+            let Role { session, qos, .. } = client.role;
+            client.is_forgetful =
+                client.role.publishes() && session == Session::Persistent && qos == ExactlyOnce;
+        }
+    }
+
     pub fn add_users(&mut self, dice: &mut StdRng) {
         self.add(
             role(

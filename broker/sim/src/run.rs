@@ -169,6 +169,7 @@ impl Run {
     }
 
     fn phases(&mut self) -> Result<(), Stuck> {
+        self.fleet.make_forgetful();
         let has_accounts =
             self.cluster.dice.random_ratio(1, 3) || outages::needs_accounts(self.seed);
         self.is_fleet_held = has_accounts;

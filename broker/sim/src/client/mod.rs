@@ -1,5 +1,7 @@
-//! An MQTT 5 client that keeps to the standard, moves between the nodes, and records what it sees.
+//! An MQTT 5 client that moves between the nodes, and records what it sees. It keeps to the standard, except that a
+//! publisher can lose its state.
 
+mod forgetful;
 mod packets;
 mod probe;
 mod streams;
@@ -32,6 +34,7 @@ const STAY_MS: u64 = 100;
 /// No client waits longer for an answer.
 const PATIENCE_MS_MAX: u64 = 5000;
 const IN_FLIGHT_MAX: usize = 4;
+const PACKET_ID_MAX: u16 = 50;
 const PING_INTERVAL_MS: u64 = 1000;
 /// The packet identifier of SUBSCRIBE and UNSUBSCRIBE. Messages have lower ones.
 const REQUEST_ID: u16 = 60_000;
@@ -45,15 +48,10 @@ const SMALL_PACKET_BYTES_MAX: u32 = 2000;
 /// A message that awaits its acknowledgement.
 struct Flight {
     number: u32,
+    packet_id: u16,
     padding: usize,
     is_released: bool,
     sent_at_ms: u64,
-}
-
-impl Flight {
-    fn packet_id(&self) -> u16 {
-        (self.number % 50) as u16 + 1
-    }
 }
 
 struct Link {
@@ -71,6 +69,8 @@ struct Link {
 pub struct Client {
     pub role: Role,
     pub is_calm: bool,
+    /// Now and then the client restarts without its messages in flight.
+    pub is_forgetful: bool,
     index: ClientIndex,
     nodes: usize,
     dice: StdRng,
@@ -91,6 +91,7 @@ pub struct Client {
     /// The topic filter of the latest SUBSCRIBE.
     filter: String,
     flights: VecDeque<Flight>,
+    next_packet_id: u16,
     /// QoS 2 deliveries that wait for PUBREL.
     unreleased: BTreeSet<u16>,
 }
@@ -100,6 +101,7 @@ impl Client {
         Client {
             role,
             is_calm: false,
+            is_forgetful: false,
             index,
             nodes,
             link: None,
@@ -116,6 +118,7 @@ impl Client {
             is_subscribed: false,
             filter: String::new(),
             flights: VecDeque::new(),
+            next_packet_id: 1,
             unreleased: BTreeSet::new(),
         }
     }
@@ -307,10 +310,12 @@ impl Client {
         let padding = if is_large { LARGE_BYTES } else { usual };
         let mut flight = Flight {
             number: sent.len() as u32,
+            packet_id: self.next_packet_id,
             padding,
             is_released: false,
             sent_at_ms: 0,
         };
+        self.next_packet_id = self.next_packet_id % PACKET_ID_MAX + 1;
         sent.push(Sent {
             at_ms: now_ms(),
             connection: link.number,
@@ -330,7 +335,7 @@ impl Client {
     /// The PUBLISH or PUBREL of a message.
     fn packet(&self, flight: &Flight, link: &Link) -> Packet {
         if flight.is_released {
-            return Packet::PubRel(PubRel::new(flight.packet_id(), None));
+            return Packet::PubRel(PubRel::new(flight.packet_id, None));
         }
         let tag = tag_of(self.index, flight.number);
         let padding: String = tag.chars().cycle().take(flight.padding).collect();
@@ -345,7 +350,7 @@ impl Client {
             pkid: if self.role.qos == QoS::AtMostOnce {
                 0
             } else {
-                flight.packet_id()
+                flight.packet_id
             },
             ..Publish::new(self.role.topic(), self.role.qos, payload, properties)
         })
@@ -410,6 +415,9 @@ impl Client {
             self.flights.clear();
             self.unreleased.clear();
             self.is_subscribed = false;
+        }
+        if self.restarts(4) {
+            self.lose_state();
         }
     }
 

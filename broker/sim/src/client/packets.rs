@@ -72,7 +72,7 @@ impl Client {
                     true => _ = self.acknowledged(ack.pkid, link, history),
                     false => self.refused(ack.pkid, history),
                 }
-                self.flights.retain(|flight| flight.packet_id() != ack.pkid);
+                self.flights.retain(|flight| flight.packet_id != ack.pkid);
             }
             Packet::PubRec(PubRec {
                 pkid,
@@ -80,13 +80,17 @@ impl Client {
                 ..
             }) => {
                 if let Some(place) = self.acknowledged(pkid, link, history) {
+                    if self.restarts(12) {
+                        self.lose_state();
+                        return Err(Closed);
+                    }
                     self.flights[place].is_released = true;
                     link.wire.send(&self.packet(&self.flights[place], link));
                 }
             }
             Packet::PubRec(PubRec { pkid, .. }) => self.refused(pkid, history),
             Packet::PubComp(PubComp { pkid, .. }) => {
-                self.flights.retain(|flight| flight.packet_id() != pkid);
+                self.flights.retain(|flight| flight.packet_id != pkid);
             }
             other => history.violation(format!("{} has received {other:?}", self.role.name)),
         }
@@ -136,7 +140,7 @@ impl Client {
         let Some(place) = self
             .flights
             .iter()
-            .position(|flight| flight.packet_id() == packet_id)
+            .position(|flight| flight.packet_id == packet_id)
         else {
             history.violation(format!(
                 "{} has an acknowledgement for no message",
@@ -163,7 +167,7 @@ impl Client {
         let place = self
             .flights
             .iter()
-            .position(|flight| flight.packet_id() == packet_id);
+            .position(|flight| flight.packet_id == packet_id);
         if let Some(flight) = place.and_then(|place| self.flights.remove(place)) {
             tracing::debug!("{} has the refusal of {}", self.role.name, flight.number);
             history.of(self.index).sent[flight.number as usize].is_refused = true;
