@@ -133,6 +133,7 @@ async fn in_flight_deliveries_resume_after_a_crash() {
 
 /// The identifier of a QoS 2 PUBLISH outlives the crash until PUBREL: a repeat is not routed again
 /// [MQTT-4.3.3-10]. After PUBCOMP it is free, and the next message under it is a new one [MQTT-4.3.3-12].
+/// So is a message with another payload before PUBREL.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_received_packet_identifier_outlives_the_node_until_it_is_released() {
     let mut cluster = Cluster::start(1).await;
@@ -153,15 +154,18 @@ async fn a_received_packet_identifier_outlives_the_node_until_it_is_released() {
     assert_eq!(acknowledgement(&mut publisher).await, (0x50, 7));
     publisher.send(&packet::acknowledgement(0x62, 7)).await;
     assert_eq!(acknowledgement(&mut publisher).await, (0x70, 7));
+    publisher.send(&packet::publish(4, "t", 2, 8, b"a")).await;
+    assert_eq!(acknowledgement(&mut publisher).await, (0x50, 8));
 
     kill_and_restart(&mut cluster).await;
     let mut publisher = raw(&cluster, "publisher").await;
-    publisher
-        .send(&packet::publish(4, "t", 2, 7, b"second"))
-        .await;
-    assert_eq!(acknowledgement(&mut publisher).await, (0x50, 7));
+    for (id, payload) in [(7, "first"), (8, "b")] {
+        let publish = packet::publish(4, "t", 2, id, payload.as_bytes());
+        publisher.send(&publish).await;
+        assert_eq!(acknowledgement(&mut publisher).await, (0x50, id));
+    }
     let mut back = cluster.connect(1, "sleeper").persistent().open().await;
-    for expected in ["first", "second"] {
+    for expected in ["first", "a", "first", "b"] {
         assert_eq!(back.next_message(SOON).await.payload, expected);
     }
     back.subscribed("fence", 1).await;
