@@ -173,6 +173,12 @@ impl QueueLog {
         }
     }
 
+    /// The [`applied_index`](Self::applied_index) from which this node has all that was acknowledged before the call. It
+    /// takes a round trip to the leader, and no flush. `None`: no leader can say.
+    pub async fn acknowledged_index(&self) -> Option<u64> {
+        self.group.read_index.ask(Scope::Cluster).await.ok()
+    }
+
     /// [`Queues::bytes`], without the lock.
     pub fn bytes(&self) -> u64 {
         self.replica.bytes()

@@ -57,6 +57,8 @@ pub(in crate::shard) struct WonClaim {
     pub queue: Option<Claim>,
     /// Set if CONNACK does not wait for that claim.
     pub pending_queue: Option<queue_claim::PendingClaim>,
+    /// The index at which the queues have all messages that were acknowledged before the CONNECT, if it is known.
+    pub queues_index: Option<u64>,
     /// The previous claim of the client identifier, if the table still had its session.
     pub previous: Option<Previous>,
 }
@@ -292,7 +294,11 @@ async fn win_session(
         .begin_claim(&request.client_id, arrival, limits);
     let key = in_flight.key();
     let life = engine.life();
-    let outcome = proposals::ask(shard, op).await;
+    let (outcome, queues_index) = tokio::join!(
+        biased;
+        proposals::ask(shard, op),
+        Box::pin(queue_claim::index_for_rest(&engine, request))
+    );
     let mut won = match outcome {
         Ok(Outcome::Claimed {
             epoch,
@@ -305,6 +311,7 @@ async fn win_session(
             session_present,
             previous,
             pending_queue: None,
+            queues_index,
             queue: is_persistent.then_some(Claim {
                 session,
                 epoch: epoch.into(),

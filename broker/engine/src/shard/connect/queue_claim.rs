@@ -164,12 +164,32 @@ pub(super) async fn claim_queue(
     }
 }
 
+/// Asks the leader how far this node's copy of the queues must be, if the session may turn out to be at rest. A copy
+/// that is behind shows an empty queue although messages wait. Call it beside the claim in the table, which takes longer.
+pub(super) async fn index_for_rest(engine: &Engine, request: &ConnectRequest) -> Option<u64> {
+    let may_rest = !request.clean_start && {
+        let queues = engine.store.queues().read();
+        let table = engine.store.table().read();
+        let session = table.session(&request.client_id);
+        let queue = session.and_then(|session| queues.queue(session.id));
+        queue.is_some_and(|queue| queue.after(0).len() == 0)
+    };
+    match may_rest {
+        true => engine.store.queues().acknowledged_index().await,
+        false => None,
+    }
+}
+
 /// Whether the resumed session's last connection has ended, and nothing waits for the next one. Waiting messages come
 /// together with CONNACK, because a device may listen only briefly before it sleeps again.
 fn is_at_rest(engine: &Engine, client_id: &str, won: &WonClaim, settings: &EngineSettings) -> bool {
     let (Some(claim), Some(previous), true) = (won.queue, won.previous, won.session_present) else {
         return false;
     };
+    let applied = engine.store.queues().applied_index();
+    if won.queues_index.is_none_or(|index| applied < index) {
+        return false;
+    }
     // Live QoS 0 messages could overtake those that the previous node still puts into the queue.
     let queues_qos_0 = settings.outbound_limits.queue_qos_0 != QueuedQos0::Dropped;
     if queues_qos_0 || settings.durability != Durability::Disk {
