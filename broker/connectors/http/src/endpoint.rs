@@ -4,13 +4,9 @@ use crate::settings::{HEADER, QUERY, Settings, header_name};
 use crate::{answer, body};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use raftmq_connector_api::{Failure, Message, Secret, Setup, tls};
+use reqwest::Client;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
-use reqwest::{Client, redirect::Policy};
 use std::net::IpAddr;
-use std::time::Duration;
-
-/// Below the 5 s after which Node.js and Apache close an idle connection. A request would race with their close.
-const IDLE_TIME_MAX: Duration = Duration::from_secs(4);
 
 pub(crate) struct Endpoint {
     client: Client,
@@ -27,20 +23,11 @@ impl Endpoint {
         let mut settings = Settings::read(&setup.definition).map_err(Failure::Misconfigured)?;
         let mut setup = setup.clone();
         add_encoded_secrets(&mut setup, &mut settings);
-        let client = Client::builder()
-            .user_agent(concat!("raftmq/", env!("CARGO_PKG_VERSION")))
-            .default_headers(headers(&setup, &settings).map_err(Failure::Misconfigured)?)
-            .pool_idle_timeout(IDLE_TIME_MAX)
-            .redirect(Policy::none())
-            .no_proxy();
-        let client = match settings.url.scheme() {
-            "https" => client.use_preconfigured_tls(tls::client_config(&setup.definition)?),
-            _ => client.tls_certs_only([]),
-        };
+        let headers = headers(&setup, &settings).map_err(Failure::Misconfigured)?;
+        let tls = (settings.url.scheme() == "https").then(|| tls::client_config(&setup.definition));
+        let builder = raftmq_http_client::builder(headers, tls.transpose()?);
         Ok(Self {
-            client: client
-                .build()
-                .map_err(|error| Failure::Misconfigured(format!("no HTTP client: {error}")))?,
+            client: raftmq_http_client::build(builder).map_err(Failure::Misconfigured)?,
             server: settings.url.origin().ascii_serialization(),
             settings,
             setup,
