@@ -3,28 +3,15 @@
 use raftmq_plugin_api::Mistake;
 use raftmq_tls::{ServerNames, Setting, client_config};
 use reqwest::{
-    Client, StatusCode, Url,
+    ClientBuilder, StatusCode, Url,
     header::{HeaderMap, HeaderName, HeaderValue},
     redirect::Policy,
 };
 use serde_json::Value;
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::{collections::BTreeMap, path::Path};
 
 /// Maximum number of redirects per request.
 const REDIRECTIONS_MAX: usize = 5;
-
-/// The settings of an HTTP client.
-pub(crate) struct Connections {
-    /// Sent with every request.
-    pub headers: HeaderMap,
-    /// Covers the whole request.
-    pub timeout: Duration,
-    /// Maximum number of idle connections per server.
-    pub idle_max: usize,
-    /// How long an idle connection stays open.
-    pub idle_time_max: Duration,
-    pub trust: Trust,
-}
 
 /// The TLS configuration that verifies HTTPS servers.
 #[derive(Clone)]
@@ -52,26 +39,9 @@ impl Trust {
     }
 }
 
-/// Builds a client that contacts only the configured servers.
-///
-/// # Errors
-/// The client cannot be built.
-pub(crate) fn client(connections: &Connections) -> Result<Client, String> {
-    let mut client = Client::builder()
-        // Firewalls such as that of AWS block requests without one. A configured header replaces it.
-        .user_agent(concat!("raftmq/", env!("CARGO_PKG_VERSION")))
-        .default_headers(connections.headers.clone())
-        .timeout(connections.timeout)
-        .pool_max_idle_per_host(connections.idle_max)
-        .pool_idle_timeout(connections.idle_time_max)
-        .redirect(within_the_server())
-        .no_proxy();
-    if let Trust(Some(config)) = &connections.trust {
-        client = client.use_preconfigured_tls(config.clone());
-    }
-    client
-        .build()
-        .map_err(|error| format!("no HTTP client: {error}"))
+/// Begins a client that sends `headers` with every request.
+pub(crate) fn builder(headers: HeaderMap, trust: &Trust) -> ClientBuilder {
+    raftmq_http_client::builder(headers, trust.0.clone()).redirect(within_the_server())
 }
 
 /// Follows only 307 and 308 redirects to the same origin. Headers and bodies contain secrets that must not reach

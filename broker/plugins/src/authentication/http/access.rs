@@ -6,7 +6,7 @@ use super::{
     Dialect, File,
     answer::{AnswerParser, REFUSALS, content_type, is_free_text, is_refusal, spoken},
     emqx,
-    endpoint::{Endpoint, Response},
+    endpoint::{Endpoint, Response, on_runtime},
     go_auth,
     placeholders::Facts,
     request::Purpose,
@@ -102,10 +102,7 @@ impl AccessServer for Authorizer {
                 .and_then(|endpoint| endpoint.asker.request(&facts)),
             reads_cache_header: matches!(kind, (Dialect::Rmqtt, Access::Publish(_))),
         };
-        let asked = self
-            .runtime
-            .spawn(async move { checks.answer(requests).await });
-        // The task fails only when the node stops.
+        let asked = on_runtime(&self.runtime, async move { checks.answer(requests).await });
         Box::pin(async { asked.await.unwrap_or(Err(Outage::Strict)) })
     }
 

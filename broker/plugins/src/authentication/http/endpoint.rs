@@ -1,23 +1,20 @@
 //! Sends the requests of one kind. Each kind has its own permits, so that checks of topics cannot starve logins.
 //!
-//! Requests run on the node's main runtime; a shard only awaits the result. `http_timeout` covers the wait for a permit
-//! and the whole request. The wait may take half of it.
+//! Requests run on the node's main runtime; a shard only awaits the result.
 
 use super::{
     File,
+    answer::is_refusal,
     health::Health,
+    pacer::{Missed, Pacer},
     request::{Asker, Purpose, RequestSettings},
 };
+use raftmq_http_client::{RepeatingClient, cause};
 use raftmq_plugin_api::{Mistake, Outage};
 use reqwest::{RequestBuilder, StatusCode, header::HeaderMap};
-use std::time::Duration;
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, timeout, timeout_at},
-};
+use std::sync::Arc;
+use tokio::{runtime::Handle, sync::oneshot};
 
-/// Maximum number of requests in flight. Further clients wait for a permit.
-pub(super) const REQUESTS_MAX: usize = 128;
 /// A longer response counts as an error.
 pub(super) const ANSWER_BYTES_MAX: usize = 64 << 10;
 
@@ -32,8 +29,7 @@ pub(super) struct Endpoint {
     pub health: Health,
     /// The meaning of a failed request, by `deny_if_error`.
     pub on_error: Outage,
-    permits: Semaphore,
-    timeout: Duration,
+    pacer: Arc<Pacer>,
 }
 
 impl Endpoint {
@@ -50,22 +46,27 @@ impl Endpoint {
             } else {
                 Outage::Tolerated
             },
-            permits: Semaphore::new(REQUESTS_MAX),
-            timeout: file.timeout()?,
+            pacer: Pacer::new(file.timeout()?, purpose),
         })
     }
 
     pub async fn send(&self, request: RequestBuilder) -> Result<Response, Outage> {
-        let deadline = Instant::now() + self.timeout;
-        let Ok(Ok(_permit)) = timeout(self.timeout / 2, self.permits.acquire()).await else {
-            // Regardless of deny_if_error: otherwise clients could bypass the server by flooding the queue.
-            self.health
-                .failed("more clients wait for its answers than it gives");
-            return Err(Outage::Strict);
+        let exchange = fetch(self.asker.client.clone(), request);
+        // A gateway's 504 does not show that the server behind it is done.
+        let is_answer = |result: &Result<Response, String>| {
+            result
+                .as_ref()
+                .is_ok_and(|response| response.status.is_success() || is_refusal(response.status))
         };
-        match timeout_at(deadline, fetch(request)).await {
+        match self.pacer.run(exchange, is_answer).await {
             Ok(response) => response.map_err(|problem| self.failed(&problem)),
-            Err(_) => Err(self.failed("no answer within http_timeout")),
+            Err(Missed::Answer) => Err(self.failed("no answer within http_timeout")),
+            // Regardless of deny_if_error: otherwise clients could bypass the server by flooding the queue.
+            Err(Missed::Turn) => {
+                self.health
+                    .failed("more clients wait for its answers than it gives");
+                Err(Outage::Strict)
+            }
         }
     }
 
@@ -76,12 +77,27 @@ impl Endpoint {
     }
 }
 
-async fn fetch(request: RequestBuilder) -> Result<Response, String> {
-    // The URL may contain secrets.
-    let render = |error: reqwest::Error| format!("{:?}", error.without_url());
-    let mut response = request.send().await.map_err(render)?;
+/// Runs `asking` on `runtime` until it ends, or until the caller drops the future. `None`: the node stops.
+pub(super) fn on_runtime<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+    runtime: &Handle,
+    asking: F,
+) -> impl Future<Output = Option<T>> + use<T, F> {
+    let (mut caller, result) = oneshot::channel();
+    runtime.spawn(async move {
+        tokio::select! {
+            biased;
+            () = caller.closed() => {}
+            result = asking => drop(caller.send(result)),
+        }
+    });
+    async { result.await.ok() }
+}
+
+async fn fetch(client: RepeatingClient, request: RequestBuilder) -> Result<Response, String> {
+    let request = request.build().map_err(cause)?;
+    let mut response = client.execute(request).await.map_err(cause)?;
     let mut body = Vec::new();
-    while let Some(piece) = response.chunk().await.map_err(render)? {
+    while let Some(piece) = response.chunk().await.map_err(cause)? {
         if body.len() + piece.len() > ANSWER_BYTES_MAX {
             return Err(format!("its answer has more than {ANSWER_BYTES_MAX} bytes"));
         }

@@ -6,7 +6,7 @@
 use super::{
     Dialect, File,
     answer::{Allowed, Answer, AnswerParser},
-    endpoint::Endpoint,
+    endpoint::{Endpoint, on_runtime},
     placeholders::{Facts, check_prefix},
     request::Purpose,
 };
@@ -97,8 +97,7 @@ impl Authenticator for Verifier {
     fn decide(&self, credentials: Arc<Credentials>) -> BoxFuture<'static, Decision> {
         let inquiry = self.inquiry.clone();
         let asking = async move { inquiry.decide(&credentials).await };
-        let asked = self.runtime.spawn(asking);
-        // The task fails only when the node stops.
+        let asked = on_runtime(&self.runtime, asking);
         Box::pin(async { asked.await.unwrap_or(Decision::Deny(Denial::Unavailable)) })
     }
 }

@@ -7,7 +7,8 @@
 //! | `access` | `http_acl_req`, and its responses |
 //! | `emqx`, `go_auth` | the parts of the other dialects |
 //! | `request`, `placeholders` | build a request |
-//! | `endpoint`, `health` | send it within the limits, and track outages |
+//! | `endpoint`, `health` | send it, and track outages |
+//! | `pacer`, `window` | limit the requests in flight, and their time |
 
 mod access;
 mod answer;
@@ -16,11 +17,13 @@ mod endpoint;
 mod go_auth;
 mod health;
 mod login;
+mod pacer;
 mod placeholders;
 mod request;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod window;
 
 use access::Authorizer;
 use login::Verifier;

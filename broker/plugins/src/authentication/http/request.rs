@@ -1,23 +1,19 @@
 //! Builds the HTTP requests.
 
 use super::{
-    Dialect, File,
-    endpoint::REQUESTS_MAX,
-    go_auth,
+    Dialect, File, go_auth,
     placeholders::{Facts, with_sample},
+    window::REQUESTS_MAX,
 };
-use crate::loader::http_client::{
-    self, Connections, Trust, read_headers, shown_url, without_values,
-};
+use crate::loader::http_client::{self, Trust, read_headers, shown_url, without_values};
+use raftmq_http_client::RepeatingClient;
 use raftmq_plugin_api::Mistake;
-use reqwest::{Client, RequestBuilder, Url, header::CONTENT_TYPE};
+use reqwest::{RequestBuilder, Url, header::CONTENT_TYPE};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 const IDLE_CONNECTIONS_MAX: usize = 16;
-/// How long an idle connection stays open.
-const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The question of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -69,7 +65,7 @@ enum Parameters {
 
 /// Builds requests and owns the connection pool.
 pub(super) struct Asker {
-    client: Client,
+    pub client: RepeatingClient,
     method: reqwest::Method,
     url: Url,
     /// The URL as written, if it has placeholders.
@@ -169,17 +165,14 @@ impl Asker {
         headers.remove(CONTENT_TYPE);
         let url = http_client::server_url(&settings.url);
         let url = url.map_err(|problem| within_request(Mistake::new("url", problem)))?;
-        let client = http_client::client(&Connections {
-            headers,
-            timeout: file.timeout()?,
-            // Requests about topics come all the time, and would use up the local ports.
-            idle_max: if purpose == Purpose::Login {
-                IDLE_CONNECTIONS_MAX
-            } else {
-                REQUESTS_MAX
-            },
-            idle_time_max: IDLE_TIME_MAX,
-            trust: Trust::of("rmqtt-auth-http", [&url], file.tls_ca.as_deref())?,
+        let trust = Trust::of("rmqtt-auth-http", [&url], file.tls_ca.as_deref())?;
+        // Requests about topics come all the time, and would use up the local ports.
+        let idle_max = match purpose {
+            Purpose::Login => IDLE_CONNECTIONS_MAX,
+            Purpose::Access | Purpose::Superuser => REQUESTS_MAX,
+        };
+        let client = RepeatingClient::new(|| {
+            http_client::builder(headers.clone(), &trust).pool_max_idle_per_host(idle_max)
         })
         .map_err(|problem| Mistake::new(purpose.setting(), problem))?;
         Ok(Asker {
@@ -223,7 +216,7 @@ impl Asker {
             Some(template) => Url::parse(&facts.url(template)?).ok()?,
             None => self.url.clone(),
         };
-        let request = self.client.request(self.method.clone(), url);
+        let request = self.client.pooled.request(self.method.clone(), url);
         Some(match self.parameters {
             Parameters::Query => request.query(values),
             Parameters::Form => request.form(values),

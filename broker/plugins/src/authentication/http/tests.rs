@@ -1,11 +1,9 @@
 //! Tests against a mock HTTP server.
 
 mod exchanges;
+mod pacing;
 
-use super::{
-    endpoint::{ANSWER_BYTES_MAX, REQUESTS_MAX},
-    *,
-};
+use super::{endpoint::ANSWER_BYTES_MAX, window::REQUESTS_MAX, *};
 use raftmq_plugin_api::{Credentials, Decision, Denial, LoginKind};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

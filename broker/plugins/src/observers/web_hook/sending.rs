@@ -7,7 +7,7 @@ use super::{
     service::{IDLE_POLL, Service},
     settings::DeliverySettings,
 };
-use crate::loader::http_client::{self, Connections};
+use crate::loader::http_client;
 use bytes::Bytes;
 use reqwest::{Client, RequestBuilder, Url, header::CONTENT_TYPE};
 use serde_json::{Map, Value};
@@ -41,13 +41,11 @@ impl Sending {
     /// # Errors
     /// The HTTP client cannot be built.
     pub fn new(settings: Arc<DeliverySettings>) -> Result<Sending, String> {
-        let client = http_client::client(&Connections {
-            headers: settings.headers.clone(),
-            timeout: settings.timeout,
-            idle_max: IDLE_CONNECTIONS_MAX,
-            idle_time_max: IDLE_TIME_MAX,
-            trust: settings.trust.clone(),
-        })?;
+        let builder = http_client::builder(settings.headers.clone(), &settings.trust)
+            .timeout(settings.timeout)
+            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+            .pool_idle_timeout(IDLE_TIME_MAX);
+        let client = raftmq_http_client::build(builder)?;
         Ok(Sending {
             turns: Semaphore::new(settings.requests_max),
             client,

@@ -10,7 +10,7 @@ mod fetcher;
 mod tests;
 
 use super::token::Claims;
-use crate::loader::http_client::{self, Connections, Trust};
+use crate::loader::http_client::{self, Trust};
 use fetcher::{Fetcher, State};
 use jsonwebtoken::Header;
 use parking_lot::Mutex;
@@ -76,13 +76,11 @@ impl PublishedKeys {
         if !REFRESH.contains(&refresh) {
             return Err(wrong_refresh("out of range: 1s to 24h".into()));
         }
-        let client = http_client::client(&Connections {
-            headers: Default::default(),
-            timeout: FETCH_TIME_MAX,
-            idle_max: 0,
-            idle_time_max: PAUSE,
-            trust: Trust::of("rmqtt-auth-jwt", [&url], source.tls_ca)?,
-        });
+        let trust = Trust::of("rmqtt-auth-jwt", [&url], source.tls_ca)?;
+        let builder = http_client::builder(Default::default(), &trust)
+            .timeout(FETCH_TIME_MAX)
+            .pool_max_idle_per_host(0);
+        let client = raftmq_http_client::build(builder);
         let (sender, state) = watch::channel(State::default());
         let wanted = Arc::<Notify>::default();
         let fetcher = Fetcher {
