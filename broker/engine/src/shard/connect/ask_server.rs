@@ -1,7 +1,10 @@
 //! Asks the access server about the will and the stored subscriptions of a CONNECT. Without an answer the client is
 //! refused, and its session stays as it is.
 
-use super::authorize::Refusal;
+use super::{
+    auth_exchange::ConnectStream,
+    authorize::{Refusal, abandoned},
+};
 use crate::shard::{
     Shard, ShardRef,
     policy::{
@@ -17,6 +20,27 @@ use raftmq_telemetry::{clock::steady_ms, log_limit::LogLimit};
 use std::time::Instant;
 
 static DROPPED_WILLS: LogLimit = LogLimit::new(10);
+
+/// Withdraws the open questions when the client leaves. Packets after its CONNECT still need the answers.
+pub(super) async fn unless_abandoned(
+    connect_stream: ConnectStream<'_>,
+    asking: impl Future<Output = Result<(), Refusal>>,
+) -> Result<(), Refusal> {
+    let left = async {
+        let rest = &mut *connect_stream.rest;
+        abandoned(ConnectStream {
+            rest,
+            ..connect_stream
+        })
+        .await;
+        connect_stream.rest.is_empty()
+    };
+    tokio::select! {
+        biased;
+        result = asking => result,
+        true = Box::pin(left) => Err(Refusal::hung_up()),
+    }
+}
 
 /// Drops a denied will. The brokers for which such servers are written refuse no client for its will.
 pub(super) async fn about_will(

@@ -138,6 +138,12 @@ pub(in crate::shard) async fn authorize(
     }
     let engine = shard.lock().engine.clone();
     let extensions = Shard::enter(shard).extensions.get().clone();
+    let rest = connect_stream.rest;
+    let connect_stream = ConnectStream {
+        stream,
+        listener,
+        rest,
+    };
     let (admitted, authentication) = match request.authentication_method.take() {
         None => (
             log_in(shard, &engine, &extensions, request, peer, connect_stream).await?,
@@ -175,7 +181,13 @@ pub(in crate::shard) async fn authorize(
         || certificate_names(stream),
         now,
     );
-    ask_server::about_will(shard, &extensions, request, &identity).await?;
+    let connect_stream = ConnectStream {
+        stream,
+        listener,
+        rest,
+    };
+    let asking = ask_server::about_will(shard, &extensions, request, &identity);
+    ask_server::unless_abandoned(connect_stream, asking).await?;
     check_will_access(shard, request, &identity)?;
     sign_will(request, &identity, &listener.settings);
     Ok(Authorized {

@@ -257,7 +257,13 @@ async fn win_session(
     };
     let mut authorized = authorize::authorize(shard, request, peer, connect_stream).await?;
     drop(login);
-    ask_server::about_session(shard, request, &authorized.identity).await?;
+    let connect_stream = ConnectStream {
+        stream,
+        listener,
+        rest,
+    };
+    let asking = ask_server::about_session(shard, request, &authorized.identity);
+    ask_server::unless_abandoned(connect_stream, asking).await?;
     hold.until_serving(&engine, request.version, stream, rest)
         .await?;
     let identity = &authorized.identity;

@@ -156,6 +156,34 @@ fn a_takeover_discards_the_waiting_packet() {
 }
 
 #[test]
+fn a_client_that_leaves_before_connack_withdraws_its_questions() {
+    let rig = Rig::start();
+    let old = rig.persistent_client("a");
+    old.subscribe("stored");
+    let server = Server::load(&rig);
+    let header = [4, 0x06, 0, 0];
+    let with_will = packet(
+        CONNECT,
+        &[
+            &string("MQTT"),
+            &header,
+            &string("a"),
+            &string("will"),
+            &string("x"),
+        ],
+    );
+    for (expected, connect) in [("stored", ORDINARY.packet("a")), ("will", with_will)] {
+        let client = rig.open("a");
+        client.send(&connect);
+        let (topic, answer) = server.0.recv_timeout(DEADLINE).expect("a question");
+        assert_eq!(topic, expected);
+        client.send_last(Vec::new());
+        assert_eq!(client.receive_rest(), [0; 0]);
+        assert!(answer.is_closed());
+    }
+}
+
+#[test]
 fn pins_count_as_memory_and_only_those_of_subscriptions_last() {
     let rig = Rig::start();
     let server = Server::load(&rig);
