@@ -4,6 +4,8 @@
 mod emqx;
 #[path = "convert/go_auth.rs"]
 mod go_auth;
+#[path = "convert/outside.rs"]
+mod outside;
 
 use raftmq::node;
 use raftmq_config::{self as config, Config, QueueLength, Sources};
@@ -37,6 +39,7 @@ impl Case {
             no_match: None,
             check: false,
             force: false,
+            no_delivery_checks: false,
             nodes: None,
         };
         Case { folder, request }
@@ -100,6 +103,20 @@ fn a_bridge_gets_one_warning_about_qos_2_and_the_setting_for_qos_0() {
     let file =
         fs::read_to_string(case.out("plugins/rmqtt-bridge-egress-mqtt.toml")).expect("a file");
     assert_eq!(file.matches("queue_qos0 = true").count(), 2, "{file}");
+}
+
+#[test]
+fn automatic_subscriptions_of_rmqtt_get_a_remark_about_access() {
+    for (plugins, is_remarked) in [("'rmqtt-auto-subscription'", true), ("", false)] {
+        let main = format!("plugins.default_startups = [{plugins}]");
+        let case = Case::new(&[("rmqtt.toml", &main), ("plugins/README", "")]);
+        let report = case.run().expect("converted");
+        assert_eq!(
+            report.contains("RMQTT leaves out those that"),
+            is_remarked,
+            "{report}"
+        );
+    }
 }
 
 #[test]

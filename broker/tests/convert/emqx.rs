@@ -202,3 +202,11 @@ fn a_list_that_may_lack_a_denial_is_a_stop() {
         assert_eq!(rules(&case)[0], DENY);
     }
 }
+
+#[test]
+fn the_rule_for_a_security_profile_is_named_with_its_remedy() {
+    let case = case(&[("acl.conf", "{allow, {security_profile, legacy}}.")]);
+    let report = case.run().expect_err("a stop");
+    assert_has(&report, "STOP acl.conf:1: the rule with security_profile");
+    assert_has(&report, "--no-match");
+}

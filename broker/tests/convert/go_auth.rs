@@ -64,3 +64,18 @@ fn another_source_or_an_unknown_option_is_a_stop_with_its_line() {
         assert_eq!(file.is_empty(), line == 2, "{more}");
     }
 }
+
+#[test]
+fn a_flag_waives_only_the_stop_about_deliveries() {
+    let mut case = Case::of(SETTINGS);
+    assert_has(&case.run().expect_err("a stop"), "--no-delivery-checks");
+    case.request.no_delivery_checks = true;
+    assert_has(
+        &case.run().expect("converted"),
+        "LOOK m.conf:7: auth_opt_http_aclcheck_uri",
+    );
+
+    let mut case = Case::of(&format!("{SETTINGS}auth_opt_check_prefix true"));
+    case.request.no_delivery_checks = true;
+    assert_has(&case.run().expect_err("a stop"), "(1):\n  STOP m.conf:9: ");
+}

@@ -56,6 +56,9 @@ pub struct Request {
     /// Write the files although something cannot be converted. Access may then be wider or narrower than before
     #[arg(long)]
     pub force: bool,
+    /// go-auth: accept that its server is asked about each subscription, and not about each delivery
+    #[arg(long)]
+    pub no_delivery_checks: bool,
     /// Write a folder for each node of a cluster, such as 1@a:5363,2@b:5363,3@c:5363
     #[arg(long, value_name = "LIST", value_parser = Members::parse)]
     pub nodes: Option<Members>,
@@ -101,7 +104,7 @@ fn convert(request: &Request, check: Check, report: &mut Report) -> Result<Strin
     let plan = match is_toml {
         _ if is_emqx => emqx::convert(request, &text, report)?,
         true => rmqtt::convert(file, &text, report),
-        false => mosquitto::convert(file, &text, report),
+        false => mosquitto::convert(request, &text, report),
     };
     if report.has_stops()
         && !is_toml

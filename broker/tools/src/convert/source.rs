@@ -61,7 +61,7 @@ pub(super) fn locate(
     found
 }
 
-/// Like [`locate`], without the stop. A path of a container or of Windows is also searched beside `main`, by its last
+/// Like [`locate`], without that stop. A path of a container or of Windows is also searched beside `main`, by its last
 /// components.
 pub(super) fn search(
     main: &Path,
@@ -76,17 +76,86 @@ pub(super) fn search(
             .ok()
             .filter(|path| path.try_exists().unwrap_or(true))
     };
-    if let Some(path) = existing(folder.join(written)).or_else(|| existing(written.into())) {
-        return Some(path);
-    }
     let parts: Vec<_> = written
         .split(['/', '\\'])
         .filter(|part| !part.is_empty())
         .collect();
-    let path = (0..parts.len()).find_map(|from| existing(folder.join(parts[from..].join("/"))))?;
+    let beside = (0..parts.len()).find_map(|from| existing(folder.join(parts[from..].join("/"))));
+    if let Some(path) = existing(folder.join(written)).or_else(|| existing(written.into())) {
+        name_if_outside(main, &path, place, report);
+        if let Some(beside) = beside {
+            stop_if_ambiguous(main, &path, &beside, place, report);
+        }
+        return Some(path);
+    }
+    let path = beside?;
     report.look(
         place,
         format!("{written} does not exist, so {} is used", path.display()),
     );
+    name_if_outside(main, &path, place, report);
     Some(path)
+}
+
+/// The real path, if it is not below the folder of `main`.
+fn outside(main: &Path, path: &Path) -> Option<PathBuf> {
+    let folder = std::path::absolute(main)
+        .ok()?
+        .parent()?
+        .canonicalize()
+        .ok()?;
+    path.canonicalize()
+        .ok()
+        .filter(|path| !path.starts_with(folder))
+}
+
+/// Such an input may belong to this machine, whereas `main` comes from a container or from another machine.
+pub(super) fn name_if_outside(main: &Path, path: &Path, place: &Place, report: &mut Report) {
+    if let Some(path) = outside(main, path) {
+        let path = path.display();
+        report.look(
+            place,
+            format!("{path} is used, which is outside the folder of the main file"),
+        );
+    }
+}
+
+/// Stops if `used` is outside the folder of `main`, and the configuration may as well mean a different input `beside` it.
+pub(super) fn stop_if_ambiguous(
+    main: &Path,
+    used: &Path,
+    beside: &Path,
+    place: &Place,
+    report: &mut Report,
+) {
+    if outside(main, used).is_some() && differ(used, beside) {
+        let used = used.display();
+        let beside = beside.display();
+        report.stop(
+            place,
+            format!(
+                "both {used} and {beside} fit, and they differ. Write the path of the second, or move the second away. \
+                 With --force, the first is used"
+            ),
+        );
+    }
+}
+
+/// Directories differ by their configuration files, and by the other files of `beside`. A README does not count.
+fn differ(used: &Path, beside: &Path) -> bool {
+    let files_differ = |used: &Path, beside: &Path| {
+        let content = |path: &Path| path.is_file().then(|| bytes(path).ok());
+        content(used) != content(beside)
+    };
+    if !used.is_dir() || !beside.is_dir() {
+        return !used.is_dir() && !beside.is_dir() && files_differ(used, beside);
+    }
+    let mut files = entries(used).unwrap_or_default();
+    files.retain(|file| {
+        file.extension()
+            .is_some_and(|end| end == "conf" || end == "toml")
+    });
+    files.extend(entries(beside).unwrap_or_default());
+    let mut names = files.iter().filter_map(|file| file.file_name());
+    names.any(|name| name != "README" && files_differ(&used.join(name), &beside.join(name)))
 }

@@ -23,7 +23,7 @@ pub(super) fn alternatives(who: &Term) -> Result<Vec<Conditions>, String> {
         Some(("and", [Term::List(all)])) => {
             all.iter().try_fold(vec![Conditions::new()], |left, right| both(&left, &alternatives(right)?))
         }
-        Some((kind @ ("client_attr" | "zone" | "listener"), _)) => Err(format!("a condition on {kind} cannot be converted")),
+        Some((kind @ ("client_attr" | "zone" | "listener" | "security_profile"), _)) => Err(format!("a condition on {kind} cannot be converted")),
         _ => Err("the clients are all, or a pair that begins with username, clientid, ipaddr, ipaddrs, 'and' or 'or'".to_owned()),
     }
 }

@@ -11,6 +11,8 @@ use raftmq_mqtt::topic;
 use std::collections::BTreeSet;
 
 const FORM: &str = "a rule is {allow or deny, clients, action, topics}, or {allow or deny, all}";
+const SECURITY_PROFILE: &str = "the rule with security_profile matches everything or nothing, by the profile that EMQX runs \
+    with. Delete it, and give the result for undecided topics as --no-match allow or deny";
 const QOS_LEVELS: usize = 3;
 
 /// A rule in the words of `rmqtt-acl`.
@@ -51,6 +53,9 @@ impl Rule {
         };
         match parts {
             [who] if who.atom() == Some("all") => {}
+            [who] if matches!(who.tagged(), Some(("security_profile", _))) => {
+                return Err(SECURITY_PROFILE.to_owned());
+            }
             [who, action, topics] => {
                 rule.alternatives = clients::alternatives(who)?;
                 rule.read_action(action)?;

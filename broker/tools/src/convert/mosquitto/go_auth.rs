@@ -6,7 +6,7 @@ use super::{
     sources::file_of,
     tls::Identity,
 };
-use crate::convert::{document::Section, plan::Plan, report::Report};
+use crate::convert::{Request, document::Section, plan::Plan, report::Report};
 
 /// go-auth's default for `acl_cache_seconds`.
 const CACHE_SECONDS: u64 = 30;
@@ -38,7 +38,7 @@ fn is_registered(plugin: &Scope, check: &str) -> bool {
     checks.is_none_or(|checks| checks.split(',').any(|own| own.trim() == check))
 }
 
-pub(super) fn convert(plugin: &Scope, plan: &mut Plan, report: &mut Report) {
+pub(super) fn convert(plugin: &Scope, request: &Request, plan: &mut Plan, report: &mut Report) {
     plan.mqtt().explain(
         "allow_anonymous",
         false,
@@ -64,7 +64,7 @@ pub(super) fn convert(plugin: &Scope, plan: &mut Plan, report: &mut Report) {
         file.set("acl_cache_time", format!("{seconds}s"));
     }
     add_requests(plugin, file, report);
-    report_differences(plugin, report);
+    report_differences(plugin, request, report);
     report.taken("logins and access rules: the HTTP server of go-auth".to_owned());
 }
 
@@ -114,13 +114,20 @@ fn add_requests(plugin: &Scope, file: &mut Section, report: &mut Report) {
     }
 }
 
-fn report_differences(plugin: &Scope, report: &mut Report) {
+fn report_differences(plugin: &Scope, request: &Request, report: &mut Report) {
     if let Some(line) = plugin.get("auth_opt_http_aclcheck_uri") {
-        line.stop(
-            report,
-            "go-auth asks about each delivery (acc 1). RaftMQ asks once, about the filter of the subscription. If the \
-             server never denies a topic within a filter that it allows, convert with --force",
-        );
+        let difference = "go-auth asks about each delivery (acc 1). RaftMQ asks once, about the filter of the \
+            subscription. So the server cannot deny a topic within a filter that it allows, and it must allow acc 1 for \
+            the filter itself, such as devices/+/up";
+        match request.no_delivery_checks {
+            true => line.look(report, difference),
+            false => line.stop(
+                report,
+                &format!(
+                    "{difference}. If that suits the server, convert with --no-delivery-checks"
+                ),
+            ),
+        }
     }
     if let Some(line) = plugin.on("auth_opt_http_with_tls")
         && plugin.on("auth_opt_http_verify_peer").is_none()

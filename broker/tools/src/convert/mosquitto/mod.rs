@@ -28,10 +28,10 @@ mod sources;
 pub(crate) mod syntax;
 mod tls;
 
-use super::{plan::Plan, report::Report};
-use std::path::Path;
+use super::{Request, plan::Plan, report::Report};
 
-pub(super) fn convert(file: &Path, text: &str, report: &mut Report) -> Plan {
+pub(super) fn convert(request: &Request, text: &str, report: &mut Report) -> Plan {
+    let file = &request.file;
     let scopes = scopes::Scopes::read(file, text, report);
     let mut plan = Plan::new(file);
     plan.startups = ["rmqtt-retainer", "rmqtt-shared-subscription"]
@@ -41,7 +41,7 @@ pub(super) fn convert(file: &Path, text: &str, report: &mut Report) -> Plan {
     plan.protect_http_api();
     let mut listeners = listeners::convert(&scopes, &mut plan, report);
     match go_auth::sole_source(&scopes, &listeners) {
-        Some(plugin) => go_auth::convert(plugin, &mut plan, report),
+        Some(plugin) => go_auth::convert(plugin, request, &mut plan, report),
         None => security::convert(&scopes, &mut listeners, &mut plan, report),
     }
     listeners::add_to_plan(listeners, &mut plan, report);

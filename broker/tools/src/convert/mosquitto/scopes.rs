@@ -274,6 +274,7 @@ impl Scopes {
                     "the directory contains the main file, which mosquitto does not allow",
                 );
             } else if let Some(text) = report.or_stop(&line.place, source::text(&file)) {
+                source::name_if_outside(main, &file, &line.place, report);
                 self.read_file(main, &file, &text, report);
             }
         }

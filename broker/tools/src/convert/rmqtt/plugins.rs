@@ -17,9 +17,11 @@ use toml_edit::{
     visit_mut::{self, VisitMut},
 };
 
+const DIR: &str = "plugins.dir";
 const STARTUPS: &str = "plugins.default_startups";
 const DISABLED: &str = "plugins.disabled_default_startups";
 const ACL: &str = "rmqtt-acl";
+const AUTO_SUBSCRIPTION: &str = "rmqtt-auto-subscription";
 const HTTP_API: &str = "rmqtt-http-api";
 const RETAINER: &str = "rmqtt-retainer";
 
@@ -48,7 +50,16 @@ pub(super) fn convert(keys: &mut Keys<'_>, plan: &mut Plan) {
             .as_ref()
             .map(|folder| folder.join(format!("{name}.toml")));
         let file = file.filter(|file| file.try_exists().unwrap_or(true));
+        if let Some(file) = &file {
+            source::name_if_outside(&plan.source, file, &keys.place(DIR), keys.report);
+        }
         convert_one(name, file.as_deref(), keys, plan);
+    }
+    if active.iter().any(|name| name == AUTO_SUBSCRIPTION) {
+        keys.look(
+            STARTUPS,
+            "each client gets the automatic subscriptions. RMQTT leaves out those that rmqtt-acl or http_acl_req denies",
+        );
     }
     if !active.iter().any(|name| name == RETAINER) {
         plan.main.section("[plugins]").explain(
@@ -123,27 +134,29 @@ fn report_inactive(folder: &Path, active: &[String], report: &mut Report) {
 }
 
 fn folder(keys: &mut Keys<'_>, main: &Path) -> Option<PathBuf> {
-    let key = "plugins.dir";
-    let (place, written) = (keys.place(key), keys.text(key));
+    let (place, written) = (keys.place(DIR), keys.text(DIR));
+    let usual = ["plugins", "rmqtt-plugins"]
+        .into_iter()
+        .map(|name| main.with_file_name(name))
+        .find(|folder| folder.is_dir());
     if let Some(found) = source::search(
         main,
         written.as_deref().unwrap_or("plugins"),
         &place,
         keys.report,
     ) {
+        if let Some(usual) = usual.and_then(|usual| std::path::absolute(usual).ok()) {
+            source::stop_if_ambiguous(main, &found, &usual, &place, keys.report);
+        }
         return Some(found);
     }
-    let usual = ["plugins", "rmqtt-plugins"]
-        .into_iter()
-        .map(|name| main.with_file_name(name))
-        .find(|folder| folder.is_dir());
     match &usual {
         Some(found) => keys.look(
-            key,
+            DIR,
             &format!("it does not exist, so {} is used", found.display()),
         ),
         None => keys.stop(
-            key,
+            DIR,
             "it does not exist. With --force, all plugins have their defaults, also the access rules",
         ),
     }

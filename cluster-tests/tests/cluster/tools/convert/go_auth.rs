@@ -33,7 +33,7 @@ async fn the_server_decides_on_logins_and_topics() {
          auth_opt_http_port 25010\nauth_opt_http_getuser_uri /user\nauth_opt_http_aclcheck_uri /acl\n\
          auth_opt_http_superuser_uri /root\n",
     );
-    let ran = set.convert("m.conf", &["--force"]).await;
+    let ran = set.convert("m.conf", &["--no-delivery-checks"]).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
     set.start().await;
     set.assert_no_findings().await;
