@@ -38,7 +38,19 @@ const UNNAMED_DEPENDENCIES: [(&str, &str); 5] = [
 ];
 
 /// A folder or file of sources and names that must not occur in its code.
-const NOT_NAMED: [(&str, &[&str]); 8] = [
+const NOT_NAMED: [(&str, &[&str]); 9] = [
+    (
+        "broker/access/src",
+        &[
+            "std::env",
+            "std::fs",
+            "std::thread",
+            "Mutex",
+            "::now",
+            "tokio",
+            "tracing",
+        ],
+    ),
     (
         "broker/mqtt/src",
         &[

@@ -20,7 +20,7 @@ pub(crate) use receivers::{has_restricted_roles, permitted};
 
 use raftmq_mqtt::topic;
 use raftmq_net::{connect_request::is_reserved, listener::Listener};
-use raftmq_plugin_api::{Access, Judgement};
+use raftmq_plugin_api::{Access, Extensions, Judgement, Ruling, Source, TopicRules};
 use raftmq_proto::v1;
 use raftmq_store::table::{
     Session, Table,
@@ -78,20 +78,20 @@ pub struct Account {
 }
 
 /// The step that decides a request.
-enum Ruling<'a> {
+enum Step<'a> {
     OutsideMountPoint,
     Control,
     Superuser,
     Roles(Decision<'a>),
 }
 
-impl Ruling<'_> {
+impl Step<'_> {
     fn verdict(&self) -> Option<bool> {
         match self {
-            Ruling::OutsideMountPoint | Ruling::Control => Some(false),
-            Ruling::Superuser => Some(true),
-            Ruling::Roles(Decision::Default { allows: true }) => None,
-            Ruling::Roles(decision) => Some(decision.allows()),
+            Step::OutsideMountPoint | Step::Control => Some(false),
+            Step::Superuser => Some(true),
+            Step::Roles(Decision::Default { allows: true }) => None,
+            Step::Roles(decision) => Some(decision.allows()),
         }
     }
 }
@@ -233,7 +233,21 @@ impl Account {
 
     /// Whether the request is allowed. `None` leaves it to the plugins' rules.
     pub fn verdict(&self, request: Request<'_>) -> Option<bool> {
-        self.ruling(request).verdict()
+        self.step(request).verdict()
+    }
+
+    /// Like [`Account::verdict`], for a subscription to `$stream/<name>`, which has no mount point.
+    pub fn verdict_on_stream(&self, filter: &str) -> Option<bool> {
+        self.verdict(Request::Subscribe(&[&self.mount_point, filter].concat()))
+    }
+
+    /// Like [`Account::verdict`]. A client without an account is only kept from the control topics.
+    #[inline]
+    pub fn verdict_of(account: Option<&Account>, request: Request<'_>) -> Option<bool> {
+        match account {
+            Some(account) => account.verdict(request),
+            None => concerns_control(request).then_some(false),
+        }
     }
 
     pub(crate) fn denies(&self, request: Request<'_>) -> bool {
@@ -252,41 +266,65 @@ impl Account {
 
     /// Like [`Account::verdict`], with the reason. A client without an account is only kept from the control topics.
     pub fn judgement(account: Option<&Account>, request: Request<'_>) -> Option<Judgement> {
-        let ruling = match account {
-            Some(account) => account.ruling(request),
-            None => concerns_control(request).then_some(Ruling::Control)?,
+        let step = match account {
+            Some(account) => account.step(request),
+            None => concerns_control(request).then_some(Step::Control)?,
         };
-        let allows = ruling.verdict()?;
-        let (role, why) = match ruling {
-            Ruling::Superuser => return Some(Judgement::Superuser),
-            Ruling::OutsideMountPoint => (
+        let allows = step.verdict()?;
+        let (role, why) = match step {
+            Step::Superuser => {
+                let ruling = Ruling::Allowed(Source::Superuser);
+                return Some(Judgement::new(
+                    ruling,
+                    Access::Publish(""),
+                    TopicRules::default(),
+                    "",
+                ));
+            }
+            Step::OutsideMountPoint => (
                 None,
                 "the topic is outside the client's topic prefix".to_owned(),
             ),
-            Ruling::Control => {
+            Step::Control => {
                 let why = "only a rule of a role opens $CONTROL/dynamic-security, and only without a topic prefix";
                 (None, why.to_owned())
             }
-            Ruling::Roles(decision) => match &decision {
+            Step::Roles(decision) => match &decision {
                 Decision::Rule { role, .. } | Decision::NoWildcards { role } => {
                     (Some((*role).to_owned()), decision.to_string())
                 }
                 Decision::Default { .. } => (None, decision.to_string()),
             },
         };
-        Some(Judgement::Account { allows, role, why })
+        Some(Judgement {
+            ruling: Ruling::new(allows, Source::Roles),
+            role,
+            why,
+        })
     }
 
-    fn ruling(&self, request: Request<'_>) -> Ruling<'_> {
+    /// Words a ruling on a client with this account.
+    pub fn explain(
+        account: Option<&Account>,
+        extensions: &Extensions,
+        ruling: Ruling,
+        access: Access<'_>,
+    ) -> Judgement {
+        Account::judgement(account, request_of(access))
+            .filter(|_| ruling.source() == Some(Source::Roles))
+            .unwrap_or_else(|| extensions.judgement(ruling, access))
+    }
+
+    fn step(&self, request: Request<'_>) -> Step<'_> {
         let (Request::Publish(full)
         | Request::Receive(full)
         | Request::Subscribe(full)
         | Request::Unsubscribe(full)) = request;
         let own = match full.strip_prefix(&*self.mount_point) {
-            _ if self.is_unfit => return Ruling::OutsideMountPoint,
+            _ if self.is_unfit => return Step::OutsideMountPoint,
             Some(own) if !own.is_empty() => own,
             _ if self.has_prefix() || matches!(request, Request::Receive(_)) => {
-                return Ruling::OutsideMountPoint;
+                return Step::OutsideMountPoint;
             }
             // A rewrite rule may lead out of a listener's mount point.
             _ => full,
@@ -299,16 +337,16 @@ impl Account {
         };
         let is_control = concerns_control(request);
         if self.is_superuser && !is_control {
-            return Ruling::Superuser;
+            return Step::Superuser;
         }
         let names = Names {
             client_id: &self.client_id,
             user_name: &self.user_name,
         };
         match self.permissions.decide(names, request) {
-            _ if is_control && !self.mount_point.is_empty() => Ruling::Control,
-            Decision::Default { .. } if is_control => Ruling::Control,
-            decision => Ruling::Roles(decision),
+            _ if is_control && !self.mount_point.is_empty() => Step::Control,
+            Decision::Default { .. } if is_control => Step::Control,
+            decision => Step::Roles(decision),
         }
     }
 }

@@ -2,12 +2,9 @@
 //!
 //! The engine keeps the answers, and lets a packet wait for a missing one. A plugin only makes the requests.
 
-use crate::{AccessRequest, Credentials};
+use crate::{AccessRequest, Credentials, LoginAttributes, ServerVerdict};
 use futures::future::BoxFuture;
-use std::{collections::BTreeMap, time::Duration};
-
-/// The `client_attrs` of a login.
-pub type LoginAttributes = BTreeMap<String, String>;
+use std::time::Duration;
 
 /// The client about which a server is asked.
 pub struct AskedClient {
@@ -17,19 +14,6 @@ pub struct AskedClient {
     pub mount_point: String,
     /// The attributes that came with the login.
     pub attributes: LoginAttributes,
-}
-
-/// A server's decision on a request, in ascending order of permissiveness.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ServerVerdict {
-    /// The request is denied.
-    Deny,
-    /// The server has refused the question, as with 404. A rule of the node can allow the request, but no default.
-    Declined,
-    /// The node's rules and their default decide.
-    Ignore,
-    /// The request is allowed.
-    Allow,
 }
 
 /// A valid answer.

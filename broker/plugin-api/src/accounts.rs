@@ -8,36 +8,7 @@
 //!
 //! After each change the node disconnects the clients whose stamps the plugin no longer gives.
 
-use crate::Principal;
-use std::hash::{DefaultHasher, Hash, Hasher};
-
-/// A digest of everything that a login relied on. It is valid only within one process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LoginStamp {
-    plugin: u32,
-    account: [u8; 8],
-}
-
-impl LoginStamp {
-    /// `account` covers each value whose change ends the login, such as the stored hash of the password and the right
-    /// of a superuser.
-    pub fn new(plugin: &str, account: impl Hash) -> LoginStamp {
-        LoginStamp {
-            plugin: digest(plugin) as u32,
-            account: digest(account).to_le_bytes(),
-        }
-    }
-
-    pub(crate) fn is_of(self, plugin: &str) -> bool {
-        self.plugin == digest(plugin) as u32
-    }
-}
-
-fn digest(value: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
-}
+use crate::{LoginStamp, Principal};
 
 /// The users of a login plugin.
 pub trait Accounts: Send + Sync {

@@ -1,9 +1,10 @@
 //! The values through which plugins change the engine's behaviour.
 
 use super::{
-    AccessRequest, AccessRules, Accounts, AuthenticationMethod, Authenticator, AutoSubscription,
-    EventQueue, Fingerprint, FlappingDetector, LoginStamp, NoticeListener, NoticeListeners,
-    P2pMode, Principal, RewriteRules, TopicGuard,
+    Access, AccessRequest, AccessRules, Accounts, AuthenticationMethod, Authenticator,
+    AutoSubscription, EventQueue, Fingerprint, FlappingDetector, Judgement, LoginStamp, Logins,
+    NoticeListener, NoticeListeners, P2pMode, Principal, RewriteRules, Ruling, TopicGuard,
+    TopicRules,
 };
 use parking_lot::RwLock;
 use raftmq_mqtt::share::ShareStrategy;
@@ -60,6 +61,24 @@ pub struct Extensions {
 }
 
 impl Extensions {
+    /// The node's sources for the decision on a topic.
+    #[inline]
+    pub fn topic_rules(&self) -> TopicRules<'_> {
+        TopicRules {
+            guards: &self.guards,
+            file: self.access.as_ref(),
+        }
+    }
+
+    /// Words a ruling of the [`topic_rules`](Self::topic_rules).
+    pub fn judgement(&self, ruling: Ruling, access: Access<'_>) -> Judgement {
+        let server = self
+            .access_server
+            .as_ref()
+            .map_or("", |server| server.name());
+        Judgement::new(ruling, access, self.topic_rules(), server)
+    }
+
     /// The reason of the first guard that refuses the request.
     pub fn refusal(
         &self,
@@ -76,6 +95,15 @@ impl Extensions {
     pub fn revokes(&self, client: &Principal<'_>, stamp: LoginStamp) -> bool {
         let mut all = self.accounts.iter();
         all.any(|accounts| stamp.is_of(accounts.plugin()) && accounts.stamp(client) != Some(stamp))
+    }
+
+    /// Classifies the loaded login plugins.
+    pub fn logins(&self) -> Logins {
+        match (self.authenticators.is_empty(), self.methods.is_empty()) {
+            (_, false) => Logins::NotProved,
+            (false, true) => Logins::PassedOn,
+            (true, true) => Logins::Absent,
+        }
     }
 
     /// See [`Authenticator::may_refuse_all_anonymous`].

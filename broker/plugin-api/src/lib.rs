@@ -161,11 +161,9 @@
 //! # });
 //! ```
 
-mod access;
 mod access_digest;
 mod access_server;
 mod accounts;
-mod admission;
 mod agreement;
 mod authentication;
 mod auto_subscription;
@@ -182,7 +180,6 @@ mod mistake;
 mod note;
 mod notice;
 mod p2p;
-pub mod placeholder;
 mod plugin;
 mod progress;
 mod rewrite;
@@ -190,23 +187,15 @@ mod rmqtt_reasons;
 pub mod secret;
 mod test_host;
 pub mod token_name;
-mod topic_guard;
+mod ways_in;
 
-pub use access::{
-    Access, AccessRequest, AccessRules, Action, Judgement, NamePattern, Options, PasswordMark,
-    Permission, Principal, ReadFilter, Rule, RuleIndex, RulesOf, Share, Subject, TopicPattern,
-    Unmatched, Verdict, most_general_name,
-};
 pub use access_digest::AccessDigest;
-pub use access_server::{
-    AccessServer, AskedClient, LoginAttributes, Outage, ServerAnswer, ServerVerdict,
-};
-pub use accounts::{Accounts, LoginStamp};
-pub use admission::{Admission, Basis, ClusterUser, Entrance, Evidence, Gate, Rejection, WayIn};
+pub use access_server::{AccessServer, AskedClient, Outage, ServerAnswer};
+pub use accounts::Accounts;
 pub use agreement::{Agreement, FileReport, Fingerprint, RuleText};
 pub use authentication::{
-    AUTHENTICATION_TIME_MAX, AnonymousClients, Authenticator, CertificateNames, Credentials,
-    Decision, Denial, Grant, LoginError, LoginKind, Logins, PasswordChecker, decide,
+    AUTHENTICATION_TIME_MAX, Authenticator, CertificateNames, Credentials, LoginError,
+    PasswordChecker, decide,
 };
 pub use auto_subscription::AutoSubscription;
 pub use backlog::{Backlog, LetterChange, LetterState, StoredPublish};
@@ -229,7 +218,8 @@ pub use notice::{
 pub use p2p::P2pMode;
 pub use plugin::{Plugin, Prepared};
 pub use progress::{Progress, ProgressOf};
+pub use raftmq_access::*;
 pub use rewrite::{RewriteRule, RewriteRules, Rewritten};
 pub use rmqtt_reasons::worded;
-pub use test_host::{PublishedMessage, TEST_CLIENT, TestHost};
-pub use topic_guard::TopicGuard;
+pub use test_host::{PublishedMessage, TestHost};
+pub use ways_in::{Entrance, WayIn};

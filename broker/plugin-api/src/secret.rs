@@ -3,9 +3,8 @@
 //! A generated secret has 142 random bits, so nobody can find it by guessing, and its hash needs neither salt nor cost.
 //! Never give [`hash`] a password that a person chose.
 
-use crate::PasswordMark;
-use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use raftmq_access::{PasswordMark, sha256};
 use rand::{RngExt, distr::Alphanumeric};
 use subtle::ConstantTimeEq;
 
@@ -39,19 +38,12 @@ pub fn verify(hash: &str, password: &[u8]) -> Option<bool> {
 /// As [`verify`], for a password that is hashed already.
 pub fn verify_mark(hash: &str, password: &PasswordMark) -> Option<bool> {
     let expected = hash.strip_prefix(PREFIX)?.as_bytes();
-    (expected.len() == DIGEST_CHARACTERS).then(|| encoded(password.0).ct_eq(expected).into())
+    (expected.len() == DIGEST_CHARACTERS).then(|| encoded(password.digest()).ct_eq(expected).into())
 }
 
 /// The SHA-256 digest by which the table knows a token of the HTTP API.
 pub fn token_hash(token: &str) -> [u8; 32] {
     sha256(token.as_bytes())
-}
-
-/// On a processor without SHA instructions, aws-lc needs 40 % fewer instructions than the crate sha2.
-pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
-    let mut hash = [0; 32];
-    hash.copy_from_slice(digest(&SHA256, bytes).as_ref());
-    hash
 }
 
 fn encoded(digest: [u8; 32]) -> [u8; DIGEST_CHARACTERS] {

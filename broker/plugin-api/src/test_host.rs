@@ -2,7 +2,7 @@
 
 use super::{
     Agreement, Counters, Fingerprint, Host, KnownClient, KnownRetained, LocalClient, Message,
-    NodeState, NodeStatus, Principal, PublishError, Receipt,
+    NodeState, NodeStatus, PublishError, Receipt,
 };
 use futures::future::{BoxFuture, ready};
 use parking_lot::Mutex;
@@ -11,7 +11,6 @@ use raftmq_telemetry::counters::LossReason;
 use std::{
     collections::{BTreeMap, VecDeque},
     io,
-    net::{IpAddr, Ipv4Addr},
     sync::Arc,
     time::Duration,
 };
@@ -19,16 +18,6 @@ use tokio::{net::UnixStream, sync::Notify, time::timeout};
 
 /// How long a test waits for a plugin. Only a failing test waits this long.
 const DEADLINE: Duration = Duration::from_secs(10);
-
-/// An anonymous MQTT 5 client on this machine, for the tests of guards and rules.
-pub const TEST_CLIENT: Principal<'static> = Principal {
-    client_id: "client",
-    user_name: None,
-    password: None,
-    ip: IpAddr::V4(Ipv4Addr::LOCALHOST),
-    listener: "mqtt",
-    protocol_version: Some(5),
-};
 
 /// Node 1 of a cluster without other members. It records what a plugin does, and routes nothing.
 pub struct TestHost {

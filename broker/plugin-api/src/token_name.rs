@@ -4,9 +4,9 @@
 //! identifiers, topics and sentences. So the text for other clients, for the log and for restricted API tokens is
 //! searched as a whole.
 
-use crate::secret::sha256;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use raftmq_access::sha256;
 use std::{borrow::Cow, ops::Range, sync::LazyLock};
 
 /// The start of each stand-in.

@@ -3,7 +3,9 @@
 
 use raftmq_api::node::{AclVerdict, ExplainQuestion};
 use raftmq_engine::{Account, AccountHolder, Engine};
-use raftmq_plugin_api::{Access, Extensions, Judgement, Principal, RulesOf};
+use raftmq_plugin_api::{
+    Access, Doubt, Extensions, Judgement, Principal, Ruling, Source, StoredClient,
+};
 use raftmq_store::table::accounts::Request;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -13,33 +15,22 @@ const NOT_CHECKED: &str = "not_checked";
 
 /// Converts a judgement to the API's verdict.
 pub(super) fn told(judgement: Judgement, what: &str) -> AclVerdict {
-    let verdict = AclVerdict {
-        verdict: if judgement.denies() { DENIED } else { ALLOWED }.to_owned(),
-        why: judgement.to_string(),
-        ..AclVerdict::default()
+    let Some(source) = judgement.ruling.source() else {
+        return not_checked(&judgement.why);
     };
-    match &judgement {
-        Judgement::Account { role, .. } => AclVerdict {
-            source: "accounts".to_owned(),
-            role: role.clone().unwrap_or_default(),
-            ..verdict
-        },
-        Judgement::Server { allows: None, why } => not_checked(why),
-        Judgement::Server { .. } => AclVerdict {
-            source: "rmqtt-auth-http".to_owned(),
-            ..verdict
-        },
-        Judgement::Rule { number, of, .. } => AclVerdict {
-            rule: u32::try_from(*number).ok(),
-            source: match of {
-                RulesOf::Client => "client",
-                RulesOf::Node => "rmqtt-acl",
-            }
-            .to_owned(),
-            why: format!("{judgement} {what}"),
-            ..verdict
-        },
-        _ => verdict,
+    let (name, rule) = match source {
+        Source::Roles => ("accounts", None),
+        Source::Server(_) => ("rmqtt-auth-http", None),
+        Source::Login(at) => ("client", Some(at)),
+        Source::Rule(at) => ("rmqtt-acl", Some(at)),
+        _ => ("", None),
+    };
+    AclVerdict {
+        verdict: if judgement.denies() { DENIED } else { ALLOWED }.to_owned(),
+        why: rule.map_or_else(|| judgement.to_string(), |_| format!("{judgement} {what}")),
+        source: name.to_owned(),
+        rule: rule.and_then(|at| u32::try_from(at + 1).ok()),
+        role: judgement.role.unwrap_or_default(),
     }
 }
 
@@ -81,54 +72,49 @@ pub(super) fn of_absent_publisher(
     question: &ExplainQuestion,
     account: Option<&Account>,
 ) -> AclVerdict {
-    let of_roles = Account::judgement(account, Request::Publish(&question.topic));
-    if let Some(judgement) = of_roles
-        .clone()
-        .filter(|it| it.denies() || extensions.guards.is_empty())
-    {
-        return told(judgement, "PUBLISH");
-    }
-    if let (Some(server), None) = (&extensions.access_server, &of_roles) {
-        return not_checked(&format!(
+    let server = extensions.access_server.as_ref();
+    let client = StoredClient {
+        who: Principal {
+            client_id: &question.publisher,
+            user_name: question.username.as_deref(),
+            password: None,
+            listener: "",
+            // No host has the unspecified address (RFC 1122 §3.2.1.3), so no rule targets it.
+            ip: question
+                .ip_address
+                .unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+            protocol_version: None,
+        },
+        roles: Account::verdict_of(account, Request::Publish(&question.topic)),
+        is_superuser: false,
+        // With both doubts, the answer names the server.
+        may_have_rules: account.is_none()
+            && server.is_none()
+            && !extensions.authenticators.is_empty(),
+        has_server: server.is_some(),
+    };
+    let access = Access::Publish(&question.topic);
+    match (
+        extensions
+            .topic_rules()
+            .decide_for_any_qos(&client, access.into()),
+        server,
+    ) {
+        (Ruling::Unknown(Doubt::Server), Some(server)) => not_checked(&format!(
             "the access server {} decides. Name a connected client",
             server.name()
-        ));
+        )),
+        (Ruling::Allowed(Source::NoMatch), _) if !extensions.restricts_topics() => {
+            allowed(match account {
+                Some(_) => "no rule of a role matches, and the default allows it",
+                None => "there are no access rules",
+            })
+        }
+        (ruling, _) => told(
+            Account::explain(account, extensions, ruling, access),
+            "PUBLISH",
+        ),
     }
-    if account.is_none() && !extensions.authenticators.is_empty() {
-        return not_checked(
-            "a login plugin is active: it adds rules when a client connects, and a dry run does not ask it. Name a connected client",
-        );
-    }
-    let access = Access::Publish(&question.topic);
-    if !extensions.restricts_topics() && !access.is_to_system() {
-        return allowed(match account {
-            Some(_) => "no rule of a role matches, and the default allows it",
-            None => "there are no access rules",
-        });
-    }
-    let mut rules = extensions.access.iter().flat_map(|access| &access.rules);
-    if rules.any(|rule| rule.subject.listener.is_some()) {
-        return not_checked("the access rules depend on the listener. Name a connected client");
-    }
-    let who = Principal {
-        client_id: &question.publisher,
-        user_name: question.username.as_deref(),
-        password: None,
-        listener: raftmq_config::MQTT_LISTENER,
-        // No host has the unspecified address (RFC 1122 §3.2.1.3), so no rule targets it.
-        ip: question
-            .ip_address
-            .unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
-        protocol_version: None,
-    };
-    if let Some(reason) = extensions.refusal(&who, &access.into()) {
-        return told(Judgement::Guard(reason), "PUBLISH");
-    }
-    let lists = [(RulesOf::Node, extensions.access.as_ref())];
-    told(
-        of_roles.unwrap_or_else(|| Judgement::new(&lists, &who, access)),
-        "PUBLISH",
-    )
 }
 
 /// Corrects the verdict for an absent publisher that has no account. If logins are required, the real one has an account.
@@ -221,6 +207,24 @@ mod tests {
     }
 
     #[test]
+    fn a_rule_with_a_password_leaves_an_offline_publisher_unchecked() {
+        let mut extensions = extensions();
+        let rules = &mut extensions.access.as_mut().expect("rules").rules;
+        rules[0].subject = Subject {
+            password: Some(raftmq_plugin_api::PasswordMark::new(b"p")),
+            ..Subject::default()
+        };
+        let question = ExplainQuestion {
+            topic: "a".into(),
+            ..ExplainQuestion::default()
+        };
+        assert_eq!(
+            of_absent_publisher(&extensions, &question, None).verdict,
+            "not_checked"
+        );
+    }
+
+    #[test]
     fn without_rules_everything_is_allowed_except_publishing_to_sys_topics() {
         let none = Extensions::default();
         let asked = |topic: &str| ExplainQuestion {
@@ -243,11 +247,8 @@ mod tests {
 
     #[test]
     fn a_verdict_names_the_rule_and_its_source() {
-        let judgement = Judgement::Rule {
-            permission: Permission::Deny,
-            number: 3,
-            of: RulesOf::Client,
-        };
+        let judged = |ruling| Extensions::default().judgement(ruling, Access::Subscribe("a/#"));
+        let judgement = judged(Ruling::Denied(Source::Login(2)));
         let verdict = told(judgement, "SUBSCRIBE to a/#");
         assert_eq!((&*verdict.verdict, verdict.rule), ("denied", Some(3)));
         assert_eq!(verdict.source, "client");
@@ -256,6 +257,9 @@ mod tests {
             "{}",
             verdict.why
         );
-        assert_eq!(told(Judgement::Superuser, "PUBLISH").verdict, "allowed");
+        assert_eq!(
+            told(judged(Ruling::Allowed(Source::Superuser)), "PUBLISH").verdict,
+            "allowed"
+        );
     }
 }

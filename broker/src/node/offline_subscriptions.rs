@@ -10,13 +10,12 @@ use raftmq_mqtt::{
     topic::{self, SharedFilter},
 };
 use raftmq_net::engine_settings::EngineSettings;
-use raftmq_plugin_api::{AccessRequest, Extensions, Judgement, Principal, RulesOf};
+use raftmq_plugin_api::{AccessRequest, Extensions, Principal, StoredClient};
 use raftmq_proto::v1::{self, op::Kind};
 use raftmq_store::{
     ProposeError,
     table::{Outcome, Refusal, Subscribed, accounts::Request},
 };
-use std::net::{Ipv4Addr, SocketAddr};
 
 /// The client as it was last connected.
 struct Absent<'a> {
@@ -166,7 +165,13 @@ impl Absent<'_> {
             && topic::validate_filter(&stored.filter).is_ok()
             && match self.reads_stream(&parsed) {
                 true => self.may_read_stream(&stored, qos),
-                false => self.may_subscribe([&*stored.filter; 2], &stored.share, qos),
+                false => {
+                    let roles = Account::verdict_of(
+                        self.account.as_ref(),
+                        Request::Subscribe(&stored.filter),
+                    );
+                    self.may_subscribe(roles, &stored.filter, &stored.share, qos)
+                }
             };
         is_granted.then_some(v1::Subscription {
             options: qos.number().into(),
@@ -194,9 +199,11 @@ impl Absent<'_> {
             .stream(stream.name)
             .is_some();
         let name = [stream_filter::PREFIX, stream.name].concat();
-        // Roles remove the mount point from each request.
-        let mounted = [self.mount_point(), &name].concat();
-        exists && self.may_subscribe([&name, &mounted], &stored.share, qos)
+        let roles = self
+            .account
+            .as_ref()
+            .and_then(|account| account.verdict_on_stream(&name));
+        exists && self.may_subscribe(roles, &name, &stored.share, qos)
     }
 
     /// The listener's mount point and the role's prefix.
@@ -224,28 +231,22 @@ impl Absent<'_> {
         }
     }
 
-    /// Rules from a login and the access server apply later. They suspend a denied subscription when the client returns.
-    fn may_subscribe(&self, [for_rules, for_roles]: [&str; 2], share: &str, qos: QoS) -> bool {
-        let attributes = &self.attributes;
-        let peer = attributes.peer_address.parse::<SocketAddr>();
-        let who = Principal {
-            client_id: self.client_id,
-            user_name: self.user_name(),
-            password: None,
-            ip: peer.map_or(Ipv4Addr::UNSPECIFIED.into(), |peer| peer.ip()),
-            listener: &attributes.listener,
-            protocol_version: u8::try_from(attributes.protocol_version).ok(),
+    /// Only a certain denial refuses the filter. The review of the next connection suspends it if the client's password,
+    /// its login or the access server denies it.
+    fn may_subscribe(&self, roles: Option<bool>, filter: &str, share: &str, qos: QoS) -> bool {
+        let client = StoredClient {
+            who: Principal::stored(self.client_id, &self.attributes),
+            roles,
+            is_superuser: self.attributes.superuser,
+            may_have_rules: false,
+            has_server: self.extensions.access_server.is_some(),
         };
-        let lists = [(RulesOf::Node, self.extensions.access.as_ref())];
-        let request = AccessRequest::subscribe(for_rules, qos).in_group(share);
-        let of_roles = Account::judgement(self.account.as_ref(), Request::Subscribe(for_roles));
-        let by_rules = || {
-            attributes.superuser
-                || self.extensions.access_server.is_some()
-                || !Judgement::new(&lists, &who, request).denies()
-        };
-        self.extensions.refusal(&who, &request).is_none()
-            && of_roles.map_or_else(by_rules, |it| !it.denies())
+        let request = AccessRequest::subscribe(filter, qos).in_group(share);
+        !self
+            .extensions
+            .topic_rules()
+            .decide(&client, &request)
+            .is_denied()
     }
 
     fn user_name(&self) -> Option<&str> {

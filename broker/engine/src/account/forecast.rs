@@ -76,9 +76,9 @@ impl Engine {
 
 fn denies(account: &Account, filter: &str) -> bool {
     match StreamFilter::parse(filter) {
-        Some(Ok(stream)) => account.denies(Request::Subscribe(
-            &[account.mount_point(), PREFIX, stream.name].concat(),
-        )),
+        Some(Ok(stream)) => {
+            account.verdict_on_stream(&[PREFIX, stream.name].concat()) == Some(false)
+        }
         _ => account.denies(Request::Subscribe(filter)),
     }
 }

@@ -6,14 +6,15 @@ use super::{
     receivers::{may_be_promoted, withholds},
 };
 use crate::engine::Engine;
-use raftmq_mqtt::{codec::QoS, topic::sparkplug};
+use raftmq_mqtt::topic::sparkplug;
 use raftmq_net::listener::Listener;
 use raftmq_plugin_api::{
-    AccessRequest, AccessRules, Extensions, Principal, ReadFilter, Unmatched, Verdict,
+    Access, AccessRequest, AccessRules, Extensions, Principal, ReadFilter, Ruling, StoredClient,
+    TopicRules,
 };
-use raftmq_proto::{v1::ClientAttributes, versions::WITH_FINGERPRINTS};
+use raftmq_proto::versions::WITH_FINGERPRINTS;
 use raftmq_store::table::{Session, ShareMember, Table, accounts::Request};
-use std::{net::SocketAddr, sync::Arc};
+use std::sync::Arc;
 
 /// Whether a member may get a job, the best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,19 +31,6 @@ pub(crate) struct MemberRules<'e> {
     listeners: &'e [Arc<Listener>],
     own: Arc<Extensions>,
     others: OtherRules,
-}
-
-/// `None` for a client that no rule of a file restricts.
-fn principal<'a>(client_id: &'a str, client: &'a ClientAttributes) -> Option<Principal<'a>> {
-    let peer: SocketAddr = client.peer_address.parse().ok()?;
-    (!client.superuser).then(|| Principal {
-        client_id,
-        user_name: Some(client.username.as_str()).filter(|name| !name.is_empty()),
-        password: None,
-        ip: peer.ip(),
-        listener: &client.listener,
-        protocol_version: u8::try_from(client.protocol_version).ok(),
-    })
 }
 
 impl<'e> MemberRules<'e> {
@@ -110,17 +98,11 @@ impl<'e> MemberRules<'e> {
             return Admission::Unknown;
         };
         let account = Account::on_listeners(self.listeners, table, session);
-        let may_subscribe = self
-            .roles_on_subscribing(account.as_ref(), member.filter)
-            .unwrap_or_else(|| {
-                // A rule can allow only some levels.
-                [QoS::AtLeastOnce, QoS::AtMostOnce, QoS::ExactlyOnce]
-                    .into_iter()
-                    .any(|qos| {
-                        let request = AccessRequest::subscribe(member.filter, qos);
-                        !self.file_denies(table, session, request.in_group(share))
-                    })
-            });
+        let roles = self.roles_on_subscribing(account.as_ref(), member.filter);
+        let request = AccessRequest::from(Access::Subscribe(member.filter)).in_group(share);
+        let may_subscribe = !self
+            .on_subscribing(table, session, roles, request)
+            .is_denied();
         match roles_on_receiving(account.as_ref(), name) {
             _ if !may_subscribe => Admission::Denied,
             Some(false) => Admission::Denied,
@@ -150,7 +132,8 @@ impl<'e> MemberRules<'e> {
         let access = self.rules_of(table, session)?.access.as_ref();
         let access = access.filter(|access| access.restricts_reading())?;
         let client = session.attributes();
-        ReadFilter::of(Some(access), &principal(&session.client_id, &client)?, "")
+        let access = Some(access).filter(|_| !client.superuser && !client.peer_address.is_empty());
+        ReadFilter::of(access, &Principal::stored(&session.client_id, &client), "")
     }
 
     fn file_on_receiving(&self, table: &Table, session: &Session, name: &str) -> Admission {
@@ -172,30 +155,29 @@ impl<'e> MemberRules<'e> {
         }
     }
 
-    /// Whether the file certainly denies a subscription. The rules of a login would decide before it.
-    fn file_denies(&self, table: &Table, session: &Session, request: AccessRequest<'_>) -> bool {
-        let Some(access) = self
+    /// The decision of the member's node on its subscription. That node asks the guards itself.
+    fn on_subscribing(
+        &self,
+        table: &Table,
+        session: &Session,
+        roles: Option<bool>,
+        request: AccessRequest<'_>,
+    ) -> Ruling {
+        let file = self
             .rules_of(table, session)
-            .and_then(|rules| rules.access.as_ref())
-        else {
-            return false;
-        };
+            .and_then(|rules| rules.access.as_ref());
         let client = session.attributes();
         let mut plugins = self.own.authenticators.iter();
-        let may_have_own_rules =
-            !session.is_of_table_user() && plugins.any(|plugin| plugin.may_grant_rules());
-        if may_have_own_rules
-            || self.own.access_server.is_some()
-            || may_be_promoted(&self.own, &client)
-        {
-            return false;
-        }
-        let who = principal(&session.client_id, &client).filter(|who| access.can_judge_absent(who));
-        who.is_some_and(|who| match access.verdict(&who, request) {
-            Verdict::Allowed => false,
-            Verdict::Denied => true,
-            Verdict::NoMatch => access.unmatched == Unmatched::Denied,
-        })
+        let stored = StoredClient {
+            who: Principal::stored(&session.client_id, &client),
+            roles,
+            is_superuser: client.superuser,
+            may_have_rules: client.peer_address.is_empty()
+                || may_be_promoted(&self.own, &client)
+                || !session.is_of_table_user() && plugins.any(|plugin| plugin.may_grant_rules()),
+            has_server: self.own.access_server.is_some(),
+        };
+        TopicRules { guards: &[], file }.decide_for_any_qos(&stored, request)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::Account;
 use crate::{engine::Engine, router::Addressee};
-use raftmq_plugin_api::Extensions;
+use raftmq_plugin_api::{Extensions, Receiver, Ruling, Source};
 use raftmq_proto::v1::ClientAttributes;
 use raftmq_store::table::{Table, accounts::Request};
 
@@ -34,19 +34,23 @@ pub(crate) fn permitted(
             .filter(|_| subscriber.is_queued())
             .is_none_or(|session| {
                 let account = Account::of_session(engine, &table, session);
-                if let Some(is_allowed) = account.and_then(|it| it.verdict(Request::Receive(topic)))
-                {
-                    return is_allowed;
-                }
-                if rules.is_none() {
+                let roles = account.and_then(|account| account.verdict(Request::Receive(topic)));
+                if roles.is_none() && rules.is_none() {
                     return true;
                 }
                 let client = session.attributes();
-                let denies =
-                    |rules: &Extensions| withholds(rules, &session.client_id, &client, topic);
-                may_be_promoted(extensions, &client)
-                    || !denies(extensions)
-                    || !others.confirm(denies)
+                let ruling = |rules: &Extensions| {
+                    Receiver::Stored(rules.access.as_ref(), &session.client_id, &client)
+                        .decide(roles, topic)
+                };
+                match ruling(extensions) {
+                    Ruling::Denied(Source::Roles) => false,
+                    Ruling::Denied(_) => {
+                        may_be_promoted(extensions, &client)
+                            || !others.confirm(|rules| ruling(rules).is_denied())
+                    }
+                    Ruling::Allowed(_) | Ruling::Unknown(_) => true,
+                }
             })
     });
     subscribers

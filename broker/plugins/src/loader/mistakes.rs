@@ -59,8 +59,8 @@ impl Survey<'_> {
     /// Whether it matters if the plugin's settings have no effect. While one login plugin is active, a further one only
     /// admits more clients, so an example file of it opens nothing.
     fn is_missed(&self, name: &str) -> bool {
-        let has_no_substitute = [ACCESS_RULES, PASSWORDS].contains(&name)
-            || Logins::of(self.extensions) == Logins::Absent;
+        let has_no_substitute =
+            [ACCESS_RULES, PASSWORDS].contains(&name) || self.extensions.logins() == Logins::Absent;
         has_no_substitute && !self.deployment.is_disabled(name)
     }
 

@@ -120,7 +120,7 @@ impl WaysIn {
         );
         let mut mistakes = Vec::new();
         for (cause, ways) in by_cause.iter().take(FINDINGS_MAX) {
-            let found = finding(*cause, ways, Logins::of(extensions));
+            let found = finding(*cause, ways, extensions.logins());
             match cause.doubt(policy) {
                 Some(doubt) => notes.push(Note::warning(format!(
                     "{}, {doubt}. {}",

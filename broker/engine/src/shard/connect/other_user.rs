@@ -16,7 +16,7 @@ use crate::{
 use raftmq_config::CertificateName;
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_net::listener::Listener;
-use raftmq_plugin_api::{Extensions, Logins, ReadFilter};
+use raftmq_plugin_api::{Extensions, Logins, ReadFilter, Receiver};
 use raftmq_proto::v1::UserGuard;
 use raftmq_store::table::{Session, Subscription, Table};
 use raftmq_telemetry::clock::steady_ms;
@@ -94,7 +94,7 @@ impl Newcomer<'_> {
     fn are_logins_checked(&self) -> bool {
         let mut listeners = self.engine.listeners.iter();
         self.identity.is_table_user()
-            || Logins::of(&self.extensions) != Logins::Absent
+            || self.extensions.logins() != Logins::Absent
             || listeners.any(|listener| listener.certificate_name != CertificateName::Off)
             || self
                 .extensions
@@ -161,15 +161,9 @@ impl Newcomer<'_> {
             ));
         }
         if let (true, Some(session)) = (gets_all, queue) {
-            let passes = |filter: &Option<ReadFilter>, name: &str| {
-                filter.as_ref().is_none_or(|it| it.allows(name))
-            };
             let is_denied = |name: &str| {
-                passes(&owners, name)
-                    && !(rights
-                        .roles_on_receiving(name)
-                        .unwrap_or_else(|| passes(&own, name))
-                        && rights.covers(name))
+                owners.as_ref().is_none_or(|filter| filter.allows(name))
+                    && rights.denies_message(Receiver::Connected(own.as_ref()), name)
             };
             let has_denied = has_denied(&self.engine, session, is_denied).await;
             gets_all = !has_denied.map_err(|_| unknown_session())?;

@@ -8,7 +8,6 @@ use super::{
     bans, table_login,
 };
 use crate::{
-    control_topics::is_control,
     engine::Engine,
     shard::policy::{
         access::ClientIdentity,
@@ -25,10 +24,7 @@ use raftmq_net::{
     connect_request::{ConnectRequest, Password},
     listener::Listener,
 };
-use raftmq_plugin_api::{
-    Denial, Extensions, Gate, LoginError, LoginKind, Logins, ReadFilter, decide,
-};
-use raftmq_store::table::accounts::Request;
+use raftmq_plugin_api::{Denial, Extensions, Gate, LoginError, LoginKind, ReadFilter, decide};
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,
@@ -87,7 +83,7 @@ impl StreamLogin {
         let extensions = engine.extensions.current();
         let gate = Gate {
             requires_login: true,
-            logins: Logins::of(&extensions),
+            logins: extensions.logins(),
             ..gate_of(&listener, &extensions)
         };
         let admitted = match table_login::log_in(&engine, gate, &request, peer, &listener, None)
@@ -185,19 +181,13 @@ impl StreamRights {
     }
 
     fn allows(&self, topic: &str, check: TopicCheck) -> bool {
-        let of_roles = self
-            .identity
-            .account()
-            .and_then(|it| it.verdict(Request::Receive(topic)));
-        let of_rules =
-            || !is_control(topic) && self.receivable.as_ref().is_none_or(|it| it.allows(topic));
         let may_subscribe = || {
             check == TopicCheck::Receiving
                 || self
                     .identity
                     .may_subscribe_to(&self.client_id, &self.extensions, topic)
         };
-        of_roles.unwrap_or_else(of_rules) && may_subscribe()
+        self.identity.may_receive(self.receivable.as_ref(), topic) && may_subscribe()
     }
 }
 

@@ -14,8 +14,9 @@ use raftmq_mqtt::{
 };
 use raftmq_net::{connect_request::ConnectRequest, listener::Listener};
 use raftmq_plugin_api::{
-    AccessRequest, AccessRules, Extensions, Grant, Judgement, LoginKind, LoginStamp, Logins,
-    PasswordMark, Principal, ReadFilter, RulesOf, ServerVerdict, Unmatched, Verdict,
+    Access, AccessRequest, AccessRules, Client, Doubt, Extensions, Grant, Judgement, LoginKind,
+    LoginStamp, Logins, PasswordMark, Principal, ReadFilter, Receiver, Ruling, ServerVerdict,
+    Source, TopicRules,
 };
 use raftmq_proto::v1::ClientAttributes;
 use raftmq_store::table::accounts::Request;
@@ -129,114 +130,54 @@ impl ClientIdentity {
         }
     }
 
-    /// Whether the guards, the roles and the rules allow the request. If none decides, it is allowed unless the node's
-    /// rules deny by default, or it publishes to the broker's system topics (§4.7.2).
+    /// The client as the decision on a topic sees it.
+    #[inline]
+    pub(super) fn asking<'a>(&'a self, client_id: &'a str) -> Asking<'a> {
+        Asking {
+            identity: self,
+            client_id,
+            names_stream: false,
+            assumed_answer: None,
+        }
+    }
+
+    /// Whether the request is certainly allowed.
     pub(super) fn allows(
         &self,
         client_id: &str,
         extensions: &Extensions,
         request: &AccessRequest<'_>,
     ) -> bool {
-        if !extensions.guards.is_empty()
-            && extensions.refusal(&self.who(client_id), request).is_some()
-        {
-            return false;
-        }
-        if let Some(is_allowed) = self.verdict_of_roles(request_of(request.access)) {
-            return is_allowed;
-        }
-        match self.judge(client_id, extensions.access.as_ref(), request) {
-            AccessDecision::Allowed => true,
-            AccessDecision::DeniedBy(_) | AccessDecision::DeniedByServer => false,
-            AccessDecision::NoMatch => !request.access.is_to_system(),
-        }
+        extensions
+            .topic_rules()
+            .decide(&self.asking(client_id), request)
+            .is_allowed()
+    }
+
+    /// Whether the client may subscribe to the filter with some QoS.
+    pub(super) fn allows_with_any_qos(
+        &self,
+        client_id: &str,
+        extensions: &Extensions,
+        filter: &str,
+    ) -> bool {
+        let request = Access::Subscribe(filter).into();
+        extensions
+            .topic_rules()
+            .decide_for_any_qos(&self.asking(client_id), request)
+            .is_allowed()
+    }
+
+    /// Whether the client may get a message. `filter` is its [`read_filter`](Self::read_filter).
+    pub fn may_receive(&self, filter: Option<&ReadFilter>, name: &str) -> bool {
+        let roles = self.verdict_of_roles(Request::Receive(name));
+        Receiver::Connected(filter).decide(roles, name).is_allowed()
     }
 
     /// `None` leaves the request to the plugins' rules.
     #[inline]
     pub(super) fn verdict_of_roles(&self, request: Request<'_>) -> Option<bool> {
-        match &self.account {
-            Some(account) => account.verdict(request),
-            None => concerns_control(request).then_some(false),
-        }
-    }
-
-    /// The client's own rules come first, then the kept answer of the access server, then the node's rules.
-    pub(super) fn judge<'r>(
-        &'r self,
-        client_id: &str,
-        nodes: Option<&'r AccessRules>,
-        request: &AccessRequest<'_>,
-    ) -> AccessDecision<'r> {
-        if self.superuser {
-            return AccessDecision::Allowed;
-        }
-        let who = self.who(client_id);
-        let own = AccessDecision::of(self.rules.as_deref(), &who, request);
-        if !matches!(own, AccessDecision::NoMatch) {
-            return own;
-        }
-        let of_server = match self.server_access() {
-            Some(server) => server.cache().verdict(request),
-            None => Some(ServerVerdict::Ignore),
-        };
-        match of_server {
-            Some(ServerVerdict::Allow) => AccessDecision::Allowed,
-            Some(ServerVerdict::Deny) | None => AccessDecision::DeniedByServer,
-            Some(verdict) => match AccessDecision::of(nodes, &who, request) {
-                AccessDecision::NoMatch if verdict == ServerVerdict::Declined => {
-                    AccessDecision::DeniedByServer
-                }
-                decision => decision,
-            },
-        }
-    }
-
-    /// Like `judge`, but also names the deciding rule.
-    fn judgement(
-        &self,
-        client_id: &str,
-        extensions: &Extensions,
-        request: AccessRequest<'_>,
-    ) -> Judgement {
-        if let Some(reason) = extensions.refusal(&self.who(client_id), &request) {
-            return Judgement::Guard(reason);
-        }
-        if let Some(judgement) =
-            Account::judgement(self.account.as_deref(), request_of(request.access))
-        {
-            return judgement;
-        }
-        if self.superuser {
-            return Judgement::Superuser;
-        }
-        match (
-            self.judgement_of_rules(client_id, extensions, request),
-            self.server_access(),
-        ) {
-            (
-                judgement @ Judgement::Rule {
-                    of: RulesOf::Client,
-                    ..
-                },
-                _,
-            )
-            | (judgement, None) => judgement,
-            (of_node, Some(server)) => server.judgement(&request, of_node),
-        }
-    }
-
-    pub(super) fn judgement_of_rules(
-        &self,
-        client_id: &str,
-        extensions: &Extensions,
-        request: AccessRequest<'_>,
-    ) -> Judgement {
-        let lists = [
-            (RulesOf::Client, self.rules.as_deref()),
-            (RulesOf::Node, extensions.access.as_ref()),
-        ];
-        Judgement::new(&lists, &self.who(client_id), request)
+        Account::verdict_of(self.account.as_deref(), request)
     }
 
     /// Whether the client may set this will.
@@ -246,18 +187,14 @@ impl ClientIdentity {
         extensions: &Extensions,
         will: &AccessRequest<'_>,
     ) -> bool {
-        // The exemption concerns only the plugins' rules. Guards and roles still apply, and `$SYS` stays closed.
-        let is_exempt = || {
-            extensions
-                .access
-                .as_ref()
-                .is_some_and(|rules| rules.exempts_wills)
-                && !will.access.is_to_system()
-                && extensions.refusal(&self.who(client_id), will).is_none()
-                && self.verdict_of_roles(request_of(will.access)).is_none()
+        let rules = extensions.topic_rules();
+        let is_allowed = || match rules.decide(&self.asking(client_id), will) {
+            Ruling::Allowed(_) => true,
+            // The exemption concerns only the plugins' rules, and `$SYS` stays closed.
+            Ruling::Denied(Source::Guard(_) | Source::Roles) => false,
+            _ => rules.file.is_some_and(|file| file.exempts_wills) && !will.access.is_to_system(),
         };
-        !is_control(will.access.topic())
-            && (self.allows(client_id, extensions, will) || is_exempt())
+        !is_control(will.access.topic()) && is_allowed()
     }
 
     fn has_rules(&self, extensions: &Extensions) -> bool {
@@ -268,31 +205,75 @@ impl ClientIdentity {
     }
 }
 
-/// The decision of the access rules on one request.
-pub(super) enum AccessDecision<'r> {
-    Allowed,
-    DeniedBy(&'r AccessRules),
-    DeniedByServer,
-    NoMatch,
+/// A connected client in the terms of [`TopicRules::decide`].
+#[derive(Clone, Copy)]
+pub(super) struct Asking<'a> {
+    pub identity: &'a ClientIdentity,
+    pub client_id: &'a str,
+    /// Whether the request is for `$stream/<name>`, which has no mount point.
+    pub names_stream: bool,
+    /// Replaces the kept answers of the access server. `Some(None)` stands for a missing answer.
+    pub assumed_answer: Option<Option<ServerVerdict>>,
 }
 
-impl<'r> AccessDecision<'r> {
-    /// The decision of one list, with its default.
+impl Client for Asking<'_> {
+    const IS_STORED: bool = false;
+
     #[inline]
-    pub fn of(
-        rules: Option<&'r AccessRules>,
-        who: &Principal<'_>,
-        request: &AccessRequest<'_>,
-    ) -> Self {
-        rules.map_or(AccessDecision::NoMatch, |rules| {
-            match rules.verdict(who, *request) {
-                Verdict::Allowed => AccessDecision::Allowed,
-                Verdict::NoMatch if rules.unmatched == Unmatched::Allowed => {
-                    AccessDecision::NoMatch
-                }
-                Verdict::Denied | Verdict::NoMatch => AccessDecision::DeniedBy(rules),
-            }
-        })
+    fn who(&self) -> Principal<'_> {
+        self.identity.who(self.client_id)
+    }
+
+    #[inline(always)]
+    fn roles(&self, access: Access<'_>) -> Option<bool> {
+        match self.names_stream {
+            true => self.identity.account()?.verdict_on_stream(access.topic()),
+            false => self.identity.verdict_of_roles(request_of(access)),
+        }
+    }
+
+    #[inline]
+    fn is_superuser(&self) -> bool {
+        self.identity.superuser
+    }
+
+    #[inline]
+    fn login_rules(&self) -> Result<Option<&AccessRules>, Doubt> {
+        Ok(self.identity.rules.as_deref())
+    }
+
+    #[inline(always)]
+    fn server(&self, request: &AccessRequest<'_>) -> Option<ServerVerdict> {
+        match (self.assumed_answer, self.identity.server_access()) {
+            (Some(answer), _) => answer,
+            (None, Some(server)) => server.cache().verdict(request),
+            (None, None) => Some(ServerVerdict::Ignore),
+        }
+    }
+}
+
+impl Asking<'_> {
+    /// The decision with its reason.
+    pub fn judgement(&self, extensions: &Extensions, request: AccessRequest<'_>) -> Judgement {
+        let ruling = extensions.topic_rules().decide_for_any_qos(self, request);
+        let judgement = Account::explain(
+            self.identity.account.as_deref(),
+            extensions,
+            ruling,
+            request.access,
+        );
+        match (ruling, request.access, &extensions.access_server) {
+            // A connection keeps the answers for all its filters, so this one is not among them.
+            (Ruling::Unknown(Doubt::Server), Access::Subscribe(_), Some(server)) => Judgement {
+                ruling: Ruling::Denied(Source::Server(ServerVerdict::Deny)),
+                why: format!(
+                    "the access server {} has allowed this connection no filter that covers it",
+                    server.name()
+                ),
+                ..judgement
+            },
+            _ => judgement,
+        }
     }
 }
 
@@ -371,7 +352,8 @@ impl Policy<'_> {
             if let Some(left_out) = DENIED_FILTERS.admit(Instant::now()) {
                 let left_out = Some(left_out).filter(|count| *count > 0);
                 let because = identity
-                    .judgement(client_id, extensions, request)
+                    .asking(client_id)
+                    .judgement(extensions, request)
                     .to_string();
                 tracing::info!(
                     client_id,
@@ -398,7 +380,11 @@ impl Policy<'_> {
     /// Evaluates the access rules without changing any metric. Returns `None` if the client is not connected here.
     pub(in crate::shard) fn judgement(&self, request: AccessRequest<'_>) -> Option<Judgement> {
         let (client_id, identity) = self.identity()?;
-        Some(identity.judgement(client_id, self.extensions, request))
+        Some(
+            identity
+                .asking(client_id)
+                .judgement(self.extensions, request),
+        )
     }
 
     /// The rule that decides on a PUBLISH, in words.
@@ -478,22 +464,28 @@ impl Policy<'_> {
 
     /// Whether the rules that deny this PUBLISH also require disconnecting the publisher.
     pub(in crate::shard) fn disconnects_for(&self, publish: &Publish<'_>) -> bool {
-        let access = self.extensions.access.as_ref();
+        let Some((client_id, identity)) = self.identity() else {
+            return false;
+        };
         let request = AccessRequest::publish(publish.topic, publish.qos, publish.retain);
-        self.identity()
-            .filter(|(_, of)| {
-                of.verdict_of_roles(Request::Publish(publish.topic))
-                    .is_none()
-            })
-            .map(|(client_id, of)| of.judge(client_id, access, &request))
-            .is_some_and(|judgement| match judgement {
-                AccessDecision::DeniedBy(rules) => rules.disconnects_publishers,
-                AccessDecision::DeniedByServer => self
-                    .extensions
-                    .access_server
-                    .as_ref()
-                    .is_some_and(|server| server.disconnects_publishers()),
-                _ => false,
-            })
+        // A guard disconnects no client, and saves none from that.
+        let rules = TopicRules {
+            guards: &[],
+            ..self.extensions.topic_rules()
+        };
+        match rules.decide(&identity.asking(client_id), &request) {
+            Ruling::Denied(Source::Login(_)) => identity
+                .rules
+                .as_ref()
+                .is_some_and(|rules| rules.disconnects_publishers),
+            Ruling::Denied(Source::Rule(_) | Source::NoMatch) => {
+                rules.file.is_some_and(|file| file.disconnects_publishers)
+            }
+            Ruling::Denied(Source::Server(_)) | Ruling::Unknown(_) => {
+                let server = self.extensions.access_server.as_ref();
+                server.is_some_and(|server| server.disconnects_publishers())
+            }
+            _ => false,
+        }
     }
 }

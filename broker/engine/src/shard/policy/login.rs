@@ -6,7 +6,7 @@ use super::{
     streams::{StreamAccess, TopicCheck},
 };
 use crate::account::{Account, AccountHolder};
-use raftmq_config::CertificateName;
+use raftmq_config::{CertificateName, Compatibility};
 use raftmq_mqtt::codec::QoS;
 use raftmq_net::{
     listener::Listener,
@@ -68,10 +68,10 @@ pub(in crate::shard) fn gate_of<'a>(listener: &Listener, extensions: &'a Extensi
         anonymous: listener.settings.allow_anonymous.into(),
         requires_login: listener.settings.requires_login,
         logins: match listener.checks_logins {
-            true => Logins::of(extensions),
+            true => extensions.logins(),
             false => Logins::Absent,
         },
-        compatibility: listener.settings.compatibility,
+        follows_rmqtt: listener.settings.compatibility == Compatibility::Rmqtt,
         rules: extensions.access.as_ref(),
         user: ClusterUser::Absent,
     }

@@ -5,8 +5,8 @@
 
 use super::access::ClientIdentity;
 use crate::shard::sessions::SessionEntry;
-use raftmq_mqtt::{codec::QoS, publication::Publication};
-use raftmq_plugin_api::{AccessRequest, Extensions};
+use raftmq_mqtt::publication::Publication;
+use raftmq_plugin_api::Extensions;
 use raftmq_telemetry::log_limit::LogLimit;
 use std::time::Instant;
 
@@ -20,12 +20,7 @@ impl ClientIdentity {
             return false;
         };
         let (client_id, topic) = (target.client_id, publication.topic);
-        let allows =
-            |qos| self.allows(client_id, extensions, &AccessRequest::subscribe(topic, qos));
-        if [QoS::AtLeastOnce, QoS::AtMostOnce, QoS::ExactlyOnce]
-            .into_iter()
-            .any(allows)
-        {
+        if self.allows_with_any_qos(client_id, extensions, topic) {
             return false;
         }
         if let Some(left_out) = WITHHELD.admit(Instant::now()) {

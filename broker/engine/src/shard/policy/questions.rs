@@ -2,13 +2,13 @@
 
 use super::{
     Policy,
-    access::{AccessDecision, ClientIdentity},
+    access::{Asking, ClientIdentity},
     answer_cache::{AnswerCache, Kept},
     login::certificate_names,
     rights::qos_of_options,
     server_access::ServerAccess,
 };
-use crate::{account::request_of, engine::Engine, shard::sessions::SessionEntry};
+use crate::{engine::Engine, shard::sessions::SessionEntry};
 use futures::future::BoxFuture;
 use raftmq_mqtt::{
     codec::QoS,
@@ -17,10 +17,10 @@ use raftmq_mqtt::{
 };
 use raftmq_net::listener::Listener;
 use raftmq_plugin_api::{
-    Access, AccessRequest, AskedClient, CertificateNames, Credentials, Extensions, Judgement,
-    LoginKind, ServerVerdict, Verdict,
+    Access, AccessRequest, AskedClient, CertificateNames, Credentials, Doubt, Extensions,
+    Judgement, LoginKind, Ruling, ServerVerdict,
 };
-use raftmq_store::table::{Table, accounts::Request};
+use raftmq_store::table::Table;
 use std::{
     collections::BTreeSet,
     sync::Arc,
@@ -94,32 +94,32 @@ pub(in crate::shard) struct Questioner<'a> {
 impl Questioner<'_> {
     /// `None` if the server has no say.
     pub fn question(&self, request: AccessRequest<'_>, occasion: Occasion) -> Option<Question> {
-        let of_roles = self.identity.verdict_of_roles(request_of(request.access));
-        of_roles
-            .is_none()
-            .then(|| self.after_roles(request, occasion))?
+        self.question_of(self.identity.asking(self.client_id), request, occasion)
     }
 
-    fn after_roles(&self, request: AccessRequest<'_>, occasion: Occasion) -> Option<Question> {
-        let who = self.identity.who(self.client_id);
-        let is_decided = self.identity.superuser
-            || self.extensions.refusal(&who, &request).is_some()
-            || self
-                .identity
-                .rules
-                .as_ref()
-                .is_some_and(|rules| rules.verdict(&who, request) != Verdict::NoMatch);
-        (!is_decided).then(|| Question {
+    fn question_of(
+        &self,
+        client: Asking<'_>,
+        request: AccessRequest<'_>,
+        occasion: Occasion,
+    ) -> Option<Question> {
+        let with = |answer| {
+            let client = Asking {
+                assumed_answer: Some(answer),
+                ..client
+            };
+            self.extensions.topic_rules().decide(&client, &request)
+        };
+        (with(None) == Ruling::Unknown(Doubt::Server)).then(|| Question {
             occasion,
             topic: request.access.topic().to_owned(),
             share: request.share.to_owned(),
             qos: request.qos,
             retain: request.retain,
-            needed: match AccessDecision::of(self.extensions.access.as_ref(), &who, &request) {
-                AccessDecision::Allowed => ServerVerdict::Declined,
-                AccessDecision::NoMatch if !request.access.is_to_system() => ServerVerdict::Ignore,
-                _ => ServerVerdict::Allow,
-            },
+            needed: [ServerVerdict::Declined, ServerVerdict::Ignore]
+                .into_iter()
+                .find(|answer| with(Some(*answer)).is_allowed())
+                .unwrap_or(ServerVerdict::Allow),
         })
     }
 
@@ -141,16 +141,13 @@ impl Questioner<'_> {
             return [ask(filter), None];
         };
         let name = [PREFIX, stream.name].concat();
-        // Roles remove the mount point from each request.
-        let of_roles = self.identity.account().and_then(|account| {
-            account.verdict(Request::Subscribe(&[account.mount_point(), &name].concat()))
-        });
-        let of_name = self.after_roles(
-            AccessRequest::subscribe(&name, qos).in_group(share),
-            Occasion::Subscribe,
-        );
+        let reader = Asking {
+            names_stream: true,
+            ..self.identity.asking(self.client_id)
+        };
+        let request = AccessRequest::subscribe(&name, qos).in_group(share);
         [
-            of_name.filter(|_| of_roles.is_none()),
+            self.question_of(reader, request, Occasion::Subscribe),
             ask(stream.filter.unwrap_or("#")),
         ]
     }
@@ -353,16 +350,21 @@ impl<'s> Policy<'s> {
         let questioner = self.questioner()?;
         let request = AccessRequest::publish(topic, QoS::AtMostOnce, false);
         let questions = [questioner.question(request, Occasion::Publish(0))?];
-        let of_node =
-            questioner
-                .identity
-                .judgement_of_rules(questioner.client_id, self.extensions, request);
+        let identity = questioner.identity.clone();
+        let client_id = questioner.client_id.to_owned();
+        let extensions = self.engine.extensions.current();
         let server = questioner.server.detached();
         Some(Box::pin(async move {
             // The judgement names an outage.
             _ = tokio::time::timeout(DRY_RUN_TIME_MAX, server.ask(&questions, Instant::now()))
                 .await;
-            server.judgement(&questions[0].request(), of_node)
+            let request = questions[0].request();
+            let answer = server.cache().verdict(&request);
+            let client = Asking {
+                assumed_answer: Some(answer),
+                ..identity.asking(&client_id)
+            };
+            client.judgement(&extensions, request)
         }))
     }
 }

@@ -24,7 +24,7 @@ use crate::{
     stored::is_shared,
 };
 use raftmq_mqtt::{session::Waiting, topic::sparkplug};
-use raftmq_plugin_api::{Extensions, LoginStamp, ReadFilter};
+use raftmq_plugin_api::{Extensions, LoginStamp, ReadFilter, Receiver};
 use raftmq_store::table::accounts::Request;
 use std::sync::Arc;
 
@@ -75,14 +75,13 @@ impl Readable {
             .account
             .as_ref()
             .and_then(|it| it.verdict(Request::Receive(topic)));
-        of_roles.unwrap_or_else(|| {
-            self.filter
+        Receiver::Connected(self.filter.as_ref())
+            .decide(of_roles, topic)
+            .is_allowed()
+            && self
+                .review
                 .as_ref()
-                .is_none_or(|filter| filter.allows(topic))
-        }) && self
-            .review
-            .as_ref()
-            .is_none_or(|review| review.rights.covers(topic))
+                .is_none_or(|review| review.rights.covers(topic))
     }
 }
 

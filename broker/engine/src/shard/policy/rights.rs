@@ -10,7 +10,7 @@ use raftmq_mqtt::{
     stream_filter::StreamFilter,
     topic::{self, SharedFilter},
 };
-use raftmq_plugin_api::{AccessRequest, Extensions};
+use raftmq_plugin_api::{AccessRequest, Extensions, Receiver};
 use raftmq_proto::v1;
 use raftmq_store::table::{Session, Table, accounts::Request};
 use std::{collections::BTreeSet, sync::Arc};
@@ -178,9 +178,10 @@ impl Rights {
         check.is_some()
     }
 
-    /// The verdict of the client's roles on a delivery. `None` leaves it to the plugins' rules.
-    pub fn roles_on_receiving(&self, name: &str) -> Option<bool> {
-        self.identity.verdict_of_roles(Request::Receive(name))
+    /// Whether the client must not get a message: no subscription may bring it, or it may not be delivered.
+    pub fn denies_message(&self, receiver: Receiver<'_>, name: &str) -> bool {
+        let roles = self.identity.verdict_of_roles(Request::Receive(name));
+        !self.covers(name) || receiver.decide(roles, name).is_denied()
     }
 
     /// Notes the filter of an allowed subscription.
@@ -191,8 +192,8 @@ impl Rights {
     /// Whether a subscription may bring the client this topic name. A rule can allow a filter without allowing each of
     /// its topics as a filter, so the granted filters count, too.
     pub fn covers(&self, name: &str) -> bool {
-        let mut all_qos = [QoS::AtLeastOnce, QoS::AtMostOnce, QoS::ExactlyOnce].into_iter();
-        all_qos.any(|qos| self.allows(AccessRequest::subscribe(name, qos)))
+        self.identity
+            .allows_with_any_qos(&self.client_id, &self.extensions, name)
             || self
                 .granted
                 .iter()

@@ -10,7 +10,7 @@ use super::{
 use futures::future::{BoxFuture, join_all};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use raftmq_plugin_api::{
-    AUTHENTICATION_TIME_MAX, Access, AccessRequest, AccessServer, AskedClient, Judgement, Outage,
+    AUTHENTICATION_TIME_MAX, Access, AccessRequest, AccessServer, AskedClient, Outage,
     ServerAnswer, ServerVerdict,
 };
 use std::{
@@ -230,29 +230,6 @@ impl ServerAccess {
             _ => return Err(Unanswered),
         }
         Ok(())
-    }
-
-    /// Names the server and its answer, unless that leaves the request to the node's rules.
-    pub(super) fn judgement(&self, request: &AccessRequest<'_>, of_node: Judgement) -> Judgement {
-        let verdict = self.cache().verdict(request);
-        let (allows, words) = match (verdict, request.access) {
-            (Some(ServerVerdict::Allow), _) => (Some(true), "allows it"),
-            (Some(ServerVerdict::Deny), _) => (Some(false), "denies it"),
-            (Some(ServerVerdict::Declined), _) if !matches!(of_node, Judgement::Rule { .. }) => (
-                Some(false),
-                "answers neither allow nor deny nor ignore, and no rule of rmqtt-acl matches",
-            ),
-            (Some(_), _) => return of_node,
-            (None, Access::Publish(_)) => (None, "gives no valid answer"),
-            (None, Access::Subscribe(_)) => (
-                Some(false),
-                "has allowed this connection no filter that covers it",
-            ),
-        };
-        Judgement::Server {
-            allows,
-            why: format!("the access server {} {words}", self.server().name()),
-        }
     }
 
     /// See [`AnswerCache::shrink`].

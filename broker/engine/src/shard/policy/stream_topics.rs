@@ -10,7 +10,7 @@ use super::{
 use raftmq_mqtt::topic;
 use raftmq_plugin_api::{Extensions, ReadFilter, most_general_name};
 use raftmq_proto::versions::WITH_LIVE_FIRST;
-use raftmq_store::table::{Table, accounts::Request};
+use raftmq_store::table::Table;
 use std::collections::BTreeSet;
 
 /// The topics of a stream that a reader may get.
@@ -62,14 +62,7 @@ impl<'a> ReaderRules<'a> {
     }
 
     fn may_receive(&self, name: &str) -> bool {
-        let by_file = || {
-            self.filter
-                .as_ref()
-                .is_none_or(|filter| filter.allows(name))
-        };
-        self.identity
-            .verdict_of_roles(Request::Receive(name))
-            .unwrap_or_else(by_file)
+        self.identity.may_receive(self.filter.as_ref(), name)
     }
 
     /// Answers `Nothing` only if that is certain.

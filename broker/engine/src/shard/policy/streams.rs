@@ -5,15 +5,14 @@
 
 use super::{
     Policy,
-    access::{AccessDecision, ClientIdentity},
+    access::{Asking, ClientIdentity},
 };
 use crate::shard::sessions::SessionEntry;
 use raftmq_mqtt::{
     codec::QoS,
     stream_filter::{PREFIX, StreamFilter},
 };
-use raftmq_plugin_api::{AccessRequest, Extensions};
-use raftmq_store::table::accounts::Request;
+use raftmq_plugin_api::{AccessRequest, Extensions, Ruling, Source, TopicRules};
 use raftmq_telemetry::{counters::Metric, log_limit::LogLimit};
 
 static DENIED: LogLimit = LogLimit::new(10);
@@ -53,24 +52,29 @@ impl StreamAccess<'_> {
             return Some(TopicCheck::Receiving);
         }
         let stream = [PREFIX, self.name].concat();
-        let request = self.request(&stream);
-        // Roles remove the mount point from each request.
-        let of_roles = identity.account().and_then(|account| {
-            account.verdict(Request::Subscribe(
-                &[account.mount_point(), &stream].concat(),
-            ))
-        });
-        let of_rules = || {
-            let decision = identity.judge(client_id, extensions.access.as_ref(), &request);
-            matches!(decision, AccessDecision::Allowed | AccessDecision::NoMatch)
+        let rules = extensions.topic_rules();
+        let client = identity.asking(client_id);
+        let reader = Asking {
+            names_stream: true,
+            ..client
         };
-        let is_guarded = extensions
-            .refusal(&identity.who(client_id), &request)
-            .is_some();
-        if is_guarded || !of_roles.unwrap_or_else(of_rules) {
+        if !rules.decide(&reader, &self.request(&stream)).is_allowed() {
             return None;
         }
-        if self.is_filter_denied_by_server(client_id, identity, extensions) {
+        // The server is not asked about each message, so the reader would skip topics that it may have. Guards are.
+        let topics = if self.topics.is_empty() {
+            "#"
+        } else {
+            self.topics
+        };
+        let unguarded = TopicRules {
+            guards: &[],
+            ..rules
+        };
+        if identity.server_access().is_some()
+            && let Ruling::Denied(Source::Server(_)) | Ruling::Unknown(_) =
+                unguarded.decide(&client, &self.request(topics))
+        {
             return None;
         }
         let allows_all = !self.topics.is_empty()
@@ -79,28 +83,6 @@ impl StreamAccess<'_> {
             true => TopicCheck::Receiving,
             false => TopicCheck::SubscribingAndReceiving,
         })
-    }
-
-    /// The server is not asked about each message, so the reader would skip topics that it may have.
-    fn is_filter_denied_by_server(
-        &self,
-        client_id: &str,
-        identity: &ClientIdentity,
-        extensions: &Extensions,
-    ) -> bool {
-        let topics = if self.topics.is_empty() {
-            "#"
-        } else {
-            self.topics
-        };
-        identity.server_access().is_some()
-            && identity
-                .verdict_of_roles(Request::Subscribe(topics))
-                .is_none()
-            && matches!(
-                identity.judge(client_id, extensions.access.as_ref(), &self.request(topics)),
-                AccessDecision::DeniedByServer
-            )
     }
 
     /// Like `check`, for the session's present connection.

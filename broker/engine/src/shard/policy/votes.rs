@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{account::OtherRules, engine::Engine, shard::connection::state::Connection};
 use raftmq_mqtt::topic::sparkplug;
-use raftmq_plugin_api::{Extensions, ReadFilter};
+use raftmq_plugin_api::{Extensions, ReadFilter, Receiver};
 use raftmq_store::table::Table;
 use std::sync::Arc;
 
@@ -19,16 +19,8 @@ struct Vote {
 
 impl Vote {
     fn denies(&self, topic: &str) -> bool {
-        let by_file = || {
-            self.filter
-                .as_ref()
-                .is_none_or(|filter| filter.allows(topic))
-        };
-        !self.rights.covers(topic)
-            || !self
-                .rights
-                .roles_on_receiving(topic)
-                .unwrap_or_else(by_file)
+        self.rights
+            .denies_message(Receiver::Connected(self.filter.as_ref()), topic)
     }
 
     fn denies_message(&self, topic: &str) -> bool {

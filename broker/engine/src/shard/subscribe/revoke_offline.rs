@@ -22,7 +22,7 @@ use crate::{
     },
 };
 use futures::future::join_all;
-use raftmq_plugin_api::Extensions;
+use raftmq_plugin_api::{Extensions, Receiver};
 use raftmq_proto::v1;
 use raftmq_store::{
     queues::{Claim, Queues},
@@ -295,16 +295,8 @@ impl Absent {
         let (Some(rights), true) = (&self.rights, engine.guards_users()) else {
             return Some(());
         };
-        let attributes = &self.attributes;
-        let reading = extensions
-            .access
-            .as_ref()
-            .filter(|rules| rules.restricts_reading());
-        let is_denied_here = |name: &str| {
-            let by_rules =
-                || !reading.is_some_and(|rules| rules.withholds(client_id, attributes, name));
-            !rights.covers(name) || !rights.roles_on_receiving(name).unwrap_or_else(by_rules)
-        };
+        let receiver = Receiver::Stored(extensions.access.as_ref(), client_id, &self.attributes);
+        let is_denied_here = |name: &str| rights.denies_message(receiver, name);
         let is_confirmed = |name: &str| is_denied_here(name) && self.votes.confirm_topic(name);
         let is_denied = |name: &str| is_confirmed(name) || self.votes.overrule_topic(name);
         if needs_reinstating(engine, self.claim.session, is_denied, is_confirmed) {

@@ -2,8 +2,8 @@
 
 use super::rig::*;
 use raftmq_plugin_api::{
-    AccessRequest, AccessRules, Action, Extensions, Judgement, Options, Permission, Principal,
-    Rule, Subject, TopicGuard, TopicPattern,
+    AccessRequest, AccessRules, Action, Extensions, Options, Permission, Principal, Rule, Ruling,
+    Source, Subject, TopicGuard, TopicPattern,
 };
 use std::sync::Arc;
 
@@ -46,7 +46,10 @@ fn each_guard_can_refuse_a_publish_and_a_subscription() {
     client.send(&publish("t"));
     assert!(observer.receive(PUBLISH).starts_with(&string("t")));
     let judgement = client.turn(|shard, _| shard.inspector().publish_decision("a", "y"));
-    assert_eq!(judgement, Some(Judgement::Guard("y")));
+    assert_eq!(
+        judgement.map(|judgement| judgement.ruling),
+        Some(Ruling::Denied(Source::Guard("y")))
+    );
 }
 
 #[test]

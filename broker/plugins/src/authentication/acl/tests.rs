@@ -126,7 +126,7 @@ fn gate(rules: &AccessRules, logins: Logins) -> Gate<'_> {
         anonymous: AnonymousClients::Allowed,
         requires_login: false,
         logins,
-        compatibility: Compatibility::Off,
+        follows_rmqtt: rules.unmatched == Unmatched::Denied,
         rules: Some(rules),
         user: raftmq_plugin_api::ClusterUser::Absent,
     }

@@ -133,32 +133,43 @@ impl AccessRules {
 
     /// Whether the table's attributes of a client prove that it may not receive this topic name.
     pub fn withholds(&self, client_id: &str, client: &ClientAttributes, name: &str) -> bool {
-        let Ok(peer) = client.peer_address.parse::<SocketAddr>() else {
-            return false;
-        };
+        self.lets_stored_read(client_id, client, name) == Some(false)
+    }
+
+    /// Whether a stored client may receive this topic name. `None` if the table's attributes do not tell.
+    pub(crate) fn lets_stored_read(
+        &self,
+        client_id: &str,
+        client: &ClientAttributes,
+        name: &str,
+    ) -> Option<bool> {
+        client.peer_address.parse::<SocketAddr>().ok()?;
         let user_name = Some(client.username.as_str());
         // The table has no passwords.
         let needs_password = match &self.index {
             Some(index) => index.reads_by_password(client_id, user_name),
             None => (self.candidates(client_id, user_name)).any(Rule::reads_by_password),
         };
-        if client.superuser || client.listener.is_empty() || needs_password {
-            return false;
+        if client.superuser {
+            return Some(true);
         }
-        let denies = |user_name: Option<&str>| {
-            let who = Principal {
-                client_id,
-                user_name,
-                password: None,
-                ip: peer.ip(),
-                listener: &client.listener,
-                protocol_version: u8::try_from(client.protocol_version).ok(),
-            };
-            // Subscriptions include the mount point already.
-            self.permission_to_read(&who, name) == Some(Permission::Deny)
+        if client.listener.is_empty() || needs_password {
+            return None;
+        }
+        let stored = Principal::stored(client_id, client);
+        // Subscriptions include the mount point already.
+        let allows = |user_name| {
+            self.permission_to_read(
+                &Principal {
+                    user_name,
+                    ..stored
+                },
+                name,
+            ) != Some(Permission::Deny)
         };
         // The table stores a missing user name as an empty one.
-        denies(user_name) && (!client.username.is_empty() || denies(None))
+        let is_allowed = allows(user_name);
+        (!client.username.is_empty() || allows(None) == is_allowed).then_some(is_allowed)
     }
 }
 

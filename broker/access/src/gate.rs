@@ -1,18 +1,13 @@
 //! Decides whether a CONNECT is admitted, and on what basis.
 //!
 //! [`Gate::admit`] is a pure function of the settings, the rules and the [`Evidence`] of the login. The engine
-//! calls it for real clients. [`Entrance::ways_in`] calls it for invented ones, on behalf of `raftmq check`,
+//! calls it for real clients. `Entrance::ways_in` calls it for invented ones, on behalf of `raftmq check`,
 //! `raftmq convert` and the doctor. `docs/security.md` shows the decision as a table.
-
-mod ways_in;
-
-pub use ways_in::{Entrance, WayIn};
 
 use crate::{
     AccessRules, Action, AnonymousClients, Decision, Denial, Grant, LoginKind, Logins, Permission,
-    Principal, Rule, Subject, Unmatched,
+    Principal, Rule, Subject,
 };
-use raftmq_config::Compatibility;
 
 /// The settings and rules that decide on the clients of one listener.
 #[derive(Clone, Copy)]
@@ -23,8 +18,8 @@ pub struct Gate<'a> {
     pub requires_login: bool,
     /// The login plugins that check this listener.
     pub logins: Logins,
-    /// See `node.compatibility`.
-    pub compatibility: Compatibility,
+    /// Whether `node.compatibility` is `"rmqtt"`.
+    pub follows_rmqtt: bool,
     /// The rules of `rmqtt-acl`.
     pub rules: Option<&'a AccessRules>,
     /// The state of the client's user name in the cluster's accounts.
@@ -114,7 +109,7 @@ pub enum Rejection {
 impl<'a> Gate<'a> {
     /// Whether the login plugins are asked about a client. If not, their decision is [`Decision::Pass`].
     pub fn asks_plugins(&self, kind: LoginKind, password: Option<&[u8]>) -> bool {
-        let needs_no_login = self.compatibility == Compatibility::Rmqtt
+        let needs_no_login = self.follows_rmqtt
             && kind == LoginKind::Anonymous
             && self.anonymous == AnonymousClients::Allowed
             && password.is_none();
@@ -223,7 +218,7 @@ impl<'a> Gate<'a> {
     }
 
     /// The first rule for CONNECT that matches the client, and either denies or has enough evidence to admit it.
-    fn deciding_rule(&self, who: &Principal<'_>, kind: LoginKind) -> Option<&'a Rule> {
+    pub fn deciding_rule(&self, who: &Principal<'_>, kind: LoginKind) -> Option<&'a Rule> {
         self.rules?.first_for_connect(who, |rule| {
             rule.permission == Permission::Deny || self.suffices(basis_of(rule), kind)
         })
@@ -247,8 +242,7 @@ impl<'a> Gate<'a> {
     }
 
     fn has_rules_of_rmqtt(&self) -> bool {
-        self.rules
-            .is_some_and(|rules| rules.unmatched == Unmatched::Denied)
+        self.follows_rmqtt && self.rules.is_some()
     }
 }
 
@@ -261,7 +255,8 @@ fn verified<'a>(basis: Basis, grant: Grant) -> Admission<'a> {
     }
 }
 
-fn basis_of(rule: &Rule) -> Basis {
+/// The evidence on which an allow rule for CONNECT admits its clients.
+pub fn basis_of(rule: &Rule) -> Basis {
     match (&rule.subject.password, rule.subject.network) {
         (Some(_), _) => Basis::Secret,
         (None, Some(_)) => Basis::Address,
@@ -304,7 +299,7 @@ mod tests {
                 anonymous: AnonymousClients::Allowed,
                 requires_login: false,
                 logins: Logins::PassedOn,
-                compatibility: Compatibility::Off,
+                follows_rmqtt: false,
                 rules: None,
                 user,
             };

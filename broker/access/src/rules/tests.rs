@@ -1,7 +1,7 @@
 //! Tests of access rules for clients, topics and filters.
 
 use super::*;
-use std::net::Ipv4Addr;
+use crate::{Client, Doubt, Ruling, ServerVerdict, Source, StoredClient, TopicRules};
 
 fn who<'a>(client_id: &'a str, user_name: Option<&'a str>) -> Principal<'a> {
     Principal {
@@ -59,21 +59,82 @@ fn a_judgement_names_the_rule_and_the_clients_own_rules_come_first() {
         rule(Permission::Allow, all(), Action::Both, "x"),
         rule(Permission::Deny, all(), Action::Both, "a/#"),
     ]);
-    let lists = [(RulesOf::Client, Some(&own)), (RulesOf::Node, Some(&nodes))];
-    let judged = |topic| Judgement::new(&lists, &who("c", None), Access::Publish(topic));
-    let by = |permission, number, of| Judgement::Rule {
-        permission,
-        number,
-        of,
+    let client = Connected(&own);
+    let rules = TopicRules {
+        guards: &[],
+        file: Some(&nodes),
     };
-    assert_eq!(judged("a/b"), by(Permission::Allow, 1, RulesOf::Client));
-    assert_eq!(judged("a/c"), by(Permission::Deny, 2, RulesOf::Node));
-    assert!(judged("a/c").denies() && !judged("a/b").denies());
-    assert_eq!(judged("y"), Judgement::Unmatched);
-    let none = Judgement::new(&[], &who("c", None), Access::Publish("a/c"));
-    assert_eq!(none, Judgement::Unmatched);
-    let system = Judgement::new(&[], &who("c", None), Access::Publish("$SYS/x"));
-    assert!(system.denies(), "{system:?}");
+    let judged = |topic| rules.decide_for_any_qos(&client, Access::Publish(topic).into());
+    assert_eq!(judged("a/b"), Ruling::Allowed(Source::Login(0)));
+    assert_eq!(judged("a/c"), Ruling::Denied(Source::Rule(1)));
+    assert_eq!(judged("y"), Ruling::Allowed(Source::NoMatch));
+    assert_eq!(judged("$SYS/x"), Ruling::Denied(Source::Reserved));
+}
+
+/// A client with these rules from its login.
+struct Connected<'a>(&'a AccessRules);
+
+impl Client for Connected<'_> {
+    const IS_STORED: bool = false;
+
+    fn who(&self) -> Principal<'_> {
+        who("c", None)
+    }
+
+    fn roles(&self, _: Access<'_>) -> Option<bool> {
+        None
+    }
+
+    fn is_superuser(&self) -> bool {
+        false
+    }
+
+    fn login_rules(&self) -> Result<Option<&AccessRules>, Doubt> {
+        Ok(Some(self.0))
+    }
+
+    fn server(&self, _: &AccessRequest<'_>) -> Option<ServerVerdict> {
+        Some(ServerVerdict::Ignore)
+    }
+}
+
+#[test]
+fn a_stored_client_is_unknown_only_where_its_password_can_change_the_result() {
+    let with_password = Subject {
+        password: Some(PasswordMark::new(b"p")),
+        ..all()
+    };
+    let file = rules(vec![
+        rule(Permission::Deny, all(), Action::Both, "a/secret"),
+        rule(Permission::Allow, with_password, Action::Both, "a/#"),
+        rule(Permission::Allow, all(), Action::Both, "a/open"),
+        rule(Permission::Deny, all(), Action::Both, "#"),
+    ]);
+    let rules = TopicRules {
+        guards: &[],
+        file: Some(&file),
+    };
+    let client = StoredClient {
+        who: who("c", Some("u")),
+        roles: None,
+        is_superuser: false,
+        may_have_rules: false,
+        has_server: false,
+    };
+    for (topic, expected) in [
+        ("a/1", Ruling::Unknown(Doubt::Connection)),
+        ("a/secret", Ruling::Denied(Source::Rule(0))),
+        ("a/open", Ruling::Allowed(Source::Rule(2))),
+        ("b", Ruling::Denied(Source::Rule(3))),
+    ] {
+        for access in [Access::Publish(topic), Access::Subscribe(topic)] {
+            assert_eq!(
+                rules.decide_for_any_qos(&client, access.into()),
+                expected,
+                "{access:?}"
+            );
+        }
+    }
 }
 
 #[test]

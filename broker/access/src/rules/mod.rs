@@ -10,7 +10,6 @@
 //! Rules also apply to the CONNECT of a client on which no login plugin has decided; see [`crate::Gate`].
 
 mod index;
-mod judgement;
 mod name_pattern;
 mod read_filter;
 mod request;
@@ -18,15 +17,19 @@ mod request;
 mod tests;
 
 pub use index::RuleIndex;
-pub use judgement::{Judgement, RulesOf};
 pub use name_pattern::NamePattern;
 pub use read_filter::{ReadFilter, most_general_name};
 pub use request::{Access, AccessRequest, Options, Share};
 
 use super::placeholder::{self, Placed, Wildcards};
+use aws_lc_rs::digest::{SHA256, digest};
 use ipnet::IpNet;
 use raftmq_mqtt::topic;
-use std::{fmt, net::IpAddr};
+use raftmq_proto::v1::ClientAttributes;
+use std::{
+    fmt,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+};
 
 /// The client that requests access.
 #[derive(Clone, Copy, Debug)]
@@ -45,15 +48,42 @@ pub struct Principal<'a> {
     pub protocol_version: Option<u8>,
 }
 
+impl<'a> Principal<'a> {
+    /// A client as the table has it, without its password. An unknown address is the unspecified one, which no host has.
+    pub fn stored(client_id: &'a str, client: &'a ClientAttributes) -> Principal<'a> {
+        let peer = client.peer_address.parse::<SocketAddr>();
+        Principal {
+            client_id,
+            user_name: Some(client.username.as_str()).filter(|name| !name.is_empty()),
+            password: None,
+            ip: peer.map_or(Ipv4Addr::UNSPECIFIED.into(), |peer| peer.ip()),
+            listener: &client.listener,
+            protocol_version: u8::try_from(client.protocol_version).ok(),
+        }
+    }
+}
+
 /// The hash by which rules compare a password, so that the plain text is not kept for the whole connection.
 #[derive(Clone, PartialEq, Eq)]
-pub struct PasswordMark(pub(crate) [u8; 32]);
+pub struct PasswordMark([u8; 32]);
 
 impl PasswordMark {
     /// Hashes a password.
     pub fn new(password: &[u8]) -> PasswordMark {
-        PasswordMark(crate::secret::sha256(password))
+        PasswordMark(sha256(password))
     }
+
+    /// The hash.
+    pub fn digest(&self) -> [u8; 32] {
+        self.0
+    }
+}
+
+/// The SHA-256 digest. On a processor without SHA instructions, aws-lc needs 40 % fewer instructions than the crate sha2.
+pub fn sha256(bytes: &[u8]) -> [u8; 32] {
+    let mut hash = [0; 32];
+    hash.copy_from_slice(digest(&SHA256, bytes).as_ref());
+    hash
 }
 
 impl fmt::Debug for PasswordMark {
@@ -99,6 +129,14 @@ pub enum Unmatched {
     Allowed,
     /// As in RMQTT.
     Denied,
+}
+
+impl Unmatched {
+    /// Whether the request is denied.
+    #[inline]
+    pub fn denies(self) -> bool {
+        self == Unmatched::Denied
+    }
 }
 
 /// One rule.
@@ -271,9 +309,36 @@ impl AccessRules {
     }
 
     /// The first matching rule and its index.
-    fn deciding(&self, who: &Principal<'_>, request: &AccessRequest<'_>) -> Option<(usize, &Rule)> {
+    pub(crate) fn deciding(
+        &self,
+        who: &Principal<'_>,
+        request: &AccessRequest<'_>,
+    ) -> Option<(usize, &Rule)> {
         let at = self.first_position(who, request.access, |rule| rule.applies(who, request))?;
         Some((at, &self.rules[at]))
+    }
+
+    /// The index of the first rule that counts, and that matches if the unknown facts of a stored client fit it.
+    pub(crate) fn first_possible(
+        &self,
+        who: &Principal<'_>,
+        request: &AccessRequest<'_>,
+        counts: impl Fn(&Rule) -> bool,
+    ) -> Option<usize> {
+        self.first_position(who, request.access, |rule| {
+            let subject = &rule.subject;
+            let fitting = Principal {
+                password: subject.password.as_ref(),
+                listener: subject
+                    .listener
+                    .as_deref()
+                    .filter(|_| who.listener.is_empty())
+                    .unwrap_or(who.listener),
+                protocol_version: who.protocol_version.or(subject.protocol_version),
+                ..*who
+            };
+            counts(rule) && rule.applies(&fitting, request)
+        })
     }
 }
 
@@ -282,7 +347,8 @@ impl Rule {
         matches!(self.action, Action::Connect | Action::All)
     }
 
-    pub(crate) fn admits_clients(&self) -> bool {
+    /// Whether this is an allow rule for CONNECT.
+    pub fn admits_clients(&self) -> bool {
         self.permission == Permission::Allow && self.is_for_connect()
     }
 

@@ -3,8 +3,10 @@
 //! For each allow rule, and for the default, the search invents clients without a password and asks [`Gate::admit`]. A
 //! few clients suffice: rules compare names for equality, so a name that no rule has passes the most earlier rules.
 
-use super::{Basis, ClusterUser, Gate, basis_of};
-use crate::{Decision, Extensions, LoginKind, Logins, Principal, Rule, Subject};
+use crate::{
+    Basis, ClusterUser, Decision, Extensions, Gate, LoginKind, Logins, Principal, Rule, Subject,
+    basis_of,
+};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use raftmq_config::{
     CertificateName, ClientCertificates, Compatibility, ListenerConfig, Loaded, MQTT_LISTENER,
@@ -85,10 +87,10 @@ impl Entrance {
             anonymous: (!self.refuses_anonymous()).into(),
             requires_login: self.requires_login,
             logins: match self.own.check_logins {
-                true => Logins::of(extensions),
+                true => extensions.logins(),
                 false => Logins::Absent,
             },
-            compatibility: self.compatibility,
+            follows_rmqtt: self.compatibility == Compatibility::Rmqtt,
             rules: extensions.access.as_ref(),
             user: ClusterUser::Absent,
         };

@@ -3,7 +3,7 @@
 use super::{AccessRequest, Principal};
 
 /// A check of each PUBLISH, will and subscription of the node's clients. A plugin pushes it to
-/// [`Extensions::guards`](super::Extensions::guards).
+/// `Extensions::guards`.
 ///
 /// A guard can only refuse. A request succeeds if all guards pass it and the access rules (`rmqtt-acl`, and the rules
 /// of the client's login) allow it. Unlike those rules, guards also apply to superusers and to the node's bridges.
@@ -16,7 +16,7 @@ use super::{AccessRequest, Principal};
 /// | a subscription of a resumed session | the subscription is removed |
 ///
 /// Guards do not see automatic subscriptions, or the messages of the HTTP API and of
-/// [`Host::publish`](super::Host::publish).
+/// `Host::publish`.
 pub trait TopicGuard: Send + Sync {
     /// Checks one request. Its topic includes the listener's mount point, and is already rewritten. A topic alias is
     /// resolved, and a filter has no `$share/<group>/`.
