@@ -7,7 +7,7 @@ use super::{
     Dialect, File,
     answer::{Allowed, Answer, AnswerParser},
     endpoint::{Endpoint, on_runtime},
-    placeholders::{Facts, check_prefix},
+    placeholders::{EmptyAttributes, Facts, check_prefix},
     request::Purpose,
 };
 use futures::future::BoxFuture;
@@ -30,6 +30,7 @@ static UNFIT_PREFIXES: LogLimit = LogLimit::new(10);
 struct Inquiry {
     endpoint: Endpoint,
     topic_prefix: String,
+    empty_attributes: EmptyAttributes,
     disconnects_expired: bool,
     disconnects_publishers: bool,
     /// Whether a declined client is left to the rules and the default.
@@ -60,6 +61,7 @@ impl Verifier {
         let inquiry = Inquiry {
             endpoint: Endpoint::new(file, request, Purpose::Login)?,
             topic_prefix: file.topic_prefix.clone(),
+            empty_attributes: file.empty_attributes(),
             disconnects_expired: file.disconnects_expired(),
             disconnects_publishers: file.disconnects_publishers(),
             falls_through: file.fall_through,
@@ -175,12 +177,13 @@ impl Inquiry {
             attributes: Some(&allowed.attributes),
             ..Facts::of_login(about)
         };
-        let Some(topic_prefix) = facts.prefix(&self.topic_prefix) else {
+        let Some(topic_prefix) = facts.prefix(&self.topic_prefix, self.empty_attributes) else {
             if let Some(left_out) = UNFIT_PREFIXES.admit(Instant::now()) {
                 tracing::warn!(
                     client_id = about.client_id,
                     left_out,
-                    "a client was refused: a value for topic_prefix is missing, or does not fit into a topic"
+                    "a client was refused: a value for topic_prefix is missing, or does not fit into a topic. An empty \
+                     attribute needs allow_empty_attributes = true"
                 );
             }
             return Err(Denial::NotAuthorized);

@@ -37,6 +37,13 @@ enum Forms {
     Both,
 }
 
+/// Whether an attribute that the server sends empty may be a part of the prefix. A missing one never may.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum EmptyAttributes {
+    Allowed,
+    Refused,
+}
+
 /// Replaces each placeholder for whose name `value` has a text.
 fn filled(text: &str, forms: Forms, mut value: impl FnMut(&str) -> Option<String>) -> String {
     let mut filled = String::with_capacity(text.len());
@@ -200,11 +207,17 @@ impl<'a> Facts<'a> {
 
     /// `None` if a value is missing or unfit. Only an attribute may have slashes: a client chooses its own names, and
     /// could place itself below the prefix of another.
-    pub fn prefix(&self, template: &str) -> Option<String> {
+    pub fn prefix(&self, template: &str, empty: EmptyAttributes) -> Option<String> {
         let mut fits = true;
         let prefix = filled(template, Forms::Both, |name| {
             let value = self.value(name)?;
-            fits &= !value.is_empty() && (name.starts_with(ATTRIBUTE) || !value.contains('/'));
+            fits &= match name.strip_prefix(ATTRIBUTE) {
+                Some(name) if empty == EmptyAttributes::Allowed => {
+                    self.attributes.is_some_and(|all| all.contains_key(name))
+                }
+                Some(_) => !value.is_empty(),
+                None => !value.is_empty() && !value.contains('/'),
+            };
             Some(value)
         });
         (fits && is_prefix(&prefix)).then_some(prefix)

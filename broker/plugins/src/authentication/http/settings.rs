@@ -1,6 +1,9 @@
 //! The plugin's file, and the defaults of each dialect.
 
-use super::{answer::AnswerParser, go_auth::ResponseMode, request::RequestSettings};
+use super::{
+    answer::AnswerParser, go_auth::ResponseMode, placeholders::EmptyAttributes,
+    request::RequestSettings,
+};
 use crate::loader::http_client::without_values;
 use raftmq_config::Compatibility;
 use raftmq_plugin_api::{AUTHENTICATION_TIME_MAX, Mistake, file};
@@ -41,6 +44,7 @@ pub(super) struct File {
     acl_cache_time: Option<String>,
     acl_grace_time: String,
     pub topic_prefix: String,
+    allow_empty_attributes: bool,
 }
 
 impl Default for File {
@@ -62,6 +66,7 @@ impl Default for File {
             acl_cache_time: None,
             acl_grace_time: "5m".into(),
             topic_prefix: String::new(),
+            allow_empty_attributes: false,
         }
     }
 }
@@ -103,6 +108,13 @@ impl File {
             && self
                 .allow_any_text
                 .unwrap_or(compatibility == Compatibility::Rmqtt)
+    }
+
+    pub fn empty_attributes(&self) -> EmptyAttributes {
+        match self.allow_empty_attributes {
+            true => EmptyAttributes::Allowed,
+            false => EmptyAttributes::Refused,
+        }
     }
 
     pub fn timeout(&self) -> Result<Duration, Mistake> {
@@ -172,6 +184,7 @@ impl File {
             "acl_cache_time": self.cache_time_text(),
             "acl_grace_time": self.acl_grace_time,
             "topic_prefix": self.topic_prefix,
+            "allow_empty_attributes": self.allow_empty_attributes,
         })
     }
 }

@@ -294,6 +294,27 @@ async fn a_login_without_a_fit_topic_prefix_is_refused() {
 }
 
 #[tokio::test]
+async fn a_setting_allows_an_empty_attribute_in_the_prefix_but_no_missing_value() {
+    for (template, attributes, expected) in [
+        ("${client_attrs.team}", json!({"team": ""}), Some("")),
+        ("of/${client_attrs.team}", json!({"team": ""}), Some("of/")),
+        ("${client_attrs.team}", json!({"team": "a/"}), Some("a/")),
+        ("${client_attrs.team}", json!({"team": null}), None),
+        ("${client_attrs.team}", json!({}), None),
+        ("${cert_common_name}", json!({}), None),
+    ] {
+        let answer = json!({"result": "allow", "client_attrs": attributes});
+        let server = Server::saying(&answer.to_string()).await;
+        let settings = format!("topic_prefix = '{template}'\nallow_empty_attributes = true");
+        let prefix = match server.decide(&settings).await {
+            Decision::Admit(grant) => Some(grant.topic_prefix),
+            _ => None,
+        };
+        assert_eq!(prefix.as_deref(), expected, "{template} {attributes}");
+    }
+}
+
+#[tokio::test]
 async fn the_common_name_fills_the_rules_of_a_login() {
     let server =
         Server::saying(r#"{"result":"allow","acl":{"pub":["of/${cert_common_name}"]}}"#).await;
