@@ -1,6 +1,6 @@
 //! Words a [`Ruling`] for the log and for a dry run.
 
-use crate::{Access, Doubt, Ruling, ServerVerdict, Source, TopicRules, Unmatched};
+use crate::{Access, Doubt, Permission, Ruling, ServerVerdict, Source, TopicRules, Unmatched};
 use std::fmt;
 
 /// A decision with its reason.
@@ -49,7 +49,8 @@ impl Judgement {
                 Source::NoMatch | Source::Reserved => match rules.file.map(|file| file.unmatched) {
                     _ if access.is_to_system() => "only the broker publishes below $SYS, unless an access rule names the topic",
                     Some(Unmatched::Denied) => "no rule matches, and node.compatibility = \"rmqtt\" denies what no rule allows",
-                    _ => "no rule matches",
+                    Some(Unmatched::Chosen(Permission::Deny)) => "no rule matches, and rmqtt-acl has no_match = \"deny\"",
+_ => "no rule matches",
                 }.to_owned(),
             },
         };

@@ -129,13 +129,18 @@ pub enum Unmatched {
     Allowed,
     /// As in RMQTT.
     Denied,
+    /// The operator has chosen, with `no_match`.
+    Chosen(Permission),
 }
 
 impl Unmatched {
     /// Whether the request is denied.
     #[inline]
     pub fn denies(self) -> bool {
-        self == Unmatched::Denied
+        matches!(
+            self,
+            Unmatched::Denied | Unmatched::Chosen(Permission::Deny)
+        )
     }
 }
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 /// `shown` are the rules with hidden passwords. All versions must write the same text, because they compare its hash.
 pub(super) fn text_of(shown: &Value, unmatched: Unmatched) -> RuleText {
     RuleText {
-        text: format!("{shown} {}", unmatched == Unmatched::Denied),
+        text: format!("{shown} {}", unmatched.denies()),
         parse,
     }
 }

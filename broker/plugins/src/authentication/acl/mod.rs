@@ -2,6 +2,7 @@
 //!
 //! ```toml
 //! disconnect_if_pub_rejected = false
+//! no_match = "deny"
 //! rules = [
 //!     ["allow", { user = "admin", password = "secret", superuser = true }],
 //!     ["deny", { ipaddr = "10.0.9.0/24" }, "connect"],
@@ -17,8 +18,9 @@
 //!
 //! | | `node.compatibility = "off"` | `"rmqtt"` |
 //! | --- | --- | --- |
-//! | a request that no rule matches | allowed | denied, CONNECT of a client with a user name included |
-//! | `rules` left out | no rules | [`BUILT_IN`] |
+//! | `no_match` left out | a topic that no rule matches is allowed | it is denied |
+//! | CONNECT with a user name that no rule matches | left to the default | refused |
+//! | `rules` left out | no rules | [`BUILT_IN`], unless `no_match` denies |
 //! | `disconnect_if_pub_rejected` left out | false | true |
 //! | the plugin | can be unloaded | is always active |
 
@@ -32,7 +34,7 @@ use raftmq_plugin_api::{
     AccessDigest, AccessRules, Action, Extensions, Fingerprint, IgnoredSettings, Mistake,
     Permission, Plugin, Prepared, Rule, RuleIndex, Subject, TopicPattern, Unmatched, file,
 };
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -60,7 +62,16 @@ struct File {
     drop_denied_wills: bool,
     exempt_wills: bool,
     confirm_without_login: Vec<toml::Value>,
+    #[serde(deserialize_with = "file::given_word")]
+    no_match: Option<NoMatch>,
     rules: Option<Rules>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum NoMatch {
+    Allow,
+    Deny,
 }
 
 type Rules = Vec<Vec<toml::Spanned<toml::Value>>>;
@@ -137,7 +148,7 @@ impl Reading {
     }
 
     /// Warns of a list that only allows, and so restricts nothing.
-    fn open_end(&self) -> Option<String> {
+    fn open_end(&self, no_match: Option<NoMatch>) -> Option<String> {
         let allowing = || {
             self.rules
                 .iter()
@@ -148,9 +159,10 @@ impl Reading {
         let listeners: BTreeSet<_> = about_topics
             .map(|rule| rule.subject.listener.as_ref())
             .collect();
-        if !listeners
-            .into_iter()
-            .all(|listener| self.is_closed(listener))
+        if no_match.is_none()
+            && !listeners
+                .into_iter()
+                .all(|listener| self.is_closed(listener))
         {
             return Some(format!(
                 "line {line}: what no rule matches is allowed. End the rules with [\"deny\", \"all\", \"pubsub\"], or \
@@ -169,13 +181,14 @@ impl Reading {
     /// Lists the settings that RMQTT interprets differently.
     fn differences(&self, settings: &File) -> Vec<String> {
         let mut differences = Vec::new();
-        if settings.rules.is_none() {
+        let is_chosen = settings.no_match.is_some();
+        if settings.rules.is_none() && settings.no_match != Some(NoMatch::Deny) {
             differences.push(
                 "there are no rules, so everything is allowed; RMQTT then has rules of its own, which let only clients \
                  from 127.0.0.1 subscribe to # and $SYS/#. rules = [[\"allow\", \"all\"]] means the same to both"
                     .to_owned(),
             );
-        } else if !self.decides_all(Action::Both) {
+        } else if !is_chosen && !self.decides_all(Action::Both) {
             let line = self.last_line.max(1);
             differences.push(format!(
                 "line {line}: what no rule matches is allowed; RMQTT denies it. End the rules with \
@@ -231,7 +244,8 @@ impl Plugin for AccessControl {
         let as_in_rmqtt = self.compatibility == Compatibility::Rmqtt;
         let reading = match &settings.rules {
             Some(rules) => Reading::new(text, rules)?,
-            None if as_in_rmqtt => {
+            // The built-in rules allow nearly every topic, so `no_match` would never apply.
+            None if as_in_rmqtt && settings.no_match != Some(NoMatch::Deny) => {
                 let built_in: File = file::parse(BUILT_IN)?;
                 Reading::new(BUILT_IN, &built_in.rules.unwrap_or_default())?
             }
@@ -242,7 +256,7 @@ impl Plugin for AccessControl {
             false => reading.differences(&settings),
         };
         let disconnects_publishers = settings.disconnect_if_pub_rejected.unwrap_or(as_in_rmqtt);
-        let open_end = reading.open_end().filter(|_| !as_in_rmqtt);
+        let open_end = reading.open_end(settings.no_match).filter(|_| !as_in_rmqtt);
         let (rules, shown) = (reading.rules, reading.shown);
         let written = settings.rules.iter().flatten().map(|parts| {
             let parts: Vec<_> = parts.iter().map(toml::Spanned::get_ref).collect();
@@ -255,26 +269,35 @@ impl Plugin for AccessControl {
         let confirmed_subjects = confirmed
             .collect::<Result<_, _>>()
             .map_err(|problem| Mistake::new("confirm_without_login", problem).render(text))?;
+        let unmatched = match settings.no_match {
+            Some(NoMatch::Allow) => Unmatched::Chosen(Permission::Allow),
+            Some(NoMatch::Deny) => Unmatched::Chosen(Permission::Deny),
+            None if as_in_rmqtt => Unmatched::Denied,
+            None => Unmatched::Allowed,
+        };
+        // Nodes that decide alike have the same digest, also those of a version without the setting.
+        let changed_default = (unmatched.denies() != as_in_rmqtt).then(|| "no_match".to_owned());
+        let mut config = json!({
+            "disconnect_if_pub_rejected": disconnects_publishers,
+            "drop_denied_wills": settings.drop_denied_wills,
+            "exempt_wills": settings.exempt_wills,
+            "rules": shown,
+        });
+        if let Some(no_match) = settings.no_match {
+            config["no_match"] = json!(no_match);
+        }
         Ok(Box::new(PreparedRules {
             confirmed_subjects,
-            digest: AccessDigest::of(written),
+            digest: AccessDigest::of(written.chain(changed_default)),
             rules: AccessRules {
                 index: Some(RuleIndex::new(&rules)),
                 drops_denied_wills: settings.drop_denied_wills,
                 exempts_wills: settings.exempt_wills,
                 rules,
                 disconnects_publishers,
-                unmatched: match as_in_rmqtt {
-                    true => Unmatched::Denied,
-                    false => Unmatched::Allowed,
-                },
+                unmatched,
             },
-            config: json!({
-                "disconnect_if_pub_rejected": disconnects_publishers,
-                "drop_denied_wills": settings.drop_denied_wills,
-                "exempt_wills": settings.exempt_wills,
-                "rules": shown,
-            }),
+            config,
             differences,
             remarks: reading.remark.into_iter().chain(open_end).collect(),
         }))

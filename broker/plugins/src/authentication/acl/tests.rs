@@ -555,3 +555,54 @@ fn another_node_gets_the_rules_without_passwords_and_assumes_that_a_client_has_t
         );
     }
 }
+
+#[test]
+fn no_match_decides_on_topics_in_both_modes_and_reaches_the_other_nodes() {
+    use Compatibility::{Off, Rmqtt};
+    let client = raftmq_plugin_api::StoredClient {
+        who: raftmq_plugin_api::TEST_CLIENT,
+        roles: None,
+        is_superuser: false,
+        may_have_rules: false,
+        has_server: false,
+    };
+    for (compatibility, text, is_allowed) in [
+        (Off, "rules = []", true),
+        (Off, "no_match = 'Deny'", false),
+        (Off, "no_match = 'allow'", true),
+        (Rmqtt, "rules = []", false),
+        (Rmqtt, "no_match = 'deny'", false),
+        (Rmqtt, "no_match = 'allow'\nrules = []", true),
+    ] {
+        let mut extensions = Extensions::default();
+        let prepared = AccessControl { compatibility }.prepare(text);
+        prepared.expect("a valid file").extend(&mut extensions);
+        let sent = extensions.rule_text.as_ref().expect("a text");
+        for file in [extensions.access.clone(), (sent.parse)(&sent.text)] {
+            let rules = raftmq_plugin_api::TopicRules {
+                guards: &[],
+                file: file.as_ref(),
+            };
+            for access in [Access::Publish("t"), Access::Subscribe("t")] {
+                let ruling = rules.decide_for_any_qos(&client, access.into());
+                assert_eq!(ruling.is_allowed(), is_allowed, "{compatibility:?} {text}");
+            }
+        }
+    }
+}
+
+#[test]
+fn no_match_refuses_no_connect() {
+    let mut extensions = Extensions::default();
+    let prepared = AccessControl {
+        compatibility: Compatibility::Off,
+    }
+    .prepare("no_match = 'deny'");
+    prepared.expect("a valid file").extend(&mut extensions);
+    let rules = extensions.access.expect("rules");
+    let who = Principal {
+        user_name: Some("ann"),
+        ..raftmq_plugin_api::TEST_CLIENT
+    };
+    assert_eq!(by_rules(&rules, &who, Logins::Absent), "pass");
+}
