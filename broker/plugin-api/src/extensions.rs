@@ -30,6 +30,10 @@ pub struct Extensions {
     pub access: Option<AccessRules>,
     /// The server that decides on topics before `access`.
     pub access_server: Option<Arc<dyn crate::AccessServer>>,
+    /// Whether `access_server` is told the client's user name.
+    pub server_gets_user_names: bool,
+    /// The sources that can grant some topics and leave the others undecided, in words for the operator.
+    pub partial_sources: Vec<&'static str>,
     /// The rules of `access` for the other nodes.
     pub rule_text: Option<crate::RuleText>,
     /// The subjects whose rules are meant to admit clients without a login: `confirm_without_login` of `rmqtt-acl`.

@@ -37,6 +37,8 @@ pub struct WayIn<'a> {
     pub rule: Option<(usize, &'a Rule)>,
     /// Whether the listener has authentication, and no setting confirms this way around it.
     pub is_mistake: bool,
+    /// Whether `check_logins = false` or `confirm_without_login` says that clients may choose their names here.
+    pub trusts_names: bool,
     /// Whether the way exists only if a login server passes its clients on, which it has not done so far.
     pub depends_on_server: bool,
 }
@@ -124,6 +126,7 @@ impl Entrance {
                         kind,
                         rule: numbered,
                         is_mistake: has_authentication && !search.is_confirmed(),
+                        trusts_names: !self.own.check_logins || search.is_rule_confirmed(),
                         depends_on_server: rule.is_none()
                             && gate.asks_plugins(kind, None)
                             && extensions.may_refuse_all_anonymous(),
@@ -174,11 +177,13 @@ impl Search<'_> {
         let needs_no_login = self.entrance.own.allow_anonymous == Some(true)
             || self.entrance.requires_certificates();
         let evades_plugin = self.kind == LoginKind::Named && self.gate.logins != Logins::Absent;
+        (needs_no_login && !evades_plugin) || self.is_rule_confirmed()
+    }
+
+    fn is_rule_confirmed(&self) -> bool {
         let confirmed = &self.extensions.confirmed_subjects;
-        (needs_no_login && !evades_plugin)
-            || self
-                .rule
-                .is_some_and(|rule| confirmed.contains(&rule.subject))
+        self.rule
+            .is_some_and(|rule| confirmed.contains(&rule.subject))
     }
 
     fn finds_a_client(&self) -> bool {

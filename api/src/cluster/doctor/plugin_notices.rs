@@ -35,6 +35,9 @@ fn finding(notice: &PluginNotice, log_command: &str) -> Option<Finding> {
         PluginNoticeKind::AccessMistake => {
             return Some(mistake(Severity::Critical, "access_mistake", notice));
         }
+        PluginNoticeKind::AccessWarning => {
+            return Some(mistake(Severity::Warning, "topics_open", notice));
+        }
         PluginNoticeKind::FeatureOff => {
             return Some(mistake(Severity::Warning, "feature_off", notice));
         }

@@ -6,14 +6,19 @@
 use super::{
     commands::Commands,
     entry::{Entries, Entry},
+    open_topics,
     startup::{ACCESS_RULES, Deployment, is_there},
     unused_files,
 };
 use raftmq_mqtt::text::shell_word;
-use raftmq_plugin_api::{Extensions, Logins, Note, Unmatched};
+use raftmq_plugin_api::{Extensions, Logins, Note, Unmatched, file};
 use raftmq_proto::v1::{PluginNotice, PluginNoticeKind};
+use std::path::PathBuf;
 
 const PASSWORDS: &str = "rmqtt-auth-file";
+const SERVER: &str = "rmqtt-auth-http";
+/// The setting of [`SERVER`] that makes it decide on topics.
+const ACCESS_REQUEST: &str = "http_acl_req";
 const RETAINER: &str = "rmqtt-retainer";
 
 /// Whether the plugin decides who may connect, or what a client may do.
@@ -48,10 +53,16 @@ impl Survey<'_> {
             if controls_access(name) && self.is_missed(name) {
                 found.extend(self.unread_file(name));
                 found.extend(self.inactive(name, entry));
+            } else if *name == SERVER && !self.deployment.is_disabled(name) {
+                found.extend(self.unasked_server(entry));
             }
         }
         found.extend(self.no_rules());
         found.extend_from_slice(self.ways_in);
+        found.extend(open_topics::undecided(
+            &self.deployment.entrances,
+            self.extensions,
+        ));
         found.extend(self.no_retainer());
         found
     }
@@ -76,17 +87,50 @@ impl Survey<'_> {
         })
     }
 
+    /// An access server restricts the clients of the other login plugins. Its file may also be an unused example.
+    fn unasked_server(&self, entry: &Entry) -> Option<PluginNotice> {
+        let misplaced = self.misplaced_file(SERVER);
+        let file = misplaced.unwrap_or_else(|| self.deployment.file_of(SERVER));
+        let is_set = |text: String| {
+            let mut lines = text
+                .lines()
+                .filter(|line| !line.trim_start().starts_with('#'));
+            lines.any(|line| line.contains(ACCESS_REQUEST))
+        };
+        if !file::text(&file).is_ok_and(is_set)
+            && !entry
+                .overrides
+                .iter()
+                .any(|variable| variable.sets(ACCESS_REQUEST))
+        {
+            return None;
+        }
+        let found = self
+            .unread_file(SERVER)
+            .or_else(|| self.inactive(SERVER, entry))?;
+        let open = open_topics::open_to_any_client(&self.deployment.entrances, self.extensions);
+        let effect = open.map_or_else(String::new, |open| {
+            format!(", and every admitted client may {open}")
+        });
+        let message = format!("{}: its access server is not asked{effect}", found.message);
+        Some(warning(SERVER, message, found.fix))
+    }
+
     /// A file that is meant for the plugin, but has a wrong name or is in a wrong directory.
-    fn unread_file(&self, name: &str) -> Option<PluginNotice> {
+    fn misplaced_file(&self, name: &str) -> Option<PathBuf> {
         let deployment = self.deployment;
         if deployment.has_file(name) {
             return None;
         }
         let places = deployment.wrong_dirs.iter();
         let mut misplaced = places.map(|dir| dir.join(format!("{name}.toml")));
-        let found = unused_files::misnamed(&deployment.dir, name)
-            .or_else(|| misplaced.find(|file| is_there(file)))?;
-        let (found, wanted) = (found.display(), deployment.file_of(name));
+        unused_files::misnamed(&deployment.dir, name)
+            .or_else(|| misplaced.find(|file| is_there(file)))
+    }
+
+    fn unread_file(&self, name: &str) -> Option<PluginNotice> {
+        let found = self.misplaced_file(name)?;
+        let (found, wanted) = (found.display(), self.deployment.file_of(name));
         let message = format!(
             "{found} has no effect, because {name} reads {}",
             wanted.display()
@@ -184,6 +228,14 @@ fn way_out(name: &str) -> String {
     format!(
         "If {name} is not wanted, remove its settings, or name it in plugins.disabled_default_startups."
     )
+}
+
+/// A finding that stops no roll-out.
+pub(super) fn warning(plugin: &str, message: String, fix: String) -> PluginNotice {
+    PluginNotice {
+        kind: PluginNoticeKind::AccessWarning as i32,
+        ..critical(plugin, message, fix)
+    }
 }
 
 pub(super) fn critical(plugin: &str, message: String, fix: String) -> PluginNotice {

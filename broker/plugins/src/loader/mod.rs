@@ -9,6 +9,7 @@
 //! | `commands` | load and unload commands, kept across restarts |
 //! | `overlay` | environment variables that override a file |
 //! | `mistakes` | configurations that start, but leave the broker open |
+//! | `open_topics` | warnings about topics that a server or a token leaves open |
 //! | `ways_in` | notes and findings about clients that need no login |
 //! | `unused_files` | files that no plugin reads |
 //! | `built_in` | plugins of RMQTT that are always part of a node |
@@ -20,6 +21,7 @@ pub(super) mod counterparts;
 mod entry;
 pub(super) mod http_client;
 mod mistakes;
+mod open_topics;
 mod overlay;
 pub(super) mod registry;
 pub(super) mod startup;

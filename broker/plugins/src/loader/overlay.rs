@@ -37,6 +37,11 @@ impl Override {
         }))
     }
 
+    /// Whether the variable sets this key of the file, or a key within it.
+    pub fn sets(&self, key: &str) -> bool {
+        self.path.first().is_some_and(|first| first == key)
+    }
+
     /// Name of the variable.
     pub fn variable(&self) -> &str {
         &self.variable

@@ -3,7 +3,10 @@
 //! The files do not show all that closes a way: the cluster's accounts can require logins, and a login server can refuse
 //! anonymous clients. While that is unknown, a way gets a warning, because scripts stop a roll-out at a critical finding.
 
-use super::{mistakes::critical, startup::ACCESS_RULES};
+use super::{
+    mistakes::{critical, warning},
+    startup::ACCESS_RULES,
+};
 use raftmq_config::quoted;
 use raftmq_plugin_api::{
     Action, Entrance, Extensions, LoginKind, Logins, Note, Rule, Subject, WayIn,
@@ -102,9 +105,17 @@ impl WaysIn {
         }
         let mut notes = Vec::new();
         let mut by_cause = BTreeMap::<_, Vec<_>>::new();
+        let mut with_free_names = Vec::new();
         for entrance in entrances {
             let ways = entrance.ways_in(extensions);
             notes.extend(listing(entrance, &ways));
+            // A mistake has a finding of its own.
+            if ways
+                .iter()
+                .any(|way| way.kind == LoginKind::Named && !way.trusts_names && !way.is_mistake)
+            {
+                with_free_names.push(entrance.name.as_str());
+            }
             for way in ways.into_iter().filter(|way| way.is_mistake) {
                 by_cause
                     .entry(Cause::of(&way, entrance))
@@ -140,8 +151,25 @@ impl WaysIn {
                 "raftmq check lists their numbers.".to_owned(),
             ));
         }
+        if extensions.server_gets_user_names && !with_free_names.is_empty() {
+            mistakes.push(trusted_names(&with_free_names, policy));
+        }
         WaysIn { notes, mistakes }
     }
+}
+
+fn trusted_names(listeners: &[&str], policy: LoginPolicy) -> PluginNotice {
+    let doubt = Cause::OpenDefault
+        .doubt(policy)
+        .map_or_else(String::new, |doubt| format!(", {doubt}"));
+    let message = format!(
+        "the access server decides by user names that nothing checks, so any client gets the topics of any user \
+         (listener {}){doubt}",
+        listeners.join(", ")
+    );
+    let fix = "Add http_auth_req or another login plugin, or set mqtt.require_login = true. If this is meant, give the \
+               listener check_logins = false.";
+    warning("rmqtt-auth-http", message, fix.to_owned())
 }
 
 fn listing(entrance: &Entrance, ways: &[WayIn<'_>]) -> Option<Note> {

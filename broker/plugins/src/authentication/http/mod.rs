@@ -61,6 +61,8 @@ const ONLY_FOR_GO_AUTH: [IgnoredSettings; 1] = [IgnoredSettings {
 struct PreparedHttp {
     verifier: Option<Arc<Verifier>>,
     authorizer: Option<Arc<Authorizer>>,
+    dialect: Dialect,
+    sends_user_names: bool,
     ignored: Vec<String>,
     config: Value,
     differences: Vec<String>,
@@ -117,6 +119,10 @@ impl Plugin for AuthHttp {
             authorizer: Authorizer::new(&settings, reader, &runtime)
                 .map_err(render)?
                 .map(Arc::new),
+            dialect: settings.dialect,
+            sends_user_names: settings.http_acl_req.as_ref().is_some_and(|request| {
+                settings.dialect == Dialect::GoAuth || request.has_user_name()
+            }),
             ignored: match settings.dialect {
                 Dialect::GoAuth => Vec::new(),
                 _ => ignored_settings::remarks(text, &ONLY_FOR_GO_AUTH),
@@ -167,6 +173,14 @@ impl Prepared for PreparedHttp {
         }
         if let Some(authorizer) = &self.authorizer {
             extensions.access_server = Some(authorizer.clone());
+            extensions.server_gets_user_names = self.sends_user_names;
+        }
+        // A server for go-auth decides on every topic, and its logins have no rules.
+        if self.dialect != Dialect::GoAuth {
+            extensions.partial_sources.push(match self.authorizer {
+                Some(_) => "the access server",
+                None => "the acl of the login server",
+            });
         }
     }
 }

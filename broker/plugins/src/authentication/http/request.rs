@@ -83,6 +83,12 @@ impl RequestSettings {
     }
 
     /// The settings without possible secrets: header and parameter values, and the URL's credentials and query.
+    /// Whether a placeholder stands for the user name.
+    pub fn has_user_name(&self) -> bool {
+        let mut texts = self.params.values().chain([&self.url]);
+        texts.any(|text| text.contains("%u") || text.contains("${username}"))
+    }
+
     pub fn shown(&self) -> Value {
         json!({
             "url": shown_url(&self.url),

@@ -365,6 +365,7 @@ impl Prepared for PreparedJwt {
     fn extend(&self, extensions: &mut Extensions) {
         let verifier = Verifier(self.checker.clone());
         extensions.authenticators.push(Arc::new(verifier));
+        extensions.partial_sources.push("the acl of a token");
     }
 
     fn begin(&self) {
