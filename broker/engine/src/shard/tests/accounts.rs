@@ -24,12 +24,17 @@ fn set_defaults(engine: &Arc<Engine>, policy: v1::AccountPolicy) {
         allows_subscribe: true,
         ..policy
     };
-    let changes = [Kind::PutGroup(group), Kind::PutPolicy(policy)].map(|kind| v1::AccountChange {
+    change_accounts(engine, vec![Kind::PutGroup(group), Kind::PutPolicy(policy)]);
+}
+
+/// Blocks the calling thread until the changes are applied.
+pub(super) fn change_accounts(engine: &Arc<Engine>, changes: Vec<Kind>) {
+    let changes = changes.into_iter().map(|kind| v1::AccountChange {
         kind: Some(kind),
         if_version: None,
     });
     let kind = Some(v1::op::Kind::ChangeAccounts(v1::ChangeAccounts {
-        changes: changes.into(),
+        changes: changes.collect(),
         audit: Some(v1::AuditEntry::default()),
     }));
     let engine = engine.clone();

@@ -24,5 +24,6 @@ mod streams;
 mod subscriptions;
 mod three_shards;
 mod time;
+mod topic_rights;
 mod turn_budget;
 mod visits;
