@@ -10,14 +10,17 @@ use crate::shard::{
     policy::{
         access::ClientIdentity,
         questions::{Occasion, Question},
-        server_access::{NO_ANSWER, ServerAccess},
+        server_access::{NO_ANSWER, PARALLEL_QUESTIONS, ServerAccess},
     },
 };
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_net::connect_request::ConnectRequest;
 use raftmq_plugin_api::{AccessRequest, Extensions};
 use raftmq_telemetry::{clock::steady_ms, log_limit::LogLimit};
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// The longest time that one CONNECT asks about its session. Few clients wait longer for CONNACK.
+const SESSION_TIME_MAX: Duration = Duration::from_secs(60);
 
 static DROPPED_WILLS: LogLimit = LogLimit::new(10);
 
@@ -66,7 +69,7 @@ pub(super) async fn about_will(
     let Some(question) = questioner.question(will, Occasion::Will) else {
         return Ok(());
     };
-    ask(shard, questioner.server, vec![question]).await?;
+    ask(shard, questioner.server, &[question]).await?;
     if !identity.may_set_will(client_id, extensions, &will) {
         if let Some(left_out) = DROPPED_WILLS.admit(Instant::now()) {
             let left_out = Some(left_out).filter(|count| *count > 0);
@@ -91,31 +94,52 @@ pub(super) async fn about_session(
     let Some(server) = identity.server_access() else {
         return Ok(());
     };
-    let mut questions = {
+    let (mut questions, epoch) = {
         let shard = shard.lock();
         let table = shard.engine.store.table().read();
         let user_name = request.user_name.as_deref().unwrap_or_default();
-        let is_judged = table.session(&request.client_id).is_some_and(|session| {
+        let session = table.session(&request.client_id).filter(|session| {
             !request.clean_start || session.is_of_other_user(user_name, steady_ms())
         });
-        let questioner = identity
-            .questioner(&request.client_id, shard.extensions.get())
-            .filter(|_| is_judged);
-        questioner
-            .map(|questioner| questioner.of_session(&table))
-            .unwrap_or_default()
+        let questioner = identity.questioner(&request.client_id, shard.extensions.get());
+        let (Some(session), Some(questioner)) = (session, questioner) else {
+            return Ok(());
+        };
+        (questioner.of_session(&table), session.epoch)
     };
+    let filters = questions.len();
     questions.retain(|question| !server.is_pinned(question));
-    ask(shard, server, questions).await
+    if questions.len() <= PARALLEL_QUESTIONS {
+        return ask(shard, server, &questions).await;
+    }
+    {
+        let mut shard = Shard::enter(shard);
+        let now = shard.clock.now;
+        let checks = &mut shard.arrivals.checks;
+        if let Some(previous) = checks.begin(&request.client_id, server, epoch, filters, now) {
+            questions.retain(|question| !server.adopt(question, &previous, now));
+        }
+    }
+    let end = tokio::time::Instant::now() + SESSION_TIME_MAX;
+    for some in questions.chunks(PARALLEL_QUESTIONS) {
+        if tokio::time::Instant::now() >= end {
+            return Err(Refusal::try_again(
+                "the access server has not yet answered for all subscriptions of the session",
+            ));
+        }
+        ask(shard, server, some).await?;
+    }
+    shard.lock().arrivals.checks.finish(&request.client_id);
+    Ok(())
 }
 
 async fn ask(
     shard: &ShardRef,
     server: &ServerAccess,
-    questions: Vec<Question>,
+    questions: &[Question],
 ) -> Result<(), Refusal> {
     let now = Shard::enter(shard).clock.now;
-    Box::pin(server.ask(&questions, now))
+    Box::pin(server.ask(questions, now))
         .await
         .map_err(|_| Refusal::new(ReasonCode::ServerUnavailable, NO_ANSWER))
 }

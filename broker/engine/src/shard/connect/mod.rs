@@ -17,6 +17,7 @@
 //! | `table_login` | the table's users, and its demand for logins |
 //! | `auth_exchange` | enhanced authentication with AUTH packets |
 //! | `ask_server` | asks the access server about the will and the stored subscriptions |
+//! | `unfinished_checks` | keeps those answers for the client's next attempt |
 //! | `other_user` | refuses a client whose identifier has a session of another user |
 //! | `old_connection` | waits for the last packets of the client's previous connection |
 //! | `hear_out` | the old node's side of that wait |
@@ -51,6 +52,7 @@ pub(super) mod queue_claim;
 pub(crate) mod stream_login;
 mod table_login;
 pub(super) mod tls_threads;
+mod unfinished_checks;
 pub(crate) mod wait_until_serving;
 mod will;
 mod wrong_port;

@@ -51,6 +51,7 @@ pub(in crate::shard) struct Arrivals {
     waiting: HashMap<Arc<str>, (u64, u32)>,
     last_arrival: u64,
     pub(super) lost_wills: LostWills,
+    pub(in crate::shard) checks: super::unfinished_checks::UnfinishedChecks,
 }
 
 impl Arrivals {

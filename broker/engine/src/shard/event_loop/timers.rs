@@ -150,6 +150,7 @@ impl Shard {
     fn patrol(&mut self) {
         self.clock.refresh_wall();
         self.check_lease();
+        self.arrivals.checks.expire(self.clock.now);
         self.check_connections();
         self.check_certificates();
         self.left_members.forget_old(self.clock.now);

@@ -19,7 +19,7 @@ use std::{
 };
 
 /// The requests that one connection has in flight for the filters of a SUBSCRIBE or a session.
-const PARALLEL_QUESTIONS: usize = 32;
+pub(in crate::shard) const PARALLEL_QUESTIONS: usize = 32;
 /// After waiting this long in vain, a connection asks nothing for as long again. It then gets through its backlog, and
 /// to its PINGREQ, instead of waiting once for each packet.
 const HOLD_OFF: Duration = Duration::from_secs(1);
@@ -111,6 +111,28 @@ impl ServerAccess {
 
     pub fn is_pinned(&self, question: &Question) -> bool {
         self.cache().get(&question.request()).is_some()
+    }
+
+    /// Whether both send the same questions to the same server, apart from the client's port.
+    pub fn asks_like(&self, other: &ServerAccess) -> bool {
+        let [own, others] = [self, other].map(|access| {
+            let client = &*access.client;
+            let login = &client.credentials;
+            let certificate = &login.certificate;
+            (
+                (&login.user_name, &client.attributes, &client.mount_point),
+                (login.peer.ip(), &login.listener, login.protocol_version),
+                (&certificate.subject, &certificate.common_name),
+            )
+        });
+        own == others && Arc::ptr_eq(&self.server(), &other.server())
+    }
+
+    /// Pins the answer that an earlier CONNECT has got. Returns whether there is one.
+    pub fn adopt(&self, question: &Question, earlier: &ServerAccess, now: Instant) -> bool {
+        let kept = earlier.cache().get(&question.request()).copied();
+        kept.inspect(|kept| self.keep(question, kept.verdict, now))
+            .is_some()
     }
 
     /// Returns the earlier value.

@@ -183,6 +183,56 @@ fn a_client_that_leaves_before_connack_withdraws_its_questions() {
     }
 }
 
+/// Answers one CONNECT's questions about these filters, which come in their order. Filter 0 is denied.
+fn answer_filters(server: &Server, numbers: std::ops::Range<usize>) {
+    for number in numbers {
+        server.asked(&format!("{number:02}"))(Ok(if number == 0 { Deny } else { Allow }));
+    }
+}
+
+/// A client with 40 stored filters gives up after the answers to the first 32.
+fn give_up_halfway(rig: &Rig, server: &Server) {
+    let client = rig.open("a");
+    client.send(&ORDINARY.packet("a"));
+    answer_filters(server, 0..32);
+    let open = Vec::from_iter((32..40).map(|number| server.asked(&format!("{number:02}"))));
+    client.send_last(Vec::new());
+    assert_eq!(client.receive_rest(), [0; 0]);
+    drop(open);
+}
+
+fn with_forty_filters() -> (Rig, Client, Server) {
+    let rig = Rig::start();
+    let client = rig.persistent_client("a");
+    (0..40).for_each(|number| client.subscribe(&format!("{number:02}")));
+    let server = Server::load(&rig);
+    (rig, client, server)
+}
+
+#[test]
+fn the_next_attempt_asks_only_about_the_remaining_filters_and_keeps_each_denial() {
+    let (rig, _old, server) = with_forty_filters();
+    give_up_halfway(&rig, &server);
+    let client = rig.open("a");
+    client.send(&ORDINARY.packet("a"));
+    answer_filters(&server, 32..40);
+    assert_eq!(client.receive(CONNACK)[..2], [1, 0]);
+    let publisher = rig.client("b");
+    for topic in ["00", "01"] {
+        publisher.send(&publish(topic));
+        server.asked(topic)(Ok(Allow));
+    }
+    assert!(client.receive(PUBLISH).starts_with(&string("01")));
+}
+
+#[test]
+fn the_answers_of_an_attempt_serve_no_late_one() {
+    let (rig, _old, server) = with_forty_filters();
+    give_up_halfway(&rig, &server);
+    rig.pass(121_000);
+    give_up_halfway(&rig, &server);
+}
+
 #[test]
 fn pins_count_as_memory_and_only_those_of_subscriptions_last() {
     let rig = Rig::start();
