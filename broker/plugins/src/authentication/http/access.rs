@@ -1,6 +1,7 @@
 //! Asks about a PUBLISH or a filter with `http_acl_req`. `docs/access-server.md` has the table of the responses.
 //!
-//! RMQTT and EMQX go on to their next rules after 408, 429 and 5xx. Here these are an outage in every dialect.
+//! RMQTT and EMQX go on to their next rules after 408, 429 and 5xx. Here these are an outage in every dialect,
+//! except for 500 with `acl_ignore_status_500`.
 
 use super::{
     Dialect, File,
@@ -8,6 +9,7 @@ use super::{
     emqx,
     endpoint::{Endpoint, Response, on_runtime},
     go_auth,
+    health::Subject,
     placeholders::Facts,
     request::Purpose,
     settings::FOR_EVER,
@@ -16,7 +18,7 @@ use futures::future::BoxFuture;
 use raftmq_plugin_api::{
     Access, AccessRequest, AccessServer, AskedClient, Mistake, Outage, ServerAnswer, ServerVerdict,
 };
-use reqwest::RequestBuilder;
+use reqwest::{RequestBuilder, StatusCode};
 use std::{sync::Arc, time::Duration};
 use tokio::runtime::Handle;
 
@@ -33,10 +35,12 @@ struct Checks {
     superusers: Option<Endpoint>,
     reader: AnswerParser,
     cache_time: Duration,
+    ignores_500: bool,
 }
 
 /// The requests for one question. Only go-auth has more than the first.
 struct Requests {
+    subject: Subject,
     /// `None` denies the question.
     first: Option<RequestBuilder>,
     receiving: Option<RequestBuilder>,
@@ -63,6 +67,7 @@ impl Authorizer {
             superusers: superusers.transpose()?,
             reader,
             cache_time: file.cache_time()?,
+            ignores_500: file.acl_ignore_status_500,
         };
         Ok(Some(Authorizer {
             checks: Arc::new(checks),
@@ -89,6 +94,10 @@ impl AccessServer for Authorizer {
         let asker = &checks.topics.asker;
         let kind = (checks.reader.dialect, request.access);
         let requests = Requests {
+            subject: Subject {
+                client_id: client.credentials.client_id.clone(),
+                topic: request.access.topic().to_owned(),
+            },
             first: asker.request(&facts),
             receiving: match kind {
                 (Dialect::GoAuth, Access::Subscribe(filter)) => {
@@ -121,40 +130,68 @@ impl AccessServer for Authorizer {
 
 impl Checks {
     async fn answer(&self, requests: Requests) -> Result<ServerAnswer, Outage> {
-        let (mut verdict, of_header) = match requests.first {
-            Some(request) => self.ask(&self.topics, request).await?,
-            None => (ServerVerdict::Deny, None),
+        let subject = &requests.subject;
+        let response = match requests.first {
+            Some(request) => Some(self.topics.send(request, Some(subject)).await?),
+            None => None,
         };
-        if let (ServerVerdict::Allow, Some(request)) = (verdict, requests.receiving) {
-            verdict = self.ask(&self.topics, request).await?.0;
+        let of_header = response.as_ref().filter(|_| requests.reads_cache_header);
+        let mut answer = ServerAnswer {
+            verdict: ServerVerdict::Deny,
+            cache_time: of_header
+                .and_then(time_in_header)
+                .unwrap_or(self.cache_time),
+        };
+        if let Some(response) = &response {
+            self.read_about_topic(response, subject, &mut answer)?;
+        }
+        if let (ServerVerdict::Allow, Some(request)) = (answer.verdict, requests.receiving) {
+            let response = self.topics.send(request, Some(subject)).await?;
+            self.read_about_topic(&response, subject, &mut answer)?;
         }
         // Most requests are allowed, so asking for a superuser last saves a request. Its failure must not lift a denial.
         if let (ServerVerdict::Deny, Some(request), Some(endpoint)) =
-            (verdict, requests.superuser, &self.superusers)
+            (answer.verdict, requests.superuser, &self.superusers)
         {
-            verdict = self.ask(endpoint, request).await.or(Err(Outage::Strict))?.0;
+            let response = endpoint.send(request, Some(subject)).await;
+            let verdict = response.and_then(|response| self.read(endpoint, &response, subject));
+            answer.verdict = verdict.or(Err(Outage::Strict))?;
         }
-        let cache_time = of_header
-            .filter(|_| requests.reads_cache_header)
-            .unwrap_or(self.cache_time);
-        Ok(ServerAnswer {
-            verdict,
-            cache_time,
-        })
+        Ok(answer)
     }
 
-    /// The verdict, and the time in `X-Cache`.
-    async fn ask(
+    /// An ignored 500 is still reported, and is not cached. go-auth has no answer that leaves a topic to a default, so
+    /// there only a matching rule can allow it.
+    fn read_about_topic(
+        &self,
+        response: &Response,
+        subject: &Subject,
+        answer: &mut ServerAnswer,
+    ) -> Result<(), Outage> {
+        match self.read(&self.topics, response, subject) {
+            Err(_) if self.ignores_500 && response.status == StatusCode::INTERNAL_SERVER_ERROR => {
+                answer.cache_time = Duration::ZERO;
+                answer.verdict = match self.reader.dialect {
+                    Dialect::GoAuth => ServerVerdict::Declined,
+                    Dialect::Rmqtt | Dialect::Emqx5 => ServerVerdict::Ignore,
+                };
+            }
+            verdict => answer.verdict = verdict?,
+        }
+        Ok(())
+    }
+
+    fn read(
         &self,
         endpoint: &Endpoint,
-        request: RequestBuilder,
-    ) -> Result<(ServerVerdict, Option<Duration>), Outage> {
-        let response = endpoint.send(request).await?;
+        response: &Response,
+        subject: &Subject,
+    ) -> Result<ServerVerdict, Outage> {
         let verdict = self
-            .verdict(&response)
-            .map_err(|problem| endpoint.failed(&problem))?;
-        endpoint.health.answered();
-        Ok((verdict, time_in_header(&response)))
+            .verdict(response)
+            .map_err(|problem| endpoint.failed(&problem, Some(subject)))?;
+        endpoint.health.answered(Some(subject));
+        Ok(verdict)
     }
 
     fn verdict(&self, response: &Response) -> Result<ServerVerdict, String> {

@@ -5,7 +5,7 @@
 use super::{
     File,
     answer::is_refusal,
-    health::Health,
+    health::{Health, Subject},
     pacer::{Missed, Pacer},
     request::{Asker, Purpose, RequestSettings},
 };
@@ -50,7 +50,11 @@ impl Endpoint {
         })
     }
 
-    pub async fn send(&self, request: RequestBuilder) -> Result<Response, Outage> {
+    pub async fn send(
+        &self,
+        request: RequestBuilder,
+        subject: Option<&Subject>,
+    ) -> Result<Response, Outage> {
         let exchange = fetch(self.asker.client.clone(), request);
         // A gateway's 504 does not show that the server behind it is done.
         let is_answer = |result: &Result<Response, String>| {
@@ -59,20 +63,20 @@ impl Endpoint {
                 .is_ok_and(|response| response.status.is_success() || is_refusal(response.status))
         };
         match self.pacer.run(exchange, is_answer).await {
-            Ok(response) => response.map_err(|problem| self.failed(&problem)),
-            Err(Missed::Answer) => Err(self.failed("no answer within http_timeout")),
+            Ok(response) => response.map_err(|problem| self.failed(&problem, subject)),
+            Err(Missed::Answer) => Err(self.failed("no answer within http_timeout", subject)),
             // Regardless of deny_if_error: otherwise clients could bypass the server by flooding the queue.
             Err(Missed::Turn) => {
                 self.health
-                    .failed("more clients wait for its answers than it gives");
+                    .failed("more clients wait for its answers than it gives", None);
                 Err(Outage::Strict)
             }
         }
     }
 
     /// Records a request without a valid response.
-    pub fn failed(&self, problem: &str) -> Outage {
-        self.health.failed(problem);
+    pub fn failed(&self, problem: &str, subject: Option<&Subject>) -> Outage {
+        self.health.failed(problem, subject);
         self.on_error
     }
 }

@@ -1,9 +1,49 @@
 //! Tracks outages of a server. An outage is logged once a minute, and the doctor reports it until it ends.
+//!
+//! A server can also fail on one question while it answers others. That stops one device for good, because it repeats
+//! its packet after each reconnect. The doctor names such a question until it is answered, or is no longer asked.
 
 use super::request::Purpose;
 use parking_lot::Mutex;
+use raftmq_plugin_api::token_name::hidden;
 use raftmq_telemetry::log_limit::LogLimit;
-use std::time::Instant;
+use std::{
+    collections::VecDeque,
+    fmt,
+    time::{Duration, Instant},
+};
+
+/// The failed questions that are remembered.
+const QUESTIONS_MAX: usize = 16;
+/// A failed question is forgotten after this time. Common libraries reconnect at least every two minutes.
+const QUESTION_TIME: Duration = Duration::from_secs(150);
+/// A message shows this many characters of a name.
+const SHOWN_CHARS_MAX: usize = 200;
+
+/// The client and the topic or filter of a question.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Subject {
+    pub client_id: String,
+    pub topic: String,
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [client_id, topic]: [String; 2] = [&self.client_id, &self.topic]
+            .map(|name| hidden(name).chars().take(SHOWN_CHARS_MAX).collect());
+        write!(formatter, "client {client_id:?} and topic {topic:?}")
+    }
+}
+
+struct FailedQuestion {
+    subject: Subject,
+    problem: String,
+    at: Instant,
+    /// The server has answered another question since the last failure.
+    is_passed: bool,
+    /// It has failed before and after such an answer, so no outage explains it.
+    is_singled_out: bool,
+}
 
 pub(super) struct Health {
     /// The server's scheme, host and port.
@@ -12,6 +52,8 @@ pub(super) struct Health {
     role: &'static str,
     /// `None`: the last response was valid.
     outage: Mutex<Option<Outage>>,
+    /// The latest last.
+    questions: Mutex<VecDeque<FailedQuestion>>,
     lines: LogLimit,
     recoveries: LogLimit,
 }
@@ -31,13 +73,21 @@ impl Health {
                 Purpose::Access | Purpose::Superuser => "access",
             },
             outage: Mutex::new(None),
+            questions: Mutex::default(),
             lines: LogLimit::new(1),
             recoveries: LogLimit::new(1),
         }
     }
 
-    /// Records a failed request.
-    pub fn failed(&self, problem: &str) {
+    /// Records a failed request. A login has no subject, nor has a request that was not sent.
+    pub fn failed(&self, problem: &str, subject: Option<&Subject>) {
+        let problem = &match subject {
+            Some(subject) => {
+                self.note_question(subject, problem);
+                format!("{problem}, about {subject}")
+            }
+            None => problem.to_owned(),
+        };
         let clients = {
             let mut outage = self.outage.lock();
             let outage = outage.get_or_insert_with(|| Outage {
@@ -54,15 +104,35 @@ impl Health {
             let role = self.role;
             tracing::warn!(
                 server,
-                problem,
+                problem = problem.as_str(),
                 clients,
                 "the {role} server of rmqtt-auth-http gives no valid answer"
             );
         }
     }
 
+    fn note_question(&self, subject: &Subject, problem: &str) {
+        let mut questions = self.questions.lock();
+        let place = questions.iter().position(|known| known.subject == *subject);
+        let earlier = place.and_then(|place| questions.remove(place));
+        if questions.len() == QUESTIONS_MAX {
+            questions.pop_front();
+        }
+        questions.push_back(FailedQuestion {
+            subject: subject.clone(),
+            problem: problem.to_owned(),
+            at: Instant::now(),
+            is_passed: false,
+            is_singled_out: earlier.is_some_and(|known| known.is_passed || known.is_singled_out),
+        });
+    }
+
     /// Records a valid response, which ends an outage.
-    pub fn answered(&self) {
+    pub fn answered(&self, subject: Option<&Subject>) {
+        self.questions.lock().retain_mut(|failed| {
+            failed.is_passed = true;
+            Some(&failed.subject) != subject && failed.at.elapsed() < QUESTION_TIME
+        });
         let outage = self.outage.lock().take();
         let ended = outage.filter(|_| self.recoveries.admit(Instant::now()).is_some());
         if let Some(Outage { clients, .. }) = ended {
@@ -76,8 +146,23 @@ impl Health {
         }
     }
 
-    /// Describes the current outage, if any.
+    /// Describes the current outage, or else the latest question that fails by itself.
     pub fn trouble(&self) -> Option<String> {
+        let of_outage = self.outage_trouble();
+        let questions = self.questions.lock();
+        let is_current =
+            |failed: &&FailedQuestion| failed.is_singled_out && failed.at.elapsed() < QUESTION_TIME;
+        let of_question = questions.iter().rfind(is_current).map(|failed| {
+            let Health { server, role, .. } = self;
+            let FailedQuestion {
+                subject, problem, ..
+            } = failed;
+            format!("the {role} server {server} answers others, but fails on {subject}: {problem}")
+        });
+        of_outage.or(of_question)
+    }
+
+    fn outage_trouble(&self) -> Option<String> {
         let outage = self.outage.lock();
         let Outage {
             since,
@@ -99,13 +184,35 @@ mod tests {
     fn an_outage_lasts_until_the_server_responds() {
         let health = Health::new("http://127.0.0.1/auth".into(), Purpose::Login);
         assert_eq!(health.trouble(), None);
-        health.failed("one");
-        health.failed("it answers 500");
+        health.failed("one", None);
+        health.failed("it answers 500", None);
         let trouble = health.trouble().expect("trouble");
         for word in ["http://127.0.0.1/auth", "2 requests", "it answers 500"] {
             assert!(trouble.contains(word), "{trouble}");
         }
-        health.answered();
+        health.answered(None);
+        assert_eq!(health.trouble(), None);
+    }
+
+    #[test]
+    fn a_question_that_fails_between_valid_answers_is_named_until_it_is_answered() {
+        let health = Health::new("http://127.0.0.1/acl".into(), Purpose::Access);
+        let [ping, reading] = ["ping\n", "dev/7/reading"].map(|topic| Subject {
+            client_id: "pump-7".into(),
+            topic: topic.into(),
+        });
+        let names_ping = || {
+            let trouble = health.trouble();
+            trouble.is_some_and(|text| text.contains(r#"client "pump-7" and topic "ping\n""#))
+        };
+        health.failed("it answers 500", Some(&ping));
+        assert!(names_ping());
+        health.answered(Some(&reading));
+        assert_eq!(health.trouble(), None, "one failure can be an outage");
+        health.failed("it answers 500", Some(&ping));
+        health.answered(Some(&reading));
+        assert!(names_ping());
+        health.answered(Some(&ping));
         assert_eq!(health.trouble(), None);
     }
 }

@@ -132,13 +132,13 @@ impl Inquiry {
         let Some(request) = self.endpoint.asker.request(&Facts::of_login(about)) else {
             return Ok(Answer::Deny(Denial::BadCredentials));
         };
-        let response = self.endpoint.send(request).await?;
+        let response = self.endpoint.send(request, None).await?;
         let answer = self
             .reader
             .read(response.status, &response.headers, &response.body, about);
-        let answer = answer.map_err(|problem| self.endpoint.failed(&problem))?;
+        let answer = answer.map_err(|problem| self.endpoint.failed(&problem, None))?;
         if !matches!(answer, Answer::Broken(_)) {
-            self.endpoint.health.answered();
+            self.endpoint.health.answered(None);
         }
         Ok(answer)
     }
@@ -157,10 +157,12 @@ impl Inquiry {
             Answer::Declined if self.falls_through => Decision::Pass,
             Answer::Declined if !self.may_pass_on() => Decision::NeedsSecret(Denial::NotAuthorized),
             Answer::Declined => Decision::Declined(Denial::NotAuthorized),
-            Answer::Broken(problem) => match self.without_answer(self.endpoint.failed(&problem)) {
-                Decision::Deny(denial) => Decision::Declined(denial),
-                tolerated => tolerated,
-            },
+            Answer::Broken(problem) => {
+                match self.without_answer(self.endpoint.failed(&problem, None)) {
+                    Decision::Deny(denial) => Decision::Declined(denial),
+                    tolerated => tolerated,
+                }
+            }
             Answer::Deny(denial) => Decision::Deny(denial),
             Answer::Allow(allowed) => self
                 .grant(allowed, about)

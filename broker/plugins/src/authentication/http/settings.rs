@@ -43,6 +43,7 @@ pub(super) struct File {
     response_mode: Option<ResponseMode>,
     acl_cache_time: Option<String>,
     acl_grace_time: String,
+    pub acl_ignore_status_500: bool,
     pub topic_prefix: String,
     allow_empty_attributes: bool,
 }
@@ -65,6 +66,7 @@ impl Default for File {
             response_mode: None,
             acl_cache_time: None,
             acl_grace_time: "5m".into(),
+            acl_ignore_status_500: false,
             topic_prefix: String::new(),
             allow_empty_attributes: false,
         }
@@ -183,6 +185,7 @@ impl File {
             "response_mode": self.response_mode,
             "acl_cache_time": self.cache_time_text(),
             "acl_grace_time": self.acl_grace_time,
+            "acl_ignore_status_500": self.acl_ignore_status_500,
             "topic_prefix": self.topic_prefix,
             "allow_empty_attributes": self.allow_empty_attributes,
         })

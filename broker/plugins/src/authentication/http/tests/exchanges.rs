@@ -92,6 +92,26 @@ async fn assert_exchanges(settings: &str, request: &Value, rows: &[Row]) {
 }
 
 #[tokio::test]
+async fn only_status_500_can_count_as_no_opinion() {
+    for (dialect, verdict) in [("rmqtt", Ignore), ("emqx5", Ignore), ("go-auth", Declined)] {
+        for status in [500, 429, 502, 503, 504] {
+            let server = Server::answering(status, "", "").await;
+            for is_ignored in [false, true] {
+                let settings =
+                    format!("dialect = '{dialect}'\nacl_ignore_status_500 = {is_ignored}");
+                let uncached = ServerAnswer {
+                    verdict,
+                    cache_time: Duration::ZERO,
+                };
+                let expected = (is_ignored && status == 500).then_some(uncached);
+                let answer = server.ask(&settings, state()).await;
+                assert_eq!(answer, expected.ok_or(Outage::Strict), "{dialect} {status}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_server_for_rmqtt() {
     let settings = "http_acl_req.headers.content-type = 'application/json'
         http_acl_req.params = { access = '%A', id = '%c', user = '%u', topic = '%t' }";
