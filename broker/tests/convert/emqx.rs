@@ -17,13 +17,18 @@ fn case(files: &[(&str, &str)]) -> Case {
     case
 }
 
+/// The rules, and `no_match` as the last rule that it stands for.
 fn rules(case: &Case) -> Vec<String> {
     case.run().expect("converted");
     let text = case.text("plugins/rmqtt-acl.toml");
     let lines = text.lines().map(|line| line.trim_matches([' ', ',']));
+    let no_match = text
+        .lines()
+        .filter_map(|line| line.strip_prefix("no_match = "));
     lines
         .filter(|line| line.starts_with('['))
         .map(str::to_owned)
+        .chain(no_match.map(|word| format!(r#"[{word}, "all", "pubsub"]"#)))
         .collect()
 }
 
@@ -138,6 +143,7 @@ fn no_match_is_not_guessed() {
     assert_has(&case.run().expect_err("an open end"), "--no-match");
     case.request.force = true;
     assert_eq!(rules(&case)[1], DENY);
+    assert_has(&case.text("plugins/rmqtt-acl.toml"), "no_match = \"deny\"");
     assert_eq!(rules(&Case::new(&[("acl.conf", "{allow, all}.")])), [ALLOW]);
 }
 

@@ -88,11 +88,16 @@ pub(super) fn convert(request: &Request, text: &str, report: &mut Report) -> Res
             }
         }
     }
-    let rules = list.finish(request)?;
-    Ok(plan(request, rules, report))
+    let (rules, no_match) = list.finish(request);
+    Ok(plan(request, rules, no_match, report))
 }
 
-fn plan(request: &Request, rules: Rules, report: &mut Report) -> Plan {
+fn plan(
+    request: &Request,
+    rules: Rules,
+    no_match: Option<Permission>,
+    report: &mut Report,
+) -> Plan {
     let mut plan = Plan::new(&request.file);
     plan.startups = ["rmqtt-retainer", "rmqtt-shared-subscription"]
         .map(str::to_owned)
@@ -109,6 +114,13 @@ fn plan(request: &Request, rules: Rules, report: &mut Report) -> Plan {
         "Without a login, a client could choose the user name that the rules see.",
     );
     let file = plan.plugin("rmqtt-acl").section("");
+    if let Some(no_match) = no_match {
+        let word = match no_match {
+            Permission::Allow => "allow",
+            Permission::Deny => "deny",
+        };
+        file.explain("no_match", word, "EMQX's authorization.no_match.");
+    }
     file.explain(
         "disconnect_if_pub_rejected",
         false,
@@ -203,8 +215,8 @@ impl List<'_> {
         Ok(())
     }
 
-    /// Ends the list with `no_match`. A guess of that setting could open the broker.
-    fn finish(mut self, request: &Request) -> Result<Rules, String> {
+    /// Returns the list, and `no_match` unless a rule matches everything. A guess of that setting could open the broker.
+    fn finish(self, request: &Request) -> (Rules, Option<Permission>) {
         self.report.taken(format!("access rules ({})", self.count));
         if self.end.is_none() {
             // After another stop, the last rule may be unread.
@@ -215,11 +227,11 @@ impl List<'_> {
                      With --force, it is deny",
                 );
             }
-            self.rules.comment("EMQX's authorization.no_match");
-            self.write(&Rule::for_everything(
-                request.no_match.unwrap_or(Permission::Deny),
-            ))?;
+            return (
+                self.rules,
+                Some(request.no_match.unwrap_or(Permission::Deny)),
+            );
         }
-        Ok(self.rules)
+        (self.rules, None)
     }
 }

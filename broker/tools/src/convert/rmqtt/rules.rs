@@ -9,6 +9,7 @@ use toml_edit::{Array, DocumentMut, InlineTable, Item, Value};
 
 pub(super) const RULES_FILE: &str = "plugins/rmqtt-acl.toml";
 const EXEMPT_WILLS: &str = "exempt_wills";
+const NO_MATCH: &str = "no_match";
 /// The plugins that can give a client rules of its own.
 const GRANTING: [&str; 2] = ["rmqtt-auth-http", "rmqtt-auth-jwt"];
 
@@ -26,10 +27,11 @@ pub(super) fn convert(anonymous_listeners: &[String], plan: &mut Plan, report: &
         return;
     };
     let place = Place::file(&plan.source);
-    let mut may_deny_will = plan
+    let grants_topics = plan
         .startups
         .iter()
         .any(|name| GRANTING.contains(&name.as_str()));
+    let mut may_deny_will = grants_topics;
     if let Some(rules) = document.get_mut("rules").and_then(Item::as_array_mut) {
         may_deny_will |= may_deny_publish(rules);
         if rules
@@ -45,6 +47,10 @@ pub(super) fn convert(anonymous_listeners: &[String], plan: &mut Plan, report: &
                 ));
             }
         }
+    }
+    // Without `rules`, RMQTT has built-in ones, which leave no topic undecided.
+    if grants_topics && document.contains_key("rules") && !document.contains_key(NO_MATCH) {
+        document.insert(NO_MATCH, toml_edit::value("deny"));
     }
     if may_deny_will && !document.contains_key(EXEMPT_WILLS) {
         document.insert(EXEMPT_WILLS, toml_edit::value(true));
