@@ -248,11 +248,17 @@ impl Queue {
         taken
     }
 
+    /// Whether the limits allow this message behind `count` others.
+    #[inline]
+    fn has_place(&self, count: usize, message: &Waiting) -> bool {
+        let is_below_number = count < self.places_for(message)
+            || (self.limits.grows && message.message.has_plenty_of_room());
+        is_below_number && !self.exceeds_bytes(message, 1)
+    }
+
     /// Queues a message. A full queue drops either this message or another one.
     pub fn push(&mut self, message: Waiting) -> Offer {
-        let has_place = self.len() < self.places_for(&message)
-            || (self.limits.grows && message.message.has_plenty_of_room());
-        if has_place && !self.exceeds_bytes(&message, 1) {
+        if self.has_place(self.len() - self.content().behind_topic, &message) {
             self.append(message);
             return Offer::Queued;
         }

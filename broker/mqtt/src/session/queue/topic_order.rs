@@ -101,6 +101,25 @@ impl Queue {
         let counts = index.get(&FxBuildHasher.hash_one(publication.topic));
         counts.is_some_and(|counts| publication.retain || counts.barriers > 0)
     }
+
+    /// These messages have as many places again, so they never fill the queue for others. Without a place, the newest
+    /// replaces the oldest of its topic, whatever the policy. `None`: there is no such message, so this one passes.
+    fn push_behind_topic(&mut self, message: Waiting) -> Option<Offer> {
+        if self.has_place(self.content().behind_topic, &message) {
+            self.append(message);
+            return Some(Offer::Queued);
+        }
+        let topic = message.message.publication().topic;
+        let oldest = self.iter().position(|waiting| {
+            waiting.is_behind_topic && waiting.message.publication().topic == topic
+        })?;
+        if self.exceeds_bytes(&message, 2) {
+            return Some(Offer::Dropped(DropReason::QueueFull));
+        }
+        let displaced = self.remove(oldest)?;
+        self.append(message);
+        Some(Offer::Displaced(Box::new(displaced)))
+    }
 }
 
 impl Outbound {
@@ -120,12 +139,12 @@ impl Outbound {
                 false => self.enqueue(message.stored(), delivery),
             });
         }
-        let is_held = self.queue.holds_topic_of(message.publication());
-        is_held.then(|| {
-            self.queue.push(Waiting {
-                is_behind_topic: true,
-                ..Waiting::new(message.stored(), 0, delivery)
-            })
+        if !self.queue.holds_topic_of(message.publication()) {
+            return None;
+        }
+        self.queue.push_behind_topic(Waiting {
+            is_behind_topic: true,
+            ..Waiting::new(message.stored(), 0, delivery)
         })
     }
 }

@@ -114,7 +114,7 @@ impl Peer {
             let mut message = Fanout::new(message, 0, scratch);
             let outbound = &mut session.outbound;
             let offer = outbound.offer(Some(&mut wire), &mut message, delivery(qos));
-            assert!(matches!(offer, Offer::Sent | Offer::Queued), "{word}");
+            assert!(!matches!(offer, Offer::Dropped(_)), "{word}");
         }
     }
 
@@ -147,6 +147,15 @@ fn qos_0_waits_only_if_its_topic_would_end_on_an_older_state() {
         peer.offer_words(words);
         assert_eq!(peer.acknowledge_one(), expected, "{words}");
     }
+}
+
+/// The queue has three places.
+#[test]
+fn a_full_queue_ends_on_the_newest_retained_value() {
+    let mut peer = Peer::with_window(1);
+    peer.offer_words("ta1 sbw sCr sDr sEr sFr tg1 th1");
+    let sent = [(); 3].map(|()| peer.acknowledge_one());
+    assert_eq!(sent, ["abDEF", "g", "h"]);
 }
 
 #[test]
