@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use raftmq_cluster_tests::{HookReply, HookServer, Mosquitto, Postgres};
+use raftmq_cluster_tests::{HookReply, HookServer, Mosquitto, Postgres, START};
 
 use super::messages::Inbox;
 use super::site::Site;
@@ -75,7 +75,10 @@ impl Targets {
 
     /// Takes the step `server`: the HTTP server refuses the requests with certain batches, and records the others.
     pub fn set_http_rule(&self, step: &Step, inbox: Inbox) {
-        step.assert_options(1, "refuses status");
+        step.assert_options(1, "refuses status hangs");
+        if step.has_flag("hangs") {
+            return self.http.reply_by(|_| HookReply::Late(START));
+        }
         let refused = step
             .option::<String>("refuses")
             .map(|batch| format!("\"{batch}"));
