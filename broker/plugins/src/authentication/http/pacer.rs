@@ -20,7 +20,7 @@ use tokio::{
 pub(super) enum Missed {
     /// The request was not sent, and the server may be healthy.
     Turn,
-    /// The server has not answered this request in time, or none while it waited.
+    /// The server has not answered this request in time, or none while it waited or shortly before.
     Answer,
 }
 
@@ -114,7 +114,11 @@ impl Pacer {
         {
             return Ok(permit);
         }
-        Err(Missed::Turn)
+        // No flood has caused this wait, so it still belongs to the outage.
+        match Instant::now() < self.state.lock().window.recovers_until {
+            true => Err(Missed::Answer),
+            false => Err(Missed::Turn),
+        }
     }
 
     fn is_answering(&self, since: Instant) -> bool {

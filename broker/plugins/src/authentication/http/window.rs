@@ -16,6 +16,8 @@ const RETRIAL: Duration = Duration::from_secs(45);
 const CALM: Duration = Duration::from_secs(60);
 /// An overdue request counts as lost after the server has been silent for this long. gunicorn kills a worker then.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// After a silence, the window opens within this many timeouts, if the server answers in a third of one.
+const RECOVERY_TIMEOUTS: u32 = 3;
 
 /// A request in flight.
 #[derive(Clone, Copy)]
@@ -47,6 +49,8 @@ pub(super) struct Window {
     last_sent: Instant,
     last_answer: Instant,
     last_timely_answer: Instant,
+    /// Until then, the window is small because the server was silent.
+    pub recovers_until: Instant,
     /// The latest time at which an answered request was sent. Earlier requests have left the server's queue.
     served_up_to: Instant,
 }
@@ -65,6 +69,7 @@ impl Window {
             last_sent: now,
             last_answer: now,
             last_timely_answer: now,
+            recovers_until: now,
             served_up_to: now,
         }
     }
@@ -99,6 +104,9 @@ impl Window {
         let took = now - sent.at;
         self.fastest = self.fastest.min(took);
         self.served_up_to = self.served_up_to.max(sent.at);
+        if self.wasted_in_a_row >= CROWD && now - self.last_answer >= self.timeout {
+            self.recovers_until = now + self.timeout * RECOVERY_TIMEOUTS;
+        }
         self.last_answer = now;
         if took < self.timeout {
             self.last_timely_answer = now;

@@ -27,6 +27,17 @@ fn recover(pacer: &Pacer) {
     let sent = window.try_send(Instant::now()).expect("a place");
     window.answered(sent, Work::Wasted, Instant::now());
     window.ended();
+    window.recovers_until = Instant::now();
+}
+
+#[tokio::test]
+async fn waiting_in_vain_soon_after_a_silence_belongs_to_the_outage() {
+    let pacer = throttled(Purpose::Access, Duration::from_millis(100));
+    let mut waiting = Box::pin(pacer.run(async {}, |()| true));
+    _ = poll!(&mut waiting);
+    recover(&pacer);
+    pacer.state.lock().window.recovers_until += Duration::from_secs(600);
+    assert_eq!(waiting.await, Err(Missed::Answer));
 }
 
 #[tokio::test]

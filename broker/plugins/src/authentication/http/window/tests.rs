@@ -148,6 +148,21 @@ fn a_server_that_is_slow_without_a_queue_gets_its_window_back() {
 }
 
 #[test]
+fn only_a_silence_begins_a_recovery_and_it_lasts_until_the_window_is_open() {
+    let mut flooded = Model::new();
+    let start = flooded.now;
+    flooded.run(60, TIMEOUT, workers(3, ms(250)));
+    assert!(flooded.window.is_throttled() && flooded.window.recovers_until == start);
+
+    let mut model = Model::new();
+    model.run(20, TIMEOUT, silent);
+    while model.window.is_throttled() {
+        model.run(1, TIMEOUT, |now| now + ms(1_000));
+    }
+    assert!(model.now < model.window.recovers_until);
+}
+
+#[test]
 fn throttling_lapses_after_a_calm_minute() {
     let mut model = Model::new();
     model.run(6, TIMEOUT, silent);
