@@ -76,7 +76,7 @@ impl Targets {
     /// Takes the step `server`: the HTTP server refuses the requests with certain batches, and records the others.
     pub fn set_http_rule(&self, step: &Step, inbox: Inbox) {
         step.assert_options(1, "refuses status hangs");
-        if step.has_flag("hangs") {
+        if step.words.iter().any(|word| word == "hangs") {
             return self.http.reply_by(|_| HookReply::Late(START));
         }
         let refused = step
