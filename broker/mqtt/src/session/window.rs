@@ -97,7 +97,6 @@ enum Stopwatch {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Round {
-    began_ms: u32,
     /// The time before the first answer; 0: there was none yet.
     wait_ms: u16,
     /// The longest time without an answer.
@@ -105,8 +104,6 @@ struct Round {
     deliveries: u16,
     /// The completions up to the end; 0: there is no round.
     left: u16,
-    /// The most deliveries that the client was seen to hold at once.
-    held: u16,
     has_qos_2: bool,
     /// The window has one more place. PUBREC for that message shows that the client reads while it holds the others.
     is_probing: bool,
@@ -126,6 +123,8 @@ pub struct Window {
     latency_ms: u16,
     /// The start of the stopwatch, or else the latest answer in a round.
     waiting_since_ms: u32,
+    /// The start of the round, or of a resumed session.
+    began_ms: u32,
     keep_alive_seconds: u8,
     /// The ticks since a round began or made progress.
     quiet_ticks: u8,
@@ -166,6 +165,7 @@ impl Window {
             floor: min,
             latency_ms: 0,
             waiting_since_ms: 0,
+            began_ms: 0,
             keep_alive_seconds: keep_alive_seconds as u8,
             quiet_ticks: 0,
             manner: Manner::Silent,
@@ -179,7 +179,7 @@ impl Window {
         let mut window = Window::new(limits);
         if limits.min_inflight.is_none() && limits.receive_maximum == u16::MAX {
             window.size = window.min.min(RESUMING_SIZE);
-            window.round.began_ms = now_ms;
+            window.began_ms = now_ms;
         }
         window
     }
@@ -219,8 +219,8 @@ impl Window {
             return;
         }
         self.quiet_ticks = 0;
+        self.began_ms = began_ms;
         self.round = Round {
-            began_ms,
             deliveries,
             left: deliveries,
             ..Round::default()
@@ -255,21 +255,19 @@ impl Window {
             }
         }
         self.time_answer(answer, now_ms);
-        if held > self.round.held.into() {
-            self.round.held = held as u16;
-            self.grow_to(held as u32 * GROWTH_MAX);
-        }
         match answer.progress {
             Progress::Received => self.round.has_qos_2 = true,
             Progress::Completed => self.round.left -= 1,
         }
         if self.round.left == 0 {
-            self.end_round(now_ms.wrapping_sub(self.round.began_ms).max(1));
+            self.end_round(now_ms.wrapping_sub(self.began_ms).max(1));
         }
+        // The client has shown that it holds this many at once.
+        self.grow_to(held as u32 * GROWTH_MAX);
     }
 
     fn time_answer(&mut self, answer: Answer, now_ms: u32) {
-        let age_ms = now_ms.wrapping_sub(self.round.began_ms);
+        let age_ms = now_ms.wrapping_sub(self.began_ms);
         let pause_ms = now_ms.wrapping_sub(self.waiting_since_ms).min(age_ms);
         self.waiting_since_ms = now_ms;
         self.quiet_ticks = 0;
@@ -318,7 +316,6 @@ impl Window {
         if pause_ms < took_ms / 8 && took_ms > horizon_ms.max(self.safe_delay_ms()) {
             self.floor = self.min;
             self.size = self.min;
-            self.grow_to(u32::from(round.held) * GROWTH_MAX);
         }
         self.grow_to(size_for(took_ms).min(deliveries * GROWTH_MAX));
     }
@@ -329,7 +326,7 @@ impl Window {
         let quiet_ms = u32::from(self.quiet_ticks) * 1_000;
         self.quiet_ticks = self.quiet_ticks.saturating_add(1);
         if self.size < self.min {
-            if !flight.has_request && now_ms.wrapping_sub(self.round.began_ms) >= MOMENT_MS {
+            if !flight.has_request && now_ms.wrapping_sub(self.began_ms) >= MOMENT_MS {
                 self.size = self.min;
             }
         } else if self.round.left == 0 {
