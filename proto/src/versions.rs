@@ -152,7 +152,7 @@ pub const VERSIONS: [Version; 18] = [
         number: 18,
         since: "0.6.0",
         changes: "a queue can cover the backlog behind a window that the node chooses; \
-                  the queues keep a fingerprint with each QoS 2 identifier",
+                  the queues keep a fingerprint with each QoS 2 identifier; plugins warn of access that may be meant",
     },
 ];
 
