@@ -11,7 +11,8 @@ const USERS: usize = 1_000_000;
 const IMPORTED_AT_ONCE: usize = 500;
 /// The CONNECTs of one count.
 const CONNECTS: usize = 100;
-const LOGIN_WORSE_MAX_PERCENT: f64 = 10.0;
+/// A login adds a tenth. The count of all threads varies by about one percent.
+const LOGIN_WORSE_MAX_PERCENT: f64 = 12.0;
 /// The noise of the count.
 const PUBLISH_WORSE_MAX_PERCENT: f64 = 3.0;
 
