@@ -12,6 +12,7 @@ mod order;
 mod page;
 mod peer;
 mod plugin;
+mod queries;
 mod query;
 mod search;
 mod service;
@@ -20,7 +21,6 @@ mod timeline;
 use std::net::IpAddr;
 
 use futures::{future::BoxFuture, stream::BoxStream};
-use raftmq_connector_api::Definition;
 pub use raftmq_proto::v1::{
     AclVerdict, Arrivals, Backlog, CertificateState, ClientLoss, DrainProgress, DrainReply,
     ExplainReply, ExplainedGroup, ExplainedStream, ExplainedSubscriber, FlushState, InspectReply,
@@ -49,6 +49,7 @@ pub use page::{ClientPage, PageBuilder};
 pub(crate) use peer::PROBE_TIMEOUT;
 pub use peer::PeerNode;
 pub use plugin::{PluginCommand, PluginNotice, PluginNoticeKind, PluginRow};
+pub use queries::Node;
 pub use query::ClientQuery;
 pub(crate) use query::{shown_username, split_address};
 pub use search::{ClientFacts, Owners, PIECE_SESSIONS, Piece, Search, Sessions, Visitor};
@@ -56,8 +57,7 @@ pub use service::query_server;
 pub use timeline::TimelineRecorder;
 pub(crate) use timeline::state_condition;
 
-use raftmq_telemetry::counters::{Metrics, Sample, Stats};
-use raftmq_telemetry::event::{EventFilter, Told};
+use raftmq_telemetry::event::Told;
 
 /// The events of one node, from the moment it was asked. It ends with an error when the node is
 /// lost; it never ends by itself.
@@ -69,145 +69,6 @@ pub type MessageFeed = BoxStream<'static, Result<MessagesReply, NodeError>>;
 
 /// The future result of a query.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, NodeError>>;
-
-/// The live side of one node. Implementations bound their own work; callers set deadlines.
-pub trait Node: Send + Sync + 'static {
-    /// Software, uptime and clock.
-    fn broker(&self) -> Answer<'_, BrokerReply>;
-
-    /// Connections and machine statistics.
-    fn node(&self) -> Answer<'_, NodeReply>;
-
-    /// Sessions that this node owns, connected or not, in the order of the query.
-    /// [`PageBuilder`] makes the page out of rows in any order.
-    fn clients(&self, query: ClientQuery) -> Answer<'_, ClientPage>;
-
-    /// One session; `None` when this node does not own one of that client.
-    fn client(&self, client_id: String) -> Answer<'_, Option<ClientRow>>;
-
-    /// The recent events of a client on this node, with or without a session.
-    fn client_history(&self, client_id: String) -> Answer<'_, ClientHistoryReply>;
-
-    /// Publishes on every topic of the publication and counts each as `messages.publish.admin`.
-    /// Completes when all are routed and, with QoS 1 and 2, stored by the nodes that own the sessions.
-    ///
-    /// # Errors
-    /// [`NodeError::Refused`] and [`NodeError::TooLarge`] before anything is delivered;
-    /// [`NodeError::NotKept`].
-    fn publish(&self, publication: AdminPublication) -> Answer<'_, ()>;
-
-    /// Subscribes inside the client's session, as if it had sent SUBSCRIBE (access rules, limits and
-    /// retained messages apply). One answer per filter, in their order: whether it is subscribed now.
-    /// Filters are valid and may carry `$share/<group>/`; `qos` is 0 to 2.
-    ///
-    /// # Errors
-    /// [`NodeError::UnknownClient`], [`NodeError::ClientOffline`].
-    fn subscribe(&self, client_id: String, filters: Vec<String>, qos: u8) -> Answer<'_, Vec<bool>>;
-
-    /// Unsubscribes inside the client's session: whether there was such a subscription.
-    ///
-    /// # Errors
-    /// [`NodeError::UnknownClient`], [`NodeError::ClientOffline`].
-    fn unsubscribe(&self, client_id: String, filter: String) -> Answer<'_, bool>;
-
-    /// Gauges.
-    fn stats(&self) -> Answer<'_, Stats>;
-
-    /// Counters.
-    fn metrics(&self) -> Answer<'_, Metrics>;
-
-    /// Whether the node serves, and further health figures.
-    fn vitals(&self) -> Answer<'_, VitalsReply>;
-
-    /// The features that the node offers its clients.
-    fn features(&self) -> Answer<'_, FeaturesReply>;
-
-    /// The findings, leaders and states of nodes that this node has observed.
-    fn timeline(&self) -> Answer<'_, Timeline>;
-
-    /// The listeners and settings with which the node has started, without secrets.
-    fn settings(&self) -> Answer<'_, SettingsReply>;
-
-    /// Past samples of the counters, in order of time.
-    fn history(&self, query: HistoryQuery) -> Answer<'_, Vec<Sample>>;
-
-    /// All plugins that the node knows, loaded or not, in ascending order of name.
-    fn plugins(&self) -> Answer<'_, Vec<PluginRow>>;
-
-    /// The current settings of a plugin, as a JSON object without secrets.
-    ///
-    /// # Errors
-    /// [`NodeError::UnknownPlugin`].
-    fn plugin_config(&self, plugin: String) -> Answer<'_, String>;
-
-    /// Loads, unloads or reloads a plugin; whether that changed something.
-    ///
-    /// # Errors
-    /// [`NodeError::UnknownPlugin`]; [`NodeError::Refused`] when it is immutable or its file is wrong,
-    /// and nothing has changed.
-    fn command_plugin(&self, plugin: String, command: PluginCommand) -> Answer<'_, bool>;
-
-    /// Applies the change, if there is one, and returns the filter of the node's log.
-    ///
-    /// # Errors
-    /// [`NodeError::Refused`] when the filter is invalid, and nothing has changed.
-    fn log(&self, change: Option<LogChange>) -> Answer<'_, LogReply>;
-
-    /// The events of this node's clients, starting when the call completes.
-    ///
-    /// # Errors
-    /// [`NodeError::NotServing`] when the node has reached its limit of listeners.
-    fn events(&self, filter: EventFilter) -> Answer<'_, EventFeed>;
-
-    /// The messages that are published on this node and match a valid topic filter, starting when the call completes.
-    ///
-    /// # Errors
-    /// [`NodeError::NotServing`] when the node has reached its limit of watchers.
-    fn messages(&self, filter: String) -> Answer<'_, MessageFeed>;
-
-    /// The node as a member of its cluster.
-    fn inspect(&self) -> Answer<'_, InspectReply>;
-
-    /// This node's clients and sessions, and the progress of its drain.
-    fn drain(&self) -> Answer<'_, DrainReply>;
-
-    /// Disconnects one client, or begins this node's part of a rebalance. Sessions are kept.
-    ///
-    /// # Errors
-    /// [`NodeError::ClientOffline`].
-    fn disconnect(&self, selection: Selection) -> Answer<'_, ()>;
-
-    /// The hash of this node's table at the checkpoint with this log index. Waits until the node has
-    /// applied it.
-    ///
-    /// # Errors
-    /// [`NodeError::Failed`] when this node never hashed its table there.
-    fn table_hash(&self, index: u64) -> Answer<'_, u64>;
-
-    /// Like [`table_hash`](Self::table_hash), for the queues of persistent sessions and an index of their log.
-    fn queues_hash(&self, index: u64) -> Answer<'_, u64>;
-
-    /// Where a publication would go, if it came in at this node. Nothing is published.
-    ///
-    /// # Errors
-    /// [`NodeError::Refused`] when no client can publish on the topic.
-    fn explain(&self, question: ExplainQuestion) -> Answer<'_, ExplainReply>;
-
-    /// The connected clients that the demand for logins would disconnect: their number, and at most `limit` of them in the
-    /// order of their identifiers.
-    fn unchecked_clients(&self, limit: u32) -> Answer<'_, UncheckedReply>;
-
-    /// The connectors that this node runs or has run.
-    fn connectors(&self) -> Answer<'_, Vec<ConnectorRun>>;
-
-    /// Tests the target of a checked definition from this node. If the test passes, the node proposes `claim`. The caller
-    /// sets the time limit.
-    fn test_connector(
-        &self,
-        definition: Definition,
-        claim: Option<ClaimConnector>,
-    ) -> Answer<'_, ConnectorTestReply>;
-}
 
 /// The publication to explain.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

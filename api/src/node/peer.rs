@@ -1,19 +1,16 @@
 //! The gRPC client for a peer. Every short query has a deadline. The client connects lazily and reconnects after a failure,
 //! so it can be created before the peer's name resolves.
 
-mod queries;
-
-use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use raftmq_proto::v1::{self, QueryOrigin, node_query_client::NodeQueryClient};
+use raftmq_proto::v1::{QueryOrigin, SettingsReply, Timeline, node_query_client::NodeQueryClient};
 use raftmq_store::PeerChannel;
 use raftmq_store::health::NodeState;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Response, Status};
 
-use super::{ClientPage, Identity, NodeError};
+use super::{Identity, NodeError};
 
 /// The largest message accepted from a peer. It fits one row with the largest possible Will (65,535 bytes of topic,
 /// payload up to the maximum packet size).
@@ -26,13 +23,18 @@ pub(super) const NOT_JOINED: &[u8] = b"not_joined";
 /// The least time for a probe, which decides whether a peer runs at all. A busy node answers well within it.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A gRPC call with the reply `T`.
+pub(super) trait Call<T>: Future<Output = Result<Response<T>, Status>> {}
+
+impl<T, F: Future<Output = Result<Response<T>, Status>>> Call<T> for F {}
+
 /// Another node, queried at its rpc address.
 #[derive(Debug)]
 pub struct PeerNode {
     id: u64,
     address: String,
     identity: Arc<Identity>,
-    deadline: Duration,
+    pub(super) deadline: Duration,
     channel: PeerChannel,
     /// The start of the first query after the latest answer.
     unanswered_since: Mutex<Option<Instant>>,
@@ -75,6 +77,11 @@ impl PeerNode {
         &self.address
     }
 
+    /// The peer's name in errors.
+    pub(super) fn name(&self) -> String {
+        format!("node {} at {}", self.id, self.address)
+    }
+
     fn unanswered_since(&self) -> MutexGuard<'_, Option<Instant>> {
         let since = self.unanswered_since.lock();
         since.unwrap_or_else(PoisonError::into_inner)
@@ -82,7 +89,7 @@ impl PeerNode {
 
     /// Leaves a silent connection first. If the peer's machine is gone, TCP needs minutes to give up, while the peer
     /// may be back at another address.
-    fn query_client(&self) -> NodeQueryClient<Channel> {
+    pub(super) fn query_client(&self) -> NodeQueryClient<Channel> {
         let mut since = self.unanswered_since();
         if since.get_or_insert_with(Instant::now).elapsed() >= self.deadline {
             self.channel.redial();
@@ -90,7 +97,7 @@ impl PeerNode {
         NodeQueryClient::new(self.channel.current()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    fn origin(&self) -> Result<QueryOrigin, NodeError> {
+    pub(super) fn origin(&self) -> Result<QueryOrigin, NodeError> {
         let none = || NodeError::NotServing("this node has not joined its cluster yet".into());
         Ok(QueryOrigin {
             cluster_id: self.identity.cluster_id().ok_or_else(none)?.to_owned(),
@@ -101,36 +108,49 @@ impl PeerNode {
         })
     }
 
-    /// Runs one query with its deadline.
-    async fn ask<T, R, F>(
+    /// Awaits a reply until the deadline.
+    pub(super) async fn ask<T>(&self, call: impl Call<T>) -> Result<T, NodeError> {
+        let reply = tokio::time::timeout(self.deadline, self.ask_without_deadline(call)).await;
+        reply.map_err(|_| {
+            let after = self.deadline;
+            NodeError::Unreachable(format!("{} did not answer in {after:?}", self.name()))
+        })?
+    }
+
+    /// For a query that can take long. Its caller decides when to give up.
+    pub(super) async fn ask_without_deadline<T>(&self, call: impl Call<T>) -> Result<T, NodeError> {
+        let reply = call.await.map(Response::into_inner);
+        *self.unanswered_since() = None;
+        reply.map_err(|status| self.error(&status))
+    }
+
+    /// In a query about a plugin, "not found" refers to the plugin and not to a client.
+    pub(super) async fn ask_about_plugin<T>(&self, call: impl Call<T>) -> Result<T, NodeError> {
+        self.ask(call).await.map_err(|error| match error {
+            NodeError::UnknownClient => NodeError::UnknownPlugin,
+            other => other,
+        })
+    }
+
+    /// A node older than 0.5.0 has observed nothing.
+    pub(super) async fn ask_timeline(
         &self,
-        question: impl FnOnce(NodeQueryClient<Channel>, QueryOrigin) -> F,
-        read: impl FnOnce(T) -> R,
-    ) -> Result<R, NodeError>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
-        let call = question(self.query_client(), self.origin()?);
-        let answer = self.within_deadline(call).await?;
-        answer
-            .map(|response| read(response.into_inner()))
-            .map_err(|status| self.error(&status))
+        call: impl Call<Timeline>,
+    ) -> Result<Timeline, NodeError> {
+        let nothing = || Ok(Response::new(Timeline::default()));
+        self.ask(if_unknown(call, nothing)).await
     }
 
-    async fn within_deadline<T>(&self, call: impl Future<Output = T>) -> Result<T, NodeError> {
-        tokio::time::timeout(self.deadline, call)
-            .await
-            .inspect(|_| *self.unanswered_since() = None)
-            .map_err(|_| {
-                let (id, address) = (self.id, &self.address);
-                let after = self.deadline;
-                NodeError::Unreachable(format!(
-                    "node {id} at {address} did not answer in {after:?}"
-                ))
-            })
+    pub(super) async fn ask_settings(
+        &self,
+        call: impl Call<SettingsReply>,
+    ) -> Result<SettingsReply, NodeError> {
+        let why = "a node older than 0.5.0 does not report its settings";
+        let refusal = || Err(Status::unimplemented(why));
+        self.ask(if_unknown(call, refusal)).await
     }
 
-    fn error(&self, status: &Status) -> NodeError {
+    pub(super) fn error(&self, status: &Status) -> NodeError {
         if matches!(status.code(), Code::PermissionDenied | Code::Unavailable) {
             // An outdated name may have led to another node.
             self.channel.redial();
@@ -149,7 +169,7 @@ impl PeerNode {
             Code::Aborted => NodeError::NotKept(message),
             Code::Internal => NodeError::Failed(message),
             code => {
-                let text = format!("node {} at {}: {code:?}: {message}", self.id, self.address);
+                let text = format!("{}: {code:?}: {message}", self.name());
                 match status.details() == NOT_JOINED
                     || super::older::silence(&message) == NodeState::NotJoined
                 {
@@ -159,24 +179,15 @@ impl PeerNode {
             }
         }
     }
+}
 
-    async fn stream_clients(&self, request: v1::ClientsRequest) -> Result<ClientPage, Status> {
-        let mut client = self.query_client();
-        let sort = request.sort.clone();
-        let mut stream = client.clients(Request::new(request)).await?.into_inner();
-        let mut page = ClientPage::default();
-        while let Some(part) = stream.message().await? {
-            page.rows.extend(part.rows);
-            if let Some(more) = part.more {
-                if !sort.is_empty() && part.sort != sort {
-                    return Err(Status::unimplemented(
-                        "this node has an older version, which cannot sort clients",
-                    ));
-                }
-                (page.more, page.total) = (more, part.total);
-                return Ok(page);
-            }
-        }
-        Err(Status::unavailable("the list of clients was cut off"))
+/// Replaces the reply of a node that does not know the query.
+async fn if_unknown<T>(
+    call: impl Call<T>,
+    substitute: impl FnOnce() -> Result<Response<T>, Status>,
+) -> Result<Response<T>, Status> {
+    match call.await {
+        Err(status) if status.code() == Code::Unimplemented => substitute(),
+        reply => reply,
     }
 }
