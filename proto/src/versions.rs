@@ -152,10 +152,13 @@ pub const VERSIONS: [Version; 18] = [
         number: 18,
         since: "0.6.0",
         changes: "a queue can cover the backlog behind a window that the node chooses; \
+                  a raised default extends sessions; nodes forecast the losses of backlogs; \
                   the queues keep a fingerprint with each QoS 2 identifier; plugins warn of access that may be meant",
     },
 ];
 
+/// The version from which a raised default expiry interval extends the sessions that have a shorter one.
+pub const WITH_EXTENDED_SESSIONS: u32 = 18;
 /// The version from which the number that limits a queue leaves room for the backlog behind an adapting window.
 pub const WITH_COVERED_WINDOWS: u32 = 18;
 /// The version from which the queues tell a new QoS 2 message from the resend of one with the same identifier.
@@ -253,6 +256,7 @@ pub fn needed_for(op: &v1::Op) -> u32 {
         Some(v1::op::Kind::DeleteDelayed(_)) => WITH_BUDGETS,
         Some(v1::op::Kind::Fingerprints(_)) => WITH_FINGERPRINTS,
         Some(v1::op::Kind::EnterStandby(_) | v1::op::Kind::SetAutomaticDrain(_)) => WITH_STANDBY,
+        Some(v1::op::Kind::ExtendSessions(_)) => WITH_EXTENDED_SESSIONS,
         Some(v1::op::Kind::Suspend(_)) => WITH_SUSPENSION,
         Some(v1::op::Kind::NoteLogin(_)) => WITH_LOGIN_NOTES,
         Some(v1::op::Kind::DropWill(_)) => WITH_USER_GUARDS,

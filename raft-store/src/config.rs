@@ -92,6 +92,8 @@ pub struct Timing {
     pub commit_delay: Duration,
     /// How long a drain waits before its first disconnect. Default 6 s.
     pub drain_delay: Duration,
+    /// The node's default expiry interval of sessions. Its `Tick`s end no session of MQTT 3 sooner. Default 0.
+    pub default_expiry_seconds: u32,
 }
 
 impl Default for Timing {
@@ -108,6 +110,7 @@ impl Default for Timing {
             recall: Duration::from_secs(40),
             commit_delay: Duration::from_millis(5),
             drain_delay: Duration::from_secs(6),
+            default_expiry_seconds: 0,
         }
     }
 }

@@ -99,7 +99,8 @@ pub struct EngineSettings {
     max_keep_alive_seconds: u16,
     refuse_long_keep_alive: bool,
     keep_alive_multiplier: f64,
-    session_expiry_default_seconds: u32,
+    /// The expiry interval of a persistent session of MQTT 3.1 or 3.1.1.
+    pub session_expiry_default_seconds: u32,
     session_expiry_seconds_max: u32,
 }
 

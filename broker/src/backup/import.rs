@@ -13,7 +13,7 @@ use raftmq_proto::{
 use raftmq_store::{
     Urgency,
     queues::{Claim, Owner, Records},
-    table::{Outcome, Refusal, Restored},
+    table::{Outcome, Refusal, Restored, is_default_expiry},
 };
 use raftmq_telemetry::clock::{calendar_offset_ms, steady_ms};
 use raftmq_tools::backup::{file, shift_times};
@@ -80,6 +80,17 @@ fn checked(mut upload: BackupFile, item_bytes_max: u64) -> io::Result<BackupFile
     Ok(upload)
 }
 
+/// A session gets a raised default as if it had been in the table at the node's start.
+fn extend(session: &mut v1::BackupSession, default_seconds: u32) {
+    let level = session
+        .attributes
+        .as_ref()
+        .map(|saved| saved.protocol_version);
+    if level.is_some_and(|level| is_default_expiry(level, session.expiry_seconds)) {
+        session.expiry_seconds = session.expiry_seconds.max(default_seconds);
+    }
+}
+
 async fn add_to_table(
     engine: &Engine,
     items: &[Kind],
@@ -90,8 +101,11 @@ async fn add_to_table(
     for saved in items {
         if !matches!(saved, Kind::Queue(_) | Kind::Stream(_) | Kind::Connector(_)) {
             let mut kind = saved.clone();
-            if let (Kind::Session(session), SessionExpiry::Restarts) = (&mut kind, expiry) {
-                session.disconnected_at_ms = now_ms;
+            if let Kind::Session(session) = &mut kind {
+                extend(session, engine.settings.session_expiry_default_seconds);
+                if matches!(expiry, SessionExpiry::Restarts) {
+                    session.disconnected_at_ms = now_ms;
+                }
             }
             let item = Some(v1::BackupItem { kind: Some(kind) });
             let kind = Some(v1::op::Kind::Restore(v1::Restore { item, now_ms }));

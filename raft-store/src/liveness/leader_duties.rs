@@ -286,13 +286,21 @@ impl LeaderDuties {
                 Some(answer) => is_in_backlog = matches!(answer, Ok(Outcome::Ticked)),
             }
         }
-        let kind = Some(Kind::Tick(proto::Tick { now_ms }));
+        let kind = Some(self.tick(now_ms));
         *last = Some(LastTick {
             now_ms,
             answer: self.queue.propose(Op { kind }, self.local.incarnation()),
             is_in_backlog,
         });
         is_in_backlog
+    }
+
+    /// The command that brings the table this time.
+    pub(super) fn tick(&self, now_ms: u64) -> Kind {
+        Kind::Tick(proto::Tick {
+            now_ms,
+            default_expiry_seconds: self.timing.default_expiry_seconds,
+        })
     }
 
     /// Proposes a command as the leader of `term`. It takes effect in that term or not at all. If it is lost, a later

@@ -223,7 +223,10 @@ fn no_session_expires_because_of_the_outage() -> TestResult {
         now_ms: 1_000,
         ..Default::default()
     }));
-    logs.command(Kind::Tick(v1::Tick { now_ms: 100_000 }));
+    logs.command(Kind::Tick(v1::Tick {
+        now_ms: 100_000,
+        ..Default::default()
+    }));
     let dir = logs.write()?;
     let expiry = |dir| -> TestResult<_> {
         let node = read(dir)?;

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use super::SegmentKey;
 use super::memory::Memory;
 use crate::queues::{Effects, Loss, Message, Options, Queue, SessionId, Target};
-use crate::streams::{ReaderKey, StreamId};
+use crate::streams::{Reader, ReaderKey, Stream, StreamId};
 
 pub(crate) struct Capture<'a> {
     pub(super) memory: &'a Mutex<Memory>,
@@ -67,6 +67,10 @@ impl Effects for Capture<'_> {
 
     fn lost(&mut self, queue: &Queue, message: &Message, loss: Loss) {
         self.next.lost(queue, message, loss);
+    }
+
+    fn reader_ended(&mut self, queue: &Queue, stream: (StreamId, &Stream), reader: &Reader) {
+        self.next.reader_ended(queue, stream, reader);
     }
 
     fn passed(&mut self, target: Target<'_>, message: &Message) {

@@ -54,7 +54,13 @@ fn loaded_sessions_expire_like_the_original_ones() {
     while let Some(due_ms) = both[1].table.next_due_ms() {
         assert_eq!(both[0].table.next_due_ms(), Some(due_ms));
         for fleet in &mut both {
-            fleet.run(1, Kind::Tick(Tick { now_ms: due_ms }));
+            fleet.run(
+                1,
+                Kind::Tick(Tick {
+                    now_ms: due_ms,
+                    ..Default::default()
+                }),
+            );
         }
         ticks += 1;
     }

@@ -91,7 +91,13 @@ mod tests {
             now_ms: 5,
             offline_epoch: Some(7),
         };
-        let kinds = [Kind::EndSession(end), Kind::Tick(Tick { now_ms: 9 })];
+        let kinds = [
+            Kind::EndSession(end),
+            Kind::Tick(Tick {
+                now_ms: 9,
+                ..Default::default()
+            }),
+        ];
         kinds.map(|kind| Op { kind: Some(kind) }).to_vec()
     }
 

@@ -136,7 +136,10 @@ mod tests {
     use super::*;
 
     fn tick(now_ms: u64) -> Vec<Op> {
-        let kind = Some(Kind::Tick(Tick { now_ms }));
+        let kind = Some(Kind::Tick(Tick {
+            now_ms,
+            ..Default::default()
+        }));
         vec![Op { kind }]
     }
 

@@ -35,6 +35,7 @@ pub fn client_of(op: &Op) -> Option<&str> {
         Kind::NodeUp(_)
         | Kind::NodeDown(_)
         | Kind::Tick(_)
+        | Kind::ExtendSessions(_)
         | Kind::Checkpoint(_)
         | Kind::SetDrain(_)
         | Kind::SetAutomaticDrain(_)

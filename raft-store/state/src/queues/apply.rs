@@ -267,6 +267,13 @@ impl Queues {
     /// Removes the queue of a session that has ended. Messages of share groups go to other members, except QoS 2
     /// messages that the client may have [MQTT-4.8.2-5].
     fn end(&mut self, session: SessionId, effects: &mut dyn Effects) {
+        if let Some(queue) = self.queue(session) {
+            for (id, stream) in self.streams() {
+                for (_, reader) in stream.readers_of(session) {
+                    effects.reader_ended(queue, (id, stream), reader);
+                }
+            }
+        }
         self.streams.end_session(session);
         self.orphan_withheld_jobs(session, effects);
         self.shrink_withheld(session, u64::MAX, Loss::Purged, effects);

@@ -11,6 +11,7 @@
 //! | `broadcasts` | messages that enter their queues in slices |
 //! | `room` | the memory of all queues together |
 //! | `quota` | the memory of the queues of one user |
+//! | `space` | the space that a queue has left under each limit |
 //! | `removal` | records that take waiting deliveries out of a queue |
 //! | `withheld` | deliveries that wait for a withdrawn right |
 //! | `eviction` | those deliveries give way to live messages |
@@ -53,6 +54,7 @@ mod room;
 mod session_map;
 mod snapshot;
 mod source;
+mod space;
 pub mod streams;
 mod target;
 #[cfg(test)]
@@ -85,6 +87,7 @@ use self::room::Pressure;
 pub use self::room::{Room, WAITING_MAX_BEFORE_AUTO};
 use self::session_map::SessionMap;
 pub use self::source::Source;
+pub use self::space::{Limit, Space};
 pub use self::streams::StreamRecord;
 use self::streams::{StreamId, Streams};
 pub use self::target::{Options, Path, Target};
@@ -149,6 +152,14 @@ pub trait Effects {
     fn sendable(&mut self, _session: SessionId, _queue: &Queue) {}
     /// A message will never reach this queue's client.
     fn lost(&mut self, _queue: &Queue, _message: &Message, _loss: Loss) {}
+    /// The session of this queue has ended, and with it this reader's position in a stream.
+    fn reader_ended(
+        &mut self,
+        _queue: &Queue,
+        _stream: (StreamId, &streams::Stream),
+        _reader: &streams::Reader,
+    ) {
+    }
     /// A new message is for a target with [`Path::Direct`].
     fn passed(&mut self, _target: Target<'_>, _message: &Message) {}
     /// A delivery was added to [`Queues::orphans`].

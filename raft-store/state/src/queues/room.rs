@@ -110,6 +110,16 @@ impl Pressure {
         bytes + 2 * self.room.slice() < self.mark()
     }
 
+    #[inline]
+    fn shortage_at(&self, bytes: u64) -> Shortage {
+        Shortage {
+            ceiling: Some(self.ceiling).filter(|most| *most != 0 && !self.has_ended_at(bytes)),
+            free_bytes: self.mark().saturating_sub(bytes),
+            spared_bytes: self.room.bytes / SPARED_PARTS,
+            slice: self.room.slice(),
+        }
+    }
+
     pub fn append_to(&self, out: &mut Vec<u8>) {
         self.room.append_to(out);
         for number in [self.kept_bytes, self.ceiling, self.retry_bytes] {
@@ -247,13 +257,26 @@ impl Queues {
     #[inline]
     pub(super) fn shortage(&self) -> Option<Shortage> {
         let (pressure, bytes) = (self.pressure.as_ref()?, self.bytes());
-        (bytes > pressure.room.bytes / 2).then(|| Shortage {
-            ceiling: Some(pressure.ceiling)
-                .filter(|most| *most != 0 && !pressure.has_ended_at(bytes)),
-            free_bytes: pressure.mark().saturating_sub(bytes),
-            spared_bytes: pressure.room.bytes / SPARED_PARTS,
-            slice: pressure.room.slice(),
-        })
+        (bytes > pressure.room.bytes / 2).then(|| pressure.shortage_at(bytes))
+    }
+
+    /// The bytes that all queues together can gain before this one is short of memory, if it is the largest. It needs
+    /// `margin` bytes to go on. `None`: it is spared, or the room is not set.
+    pub(super) fn free_memory_for(&self, queue: &Queue, margin: u64, now_ms: u64) -> Option<u64> {
+        let pressure = self.pressure.as_ref()?;
+        let shortage = pressure.shortage_at(self.bytes());
+        if shortage.spares(queue, now_ms, &self.messages) {
+            return None;
+        }
+        let usable = shortage
+            .free_bytes
+            .saturating_sub(match queue.limits().policy {
+                DropPolicy::Refuse => (queue.bytes() + margin) / FREE_FACTOR,
+                _ => 0,
+            });
+        // A queue at the ceiling drops up to a slice at once.
+        let below = |ceiling: u64| ceiling.saturating_sub(queue.bytes() + shortage.slice);
+        Some(usable.min(shortage.ceiling.map_or(u64::MAX, below)))
     }
 
     /// Runs `work`. If the queues are beyond the mark although the largest have dropped, only the spared ones may grow

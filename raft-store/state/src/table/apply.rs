@@ -6,6 +6,7 @@
 mod accounts;
 mod bans;
 mod connectors;
+mod default_expiry;
 mod delayed;
 mod drains;
 mod expiry;
@@ -24,6 +25,7 @@ mod wills;
 use raftmq_proto::v1::{self, Batch, Entry, Op, op::Kind};
 use raftmq_proto::versions::WITH_ACCOUNTS;
 
+pub use self::default_expiry::{ExtensionSlice, is_default_expiry};
 use super::attributes::Attributes;
 use super::presence::Change;
 use super::{
@@ -176,7 +178,8 @@ impl Run<'_> {
                 self.table.parts.drop_of(proposer);
                 Outcome::PartsDropped
             }
-            Some(Kind::Tick(op)) => self.tick(epoch, op.now_ms),
+            Some(Kind::Tick(op)) => self.tick(epoch, op),
+            Some(Kind::ExtendSessions(op)) => self.extend_sessions(op),
             Some(Kind::Checkpoint(_)) => Outcome::Checkpoint {
                 index: epoch.index(),
             },
@@ -197,6 +200,7 @@ impl Run<'_> {
             return Outcome::Refused(refusal);
         }
         let node = NodeId(op.node_id);
+        self.extend_before_claim(op);
         let known = self.table.sessions.get(&op.client_id);
         if known.is_some_and(|session| session.is_kept_from(op)) {
             return Outcome::Refused(Refusal::OtherUser);

@@ -79,6 +79,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub use apply::{ExtensionSlice, is_default_expiry};
 pub use attributes::PeerAddress;
 pub use bans::{BANS_MAX, Ban, BanOf, Suspect};
 pub use broadcasts::BroadcastSizes;

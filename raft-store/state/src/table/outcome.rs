@@ -123,6 +123,11 @@ pub enum Outcome {
     Restored(Restored),
     /// The deadlines up to the tick's time were processed.
     Ticked,
+    /// A raised default has reached a range of sessions.
+    Extended {
+        /// The number of those that had a shorter expiry interval.
+        sessions: usize,
+    },
     /// The tables are compared as they are after this entry.
     Checkpoint {
         /// Index of the log entry.

@@ -11,6 +11,7 @@ mod accounts;
 mod bans;
 mod connectors;
 mod counted;
+mod default_expiry;
 mod delayed;
 mod drain;
 mod growth;
@@ -223,7 +224,14 @@ impl World {
 
     fn tick(&mut self, node: u64, now_ms: u64) -> Vec<TableEvent> {
         self.now_ms = now_ms;
-        self.run(node, Kind::Tick(v1::Tick { now_ms })).1
+        self.run(
+            node,
+            Kind::Tick(v1::Tick {
+                now_ms,
+                ..Default::default()
+            }),
+        )
+        .1
     }
 
     fn routes(&self) -> Vec<(String, u64)> {
@@ -381,7 +389,10 @@ fn a_duplicate_batch_changes_nothing() {
 fn a_life_that_is_not_up_is_refused_and_an_older_life_does_not_come_back() {
     let mut world = World::with_nodes(&[1, 2]);
     world.down(1, 2);
-    let tick = Kind::Tick(v1::Tick { now_ms: 0 });
+    let tick = Kind::Tick(v1::Tick {
+        now_ms: 0,
+        ..Default::default()
+    });
     assert_eq!(world.run(2, tick).0, Outcome::Refused(Refusal::NodeNotUp));
     assert_eq!(world.up(2, 2), Outcome::NodeUp);
     world.seq.insert(2, 0);
@@ -688,7 +699,10 @@ fn any_op() -> impl Strategy<Value = (u64, Kind)> {
                     now_ms,
                     reason: String::new(),
                 }),
-                6 => Kind::Tick(v1::Tick { now_ms }),
+                6 => Kind::Tick(v1::Tick {
+                    now_ms,
+                    ..Default::default()
+                }),
                 8 if n == 0 => Kind::LiftBan(v1::LiftBan {
                     of: v1::BanOf::Client.into(),
                     who: client_id,

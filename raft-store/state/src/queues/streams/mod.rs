@@ -9,6 +9,7 @@
 //! | `stream` | one stream: appending, and dropping segments |
 //! | `reader`, `readers` | one position with its bookings; all positions of a stream |
 //! | `members`, `feeding` | the clients that get a position or join a group; messages for the queue of a reader |
+//! | `outlook` | the time until the limits reach a position |
 //! | `connectors` | the progress of the connectors |
 //! | `bridge_letters`, `salts` | the messages that a bridge has skipped; the random part of the ids |
 //! | `standing` | the readers and dead letters that give way in a full stream |
@@ -22,6 +23,7 @@ mod definition;
 mod entry;
 mod feeding;
 mod members;
+mod outlook;
 mod reader;
 mod readers;
 mod record;
@@ -41,6 +43,7 @@ pub use self::definition::{
 };
 pub use self::entry::Entry;
 pub use self::members::{Applicant, Likeness, Members, ReaderRefusal};
+pub use self::outlook::Outlook;
 pub use self::reader::{Booking, DEAD_LETTERS_MAX, DELIVERIES_MIN, Reader, ReaderKey};
 pub use self::readers::{GROUPS_MAX, READERS_BYTES_MAX};
 pub use self::record::{LetterOrder, StreamRecord, When};

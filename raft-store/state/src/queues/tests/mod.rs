@@ -14,6 +14,7 @@ mod quotas;
 mod removal;
 mod room;
 mod sessions;
+mod space;
 mod standing;
 mod streams;
 

@@ -1,5 +1,6 @@
 //! `Tick`: the work that time makes due. One command does one slice of it, and the leader proposes the next.
 
+use raftmq_proto::v1;
 use raftmq_proto::versions::WITH_SLICES;
 
 use super::super::{EndReason, Epoch, Outcome, Session};
@@ -24,9 +25,10 @@ impl Run<'_> {
     }
 
     /// Each kind of work has a slice of its own, so that a large amount of one does not hold up the others.
-    pub(super) fn tick(&mut self, epoch: Epoch, now_ms: u64) -> Outcome {
+    pub(super) fn tick(&mut self, epoch: Epoch, op: &v1::Tick) -> Outcome {
+        let now_ms = op.now_ms;
         self.end_lost_connections(now_ms, self.slice());
-        self.expire_sessions(now_ms);
+        self.expire_sessions(now_ms, op.default_expiry_seconds);
         let slice = self.slice();
         self.table.retained.expire(now_ms, slice);
         self.expire_bans(now_ms);
@@ -38,13 +40,17 @@ impl Run<'_> {
     }
 
     /// Ends sessions and publishes delayed wills, in the order of their deadlines.
-    fn expire_sessions(&mut self, now_ms: u64) {
+    fn expire_sessions(&mut self, now_ms: u64, default_seconds: u32) {
         let mut slice = self.slice();
         while let Some(client_id) = self.table.sessions.first_due(now_ms) {
             let session = self.table.sessions.get(&client_id);
             let Some(session) = session.filter(|session| slice.admit(steps_to_end(session))) else {
                 break;
             };
+            if self.table.extends(session, default_seconds) {
+                self.extend(&client_id, default_seconds);
+                continue;
+            }
             if session.expires_at_ms().is_some_and(|at| at <= now_ms) {
                 let why = "the session expired";
                 self.end_session(&client_id, now_ms, why, EndReason::Expired);

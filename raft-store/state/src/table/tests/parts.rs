@@ -60,7 +60,13 @@ fn other_commands_and_the_parts_of_other_nodes_may_come_between() {
     let (one, two) = (split(retain("one"), 5), split(retain("two"), 5));
     for (one, two) in one.into_iter().zip(two) {
         world.run(1, one);
-        world.run(1, Kind::Tick(v1::Tick { now_ms: 0 }));
+        world.run(
+            1,
+            Kind::Tick(v1::Tick {
+                now_ms: 0,
+                ..Default::default()
+            }),
+        );
         assert_ne!(payload(&world), Some(&b"two"[..]));
         world.run(2, two);
     }

@@ -1,0 +1,43 @@
+//! The space that a queue has left before it drops messages or refuses publishers. It serves warnings, and decides nothing.
+
+use super::room::STEPS_MAX;
+use super::{Queue, Queues};
+
+/// A limit that can stop a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Limit {
+    /// [`QueueLimits::waiting_max`](super::QueueLimits::waiting_max), in messages.
+    Length,
+    /// The [`Quota`](super::Quota) that the queues of a user share, in bytes.
+    Quota,
+    /// The [`Room`](super::Room) that all queues share, in bytes. The largest queue drops first.
+    Memory,
+}
+
+/// The distance of a queue from one limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Space {
+    /// The limit.
+    pub limit: Limit,
+    /// In the unit of the limit. 0: it is reached.
+    pub free: u64,
+}
+
+impl Queues {
+    /// The space of a queue of this state under each limit that applies to it at `now_ms`.
+    pub fn space_of(&self, queue: &Queue, now_ms: u64) -> impl Iterator<Item = Space> + use<> {
+        let places = Some(queue.places(now_ms, &self.messages)).filter(|free| *free < usize::MAX);
+        // A full queue lacks the space for one more message, or has just dropped a step of itself.
+        let margin = queue.bytes() / (queue.delivery_count() as u64).clamp(1, STEPS_MAX);
+        let of_user = queue.quota().zip(self.quota_bytes(queue, now_ms));
+        let of_user = of_user
+            .map(|(quota, most)| most.saturating_sub(self.live_bytes_of_user(quota.user) + margin));
+        [
+            (Limit::Length, places.map(|free| free as u64)),
+            (Limit::Quota, of_user),
+            (Limit::Memory, self.free_memory_for(queue, margin, now_ms)),
+        ]
+        .into_iter()
+        .filter_map(|(limit, free)| Some(Space { limit, free: free? }))
+    }
+}

@@ -1,0 +1,102 @@
+//! A raised `mqtt.session_expiry_default` extends the sessions that have their expiry interval from that setting.
+//!
+//! These are the persistent sessions of MQTT 3.1 and 3.1.1, whose clients cannot name an interval. So a session needs no
+//! mark, and those of earlier releases count, too. An interval only grows here: nodes with different settings cannot end
+//! a session early, and only the next claim brings a lower default.
+//!
+//! Each node proposes `ExtendSessions` after its start, a slice at a time. A deadline can pass before its slice, for
+//! example while the only node restarts. So `Tick` and `ClaimSession` extend a session before they take it for expired.
+
+use std::sync::Arc;
+
+use raftmq_proto::v1;
+use raftmq_proto::versions::WITH_EXTENDED_SESSIONS;
+
+use super::super::{Outcome, Session, Table};
+use super::Run;
+use crate::Slice;
+
+/// Whether a client with this protocol level has got its expiry interval from a node's default.
+pub fn is_default_expiry(protocol_level: u32, expiry_seconds: u32) -> bool {
+    matches!(protocol_level, 3 | 4) && expiry_seconds > 0
+}
+
+impl Session {
+    /// Whether it has its expiry interval from a node's default.
+    pub fn has_default_expiry(&self) -> bool {
+        is_default_expiry(self.protocol_version(), self.expiry_seconds)
+    }
+}
+
+/// The result of a search through one slice of the sessions.
+pub struct ExtensionSlice {
+    /// `None`: no session of the slice needs the default.
+    pub command: Option<v1::ExtendSessions>,
+    /// The client identifier behind which the next slice begins; `None`: this one is the last.
+    pub last: Option<Arc<str>>,
+}
+
+impl Table {
+    /// Searches the slice behind the client identifier `after` for sessions that this default extends.
+    pub fn find_sessions_to_extend(
+        &self,
+        after: Option<&str>,
+        default_seconds: u32,
+    ) -> ExtensionSlice {
+        let slice = Vec::from_iter(self.sessions_from(after).take(Slice::STEPS));
+        let is_extended = |session: &&&Session| self.extends(session, default_seconds);
+        let mut extended = slice.iter().filter(is_extended);
+        let command = extended.next().map(|first| v1::ExtendSessions {
+            default_expiry_seconds: default_seconds,
+            first_client_id: first.client_id.to_string(),
+            last_client_id: extended.next_back().unwrap_or(first).client_id.to_string(),
+        });
+        let last = slice.get(Slice::STEPS - 1);
+        ExtensionSlice {
+            command,
+            last: last.map(|session| session.client_id.clone()),
+        }
+    }
+
+    /// Whether this default extends the session. Connected sessions count, because their node may have a lower one.
+    pub(super) fn extends(&self, session: &Session, default_seconds: u32) -> bool {
+        session.expiry_seconds < default_seconds
+            && session.has_default_expiry()
+            && self.protocol_in_use >= WITH_EXTENDED_SESSIONS
+    }
+}
+
+impl Run<'_> {
+    pub(super) fn extend_sessions(&mut self, op: &v1::ExtendSessions) -> Outcome {
+        let (table, first) = (&*self.table, op.first_client_id.as_str());
+        let extended: Vec<Arc<str>> = (table.session(first).into_iter())
+            .chain(table.sessions_from(Some(first)))
+            .take_while(|session| *session.client_id <= *op.last_client_id)
+            .filter(|session| table.extends(session, op.default_expiry_seconds))
+            .map(|session| session.client_id.clone())
+            .collect();
+        for client_id in &extended {
+            self.extend(client_id, op.default_expiry_seconds);
+        }
+        Outcome::Extended {
+            sessions: extended.len(),
+        }
+    }
+
+    /// The interval of a claim of MQTT 3 is the default of its node.
+    pub(super) fn extend_before_claim(&mut self, op: &v1::ClaimSession) {
+        let level = op.attributes.as_ref().map(|given| given.protocol_version);
+        if level.is_some_and(|level| is_default_expiry(level, op.expiry_seconds))
+            && let Some(session) = self.table.sessions.get(&op.client_id)
+            && self.table.extends(session, op.expiry_seconds)
+        {
+            self.extend(&op.client_id, op.expiry_seconds);
+        }
+    }
+
+    pub(super) fn extend(&mut self, client_id: &str, default_seconds: u32) {
+        self.table.sessions.update(client_id, |session| {
+            session.expiry_seconds = default_seconds;
+        });
+    }
+}
