@@ -8,14 +8,14 @@ mod architecture;
 mod cargo_defaults;
 #[path = "tidy/crate_order.rs"]
 mod crate_order;
+#[path = "tidy/engine_order.rs"]
+mod engine_order;
 #[path = "tidy/floors.rs"]
 mod floors;
 #[path = "tidy/formats.rs"]
 mod formats;
 #[path = "tidy/links.rs"]
 mod links;
-#[path = "tidy/shard_order.rs"]
-mod shard_order;
 #[path = "tidy/tree.rs"]
 mod tree;
 
@@ -102,8 +102,8 @@ const NOT_NAMED: [(&str, &[&str]); 9] = [
     ),
     // Routing reads only from memory and never waits.
     (
-        "broker/engine/src/router",
-        &["tokio", "tonic", "crate::link", ".await"],
+        "broker/engine/src/node/router",
+        &["tokio", "tonic", "link::", ".await"],
     ),
 ];
 
@@ -225,26 +225,6 @@ fn only_the_platform_crate_makes_calls_that_need_linux() {
         }
     }
     report("use raftmq_platform::os", &faults);
-}
-
-/// A task of tokio would run beside the shard's own tasks, and tokio's yield would not wait for the sockets.
-#[test]
-fn code_that_can_lock_a_shard_uses_only_its_scheduler() {
-    let mut faults = Vec::new();
-    for file in sources_in("broker/engine/src") {
-        let text = read(&file);
-        if !file.starts_with("broker/engine/src/shard") && !text.contains("Mail::Run") {
-            continue;
-        }
-        let uses_tokio = |line: &str| {
-            let names = ["tokio::spawn", "task::spawn(", "task::yield_now", "JoinSet"];
-            names.iter().any(|name| line.contains(name))
-        };
-        let lines = code_lines(&text).into_iter();
-        let lines = lines.filter(|(_, line)| uses_tokio(line));
-        faults.extend(lines.map(|(number, _)| format!("{}:{number}", file.display())));
-    }
-    report("use scheduler::spawn or scheduler::yield_now", &faults);
 }
 
 #[test]

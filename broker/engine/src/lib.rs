@@ -1,69 +1,94 @@
 //! One node's MQTT engine around the pure core `raftmq-mqtt`: shards, routing, links between nodes, and the way of
 //! messages into and out of the replicated queues.
 //!
-//! [`Lifecycle`] builds, starts and stops it, and [`Engine`] is the state that its threads share. `shard` is where the
-//! work happens. The engine knows plugins only by their contract, and knows nothing of HTTP.
+//! [`Lifecycle`] builds, starts and stops it, and [`Engine`] is the state that its threads share. The engine knows plugins
+//! only by their contract, and knows nothing of HTTP.
+//!
+//! # Modules
+//!
+//! Each module has one feature, and begins with a page on its job, its files and its invariants. It imports only from the
+//! rows below its own. The test `tidy` checks that, and lists the exceptions with their reasons.
+//!
+//! | module | feature |
+//! | --- | --- |
+//! | `runtime` | starts and stops everything, and passes timers, mail and the events of the store to the modules below |
+//! | `admin` | the queries and commands of operators |
+//! | `connect` | from an accepted socket to CONNACK |
+//! | `jobs` | moves the messages of a share group from one member to another |
+//! | `durable` | the replicated queues of persistent sessions |
+//! | `revoke` | applies changed access rules to sessions that exist |
+//! | `streams` | the messages that enter streams, and their readers |
+//! | `shard` | **the path of an ordinary message**: packets in, routing, delivery, bytes out |
+//! | `observe` | tells operators and plugins what happens to clients and messages |
+//! | `session` | the data of a shard's clients |
+//! | `access` | who a client is, and what it may do |
+//! | `node` | all that the threads share: `Engine`, mailboxes, links, router, counters |
+//!
+//! A feature above `shard` adds its methods to the handlers of `shard`. For example, `durable/from_queue.rs` has an
+//! `impl Deliverer`. So the ordinary path can call a feature at the place where it branches off, without knowing its types.
 
 #![cfg_attr(
     test,
     allow(clippy::disallowed_methods, reason = "tests run on the real machine")
 )]
 
-mod account;
+mod access;
 pub mod admin;
-mod agreement;
-mod clock;
-pub mod control;
-mod control_topics;
-mod delayed;
-mod disk_watch;
-mod drain;
-mod engine;
-mod entrance;
-mod events;
-mod fatal;
-mod ids;
-mod lifecycle;
-mod link;
-pub mod local_client;
-mod metrics;
-mod moves;
-mod proposer;
-mod queues;
-mod quic;
-mod router;
+mod connect;
+mod durable;
+mod jobs;
+mod node;
+mod observe;
+mod revoke;
+mod runtime;
+mod session;
 mod shard;
-mod stored;
 pub mod streams;
-mod strikes;
-mod table_observer;
-mod trace;
+#[cfg(test)]
+mod testing;
+#[cfg(test)]
+mod tests;
 pub mod upgrade;
-mod visit_budget;
 
 use raftmq_cluster_port as cluster_port;
 use raftmq_scheduler as scheduler;
 
-pub use account::{Account, AccountHolder};
+pub use access::account::{Account, AccountHolder};
+pub use admin::{
+    consumers::Consumer,
+    explain::ReceiverState,
+    live_sessions::{DrainLoad, LiveSession, SubscribeRefusal},
+    trace::Trace,
+};
 pub use cluster_port::{ClusterPort, NODE_NAME, NodeVerifier, endpoint};
-pub use drain::Step as DrainStep;
-pub use engine::Engine;
-pub use events::{Terms, Watch, Watched};
-pub use fatal::{end_at_panic, permanent, survive_panics};
-pub use ids::shard_of;
-pub use lifecycle::{Lifecycle, OpenError, Parts, store_config};
-pub use link::LinkStatus;
-pub use queues::{
-    PurgeError, await_broadcasts,
+pub use connect::{
+    local_client,
+    stream_login::{StreamLogin, StreamRights},
+};
+pub use durable::{
     backlog::{BacklogScan, PIECES_PER_SECOND},
-    carry_all, count_offline, purge,
-    rest::Revision,
-    suspended_parts,
+    broadcasts::await_broadcasts,
+    forwarding::carry_all,
+    gauges::count_offline,
+    idle::Revision,
+    purge::{PurgeError, purge},
 };
-pub use router::{DryRun, Explained, ExplainedGroup, Explanation, explain};
-pub use shard::connect::stream_login::{StreamLogin, StreamRights};
-pub use shard::{
-    Consumer, DrainLoad, ListenSockets, LiveSession, PublishOutcome, ReceiverState,
-    SubscribeRefusal,
+pub use node::{
+    draining::Step as DrainStep,
+    engine::{Engine, control},
+    events::{Terms, Watch, Watched},
+    fatal::{end_at_panic, permanent, survive_panics},
+    ids::shard_of,
+    link::LinkStatus,
+    router::{DryRun, Explained, ExplainedGroup, Explanation, explain},
 };
-pub use trace::Trace;
+pub use revoke::suspended::suspended_parts;
+pub use runtime::{
+    event_loop::threads::ListenSockets,
+    lifecycle::{
+        Lifecycle,
+        open::{OpenError, Parts},
+        store_config::store_config,
+    },
+};
+pub use shard::publish::pending_acks::PublishOutcome;

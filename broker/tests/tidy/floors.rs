@@ -1,16 +1,9 @@
-//! The floors inside engine, API and store: a module names only modules of its own floor and of those below.
+//! The floors inside API and store: a module names only modules of its own floor and of those below.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::tree::{code_lines, is_test, read, report, sources_in};
-
-/// From the bottom. The modules that are not listed lie above all these.
-const ENGINE: [&str; 3] = [
-    "clock cluster_port control_topics disk_watch fatal ids metrics moves protocol scheduler stored strikes visit_budget",
-    "entrance events link proposer router",
-    "account queues streams",
-];
 
 /// From the bottom, with one module on each floor. So there is no circle.
 const API: &str = "time config node event_row replicated reply error rate api http openapi endpoints cluster dashboard \
@@ -86,16 +79,6 @@ fn has_hidden_root_path(file: &Path, code: &str) -> bool {
 }
 
 #[test]
-fn the_engine_has_floors() {
-    let mut found = upward_names("broker/engine/src", &ENGINE);
-    // The highest of these floors reads the shared state, but does not know the shards.
-    let may = Vec::from_iter(ENGINE[2].split(' ').map(|it| format!("{it} -> engine")));
-    found.retain(|(name, _)| !may.contains(name));
-    let faults = found.iter().map(|(name, file)| format!("{file}: {name}"));
-    report("a name from a higher floor", &Vec::from_iter(faults));
-}
-
-#[test]
 fn the_folders_of_the_api_have_an_order() {
     let found = upward_names("api/src", &Vec::from_iter(API.split(' ')));
     let faults = found.iter().map(|(name, file)| format!("{file}: {name}"));
@@ -142,5 +125,5 @@ fn a_hidden_path_to_the_root_is_found() {
 fn a_module_is_found_in_each_form() {
     let code = "use crate::{\n    a::{x, y},\n    b,\n};\nfn f() { crate::c::g(1, z) }";
     assert_eq!(named_modules(code), BTreeSet::from(["a", "b", "c"]));
-    assert!(!upward_names("broker/engine/src", &["shard"]).is_empty());
+    assert!(!upward_names("api/src", &["router"]).is_empty());
 }

@@ -20,7 +20,7 @@ const FORMATS: [(&str, &str, &str); 14] = [
     ),
     (
         "unsent_events",
-        "broker/engine/src/lifecycle/unsent_events.rs",
+        "broker/engine/src/runtime/lifecycle/unsent_events.rs",
         "raftmq unsent events ",
     ),
     (

@@ -5,14 +5,14 @@
 
 use super::{
     ShardRef,
-    connection::state::ConnectionId,
-    event_loop::decisions::propose_group,
-    handle::Handle,
-    publish::pending_acks::AckId,
-    sessions::SessionKey,
     subscribe::{flow, unsubscribe},
 };
-use crate::{engine::Engine, router::PendingRequest, scheduler};
+use crate::{
+    node::{engine::Engine, ids::AckId, mailbox::Handle, router::PendingRequest},
+    runtime::event_loop::decisions::propose_group,
+    scheduler,
+    session::{connection::ConnectionId, entries::SessionKey},
+};
 use prost::Message;
 use raftmq_proto::v1::{self, op::Kind};
 use raftmq_store::{Pledge, ProposeError, client_of, table::Outcome};
@@ -29,7 +29,7 @@ const SHARED_OPS_MAX: usize = 2000;
 const WAITING_ITEM_BYTES: usize = 256;
 
 /// The next step for a command when the table has decided.
-pub(super) enum Continuation {
+pub(crate) enum Continuation {
     Subscribe(flow::Request, PendingRequest),
     Unsubscribe(unsubscribe::Request),
     Retain {
@@ -60,11 +60,11 @@ impl Continuation {
 }
 
 /// The outcome of a command, or `None` if the request needed no command.
-pub(super) type Decision = Option<Result<Outcome, ProposeError>>;
+pub(crate) type Decision = Option<Result<Outcome, ProposeError>>;
 
 /// The commands of a shard on their way to the table.
 #[derive(Default)]
-pub(super) struct Proposals {
+pub(crate) struct Proposals {
     /// The unanswered SUBSCRIBE and UNSUBSCRIBE packets of all clients.
     requests: usize,
     /// The undecided retained messages of all clients.
@@ -84,7 +84,7 @@ pub(super) struct Proposals {
 
 /// Commands that are proposed and answered together.
 #[derive(Default)]
-pub(super) struct Group {
+pub(crate) struct Group {
     pub ops: Vec<v1::Op>,
     pub continuations: Vec<(Continuation, Command)>,
     /// The client, if this group is one large command.
@@ -95,7 +95,7 @@ pub(super) struct Group {
 
 /// Which command of its group decides a continuation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Command {
+pub(crate) enum Command {
     /// The request needed none.
     None,
     Own,
@@ -304,7 +304,7 @@ fn waiting_bytes(op: &v1::Op, encoded_bytes: usize) -> u64 {
 }
 
 /// Proposes a command with the other commands of this turn, and waits for its outcome.
-pub(super) async fn ask(shard: &ShardRef, op: v1::Op) -> Result<Outcome, ProposeError> {
+pub(crate) async fn ask(shard: &ShardRef, op: v1::Op) -> Result<Outcome, ProposeError> {
     let (reply, decided) = oneshot::channel();
     {
         let shard = &mut *shard.lock();

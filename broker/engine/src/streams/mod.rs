@@ -1,32 +1,44 @@
-//! Streams, as operators and readers see them.
+//! Streams: the messages that enter them, their readers, and the operations of operators. The store has their state and
+//! their files.
 //!
 //! | module | concern |
 //! | --- | --- |
+//! | `capture`, `counts` | the messages that enter streams, and those that a stream did not take |
+//! | `subscribe`, `access` | the filters of a SUBSCRIBE that read a stream, and their access rules |
+//! | `readers` | the task of each such subscription |
+//! | `paced` | sends the messages of a stream as fast as the client takes them |
+//! | `node_readers`, `interests` | the memory of this node's readers, and which of them a message wakes |
+//! | `workers`, `lines`, `joined_groups` | the members of a consumer group: their rights, their turns, their recent joins |
+//! | `storage` | the stream of `rmqtt-message-storage`, its index, and its replay |
 //! | `operations` | the handle [`Streams`]: changes of definitions, messages and positions |
-//! | `counts` | the messages that streams did not take |
-//! | `joined_groups` | the groups that a member has joined lately |
-//! | `readers`, `interests`, `lines` | the memory of this node's readers; which of them a message wakes; the turns of workers |
-//! | `storage` | the stream of `rmqtt-message-storage`, and its index |
 //! | `message` | a stored message, decoded |
-//!
-//! Messages enter a stream in `shard/publish`, and `queues/` has the leader's duties.
+//! | `limits` | on the leader: follows the definitions, and drops segments for age or disk space |
+//! | `leavers` | on the leader: finds the bookings and readers whose connection or subscription has ended |
 
+mod access;
+mod capture;
 mod counts;
 pub(crate) mod interests;
 mod joined_groups;
+pub(crate) mod leavers;
+pub(crate) mod limits;
 pub(crate) mod lines;
 mod message;
+pub(crate) mod node_readers;
 mod operations;
-mod readers;
+mod paced;
+pub(crate) mod readers;
 pub(crate) mod storage;
+pub(crate) mod subscribe;
+mod workers;
 
 pub use counts::StreamCounts;
 pub(crate) use counts::Uncaptured;
 pub use joined_groups::JoinedGroups;
 pub use message::StreamMessage;
+pub(crate) use node_readers::Readers;
 pub use operations::Streams;
 pub use raftmq_store::StreamError;
-pub(crate) use readers::Readers;
 
 use raftmq_proto::versions::{WITH_LIVE_FIRST, WITH_SALTS, WITH_TENANT_LIMITS};
 use raftmq_store::{
@@ -47,7 +59,7 @@ pub struct Streaming {
     pub joined_groups: JoinedGroups,
 }
 
-impl crate::engine::Engine {
+impl crate::node::engine::Engine {
     /// The salts for the ids of a stream's messages. Call it after reading them. Locks the queues.
     pub fn salts(&self, stream: StreamId) -> Salts {
         let queues = self.store.queues().read();

@@ -1,7 +1,7 @@
 //! The operations of operators and of backups on streams.
 
-use super::{StreamCounts, StreamError, StreamMessage, push_definitions};
-use crate::engine::Engine;
+use super::{StreamError, counts::StreamCounts, message::StreamMessage, push_definitions};
+use crate::node::engine::Engine;
 use raftmq_proto::versions::WITH_DELIVERY_LIMITS;
 use raftmq_proto::{
     v1,

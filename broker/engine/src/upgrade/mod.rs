@@ -26,7 +26,7 @@ mod progress;
 #[cfg(test)]
 mod tests;
 
-use crate::engine::Engine;
+use crate::node::engine::Engine;
 use capacity::Capacity;
 use plan::Plan;
 use raftmq_plugin_api::Note;
@@ -41,7 +41,7 @@ use std::{
     time::Duration,
 };
 
-pub use opening::{admit, awaits_import, limits_of};
+pub use crate::durable::inherited::{admit, awaits_import, limits_of};
 
 /// The journal's folder in the data directory.
 pub const JOURNAL_DIR: &str = "sessions";

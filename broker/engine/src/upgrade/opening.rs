@@ -10,11 +10,14 @@ use super::{
     plan::Plan,
     progress::Progress,
 };
-use crate::engine::Engine;
+use crate::{
+    durable::inherited::{awaited_on, awaits_import, limits_of},
+    node::engine::Engine,
+};
 use raftmq_store::{
     RecordsLost,
-    queues::{Claim, Owner, QueueLimits, Queues, Record, Records},
-    table::{Session, Table},
+    queues::{Claim, Owner, Record, Records},
+    table::Session,
 };
 use std::{
     collections::{BTreeSet, HashSet},
@@ -22,54 +25,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long a CONNECT waits for the import of its session.
-const IMPORT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time after which the log names the nodes that sessions wait for.
 const FIRST_REMINDER: Duration = Duration::from_secs(2);
 /// Sessions that are examined under one lock.
 pub(super) const SLICE_SESSIONS: usize = 1024;
-
-/// Returns when the client may claim its session.
-///
-/// # Errors
-/// The session still awaits its import.
-pub async fn admit(engine: &Engine, client_id: &str, clean_start: bool) -> Result<(), String> {
-    let is_inherited = |table: &Table| {
-        table
-            .session(client_id)
-            .is_some_and(|session| table.is_inherited(session))
-    };
-    if clean_start || !is_inherited(&engine.store.table().read()) {
-        return Ok(());
-    }
-    let deadline = Instant::now() + IMPORT_TIMEOUT;
-    while let Some(node) = awaited_on(engine, client_id) {
-        if Instant::now() >= deadline {
-            return Err(format!(
-                "node {node} has not imported the session since the upgrade, or from a backup"
-            ));
-        }
-        // Boxed, so that the timer does not enlarge the task of every connection.
-        Box::pin(tokio::time::sleep(POLL)).await;
-    }
-    Ok(())
-}
-
-/// Whether the session is inherited, and has not been opened for its client yet.
-pub fn awaits_import(session: &Session, table: &Table, queues: &Queues) -> bool {
-    table.is_inherited(session)
-        && queues
-            .queue(session.id)
-            .is_none_or(|queue| queue.epoch() == 0)
-}
-
-/// The node of the client's session, if the session awaits its import.
-fn awaited_on(engine: &Engine, client_id: &str) -> Option<u64> {
-    let queues = engine.store.queues().read();
-    let table = engine.store.table().read();
-    let session = table.session(client_id)?;
-    awaits_import(session, &table, &queues).then_some(session.node.0)
-}
 
 /// The clients whose sessions may await their import. No session begins to wait later.
 pub(super) struct Awaiting<'e> {
@@ -200,17 +159,6 @@ fn openings(
         }
     }
     records
-}
-
-/// The limits of the queue of an imported session, until its client connects.
-pub fn limits_of(engine: &Engine, client_id: &str) -> QueueLimits {
-    let limits = engine.settings.outbound_limits_of(client_id);
-    crate::queues::queue_limits(
-        engine,
-        &engine.settings,
-        limits,
-        engine.settings.max_inflight,
-    )
 }
 
 /// The members of the cluster at one moment.

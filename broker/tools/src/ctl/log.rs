@@ -14,7 +14,7 @@ use std::time::Duration;
 #[derive(Debug, PartialEq, clap::Args)]
 #[command(after_help = "Examples:\n  \
     raftmq ctl log raftmq=debug --for 10m\n  \
-    raftmq ctl log warn,raftmq_engine::link=trace --node 2\n  \
+    raftmq ctl log warn,raftmq_engine::node::link=trace --node 2\n  \
     raftmq ctl log --reset")]
 pub struct Log {
     /// New level: error, warn, info, debug, trace or off, also for single modules, as in the setting log.filter

@@ -3,14 +3,15 @@
 //! The shard pauses only clients whose next QoS 1 or 2 message needs the full path. It drops and counts QoS 0 messages
 //! for a full link.
 
-use super::{PacketHandler, packets::Next, state::ConnectionId};
+use super::PacketHandler;
 use crate::{
-    engine::Engine,
-    shard::{
+    node::engine::Engine,
+    session::{
+        connection::{ConnectionId, Next},
+        entries::{SessionKey, Sessions},
         output::Output,
-        publish::pending_acks::ReplyTo,
-        sessions::{SessionKey, Sessions},
     },
+    shard::publish::pending_acks::ReplyTo,
 };
 use raftmq_mqtt::{
     codec::{Publish, QoS},
@@ -22,7 +23,7 @@ use std::{
 };
 
 /// A connection that the shard has stopped reading for now.
-pub(in crate::shard) struct Paused {
+pub(crate) struct Paused {
     pub key: SessionKey,
     pub id: ConnectionId,
     /// The index of the full link that the connection's next message needs.
@@ -31,7 +32,7 @@ pub(in crate::shard) struct Paused {
 
 /// Connections whose input waits for a lease, a link, a shard or a rate limit.
 #[derive(Default)]
-pub(in crate::shard) struct PausedConnections {
+pub(crate) struct PausedConnections {
     waiting: Vec<Paused>,
     resumer: Option<Waker>,
 }
@@ -73,7 +74,7 @@ impl PausedConnections {
 
 /// Whether another shard is too far behind to take more messages. All publishers wait then.
 #[inline]
-pub(in crate::shard) fn is_any_mailbox_full(engine: &Engine) -> bool {
+pub(crate) fn is_any_mailbox_full(engine: &Engine) -> bool {
     engine.mailboxes.iter().any(|mailbox| mailbox.is_full())
 }
 
@@ -141,8 +142,8 @@ impl PacketHandler<'_> {
 mod tests {
     use super::*;
     use crate::{
-        ids::ShardId,
-        shard::testing::{Wakes, keys},
+        node::ids::ShardId,
+        testing::{Wakes, keys},
     };
 
     #[test]

@@ -2,7 +2,6 @@
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | `state` | socket, out-buffer and limits of one client |
 //! | `read_loop` | the task that reads from the socket |
 //! | `partial` | input that waits for the rest of its packet, or for the end of a pause |
 //! | `packets` | dispatches each packet by its type |
@@ -11,42 +10,41 @@
 //! | `read_barrier` | keeps a PUBLISH behind a SUBSCRIBE that reached another shard first |
 //! | `server_wait` | lets a PUBLISH or SUBSCRIBE wait for the access server |
 //! | `reauthenticate` | AUTH packets after CONNACK |
-//! | `holds` | the output that must not be written yet |
-//! | `suback_order` | keeps the messages of a new subscription behind its SUBACK |
-//! | `trace` | the packets of a connection, for an operator who traces it |
+//! | `trace` | the packets of a client, for an operator who traces it |
 //! | `write` | writes the out-buffers at the end of a turn |
 
-pub(super) mod back_pressure;
-mod holds;
+pub(crate) mod back_pressure;
 pub(super) mod packets;
 mod partial;
-pub(super) mod read_barrier;
-pub(super) mod read_loop;
-pub(super) mod reauthenticate;
-pub(super) mod role_limits;
+pub(crate) mod read_barrier;
+pub(crate) mod read_loop;
+pub(crate) mod reauthenticate;
+pub(crate) mod role_limits;
 mod server_wait;
-pub(super) mod state;
-pub(super) mod suback_order;
-pub(super) mod trace;
+mod trace;
 mod write;
 
 use super::{
     Shard, Turn,
     deliver::{Deliverer, borrow_deliverer},
-    disconnect::releases::Releases,
     publish::{Publishing, borrow_publishing},
-    sessions::{SessionEntry, SessionKey},
     subscribe::Subscriptions,
 };
-use crate::{clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters};
+use crate::{
+    node::{clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters},
+    session::{
+        connection::{Connection, ConnectionId},
+        entries::{SessionEntry, SessionKey},
+        releases::Releases,
+    },
+};
 use back_pressure::PausedConnections;
 use read_barrier::ReadBarrier;
-use state::{Connection, ConnectionId};
 use std::sync::Arc;
 
 /// Reads a client's packets, passes each to the part that handles it, and pauses the connection when that part must
 /// wait. It is built once for all packets of a wake-up. It cannot claim a session or end a turn.
-pub(super) struct PacketHandler<'s> {
+pub(crate) struct PacketHandler<'s> {
     paused: &'s mut PausedConnections,
     read_barrier: &'s mut ReadBarrier,
     read_buffer: &'s mut Vec<u8>,
@@ -57,7 +55,7 @@ pub(super) struct PacketHandler<'s> {
 }
 
 /// Writes out-buffers to their sockets, and refills them. It cannot read, route or answer a publisher.
-pub(super) struct Writer<'s> {
+pub(crate) struct Writer<'s> {
     releases: &'s Releases,
     deliverer: Deliverer<'s>,
     engine: &'s Arc<Engine>,
@@ -103,7 +101,7 @@ impl<'s> PacketHandler<'s> {
 
 impl Turn<'_> {
     #[inline(always)]
-    pub(super) fn packet_handler(&mut self) -> PacketHandler<'_> {
+    pub(crate) fn packet_handler(&mut self) -> PacketHandler<'_> {
         let shard = &mut **self;
         PacketHandler {
             paused: &mut shard.paused,
@@ -119,7 +117,7 @@ impl Turn<'_> {
 
 impl Shard {
     #[inline(always)]
-    pub(super) fn writer(&mut self) -> Writer<'_> {
+    pub(crate) fn writer(&mut self) -> Writer<'_> {
         Writer {
             releases: &self.releases,
             deliverer: borrow_deliverer!(self),

@@ -3,46 +3,24 @@
 //! The read loop calls `packets` with the bytes that it has read, and `packet` is the dispatch. Nothing here awaits. A
 //! packet that must wait stays unconsumed, and `Next` tells the read loop when to offer it again.
 
-use super::{PacketHandler, back_pressure::is_any_mailbox_full, state::ConnectionId};
-use crate::shard::{
-    output::turn_budget::{LOOKUP_COST, PACKET_COST},
-    publish::packet::NotPublished,
-    report::reasons,
-    sessions::SessionKey,
+use super::{PacketHandler, back_pressure::is_any_mailbox_full};
+use crate::{
+    observe::reasons,
+    session::{
+        connection::{ConnectionId, Next},
+        entries::SessionKey,
+        output::turn_budget::{LOOKUP_COST, PACKET_COST},
+    },
+    shard::publish::packet::NotPublished,
 };
 use raftmq_mqtt::codec::{self, Ack, DecodeError, Disconnect, Packet, PacketType, QoS, ReasonCode};
 use raftmq_telemetry::counters::Metric;
 use std::sync::Arc;
 
-/// The read loop's next step after a packet.
-pub(in crate::shard) enum Next {
-    /// Continue with the next packet.
-    More,
-    /// Pause, and retry this packet later.
-    Pause,
-    /// Retry this packet after the read barrier.
-    ReadBarrier,
-    /// Retry this packet when the access server has answered. The connection is paused already.
-    AwaitServer,
-    /// Retry this packet when the link with this index is no longer full.
-    PauseFor(usize),
-    /// Retry this packet when the client's rate limit allows it.
-    Throttle,
-    /// Retry this packet in a later turn, because this one has overdrawn its budget.
-    Defer,
-    /// Close the connection with this reason.
-    Close(ReasonCode, String),
-    /// The client sent DISCONNECT.
-    Disconnect {
-        discard_will: bool,
-        expiry_seconds: Option<u32>,
-    },
-}
-
 impl PacketHandler<'_> {
     /// Handles the complete packets at the start of `bytes`. Returns the number of bytes consumed, and the next step.
     /// [MQTT-4.13.1-1], [MQTT-3.3.4-10], [MQTT-4.9.0-3]
-    pub(in crate::shard) fn packets(
+    pub(crate) fn packets(
         &mut self,
         key: SessionKey,
         id: ConnectionId,

@@ -1,6 +1,6 @@
 //! Buffers the input that a connection could not handle yet, and copies as little else as possible.
 
-use super::packets::Next;
+use crate::session::connection::Next;
 use raftmq_mqtt::codec;
 
 /// The buffer of an incomplete packet has at most this many times the bytes that have arrived. A length in a header

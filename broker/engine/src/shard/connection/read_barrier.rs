@@ -4,14 +4,15 @@
 //! cached waits until the other shards have read the bytes that they have already received. The packets of one read
 //! wait only once, and all waiting connections of the shard share a round.
 
-use super::{PacketHandler, state::ConnectionId};
+use super::PacketHandler;
 use crate::{
+    node::mailbox::{Mail, Mailbox},
     scheduler,
-    shard::{
-        ShardRef,
-        event_loop::mailbox::{Mail, Mailbox},
-        sessions::{SessionKey, Sessions},
+    session::{
+        connection::ConnectionId,
+        entries::{SessionKey, Sessions},
     },
+    shard::ShardRef,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::sync::oneshot;
@@ -21,7 +22,7 @@ const WAIT_MAX: Duration = Duration::from_millis(200);
 
 /// Connections that wait for the other shards.
 #[derive(Default)]
-pub(in crate::shard) struct ReadBarrier {
+pub(crate) struct ReadBarrier {
     waiting: Vec<(SessionKey, ConnectionId)>,
     is_under_way: bool,
 }
@@ -60,7 +61,7 @@ impl ReadBarrier {
 }
 
 /// Whether the client's connection has packets that wait for the other shards, or for its next turn.
-pub(in crate::shard) fn holds(sessions: &Sessions, client_id: &str) -> bool {
+pub(crate) fn holds(sessions: &Sessions, client_id: &str) -> bool {
     let entry = sessions.of_client(client_id);
     let connection = entry.and_then(|entry| entry.connection.as_deref());
     connection.is_some_and(|connection| {
@@ -70,7 +71,7 @@ pub(in crate::shard) fn holds(sessions: &Sessions, client_id: &str) -> bool {
 
 impl PacketHandler<'_> {
     /// Pauses the connection until the other shards have read all bytes received so far.
-    pub(in crate::shard) fn start_read_barrier(&mut self, key: SessionKey, id: ConnectionId) {
+    pub(crate) fn start_read_barrier(&mut self, key: SessionKey, id: ConnectionId) {
         let Some(connection) = self.connection_of(key, id) else {
             return;
         };
@@ -118,7 +119,7 @@ async fn has_read(mailbox: &Arc<Mailbox>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shard::testing::keys;
+    use crate::testing::keys;
 
     #[test]
     fn a_connection_needs_a_round_that_began_after_its_read() {

@@ -4,18 +4,15 @@
 //! buffer. After a short read the readiness is cleared explicitly, which saves a system call that would only return
 //! `WouldBlock`.
 
-use super::{
-    PacketHandler,
-    back_pressure::Paused,
-    packets::Next,
-    partial,
-    state::{Connection, ConnectionId},
-};
+use super::{PacketHandler, back_pressure::Paused, partial};
 use crate::{
     scheduler,
-    shard::{
-        READ_BUFFER_BYTES, Shard, ShardRef, output::turn_budget::Deferred, sessions::SessionKey,
+    session::{
+        connection::{Connection, ConnectionId, Next},
+        entries::SessionKey,
+        output::turn_budget::Deferred,
     },
+    shard::{READ_BUFFER_BYTES, Shard, ShardRef},
 };
 use raftmq_net::{listener::Tickets, transport::Transport};
 use raftmq_telemetry::counters::Metric;
@@ -34,7 +31,7 @@ const LIMITED_READ_BYTES: usize = 32 * 1024;
 /// Runs until the connection is closed by either side.
 ///
 /// Not an `async fn`, which would store each argument twice in the task of every connection.
-pub(in crate::shard) fn drive(
+pub(crate) fn drive(
     shard: ShardRef,
     key: SessionKey,
     id: ConnectionId,
@@ -147,7 +144,7 @@ impl PacketHandler<'_> {
     }
 
     /// Handles the buffered packets of a deferred connection, and one read. Its own task then takes over again.
-    pub(in crate::shard) fn continue_input(&mut self, key: SessionKey, id: ConnectionId) {
+    pub(crate) fn continue_input(&mut self, key: SessionKey, id: ConnectionId) {
         let Some(connection) = self.connection_of(key, id) else {
             return;
         };

@@ -2,43 +2,17 @@
 //!
 //! It must finish within `mqtt.connect_timeout`. Meanwhile other packets are handled under the previous authentication.
 
-use super::{PacketHandler, packets::Next, state::Connection};
-use crate::shard::sessions::SessionKey;
+use super::PacketHandler;
+use crate::session::{
+    connection::{Connection, Next, authentication::Reauthentication},
+    entries::SessionKey,
+};
 use raftmq_mqtt::codec::{Auth, ReasonCode};
-use raftmq_plugin_api::{Denial, Exchange, Proven, Step};
-
-/// The state of enhanced authentication on an established connection.
-pub(in crate::shard) struct Authentication {
-    /// Name of the method, the same for the whole connection [MQTT-4.12.0-5].
-    method: &'static str,
-    again: Option<Reauthentication>,
-}
-
-/// A re-authentication in progress.
-struct Reauthentication {
-    exchange: Box<dyn Exchange>,
-    /// When it began, in seconds of the shard's clock.
-    since: u32,
-}
-
-impl Authentication {
-    pub fn new(method: &'static str) -> Authentication {
-        Authentication {
-            method,
-            again: None,
-        }
-    }
-
-    /// Whether a re-authentication has timed out.
-    pub fn is_overdue(&self, now: u32, seconds_max: u32) -> bool {
-        let since = self.again.as_ref().map(|again| again.since);
-        since.is_some_and(|since| now.saturating_sub(since) > seconds_max)
-    }
-}
+use raftmq_plugin_api::{Denial, Proven, Step};
 
 impl PacketHandler<'_> {
     /// Handles AUTH on an established connection, where it is part of a re-authentication [MQTT-4.12.1-1].
-    pub(in crate::shard) fn auth_packet(&mut self, key: SessionKey, auth: &Auth<'_>) -> Next {
+    pub(crate) fn auth_packet(&mut self, key: SessionKey, auth: &Auth<'_>) -> Next {
         let now = self.clock.seconds();
         let Some(connection) = self.connected(key) else {
             return Next::More;
@@ -143,7 +117,7 @@ impl PacketHandler<'_> {
     }
 }
 
-pub(in crate::shard) fn answer<'a>(
+pub(crate) fn answer<'a>(
     method: &'a str,
     reason_code: ReasonCode,
     data: &'a Option<Vec<u8>>,

@@ -1,13 +1,15 @@
 //! Gives a connection its part of the message rate and of the queue bytes of its user.
 
-use super::state::Connection;
-use crate::{engine::Engine, shard::sessions::SessionEntry};
+use crate::{
+    node::engine::Engine,
+    session::{connection::Connection, entries::SessionEntry},
+};
 use std::time::Instant;
 
 /// Applies the present limits of the user's roles. Call it for a new connection, and then once a second: the parts
 /// follow the number of the user's connections. The caller must not hold the table's lock.
 #[inline]
-pub(in crate::shard) fn apply(entry: &mut SessionEntry, engine: &Engine, now: Instant) {
+pub(crate) fn apply(entry: &mut SessionEntry, engine: &Engine, now: Instant) {
     let Some(connection) = entry.connection.as_deref_mut() else {
         return;
     };

@@ -3,16 +3,21 @@
 //! The packet stays unread in the connection's buffer, and is handled again once the answer is kept. So it holds up no
 //! other connection, keeps its place, and has left no trace if the connection ends first.
 
-use super::{PacketHandler, packets::Next, state::ConnectionId};
-use crate::shard::{
-    Shard,
-    deliver::Deliverer,
-    policy::{
+use super::PacketHandler;
+use crate::{
+    access::{
         questions::{Occasion, Question},
         server_access::{NO_ANSWER, Waited},
     },
-    publish::{Publishing, packet::NotPublished},
-    sessions::SessionKey,
+    session::{
+        connection::{ConnectionId, Next},
+        entries::SessionKey,
+    },
+    shard::{
+        Shard,
+        deliver::Deliverer,
+        publish::{Publishing, packet::NotPublished},
+    },
 };
 use raftmq_mqtt::{
     codec::{Publish, QoS, ReasonCode, Subscribe},
@@ -36,7 +41,7 @@ impl Publishing<'_> {
     /// Succeeds if the access rules can decide on the PUBLISH now. Call it before the packet identifier is registered,
     /// or a QoS 2 message would count as its own duplicate after the wait.
     #[inline(never)]
-    pub(in crate::shard) fn consult_server(
+    pub(crate) fn consult_server(
         &mut self,
         key: SessionKey,
         publish: &Publish<'_>,

@@ -1,7 +1,10 @@
 //! Writes the output of a turn.
 
-use super::{Writer, state::Written};
-use crate::shard::{disconnect::Disconnector, sessions::SessionKey};
+use super::Writer;
+use crate::{
+    session::{connection::Written, entries::SessionKey},
+    shard::disconnect::Disconnector,
+};
 
 /// Every connection keeps an empty out-buffer of this capacity until the next patrol.
 const SMALL_OUT_BYTES: usize = 16 * 1024;
@@ -10,7 +13,7 @@ const LARGE_OUT_BYTES: usize = 2 << 20;
 
 impl Writer<'_> {
     /// Writes each dirty connection once.
-    pub(in crate::shard) fn write_dirty(&mut self) {
+    pub(crate) fn write_dirty(&mut self) {
         let dirty = self.deliverer.output.take_dirty();
         for key in &dirty {
             self.write(*key);
@@ -19,7 +22,7 @@ impl Writer<'_> {
     }
 
     /// Writes the connections whose acknowledgements have waited.
-    pub(in crate::shard) fn write_answers(&mut self) {
+    pub(crate) fn write_answers(&mut self) {
         while let Some(key) = self.deliverer.output.answers.pop() {
             let entry = self.deliverer.sessions.get_mut(key);
             if let Some(connection) = entry.and_then(|entry| entry.connection.as_deref_mut()) {

@@ -5,8 +5,10 @@
 
 use super::{Deliverer, subscriber::passed_to};
 use crate::{
-    ids::shard_of,
-    router::{Addressee, BroadcastSlice},
+    node::{
+        ids::shard_of,
+        router::{Addressee, BroadcastSlice},
+    },
     scheduler,
     shard::{Shard, ShardRef},
 };
@@ -33,7 +35,7 @@ const TABLE_POLL: Duration = Duration::from_millis(5);
 static OVERFLOWED: LogLimit = LogLimit::new(1);
 
 /// The subscriptions that get a message of this QoS without the record of its publisher.
-pub(in crate::shard) fn lists_for(qos: QoS) -> Selection {
+pub(crate) fn lists_for(qos: QoS) -> Selection {
     match qos {
         QoS::AtMostOnce => Selection::All,
         _ => Selection::Direct,
@@ -76,7 +78,7 @@ struct Sweep {
 
 /// The messages that wait for their absent subscribers, the oldest first.
 #[derive(Default)]
-pub(in crate::shard) struct Sweeps {
+pub(crate) struct Sweeps {
     waiting: VecDeque<Sweep>,
     bytes: usize,
     has_task: bool,
@@ -84,7 +86,7 @@ pub(in crate::shard) struct Sweeps {
 
 impl Deliverer<'_> {
     /// Whether a count is not enough for the absent subscribers of a topic.
-    pub(in crate::shard) fn sweeps_absent(&mut self, topic: &str) -> bool {
+    pub(crate) fn sweeps_absent(&mut self, topic: &str) -> bool {
         self.keeps_qos_0() || (self.reporter()).wants_about(NoticeKind::MessageDropped, topic)
     }
 
@@ -95,7 +97,7 @@ impl Deliverer<'_> {
     /// Serves this shard's subscribers that are not `present`. All shards together have `count` of them. The message
     /// was routed with the table at the log index `routed_at`.
     #[cold]
-    pub(in crate::shard) fn deliver_absent(
+    pub(crate) fn deliver_absent(
         &mut self,
         publication: &Publication<'_>,
         (present, count): (&Present, usize),
@@ -149,7 +151,7 @@ impl Deliverer<'_> {
     /// Completes the sweeps that a delivery to all subscribers in `lists` would overtake [MQTT-4.6.0-5]. That takes as
     /// long as such a delivery, for each of them.
     #[inline]
-    pub(in crate::shard) fn finish_sweeps(&mut self, topic: &str, lists: Selection) {
+    pub(crate) fn finish_sweeps(&mut self, topic: &str, lists: Selection) {
         if !self.sweeps.waiting.is_empty() {
             self.finish_waiting(topic, lists);
         }

@@ -2,10 +2,10 @@
 
 use super::Deliverer;
 use crate::{
-    metrics::counters,
-    shard::{
+    node::metrics::counters,
+    session::{
+        entries::{SessionEntry, SessionKey},
         output::turn_budget::{PACKET_COST, TurnBudget},
-        sessions::{SessionEntry, SessionKey},
     },
 };
 use raftmq_mqtt::{
@@ -14,14 +14,10 @@ use raftmq_mqtt::{
 };
 
 /// The delivery with this packet identifier awaits another kind of acknowledgement.
-pub(in crate::shard) struct OutOfOrder;
+pub(crate) struct OutOfOrder;
 
 impl Deliverer<'_> {
-    pub(in crate::shard) fn puback(
-        &mut self,
-        key: SessionKey,
-        packet_id: u16,
-    ) -> Result<(), OutOfOrder> {
+    pub(crate) fn puback(&mut self, key: SessionKey, packet_id: u16) -> Result<(), OutOfOrder> {
         let Some(entry) = self.sessions.get_mut(key) else {
             return Ok(());
         };
@@ -41,7 +37,7 @@ impl Deliverer<'_> {
         Ok(())
     }
 
-    pub(in crate::shard) fn pubrec(
+    pub(crate) fn pubrec(
         &mut self,
         key: SessionKey,
         packet_id: u16,
@@ -66,11 +62,7 @@ impl Deliverer<'_> {
         Ok(())
     }
 
-    pub(in crate::shard) fn pubcomp(
-        &mut self,
-        key: SessionKey,
-        packet_id: u16,
-    ) -> Result<(), OutOfOrder> {
+    pub(crate) fn pubcomp(&mut self, key: SessionKey, packet_id: u16) -> Result<(), OutOfOrder> {
         let Some(entry) = self.sessions.get_mut(key) else {
             return Ok(());
         };

@@ -2,12 +2,12 @@
 
 use super::Deliverer;
 use crate::{
-    engine::Engine,
-    shard::{
-        connection::state::Connection,
+    node::engine::Engine,
+    session::{
+        connection::Connection,
+        entries::{SessionEntry, SessionKey},
         output::LARGE_PAYLOAD_BYTES,
         records::RecordBuffer,
-        sessions::{SessionEntry, SessionKey},
     },
 };
 use raftmq_mqtt::{
@@ -22,7 +22,7 @@ use raftmq_store::queues::{Claim, Options, Path, SessionId, Source, Target};
 use raftmq_telemetry::counters::LossReason;
 
 /// The result of offering a message.
-pub(in crate::shard) enum Enqueued {
+pub(crate) enum Enqueued {
     /// Sent or queued, and the connection became dirty. The caller must schedule its write.
     Dirty,
     /// Sent or queued.
@@ -36,7 +36,7 @@ pub(in crate::shard) enum Enqueued {
 
 /// Offers a message to one session. Increments `delivered` if the message is sent.
 #[inline(always)]
-pub(in crate::shard) fn offer(
+pub(crate) fn offer(
     entry: &mut SessionEntry,
     message: &mut Fanout<'_, '_>,
     delivery: Delivery<'_>,
@@ -222,7 +222,7 @@ fn propose_raised(
 /// Proposes a message that only the session's own shard can decide on: a retained message for a new subscription, or a
 /// QoS 0 message for a client that is offline or has just left. The publisher's shard proposes all others.
 #[cold]
-pub(super) fn propose(
+pub(crate) fn propose(
     session: SessionId,
     source: Source,
     stored: &Stored,
@@ -254,7 +254,7 @@ pub(super) fn propose(
 impl Deliverer<'_> {
     /// Drops the QoS 0 messages that wait for a claim of this node, when that of another node has come first. That node
     /// gets the next messages, and the client would have those before these [MQTT-4.6.0-5].
-    pub(in crate::shard) fn drop_waiting_qos_0(&mut self, key: SessionKey) {
+    pub(crate) fn drop_waiting_qos_0(&mut self, key: SessionKey) {
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
@@ -268,7 +268,7 @@ impl Deliverer<'_> {
 
     /// Moves the QoS 0 messages of a persistent session without a connection from this shard to its replicated queue.
     /// Later messages go there, and would overtake them [MQTT-4.6.0-5].
-    pub(in crate::shard) fn replicate_waiting(&mut self, key: SessionKey) {
+    pub(crate) fn replicate_waiting(&mut self, key: SessionKey) {
         let entry = self.sessions.get_mut(key);
         let Some(entry) = entry.filter(|entry| entry.cursor.is_some()) else {
             return;

@@ -9,13 +9,13 @@ use super::{
     subscriber::{OwnSubscriber, known_session, targeted},
 };
 use crate::{
-    ids::shard_of,
-    metrics::counters::{self, ShardCounters},
-    shard::{
-        report::{denials::Denied, plugins::SentCopy},
-        sessions::{SessionEntry, SessionKey},
+    node::{
+        ids::shard_of,
+        metrics::counters::{self, ShardCounters},
+        strikes::Subscriber,
     },
-    strikes::Subscriber,
+    observe::{denials::Denied, plugins::SentCopy},
+    session::entries::{SessionEntry, SessionKey},
 };
 use raftmq_mqtt::{
     codec::{QoS, SubscriptionIdentifier},
@@ -97,7 +97,7 @@ impl Deliverer<'_> {
     /// Delivers to this shard's subscribers; `from` is the publisher's session, for No Local.
     /// [MQTT-4.5.0-1], [MQTT-4.6.0-5], [MQTT-4.6.0-6], 3.1.1 [MQTT-3.1.2-5]
     #[inline(always)]
-    pub(in crate::shard) fn deliver_local(
+    pub(crate) fn deliver_local(
         &mut self,
         publication: &Publication<'_>,
         own: &[OwnSubscriber],
@@ -108,7 +108,7 @@ impl Deliverer<'_> {
 
     /// Like `deliver_local`, but skips sessions with a claim after `epoch_max`. The publication is older than their
     /// connection, and an earlier connection may have got it on another node.
-    pub(in crate::shard) fn deliver_upto(
+    pub(crate) fn deliver_upto(
         &mut self,
         publication: &Publication<'_>,
         own: &[OwnSubscriber],
@@ -285,7 +285,7 @@ impl Deliverer<'_> {
 
     /// Delivers a publication to its single target: the chosen member of a share group, or a p2p receiver.
     /// [MQTT-4.8.2-4], [MQTT-4.8.2-5], [MQTT-4.8.2-6]
-    pub(in crate::shard) fn deliver_directed(&mut self, publication: &Publication<'_>) {
+    pub(crate) fn deliver_directed(&mut self, publication: &Publication<'_>) {
         let Some(target) = publication.target else {
             return;
         };
@@ -306,13 +306,13 @@ impl Deliverer<'_> {
         }
     }
 
-    pub(super) fn is_denied_p2p(&self, key: SessionKey, publication: &Publication<'_>) -> bool {
+    pub(crate) fn is_denied_p2p(&self, key: SessionKey, publication: &Publication<'_>) -> bool {
         let entry = self.sessions.get(key);
         entry.is_some_and(|entry| entry.is_denied_p2p(self.extensions, publication))
     }
 
     /// The key of a session of this shard. Creates the session entry if the session exists only in the table.
-    pub(in crate::shard) fn session_key_of(&mut self, client_id: &str) -> Option<SessionKey> {
+    pub(crate) fn session_key_of(&mut self, client_id: &str) -> Option<SessionKey> {
         if let Some(key) = self.sessions.find(client_id) {
             return Some(key);
         }
@@ -328,7 +328,7 @@ impl Deliverer<'_> {
     }
 
     /// Delivers a retained message to a new subscription, with RETAIN set: 3.1.1 [MQTT-3.3.1-8].
-    pub(super) fn deliver_retained(
+    pub(crate) fn deliver_retained(
         &mut self,
         key: SessionKey,
         publication: &Publication<'_>,
@@ -452,7 +452,7 @@ impl Deliverer<'_> {
 
     /// Reports dropped messages to the counters, the log, the doctor and `/tail`.
     #[cold]
-    pub(in crate::shard) fn count_loss(
+    pub(crate) fn count_loss(
         &mut self,
         client_id: &str,
         topic: Option<&str>,
@@ -464,7 +464,7 @@ impl Deliverer<'_> {
     }
 
     /// Counts the queued messages of an ended session as dropped. Messages in flight count as delivered.
-    pub(in crate::shard) fn count_discarded(&mut self, client: EventClient, session: &Session) {
+    pub(crate) fn count_discarded(&mut self, client: EventClient, session: &Session) {
         let waiting = session.outbound.queue_len() as u64;
         if waiting > 0 {
             self.count_loss(&client.client_id, None, LossReason::SessionEnded, waiting);
@@ -473,7 +473,7 @@ impl Deliverer<'_> {
     }
 }
 
-pub(in crate::shard) fn count_dropped(counters: &ShardCounters, reason: DropReason, count: u64) {
+pub(crate) fn count_dropped(counters: &ShardCounters, reason: DropReason, count: u64) {
     counters.add_dropped(counters::loss_reason(reason), count);
 }
 

@@ -1,12 +1,10 @@
 //! Deliveries while memory is scarce: messages wait in the queues, and the largest queues lose messages.
 
 use super::{Deliverer, enqueue::Enqueued};
-use crate::shard::{
+use crate::session::{
+    entries::{SessionEntry, SessionKey},
+    memory::{Memory, Weight},
     records::RecordBuffer,
-    sessions::{
-        SessionEntry, SessionKey,
-        memory::{Memory, Weight},
-    },
 };
 use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::{
@@ -18,7 +16,7 @@ use raftmq_telemetry::log_limit::LogLimit;
 use std::collections::BinaryHeap;
 
 /// A tight shard fills an out-buffer only up to this size, plus one message.
-pub(super) const TIGHT_OUT_BYTES: usize = 4 << 10;
+pub(crate) const TIGHT_OUT_BYTES: usize = 4 << 10;
 
 static REPLAY_ENDED: LogLimit = LogLimit::new(10);
 
@@ -66,7 +64,7 @@ fn held_bytes(entry: &SessionEntry) -> u64 {
 impl Deliverer<'_> {
     /// Announces up to `bytes` of new output. Returns whether the out-buffers have room for all of it.
     #[inline(always)]
-    pub(super) fn has_room_for(&mut self, bytes: usize) -> bool {
+    pub(crate) fn has_room_for(&mut self, bytes: usize) -> bool {
         self.memory.spend(bytes) || self.weigh_for(bytes)
     }
 
@@ -78,7 +76,7 @@ impl Deliverer<'_> {
     }
 
     /// Updates the shard's bytes in the accounts. Beyond the sessions' share, the largest queues lose messages.
-    pub(in crate::shard) fn weigh(&mut self) {
+    pub(crate) fn weigh(&mut self) {
         if !self.memory.has_room_for(0) {
             while let Some(key) = self.output.take_large_buffer() {
                 // Marks the session, so that the weighing frees its buffer.
@@ -170,7 +168,7 @@ impl Deliverer<'_> {
     }
 
     /// Sends for the connections that wait for room, until the out-buffers are full.
-    pub(in crate::shard) fn serve_waiting(&mut self) {
+    pub(crate) fn serve_waiting(&mut self) {
         for _ in 0..self.memory.waiting.len() {
             let has_room = !self.memory.has_full_output();
             let Some(key) = has_room.then(|| self.memory.waiting.pop_front()).flatten() else {

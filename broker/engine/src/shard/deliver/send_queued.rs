@@ -3,11 +3,9 @@
 
 use super::{Deliverer, fan_out::count_dropped};
 use crate::{
-    metrics::counters,
-    shard::{
-        report::{denials::Denied, plugins::DequeuedNotice, tail::drop_name},
-        sessions::SessionKey,
-    },
+    node::metrics::counters,
+    observe::{denials::Denied, plugins::DequeuedNotice, tail::drop_name},
+    session::entries::SessionKey,
 };
 use raftmq_mqtt::{
     publication::{Origin, Stored},
@@ -16,7 +14,7 @@ use raftmq_mqtt::{
 
 /// The messages that left one queue, collected so that they are counted and reported once.
 #[derive(Default)]
-pub(super) struct Dequeued {
+pub(crate) struct Dequeued {
     /// Indexed by `Origin`.
     sent: [u32; Origin::ALL.len()],
     /// Indexed by `DropReason`.
@@ -65,7 +63,7 @@ impl Dequeued {
 
 impl Deliverer<'_> {
     /// Sends queued messages, then retained messages, as far as the in-flight window and the out-buffer allow.
-    pub(in crate::shard) fn send_pending(&mut self, key: SessionKey) {
+    pub(crate) fn send_pending(&mut self, key: SessionKey) {
         let Some(entry) = self.sessions.get(key).filter(|it| it.has_pending()) else {
             return;
         };
@@ -122,14 +120,14 @@ impl Deliverer<'_> {
         self.end_dequeuing(key, dequeued);
     }
 
-    pub(super) fn begin_dequeuing(&mut self) -> Dequeued {
+    pub(crate) fn begin_dequeuing(&mut self) -> Dequeued {
         Dequeued {
             notices: self.reporter().wants_dequeued().then(Vec::new),
             ..Dequeued::default()
         }
     }
 
-    pub(super) fn end_dequeuing(&mut self, key: SessionKey, dequeued: Dequeued) {
+    pub(crate) fn end_dequeuing(&mut self, key: SessionKey, dequeued: Dequeued) {
         for (origin, count) in Origin::ALL.into_iter().zip(dequeued.sent) {
             if count > 0 {
                 self.counters.add(counters::delivered(origin), count.into());

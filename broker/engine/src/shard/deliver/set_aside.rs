@@ -10,12 +10,11 @@
 
 use super::Deliverer;
 use crate::{
-    shard::{
-        connection::state::Connection,
-        sessions::{SessionEntry, SessionKey},
+    node::{stored::publication_in, strikes::Subscriber},
+    session::{
+        connection::{Connection, suspect::Suspect},
+        entries::{SessionEntry, SessionKey},
     },
-    stored::publication_in,
-    strikes::Subscriber,
 };
 use raftmq_mqtt::{codec::QoS, publication::Publication, questionable};
 use raftmq_net::connect_request::looks_assigned;
@@ -23,31 +22,9 @@ use raftmq_proto::versions::WITH_DELIVERY_LIMITS;
 use raftmq_store::queues::Record;
 use raftmq_telemetry::counters::LossReason;
 
-/// A client that goes on for this long after a QoS 0 message has borne it.
-const BORNE_AFTER_MS: u64 = 5000;
-
-/// The first questionable message that a client has not got past.
-pub(crate) struct Suspect {
-    /// See [`Subscriber::with`].
-    pair: u64,
-    /// 0 with QoS 0.
-    packet_id: u16,
-    sent_at_ms: u64,
-}
-
-impl Suspect {
-    pub fn is_open(&self, entry: &SessionEntry, now_ms: u64) -> bool {
-        let mut in_flight = entry.session.outbound.packet_ids_in_flight();
-        match self.packet_id {
-            0 => now_ms.saturating_sub(self.sent_at_ms) < BORNE_AFTER_MS,
-            packet_id => in_flight.any(|it| it == packet_id),
-        }
-    }
-}
-
 /// Whether a subscriber gets a message.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::shard) enum Screened {
+pub(crate) enum Screened {
     Harmless,
     /// It gets the message. If its connection then ends, this pair has a strike.
     Questionable(u64),
@@ -64,14 +41,14 @@ fn unnamed(entry: &SessionEntry) -> Option<Subscriber<'static>> {
 }
 
 #[inline]
-pub(super) fn text_of<'p>(message: &Publication<'p>) -> Option<&'p str> {
+pub(crate) fn text_of<'p>(message: &Publication<'p>) -> Option<&'p str> {
     questionable::first_in(message.topic, message.properties)
 }
 
 impl Deliverer<'_> {
     /// Decides on a message that could come back. A loss counts for `client_id`.
     #[inline]
-    pub(in crate::shard) fn screen(
+    pub(crate) fn screen(
         &mut self,
         subscriber: Subscriber<'_>,
         client_id: &str,
@@ -100,7 +77,7 @@ impl Deliverer<'_> {
 
     /// Notes that the last message to this session was questionable.
     #[cold]
-    pub(in crate::shard) fn suspect(&mut self, key: SessionKey, pair: u64, qos: QoS) {
+    pub(crate) fn suspect(&mut self, key: SessionKey, pair: u64, qos: QoS) {
         let sent_at_ms = self.clock.steady_ms();
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
@@ -123,7 +100,7 @@ impl Deliverer<'_> {
     }
 
     /// Counts the strikes of a connection that its client has ended abnormally. Call it while its messages are in flight.
-    pub(in crate::shard) fn count_strikes(&mut self, key: SessionKey, ended: &Connection) {
+    pub(crate) fn count_strikes(&mut self, key: SessionKey, ended: &Connection) {
         let Some(entry) = self.sessions.get(key) else {
             return;
         };

@@ -1,10 +1,15 @@
 //! Resolves this shard's subscribers to their sessions, and applies their subscription options.
 
-use super::cursor::Cursor;
 use crate::{
-    engine::Engine,
-    router::{LocalSubscriber, Recipient},
-    shard::sessions::{SessionEntry, SessionKey, Sessions, ownership::Ownership},
+    node::{
+        engine::Engine,
+        router::{LocalSubscriber, Recipient},
+    },
+    session::{
+        cursor::Cursor,
+        entries::{SessionEntry, SessionKey, Sessions},
+        ownership::Ownership,
+    },
 };
 use raftmq_config::Durability;
 use raftmq_mqtt::{
@@ -29,7 +34,7 @@ pub(crate) struct OwnSubscriber {
 }
 
 impl OwnSubscriber {
-    pub(in crate::shard) fn has_no_local(&self) -> bool {
+    pub(crate) fn has_no_local(&self) -> bool {
         self.subscription.no_local
     }
 
@@ -41,11 +46,11 @@ impl OwnSubscriber {
         self.only_own
     }
 
-    pub(in crate::shard) fn key(&self) -> SessionKey {
+    pub(crate) fn key(&self) -> SessionKey {
         self.key
     }
 
-    pub(in crate::shard) fn delivery(&self, publication: &Publication<'_>) -> Delivery<'_> {
+    pub(crate) fn delivery(&self, publication: &Publication<'_>) -> Delivery<'_> {
         delivery(self.subscription, &self.subscription_ids, publication)
     }
 }
@@ -71,7 +76,7 @@ impl Granted {
 
 /// Finds the session of a subscriber. An offline session may exist only in the table. It then gets a session
 /// entry, so that its QoS 0 messages are queued or counted.
-pub(in crate::shard) fn own_subscriber(
+pub(crate) fn own_subscriber(
     sessions: &mut Sessions,
     table: &Table,
     engine: &Engine,
@@ -127,7 +132,7 @@ pub(super) fn known_session(
 }
 
 /// The subscriber for one message of the queues' log.
-pub(super) fn passed_to(key: SessionKey, options: Options<'_>) -> Option<OwnSubscriber> {
+pub(crate) fn passed_to(key: SessionKey, options: Options<'_>) -> Option<OwnSubscriber> {
     Some(OwnSubscriber {
         key,
         subscription: Granted {
@@ -141,7 +146,7 @@ pub(super) fn passed_to(key: SessionKey, options: Options<'_>) -> Option<OwnSubs
     })
 }
 
-pub(super) fn unpacked(packed_ids: &[[u8; 4]]) -> Vec<SubscriptionIdentifier> {
+pub(crate) fn unpacked(packed_ids: &[[u8; 4]]) -> Vec<SubscriptionIdentifier> {
     packed_ids
         .iter()
         .filter_map(|id| SubscriptionIdentifier::new(u32::from_le_bytes(*id)))

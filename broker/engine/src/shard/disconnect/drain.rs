@@ -1,7 +1,7 @@
 //! Disconnects clients at an operator's request. Their sessions are released as after any other disconnection.
 
 use super::{Disconnector, planned::Plan};
-use crate::shard::report::reasons;
+use crate::observe::reasons;
 use raftmq_mqtt::codec::ReasonCode;
 
 impl Disconnector<'_> {

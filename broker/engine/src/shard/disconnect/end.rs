@@ -2,14 +2,14 @@
 
 use super::Disconnector;
 use crate::{
-    events::RefusedClient,
+    node::events::RefusedClient,
+    observe::{plugins::client_of, reasons},
     scheduler,
-    shard::{
-        connection::state::{Connection, Written},
-        proposals,
-        report::{plugins::client_of, reasons},
-        sessions::SessionKey,
+    session::{
+        connection::{Connection, Written},
+        entries::SessionKey,
     },
+    shard::proposals,
 };
 use raftmq_mqtt::codec::{Diagnostics, Disconnect, ReasonCode, Version};
 use raftmq_net::transport::Transport;
@@ -20,7 +20,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
 
 /// Why a connection ends.
-pub(in crate::shard) enum End {
+pub(crate) enum End {
     /// The socket failed or was closed without DISCONNECT.
     Lost { why: String },
     /// The client sent DISCONNECT.
@@ -51,7 +51,7 @@ fn should_reconnect(reason: ReasonCode) -> bool {
 
 /// Shuts down the write side, and waits briefly for the client to close. Closing a socket with unread bytes would reset
 /// the connection, and the client would lose data that it has not read yet. Returns whether the client has closed.
-pub(in crate::shard) async fn linger(stream: &Transport) -> bool {
+pub(crate) async fn linger(stream: &Transport) -> bool {
     let mut discarded = [0; 1024];
     let mut total = 0;
     timeout(LINGER, async {
@@ -82,7 +82,7 @@ async fn write_rest(mut connection: Box<Connection>, applied: u64) {
 
 impl Disconnector<'_> {
     /// Ends a connection without sending anything more, usually because its socket failed or closed.
-    pub(in crate::shard) fn lost(&mut self, key: SessionKey, why: &str) {
+    pub(crate) fn lost(&mut self, key: SessionKey, why: &str) {
         self.end_connection(
             key,
             End::Lost {
@@ -92,7 +92,7 @@ impl Disconnector<'_> {
     }
 
     /// Ends a connection whose client has stopped sending. It may still read, so it gets the answers that are ready.
-    pub(in crate::shard) fn closed_by_client(&mut self, key: SessionKey) {
+    pub(crate) fn closed_by_client(&mut self, key: SessionKey) {
         let entry = self.deliverer.sessions.get_mut(key);
         if let Some(connection) = entry.and_then(|entry| entry.connection.as_deref_mut()) {
             let _ = connection.write(self.deliverer.records.applied());
@@ -102,7 +102,7 @@ impl Disconnector<'_> {
     }
 
     /// Ends a connection whose client sent DISCONNECT.
-    pub(in crate::shard) fn goodbye(
+    pub(crate) fn goodbye(
         &mut self,
         key: SessionKey,
         discard_will: bool,
@@ -119,7 +119,7 @@ impl Disconnector<'_> {
 
     /// Ends the connection and releases the session in the table.
     /// [MQTT-3.1.2-23], [MQTT-4.1.0-1]
-    pub(in crate::shard) fn end_connection(&mut self, key: SessionKey, end: End) {
+    pub(crate) fn end_connection(&mut self, key: SessionKey, end: End) {
         self.deliverer.end_stored(key, |_| true);
         let Some(connection) = self.deliverer.sessions.disconnect(key) else {
             return;
@@ -237,7 +237,7 @@ impl Disconnector<'_> {
     /// then releases all sessions of the node.
     ///
     /// The release follows the commands of this turn, because the table refuses a retained message behind it.
-    pub(in crate::shard) fn release(&mut self, client_id: &Arc<str>, release: v1::ReleaseSession) {
+    pub(crate) fn release(&mut self, client_id: &Arc<str>, release: v1::ReleaseSession) {
         let engine = self.engine.clone();
         let life = engine.life();
         let under_way = self.releases.begin(client_id);
@@ -327,7 +327,7 @@ impl Disconnector<'_> {
     }
 
     /// Removes the session's entry, and drops the messages in this shard's memory.
-    pub(in crate::shard) fn discard(&mut self, key: SessionKey) {
+    pub(crate) fn discard(&mut self, key: SessionKey) {
         if let Some(entry) = self.deliverer.sessions.remove(key) {
             self.deliverer
                 .count_discarded(client_of(&entry), &entry.session);
@@ -335,7 +335,7 @@ impl Disconnector<'_> {
     }
 
     /// Ends a connection without proposing a release, because another command updates its session in the table.
-    pub(in crate::shard) fn drop_connection(&mut self, key: SessionKey, reason: ReasonCode) {
+    pub(crate) fn drop_connection(&mut self, key: SessionKey, reason: ReasonCode) {
         self.deliverer.end_stored(key, |_| true);
         let Some(connection) = self.deliverer.sessions.disconnect(key) else {
             return;
@@ -356,7 +356,7 @@ impl Disconnector<'_> {
     }
 
     /// Closes the connection from the broker's side, with a reason.
-    pub(in crate::shard) fn close(&mut self, key: SessionKey, reason: ReasonCode, why: &str) {
+    pub(crate) fn close(&mut self, key: SessionKey, reason: ReasonCode, why: &str) {
         self.end_connection(
             key,
             End::Broker {

@@ -2,7 +2,7 @@
 //!
 //! Behind a load balancer such a client reaches a different node each time, so every node counts all broken
 //! connections. Nodes learn of them from the Raft log, which records the end of each connection anyway (see
-//! [`table_observer`](crate::table_observer)). Only the node where the connection broke proposes the ban.
+//! [`table_observer`](crate::runtime::table_observer)). Only the node where the connection broke proposes the ban.
 
 use super::{Disconnector, end::End};
 use crate::scheduler;

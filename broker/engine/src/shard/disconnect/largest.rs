@@ -1,7 +1,7 @@
 //! Disconnects the clients that hold the most memory, when the connections or the sessions exceed their share.
 
 use super::Disconnector;
-use crate::shard::sessions::{SessionKey, memory::Weight};
+use crate::session::{entries::SessionKey, memory::Weight};
 use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::codec::ReasonCode;
 
@@ -17,7 +17,7 @@ const IS_STALLED: &str =
 impl Disconnector<'_> {
     /// Weighs the shard, frees memory beyond the shares, and gives free room to the connections that wait for it.
     #[cold]
-    pub(in crate::shard) fn keep_within_budget(&mut self) {
+    pub(crate) fn keep_within_budget(&mut self) {
         self.deliverer.weigh();
         let excess = self.deliverer.memory.excess_of_connections;
         let too_large = std::mem::take(&mut self.deliverer.memory.too_large);
@@ -53,7 +53,7 @@ impl Disconnector<'_> {
     }
 
     /// The work of one timer tick. While connections wait for room, it disconnects the clients that do not read.
-    pub(in crate::shard) fn watch_memory(&mut self) {
+    pub(crate) fn watch_memory(&mut self) {
         self.deliverer.memory.tick();
         self.keep_within_budget();
         if self.deliverer.memory.waiting.is_empty() || !self.deliverer.memory.has_full_output() {

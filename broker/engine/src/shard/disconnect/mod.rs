@@ -7,25 +7,24 @@
 //! | `drain` | sends clients to other nodes when an operator drains this one |
 //! | `planned` | sends the answers that are due before a stop, a drain or a rebalance closes a connection |
 //! | `largest` | disconnects the clients that hold the most memory, when it is used up |
-//! | `releases` | the releases that the table has not decided yet |
 //! | `flapping` | reports broken connections to `rmqtt-flapping-detect` |
 
 mod drain;
-pub(super) mod end;
+pub(crate) mod end;
 mod flapping;
 mod largest;
 mod offline;
-pub(super) mod planned;
-pub(super) mod releases;
+pub(crate) mod planned;
 
 use super::{
     Shard,
     deliver::{Deliverer, borrow_deliverer},
-    handle::Handle,
 };
-use crate::{clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters};
+use crate::{
+    node::{clock::CoarseClock, engine::Engine, mailbox::Handle, metrics::counters::ShardCounters},
+    session::releases::Releases,
+};
 use raftmq_plugin_api::Extensions;
-use releases::Releases;
 use std::sync::Arc;
 
 /// Ends connections. It cannot route, answer a publisher or stage a command.
@@ -40,7 +39,7 @@ pub(crate) struct Disconnector<'s> {
 }
 
 impl<'s> Disconnector<'s> {
-    pub(super) fn new(
+    pub(crate) fn new(
         releases: &'s Releases,
         deliverer: Deliverer<'s>,
         engine: &'s Arc<Engine>,

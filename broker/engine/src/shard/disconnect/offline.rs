@@ -2,11 +2,11 @@
 //! needs, as after a restart. So a sleeping device costs its shard nothing.
 
 use super::Disconnector;
-use crate::shard::sessions::SessionEntry;
+use crate::session::entries::SessionEntry;
 
 impl Disconnector<'_> {
     /// Call it when the table has released the claim `epoch`.
-    pub(in crate::shard) fn forget_offline(&mut self, client_id: &str, epoch: u64) {
+    pub(crate) fn forget_offline(&mut self, client_id: &str, epoch: u64) {
         let sessions = &*self.deliverer.sessions;
         let is_redundant = |entry: &SessionEntry| {
             entry.ownership.is_idle_after(epoch) && !self.knows_more_than_table(entry)
@@ -31,7 +31,7 @@ impl Disconnector<'_> {
             || self.revocation_needs_login(entry)
     }
 
-    /// See `subscribe/revoke_offline`.
+    /// See `revoke/offline`.
     fn revocation_needs_login(&self, entry: &SessionEntry) -> bool {
         let Some(login) = entry.last_login else {
             return false;

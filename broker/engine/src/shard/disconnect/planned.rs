@@ -3,10 +3,12 @@
 //! A client repeats each packet whose answer it lacks. That doubles QoS 1, and with some libraries QoS 2, too.
 
 use super::{Disconnector, end::End};
-use crate::shard::{
-    Shard,
-    connection::state::ConnectionId,
-    sessions::{SessionEntry, SessionKey},
+use crate::{
+    session::{
+        connection::ConnectionId,
+        entries::{SessionEntry, SessionKey},
+    },
+    shard::Shard,
 };
 use raftmq_mqtt::codec::ReasonCode;
 use std::time::{Duration, Instant};
@@ -15,10 +17,10 @@ use tokio::time::sleep;
 /// The longest wait for answers. A commit takes milliseconds, and the default `node.stop_timeout` is ten times as long.
 const ANSWERS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval of the checks, which is about one commit.
-pub(in crate::shard) const POLL: Duration = Duration::from_millis(5);
+pub(crate) const POLL: Duration = Duration::from_millis(5);
 
 /// The cause of a planned end.
-pub(in crate::shard) enum Plan {
+pub(crate) enum Plan {
     /// The node stops. Its own `NodeDown` releases the sessions.
     Stop,
     /// A drain or a rebalance sends the client to another node.
@@ -44,7 +46,7 @@ fn has_answers_due(entry: &SessionEntry) -> bool {
 
 impl Disconnector<'_> {
     /// Ends each connection as soon as it has its answers.
-    pub(in crate::shard) fn close_when_answered(
+    pub(crate) fn close_when_answered(
         &mut self,
         plans: impl IntoIterator<Item = (SessionKey, Plan)>,
     ) {

@@ -3,14 +3,17 @@
 //! While `raftmq-sparkplug` is loaded, each session's filter checks all messages. Certificates outlive the plugin in the
 //! table, in queues and in streams, and other nodes may still have it. Only these paths pay for the check here.
 
-use super::{access::ClientIdentity, reading::Readable, rights::Rights};
-use crate::{engine::Engine, shard::sessions::SessionEntry};
+use crate::{
+    access::{identity::ClientIdentity, reading::Readable, rights::Rights},
+    node::engine::Engine,
+    session::entries::SessionEntry,
+};
 use raftmq_mqtt::topic::sparkplug;
 use std::sync::Arc;
 
 impl ClientIdentity {
     /// Whether the topic is the certificate of a birth that the client may not read.
-    pub(in crate::shard) fn is_denied_birth(
+    pub(crate) fn is_denied_birth(
         &self,
         client_id: &Arc<str>,
         filter: Option<&Readable>,
@@ -26,7 +29,7 @@ impl ClientIdentity {
 
 impl SessionEntry {
     /// See [`ClientIdentity::is_denied_birth`]. The messages of an offline session are judged when it reads its queue.
-    pub(in crate::shard) fn is_denied_birth(&self, engine: &Engine, topic: &str) -> bool {
+    pub(crate) fn is_denied_birth(&self, engine: &Engine, topic: &str) -> bool {
         self.connection.as_ref().is_some_and(|connection| {
             connection.identity.is_denied_birth(
                 &self.client_id,

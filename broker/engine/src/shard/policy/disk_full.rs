@@ -1,42 +1,16 @@
 //! Refuses new sessions and subscriptions while the disk is nearly full, because they would grow the replicated table.
 //!
 //! Clients may still replace a session or a subscription. They may also resume a session, since receiving its messages
-//! frees space. Messages are checked in `publish/replicate` and `retain_limits`.
+//! frees space. Messages are checked in `durable/replicate` and `retain_limits`.
 //!
 //! The table can change between a check and its command, so a new session or subscription occasionally gets through.
 
 use super::Policy;
-use crate::{engine::Engine, shard::connect::authorize::Refusal};
-use raftmq_mqtt::codec::ReasonCode;
-use raftmq_net::{connect_request::ConnectRequest, listener::Listener};
-
-/// Refuses a CONNECT while the disk is nearly full, unless the client has a session to resume or replace.
-pub(in crate::shard) fn check_disk_space(
-    engine: &Engine,
-    request: &ConnectRequest,
-    listener: &Listener,
-) -> Result<(), Refusal> {
-    if !engine.is_disk_full() || listener.is_internal {
-        return Ok(());
-    }
-    let table = engine.store.table().read();
-    match table.session(&request.client_id) {
-        Some(_) => Ok(()),
-        None => Err(Refusal::new(
-            ReasonCode::QuotaExceeded,
-            "the disk of this node is nearly full, so it accepts no new sessions",
-        )),
-    }
-}
 
 impl Policy<'_> {
     /// Whether disk space allows the subscription. With a nearly full disk, a client may only replace an existing one.
     /// `share` is empty if the subscription is not shared.
-    pub(in crate::shard) fn has_disk_space_for_subscription(
-        &self,
-        filter: &str,
-        share: &str,
-    ) -> bool {
+    pub(crate) fn has_disk_space_for_subscription(&self, filter: &str, share: &str) -> bool {
         if !self.engine.is_disk_full() || self.is_own_client() {
             return true;
         }
@@ -50,7 +24,7 @@ impl Policy<'_> {
     }
 
     /// Whether the client is internal to the broker, such as a bridge.
-    pub(in crate::shard) fn is_own_client(&self) -> bool {
+    pub(crate) fn is_own_client(&self) -> bool {
         let entry = self.entry;
         let connection = entry.and_then(|entry| entry.connection.as_deref());
         connection.is_some_and(|connection| connection.listener.is_internal)

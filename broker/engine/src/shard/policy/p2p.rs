@@ -3,8 +3,7 @@
 //! A session under review (see `reading`) is judged by that rule anyway. Without it here, a delivery would depend on
 //! the time of the client's last connect. The review also covers the messages that wait for an offline client.
 
-use super::access::ClientIdentity;
-use crate::shard::sessions::SessionEntry;
+use crate::{access::identity::ClientIdentity, session::entries::SessionEntry};
 use raftmq_mqtt::publication::Publication;
 use raftmq_plugin_api::Extensions;
 use raftmq_telemetry::log_limit::LogLimit;
@@ -38,7 +37,7 @@ impl ClientIdentity {
 
 impl SessionEntry {
     /// See [`ClientIdentity::is_denied_p2p`]. False while the client is offline.
-    pub(in crate::shard) fn is_denied_p2p(
+    pub(crate) fn is_denied_p2p(
         &self,
         extensions: &Extensions,
         publication: &Publication<'_>,

@@ -1,7 +1,7 @@
 //! The limits for retained messages.
 
 use super::Policy;
-use crate::engine::Engine;
+use crate::node::engine::Engine;
 use raftmq_mqtt::{codec::Publish, publication::Publication};
 use raftmq_plugin_api::{Extensions, RetainLimits};
 use raftmq_store::table::{OWNED_OVERHEAD_BYTES, TableFull};
@@ -68,7 +68,7 @@ fn table_bytes(publication: &Publication<'_>) -> usize {
 }
 
 /// The table's limit for the total size of a message's topic, payload, properties and publisher.
-pub(in crate::shard) fn table_bytes_max(engine: &Engine) -> usize {
+pub(crate) fn table_bytes_max(engine: &Engine) -> usize {
     engine.store.op_bytes_max().saturating_sub(COMMAND_BYTES)
 }
 
@@ -97,12 +97,12 @@ pub(crate) fn has_room_to_delay(
 }
 
 /// Whether messages may be retained at all.
-pub(in crate::shard) fn retain_available(engine: &Engine, extensions: &Extensions) -> bool {
+pub(crate) fn retain_available(engine: &Engine, extensions: &Extensions) -> bool {
     engine.settings.retain_available && extensions.retain.is_some()
 }
 
 /// Whether a client's RETAIN flag is cleared, so that its message is only delivered. RMQTT does that without a retainer.
-pub(in crate::shard) fn ignores_retain(engine: &Engine, extensions: &Extensions) -> bool {
+pub(crate) fn ignores_retain(engine: &Engine, extensions: &Extensions) -> bool {
     engine.settings.compatibility == raftmq_config::Compatibility::Rmqtt
         && !retain_available(engine, extensions)
 }
@@ -168,7 +168,7 @@ fn check(
 
 impl<'s> Policy<'s> {
     /// The user of the table for which the client's retained messages count.
-    pub(in crate::shard) fn retained_owner(&self) -> Option<&'s str> {
+    pub(crate) fn retained_owner(&self) -> Option<&'s str> {
         let identity = &self.entry?.connection.as_deref()?.identity;
         identity
             .user_name
@@ -195,10 +195,7 @@ impl<'s> Policy<'s> {
     }
 
     /// Whether the message of a client's PUBLISH may be retained.
-    pub(in crate::shard) fn may_client_retain(
-        &self,
-        publish: &Publish<'_>,
-    ) -> Result<(), NotRetained> {
+    pub(crate) fn may_client_retain(&self, publish: &Publish<'_>) -> Result<(), NotRetained> {
         let publisher = self.entry.map_or(0, |entry| entry.client_id.len());
         let properties = publish.properties.properties().as_bytes();
         let message = Candidate {
@@ -210,7 +207,7 @@ impl<'s> Policy<'s> {
     }
 
     /// Like [`may_retain`], and within the limit of the client's user.
-    pub(in crate::shard) fn may_retain(&self, message: &Candidate<'_>) -> Result<(), NotRetained> {
+    pub(crate) fn may_retain(&self, message: &Candidate<'_>) -> Result<(), NotRetained> {
         may_retain(self.engine, self.extensions.retain.as_ref(), message)?;
         let publisher = self.entry.map_or(0, |entry| entry.client_id.len());
         if message.payload_bytes == 0

@@ -14,17 +14,14 @@
 
 use super::{
     Publishing,
-    pending_acks::{
-        AckId, Condition, OpenAck, PendingAcks, PublishOutcome, ReplyTo, ReservedReply,
-    },
+    pending_acks::{Condition, OpenAck, PendingAcks, PublishOutcome, ReplyTo, ReservedReply},
 };
 use crate::{
-    clock::CoarseClock,
-    metrics::counters::ShardCounters,
-    shard::{
+    node::{clock::CoarseClock, ids::AckId, metrics::counters::ShardCounters},
+    session::{
+        entries::{SessionKey, Sessions},
         output::Output,
         records::Wait,
-        sessions::{SessionKey, Sessions},
     },
 };
 use raftmq_mqtt::{
@@ -36,7 +33,7 @@ use raftmq_telemetry::counters::Metric;
 use std::{sync::atomic::Ordering, time::Duration};
 
 /// Writes acknowledgements. It cannot route, deliver or end a connection.
-pub(super) struct Acknowledger<'s> {
+pub(crate) struct Acknowledger<'s> {
     pending_acks: &'s mut PendingAcks,
     output: &'s mut Output,
     sessions: &'s mut Sessions,
@@ -165,7 +162,7 @@ const NOT_STORED: ReasonCode = ReasonCode::QuotaExceeded;
 
 impl Publishing<'_> {
     #[inline(always)]
-    pub(super) fn acknowledger(&mut self) -> Acknowledger<'_> {
+    pub(crate) fn acknowledger(&mut self) -> Acknowledger<'_> {
         Acknowledger {
             pending_acks: self.pending_acks,
             output: self.deliverer.output,
@@ -177,13 +174,13 @@ impl Publishing<'_> {
 
     /// Resolves the initial condition once routing is done. `reason` is the reason code to send if all conditions
     /// are met.
-    pub(super) fn all_conditions_added(&mut self, open: OpenAck, reason: ReasonCode) {
+    pub(crate) fn all_conditions_added(&mut self, open: OpenAck, reason: ReasonCode) {
         let ack = self.pending_acks.close(open, reason);
         self.resolve_condition(ack, Condition::Met);
     }
 
     /// Resolves one condition, and answers the publisher if it was the last.
-    pub(in crate::shard) fn resolve_condition(&mut self, ack: AckId, outcome: Condition) {
+    pub(crate) fn resolve_condition(&mut self, ack: AckId, outcome: Condition) {
         if let Some(publisher) = self.acknowledger().resolve(ack, outcome) {
             self.make_resend(publisher);
         }
@@ -205,7 +202,7 @@ impl Publishing<'_> {
     }
 
     /// Whether a client publishes at a pace of its own, so that a later acknowledgement does not slow it down.
-    pub(super) fn is_patient(&self, key: SessionKey) -> bool {
+    pub(crate) fn is_patient(&self, key: SessionKey) -> bool {
         let entry = self.deliverer.sessions.get(key);
         let answered = entry.filter(|it| it.session.inbound.deferred() == 0);
         answered
@@ -219,19 +216,19 @@ impl Publishing<'_> {
     }
 
     /// Adds the condition that the record that was just staged is applied.
-    pub(super) fn defer_to_queues(&mut self, ack: AckId) {
+    pub(crate) fn defer_to_queues(&mut self, ack: AckId) {
         self.pending_acks.add_record(ack, self.clock.wrapping_us());
         self.deliverer.records.wait(Wait::Ack(ack));
     }
 
     /// Refuses a publish that cannot be stored, keeping the order of acknowledgements.
-    pub(super) fn refuse_pending_ack(&mut self, reply_to: ReplyTo) {
+    pub(crate) fn refuse_pending_ack(&mut self, reply_to: ReplyTo) {
         let ack = self.acknowledger().defer(reply_to).into_condition();
         self.resolve_condition(ack, Condition::Refused);
     }
 
     /// Resolves the conditions that the links have confirmed.
-    pub(in crate::shard) fn links_acknowledged(&mut self) {
+    pub(crate) fn links_acknowledged(&mut self) {
         for link in 0..self.deliverer.output.links().len() {
             let position = self.deliverer.output.links()[link]
                 .acknowledged(self.deliverer.id)

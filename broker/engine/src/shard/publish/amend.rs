@@ -1,9 +1,9 @@
 //! The two optional additions to a message: properties that name its publisher, and the certificate of a Sparkplug birth.
 
 use super::{Publishing, pending_acks::ReplyTo};
-use crate::shard::{
-    policy::retain_limits::{Candidate, may_retain, table_bytes_max},
-    sessions::SessionKey,
+use crate::{
+    session::entries::SessionKey,
+    shard::policy::retain_limits::{Candidate, may_retain, table_bytes_max},
 };
 use raftmq_mqtt::{
     codec::{PACKET_SIZE_MAX, Publish, QoS},

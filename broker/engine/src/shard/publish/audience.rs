@@ -2,23 +2,29 @@
 //! memory for each subscriber.
 
 use crate::{
-    account::{MemberRules, has_restricted_roles, permitted},
-    engine::Engine,
-    ids::{ShardId, shard_of},
-    router::{
-        ALLOCATION_BYTES, Addressee, Charge, FilterSet, GroupMember, Meter, PendingSubscription,
-        Reach, ShareGroup, Size, bytes_of,
+    access::{
+        members::MemberRules,
+        receivers::{has_restricted_roles, permitted},
     },
-    shard::{
-        deliver::{
-            absent::Present,
-            subscriber::{OwnSubscriber, own_subscriber},
+    node::{
+        engine::Engine,
+        ids::{ShardId, shard_of},
+        router::{
+            ALLOCATION_BYTES, Addressee, Charge, FilterSet, GroupMember, Meter,
+            PendingSubscription, Reach, ShareGroup, Size, bytes_of,
         },
-        sessions::Sessions,
+    },
+    session::entries::Sessions,
+    shard::deliver::{
+        absent::Present,
+        subscriber::{OwnSubscriber, own_subscriber},
     },
 };
 use raftmq_plugin_api::Extensions;
-use raftmq_store::table::{FilterId, ListCounts, NodeId, Table};
+use raftmq_store::{
+    streams::StreamId,
+    table::{FilterId, ListCounts, NodeId, Table},
+};
 use std::{
     cell::Cell,
     sync::{Arc, OnceLock},
@@ -56,7 +62,7 @@ pub(crate) struct Lanes {
 }
 
 /// The route of QoS 1 and 2 messages, if a subscriber or a member of a share group gets them from a replicated queue.
-pub(super) struct Queued {
+pub(crate) struct Queued {
     pub subscribers: Vec<Addressee>,
     /// Whether the publisher waits for the queue of one of these subscribers.
     pub is_awaited: bool,
@@ -70,7 +76,7 @@ pub(super) struct Queued {
 }
 
 /// The subscribers on all nodes.
-pub(super) struct Addressees {
+pub(crate) struct Addressees {
     pub all: Vec<Addressee>,
     /// The offline QoS 0 subscriptions that `all` lacks.
     pub absent: usize,
@@ -326,6 +332,26 @@ impl Audience {
         Lanes {
             shards: shards.copied().collect(),
             links: links.map(|(_, link)| *link).collect(),
+        }
+    }
+}
+
+/// The streams that capture a topic.
+pub(crate) struct CapturingStreams {
+    pub ids: Vec<StreamId>,
+    /// Whether one of them refuses messages when it is full. Only then does a message lock the queues.
+    pub(crate) may_refuse: bool,
+    _charge: Charge,
+}
+
+impl CapturingStreams {
+    pub fn new(table: &Table, ids: Vec<StreamId>, meter: &Arc<Meter>) -> CapturingStreams {
+        let refuses = |id: &StreamId| table.stream_by_id(*id).is_some_and(|it| it.refuses);
+        CapturingStreams {
+            may_refuse: ids.iter().any(refuses),
+            _charge: meter
+                .charge(ALLOCATION_BYTES + size_of::<CapturingStreams>() + bytes_of(&ids)),
+            ids,
         }
     }
 }

@@ -7,10 +7,16 @@ use super::{
     pending_acks::{Condition, ReplyTo},
 };
 use crate::{
-    control::{Acknowledge, ControlOutcome, ControlRequest},
-    control_topics::CONTROL_TOPIC,
-    engine::Engine,
-    shard::{event_loop::mailbox::Mail, policy::access::PublishDecision, sessions::SessionKey},
+    node::{
+        control_topics::CONTROL_TOPIC,
+        engine::{
+            Engine,
+            control::{Acknowledge, ControlOutcome, ControlRequest},
+        },
+        mailbox::Mail,
+    },
+    session::entries::SessionKey,
+    shard::policy::requests::PublishDecision,
 };
 use raftmq_mqtt::codec::{Publish, QoS, ReasonCode, Version};
 

@@ -2,14 +2,15 @@
 
 use super::{
     Publishing,
-    capture::user_of,
+    packet::user_of,
     packet_id::PacketIdUse,
-    parked::Gate,
-    pending_acks::{AckId, Condition, ReplyTo},
+    pending_acks::{Condition, ReplyTo},
 };
 use crate::{
-    shard::{proposals::Continuation, sessions::SessionKey},
-    stored::publication_of,
+    durable::parked::Gate,
+    node::{ids::AckId, stored::publication_of},
+    session::entries::SessionKey,
+    shard::proposals::Continuation,
 };
 use raftmq_mqtt::{
     codec::{Publish, QoS, ReasonCode, Version},
@@ -29,7 +30,7 @@ static NOT_STORED: LogLimit = LogLimit::new(1);
 
 impl Publishing<'_> {
     /// Splits a topic name into the target topic and the delay in seconds, which is 0 for an ordinary name.
-    pub(in crate::shard) fn undelayed_name<'n>(
+    pub(crate) fn undelayed_name<'n>(
         &self,
         name: &'n str,
     ) -> Result<(&'n str, u32), DelayedNameError> {
@@ -44,7 +45,7 @@ impl Publishing<'_> {
 
     /// Whether the PUBLISH needs a command for the table.
     #[inline]
-    pub(in crate::shard) fn changes_table(&self, key: SessionKey, publish: &Publish<'_>) -> bool {
+    pub(crate) fn changes_table(&self, key: SessionKey, publish: &Publish<'_>) -> bool {
         publish.retain || self.asks_for_delay(key, publish) || self.is_kept_birth(key, publish)
     }
 
@@ -54,7 +55,7 @@ impl Publishing<'_> {
     }
 
     /// The topic name of a PUBLISH, or the name currently mapped to its alias.
-    pub(in crate::shard) fn known_name<'n>(
+    pub(crate) fn known_name<'n>(
         &'n self,
         key: SessionKey,
         publish: &Publish<'n>,
@@ -90,12 +91,7 @@ impl Publishing<'_> {
     }
 
     /// Proposes a delayed message, and answers `reply_to` when the table has decided.
-    pub(in crate::shard) fn delay(
-        &mut self,
-        publication: &Publication<'_>,
-        seconds: u32,
-        reply_to: ReplyTo,
-    ) {
+    pub(crate) fn delay(&mut self, publication: &Publication<'_>, seconds: u32, reply_to: ReplyTo) {
         let publisher = self
             .persistent_publisher(&reply_to)
             .filter(|_| publication.qos == QoS::ExactlyOnce);
@@ -139,7 +135,7 @@ impl Publishing<'_> {
     }
 
     /// Answers the publisher of a delayed message when the table has decided.
-    pub(in crate::shard) fn delay_decided(
+    pub(crate) fn delay_decided(
         &mut self,
         ack: Option<AckId>,
         publisher: &str,
@@ -173,7 +169,7 @@ impl Publishing<'_> {
     pub(crate) fn publish_delayed(
         &mut self,
         delayed: &DelayedMessage,
-        answer: oneshot::Sender<crate::shard::PublishOutcome>,
+        answer: oneshot::Sender<super::pending_acks::PublishOutcome>,
     ) {
         let origin = match delayed {
             delayed if delayed.is_will => Origin::Will,
@@ -190,7 +186,7 @@ impl Publishing<'_> {
             let (publisher, topic) = (publication.publisher, Some(publication.topic));
             self.deliverer
                 .count_loss(publisher, topic, LossReason::Expired, 1);
-            let _ = answer.send(crate::shard::PublishOutcome::Kept);
+            let _ = answer.send(super::pending_acks::PublishOutcome::Kept);
             return;
         }
         let route = self.pledged_route(&publication);

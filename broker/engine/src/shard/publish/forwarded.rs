@@ -2,14 +2,12 @@
 
 use super::route::Routes;
 use crate::{
-    metrics::counters,
+    node::{metrics::counters, stored::publication_of, visit_budget::Budget},
+    session::output::turn_budget::PACKET_COST,
     shard::{
         Shard,
         deliver::{Deliverer, borrow_deliverer},
-        output::turn_budget::PACKET_COST,
     },
-    stored::publication_of,
-    visit_budget::Budget,
 };
 use raftmq_mqtt::{
     codec::QoS,
@@ -27,7 +25,7 @@ pub(crate) struct Forwarded<'s> {
 impl Forwarded<'_> {
     /// Delivers a batch of frames from another shard or node, as far as `budget` and the turn allow, and returns the
     /// number of bytes consumed. The sender routed the frames with its table at log index `routed_at`.
-    pub(in crate::shard) fn deliver_frames(
+    pub(crate) fn deliver_frames(
         &mut self,
         frames: &[u8],
         routed_at: u64,
@@ -58,7 +56,7 @@ impl Forwarded<'_> {
 
     /// Delivers one publication of another shard or node. Returns `false` if `budget` does not allow that.
     #[inline(always)]
-    pub(in crate::shard) fn deliver_within_budget(
+    pub(crate) fn deliver_within_budget(
         &mut self,
         publication: &Publication<'_>,
         routed_at: u64,

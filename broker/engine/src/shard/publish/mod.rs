@@ -11,12 +11,6 @@
 //! | `route` | the cached destinations of a topic |
 //! | `audience` | the lists of a route, which topics with the same filters share |
 //! | `pledged_route` | makes the pledge of a retained message before its route is looked up |
-//! | `replicate` | the records of a message for persistent sessions or streams, or with QoS 2 from one |
-//! | `broadcast` | messages for very many queues, whose acknowledgements wait for the last slice |
-//! | `capture` | the streams of a topic, and the messages that they cannot take |
-//! | `parked` | QoS 2 records that wait for the table |
-//! | `share_group` | chooses the member of a share group |
-//! | `relief` | passes over members whose replicated queues are stalled or full |
 //! | `retain` | stores retained messages in the table |
 //! | `delay` | `$delayed` messages |
 //! | `control` | requests on mosquitto's control topic, which are never routed |
@@ -25,36 +19,34 @@
 
 mod acknowledge;
 mod amend;
-pub(super) mod audience;
-pub(super) mod broadcast;
-mod capture;
+pub(crate) mod audience;
 mod control;
 mod delay;
 mod forwarded;
 mod p2p;
-pub(super) mod packet;
+pub(crate) mod packet;
 mod packet_id;
-pub(super) mod parked;
-pub(super) mod pending_acks;
+pub(crate) mod pending_acks;
 mod pledged_route;
-mod relief;
-mod replicate;
 mod retain;
-pub(super) mod route;
+pub(crate) mod route;
 mod routing;
-mod share_group;
 
 use super::{
     Shard,
     deliver::Deliverer,
-    disconnect::{Disconnector, releases::Releases},
+    disconnect::Disconnector,
     policy::Policy,
     proposals::{Continuation, Proposals},
-    sessions::{SessionEntry, SessionKey},
 };
-use crate::{clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters};
-use broadcast::OpenBroadcasts;
-use parked::Parked;
+use crate::{
+    durable::{broadcast_acks::OpenBroadcasts, parked::Parked},
+    node::{clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters},
+    session::{
+        entries::{SessionEntry, SessionKey},
+        releases::Releases,
+    },
+};
 use pending_acks::PendingAcks;
 use raftmq_mqtt::session::Fingerprint;
 use raftmq_plugin_api::Extensions;
@@ -65,34 +57,34 @@ use std::sync::Arc;
 /// Routes the messages that begin in this shard, and answers their publishers. It cannot subscribe, claim a session or
 /// pause a connection.
 pub(crate) struct Publishing<'s> {
-    pub(super) routes: &'s mut Routes,
-    pub(super) pending_acks: &'s mut PendingAcks,
-    pub(super) parked: &'s mut Parked,
-    pub(super) broadcasts: &'s mut OpenBroadcasts,
+    pub(crate) routes: &'s mut Routes,
+    pub(crate) pending_acks: &'s mut PendingAcks,
+    pub(crate) parked: &'s mut Parked,
+    pub(crate) broadcasts: &'s mut OpenBroadcasts,
     pub(super) proposals: &'s mut Proposals,
     pub(super) releases: &'s Releases,
-    pub(super) deliverer: Deliverer<'s>,
-    pub(super) engine: &'s Arc<Engine>,
-    pub(super) counters: &'s ShardCounters,
-    pub(super) extensions: &'s Extensions,
-    pub(super) clock: &'s CoarseClock,
+    pub(crate) deliverer: Deliverer<'s>,
+    pub(crate) engine: &'s Arc<Engine>,
+    pub(crate) counters: &'s ShardCounters,
+    pub(crate) extensions: &'s Extensions,
+    pub(crate) clock: &'s CoarseClock,
     pub(super) limits_levels: bool,
     pub(super) listeners_differ: bool,
     /// Set while a due delayed message is published: the user for which it counts if it is retained.
     pub(super) owner_of_delayed: Option<Box<str>>,
     /// That of the latest PUBLISH with QoS 2, if its session is persistent.
-    pub(super) fingerprint: Option<Fingerprint>,
+    pub(crate) fingerprint: Option<Fingerprint>,
 }
 
 impl Publishing<'_> {
     /// See [`Routes::get`].
     #[inline(always)]
-    pub(super) fn route(&mut self, topic: &str) -> Arc<Route> {
+    pub(crate) fn route(&mut self, topic: &str) -> Arc<Route> {
         self.routes.get(topic, &mut self.deliverer)
     }
 
     #[inline(always)]
-    pub(super) fn policy(&self, key: SessionKey) -> Policy<'_> {
+    pub(crate) fn policy(&self, key: SessionKey) -> Policy<'_> {
         Policy {
             entry: self.deliverer.sessions.get(key),
             engine: self.engine,
@@ -110,7 +102,7 @@ impl Publishing<'_> {
 
     /// The publisher's session, if its commands and records may name its connection.
     #[inline(always)]
-    fn named_publisher(&self, client: Option<SessionKey>) -> Option<&SessionEntry> {
+    pub(crate) fn named_publisher(&self, client: Option<SessionKey>) -> Option<&SessionEntry> {
         let key = client.filter(|_| self.engine.store.uses_protocol(WITH_PUBLISHER_EPOCHS))?;
         self.deliverer.sessions.get(key)
     }

@@ -9,10 +9,13 @@ use super::{
     pledged_route::PledgedRoute, route::Route,
 };
 use crate::{
-    account::permitted,
-    control_topics::is_control,
-    router::{Addressee, GroupMember, P2P_OPTIONS, p2p_member},
-    shard::{policy::access::PublishDecision, sessions::SessionKey},
+    access::receivers::permitted,
+    node::{
+        control_topics::is_control,
+        router::{Addressee, GroupMember, P2P_OPTIONS, p2p_member},
+    },
+    session::entries::SessionKey,
+    shard::policy::requests::PublishDecision,
 };
 use raftmq_mqtt::{
     codec::{Publish, ReasonCode},
@@ -34,7 +37,7 @@ pub(super) fn target_of(receiver: &str) -> Target<'_> {
 impl Publishing<'_> {
     /// The receiver and the topic, if the plugin is loaded and the name has its form.
     #[inline(always)]
-    pub(in crate::shard) fn p2p_address<'n>(&self, name: &'n str) -> Option<(&'n str, &'n str)> {
+    pub(crate) fn p2p_address<'n>(&self, name: &'n str) -> Option<(&'n str, &'n str)> {
         self.extensions.p2p?.split(name)
     }
 
@@ -125,7 +128,7 @@ impl Publishing<'_> {
     }
 
     /// Empty if the client has no session, or certainly may not receive the topic.
-    pub(in crate::shard) fn p2p_route(&mut self, receiver: &str, topic: &str) -> Arc<Route> {
+    pub(crate) fn p2p_route(&mut self, receiver: &str, topic: &str) -> Arc<Route> {
         let table = self.engine.store.table().read();
         self.routes.refresh();
         let member = p2p_member(&table, receiver);

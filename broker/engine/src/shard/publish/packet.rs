@@ -1,14 +1,14 @@
 //! Checks a client's PUBLISH, and turns it into a publication.
 
 use super::{Publishing, packet_id::PacketIdUse, pending_acks::ReplyTo};
-use crate::control_topics::is_control;
-use crate::shard::{
-    policy::{
-        access::PublishDecision,
+use crate::{
+    node::control_topics::is_control,
+    observe::denials::Denied,
+    session::entries::{SessionKey, Sessions},
+    shard::policy::{
+        requests::PublishDecision,
         retain_limits::{ignores_retain, retain_available},
     },
-    report::denials::Denied,
-    sessions::SessionKey,
 };
 use raftmq_mqtt::{
     codec::{Publish, QoS, ReasonCode},
@@ -18,7 +18,7 @@ use raftmq_telemetry::counters::{LossReason, Metric};
 use std::sync::Arc;
 
 /// Why a PUBLISH was not handled.
-pub(in crate::shard) enum NotPublished {
+pub(crate) enum NotPublished {
     /// The caller must close the connection with this reason.
     Refused(ReasonCode),
     /// The PUBLISH must wait at the read barrier first.
@@ -37,7 +37,7 @@ impl From<ReasonCode> for NotPublished {
 
 impl Publishing<'_> {
     /// Handles a client's PUBLISH. `client_id` keeps the client's identifier for the next packets of the same read.
-    pub(in crate::shard) fn publish_packet(
+    pub(crate) fn publish_packet(
         &mut self,
         key: SessionKey,
         publish: &Publish<'_>,
@@ -257,7 +257,7 @@ impl Publishing<'_> {
     /// Refuses a PUBLISH, with a reason code if the client's version has one. On `Err`, the caller must close the
     /// connection with that reason.
     /// 3.1.1 [MQTT-3.3.5-2]
-    pub(in crate::shard) fn refuse_publish(
+    pub(crate) fn refuse_publish(
         &mut self,
         key: SessionKey,
         publish: &Publish<'_>,
@@ -292,4 +292,12 @@ impl Publishing<'_> {
         self.acknowledger().answer(reply_to, reason);
         Ok(())
     }
+}
+
+/// The user name that streams keep with the messages of a client; empty: none.
+pub(crate) fn user_of(sessions: &Sessions, client: Option<SessionKey>) -> &str {
+    let entry = client.and_then(|key| sessions.get(key));
+    let connection = entry.and_then(|entry| entry.connection.as_deref());
+    let user = connection.and_then(|connection| connection.identity.user_name.as_deref());
+    user.unwrap_or_default()
 }

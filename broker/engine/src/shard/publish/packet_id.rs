@@ -1,7 +1,7 @@
 //! The packet identifiers of a client's QoS 1 and 2 messages: new, in flight, or released.
 
 use super::Publishing;
-use crate::shard::sessions::SessionKey;
+use crate::session::entries::SessionKey;
 use raftmq_mqtt::{
     codec::{Publish, QoS, ReasonCode, Version},
     session::{Acceptance, Fingerprint},
@@ -12,7 +12,7 @@ use twox_hash::XxHash32;
 
 /// The result of checking the packet identifier of a PUBLISH.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::shard) enum PacketIdUse {
+pub(crate) enum PacketIdUse {
     /// The identifier is new, or the QoS is 0. Route the message.
     Fresh,
     /// The message is a duplicate, or its connection is gone. Do not route it.
@@ -21,12 +21,12 @@ pub(in crate::shard) enum PacketIdUse {
 
 impl Publishing<'_> {
     /// Whether PUBREL must wait, because it would overtake the parked record of its message.
-    pub(in crate::shard) fn is_parked(&self, key: SessionKey, packet_id: u16) -> bool {
+    pub(crate) fn is_parked(&self, key: SessionKey, packet_id: u16) -> bool {
         self.parked.has(key, packet_id)
     }
 
     /// Frees the packet identifier, and answers with PUBCOMP [MQTT-4.3.3-11].
-    pub(in crate::shard) fn pubrel(&mut self, key: SessionKey, packet_id: u16) {
+    pub(crate) fn pubrel(&mut self, key: SessionKey, packet_id: u16) {
         if let Some(entry) = self.deliverer.sessions.get_mut(key) {
             entry.pubrel(packet_id, self.deliverer.records, self.engine);
             self.deliverer.mark_dirty(key);

@@ -3,7 +3,11 @@
 //! A pending acknowledgement counts its open conditions, and is due when the last one is resolved. Links confirm
 //! cumulatively, so each has a FIFO queue of (position, pending acknowledgement). `acknowledge` lists the conditions.
 
-use crate::shard::{policy::retain_limits::NotRetained, proposals::Decision, sessions::SessionKey};
+use crate::{
+    node::ids::AckId,
+    session::entries::SessionKey,
+    shard::{policy::retain_limits::NotRetained, proposals::Decision},
+};
 use raftmq_mqtt::{
     codec::{QoS, ReasonCode},
     session::AckTicket,
@@ -44,7 +48,7 @@ pub(crate) enum ReplyTo {
 impl ReplyTo {
     /// The session whose connection has sent the message.
     #[inline(always)]
-    pub(super) fn client(&self) -> Option<SessionKey> {
+    pub(crate) fn client(&self) -> Option<SessionKey> {
         match self {
             ReplyTo::Client { key, .. } => Some(*key),
             ReplyTo::Admin(_) | ReplyTo::Delayed(_) => None,
@@ -60,7 +64,7 @@ pub(super) enum ReservedReply {
 
 /// The outcome of one condition of a pending acknowledgement. The greatest of them decides the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::shard) enum Condition {
+pub(crate) enum Condition {
     Met,
     /// A limit is reached.
     Refused,
@@ -82,13 +86,9 @@ impl Condition {
     }
 }
 
-/// Identifies a pending acknowledgement until its last condition is resolved.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::shard) struct AckId(pub(super) usize);
-
 /// The first condition of a pending acknowledgement. It holds the acknowledgement back while routing adds the others.
 #[must_use = "the publisher gets no answer unless this condition is resolved"]
-pub(in crate::shard) struct OpenAck(AckId);
+pub(crate) struct OpenAck(AckId);
 
 impl OpenAck {
     #[inline(always)]
@@ -114,7 +114,7 @@ pub(super) struct PendingAck {
 
 /// All pending acknowledgements of this shard.
 #[derive(Default)]
-pub(in crate::shard) struct PendingAcks {
+pub(crate) struct PendingAcks {
     acks: Slab<PendingAck>,
     /// One queue for each link, up to the last link that was used.
     by_link: Vec<Queue>,
@@ -133,7 +133,7 @@ impl PendingAcks {
     }
 
     /// The result of the other conditions, once only one is open.
-    pub(super) fn outcome_but_one(&self, ack: AckId) -> Option<Condition> {
+    pub(crate) fn outcome_but_one(&self, ack: AckId) -> Option<Condition> {
         let pending_ack = self.acks.get(ack.0).filter(|it| it.open_conditions == 1)?;
         Some(pending_ack.outcome)
     }
@@ -147,7 +147,7 @@ impl PendingAcks {
 
     /// Adds the condition that a record is applied, and starts to time the acknowledgement.
     #[inline]
-    pub(super) fn add_record(&mut self, ack: AckId, now_us: u32) {
+    pub(crate) fn add_record(&mut self, ack: AckId, now_us: u32) {
         if let Some(pending_ack) = self.acks.get_mut(ack.0) {
             pending_ack.open_conditions += 1;
             pending_ack.durable_since_us = Some(now_us);

@@ -7,7 +7,7 @@ use super::{
     packet::NotPublished,
     route::{BorrowedRoute, Route},
 };
-use crate::shard::sessions::SessionKey;
+use crate::session::entries::SessionKey;
 use raftmq_mqtt::{
     codec::{Publish, ReasonCode},
     publication::Publication,
@@ -17,7 +17,7 @@ use raftmq_store::Pledge;
 use std::sync::Arc;
 
 /// The route of one message, with an older pledge if RETAIN is set. [`Publishing::publish`] accepts no other route.
-pub(in crate::shard) struct PledgedRoute {
+pub(crate) struct PledgedRoute {
     route: BorrowedRoute,
     pledge: Option<Arc<Pledge>>,
 }
@@ -43,10 +43,7 @@ impl PledgedRoute {
 
 impl Publishing<'_> {
     /// For a message with a valid topic name.
-    pub(in crate::shard) fn pledged_route(
-        &mut self,
-        publication: &Publication<'_>,
-    ) -> PledgedRoute {
+    pub(crate) fn pledged_route(&mut self, publication: &Publication<'_>) -> PledgedRoute {
         let pledge = publication
             .retain
             .then(|| self.proposals.pledge(self.engine));

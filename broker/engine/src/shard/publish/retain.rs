@@ -1,12 +1,10 @@
 //! Proposes retained messages to the replicated table.
 
-use super::{
-    Publishing,
-    pending_acks::{AckId, Condition},
-};
-use crate::shard::{
-    proposals::{Continuation, Decision},
-    sessions::SessionKey,
+use super::{Publishing, pending_acks::Condition};
+use crate::{
+    node::ids::AckId,
+    session::entries::SessionKey,
+    shard::proposals::{Continuation, Decision},
 };
 use raftmq_mqtt::{
     codec::QoS,
@@ -62,7 +60,7 @@ impl Publishing<'_> {
 
     /// Proposes the retained message; the publisher's acknowledgement waits for it.
     /// [MQTT-3.3.1-5], [MQTT-3.3.1-8]
-    pub(in crate::shard) fn retain(
+    pub(crate) fn retain(
         &mut self,
         publication: &Publication<'_>,
         client: Option<SessionKey>,
@@ -97,7 +95,7 @@ impl Publishing<'_> {
     }
 
     /// Answers the publisher of a retained message when the table has decided.
-    pub(in crate::shard) fn retain_decided(&mut self, ack: Option<AckId>, decision: Decision) {
+    pub(crate) fn retain_decided(&mut self, ack: Option<AckId>, decision: Decision) {
         self.proposals.retained_decided();
         if let Some(Err(error)) = &decision {
             log_not_stored(error);

@@ -1,18 +1,21 @@
 //! The cached destinations of a topic.
 
-use super::{
-    audience::{Addressees, Audience, DirectAudience, Groups, Lookup, Queued},
-    capture::CapturingStreams,
+use super::audience::{
+    Addressees, Audience, CapturingStreams, DirectAudience, Groups, Lookup, Queued,
 };
 use crate::{
-    engine::Engine,
-    ids::ShardId,
-    router::{CacheOwner, Chooser, FilterSet, GroupMember, Reach, ShareGroup, Size, TopicCache},
-    shard::{
-        deliver::{Deliverer, absent::lists_for, subscriber::OwnSubscriber},
-        output::turn_budget::{LOOKUP_COST, PACKET_COST, TurnBudget},
-        sessions::{SessionKey, Sessions},
+    node::{
+        engine::Engine,
+        ids::ShardId,
+        router::{
+            CacheOwner, Chooser, FilterSet, GroupMember, Reach, ShareGroup, Size, TopicCache,
+        },
     },
+    session::{
+        entries::{SessionKey, Sessions},
+        output::turn_budget::{LOOKUP_COST, PACKET_COST, TurnBudget},
+    },
+    shard::deliver::{Deliverer, absent::lists_for, subscriber::OwnSubscriber},
 };
 use raftmq_mqtt::{budget::Part, codec::QoS, publication::Publication};
 use raftmq_plugin_api::Extensions;
@@ -77,7 +80,7 @@ impl Route {
 
     /// Whether the leader finds the subscribers with a queue.
     #[inline(always)]
-    pub(super) fn is_broadcast(&self) -> bool {
+    pub(crate) fn is_broadcast(&self) -> bool {
         self.size == Size::Broadcast
     }
 
@@ -89,7 +92,7 @@ impl Route {
 
     /// Serves the offline subscribers of this shard that `own` lacks.
     #[inline(always)]
-    pub(super) fn deliver_absent(
+    pub(crate) fn deliver_absent(
         &self,
         publication: &Publication<'_>,
         routed_at: u64,
@@ -104,7 +107,7 @@ impl Route {
 
     /// The streams that capture the topic.
     #[inline(always)]
-    pub(super) fn streams(&self) -> Option<&CapturingStreams> {
+    pub(crate) fn streams(&self) -> Option<&CapturingStreams> {
         self.streams.as_deref()
     }
 
@@ -139,7 +142,7 @@ impl Route {
         self.turn.load(Ordering::Relaxed)
     }
 
-    pub(super) fn everybody(
+    pub(crate) fn everybody(
         &self,
         engine: &Engine,
         extensions: &Extensions,
@@ -150,7 +153,7 @@ impl Route {
     }
 
     #[inline]
-    pub(super) fn queued(
+    pub(crate) fn queued(
         &self,
         engine: &Engine,
         extensions: &Extensions,
@@ -173,7 +176,7 @@ impl Route {
     }
 
     /// The member of each share group that gets one publication.
-    pub(super) fn chosen_members(
+    pub(crate) fn chosen_members(
         &self,
         chooser: Chooser<'_>,
     ) -> impl Iterator<Item = (&ShareGroup, &GroupMember)> {
@@ -189,7 +192,7 @@ impl Route {
 }
 
 /// The route of one message. [`Routes::give_back`] saves the look-up for the next message on the same topic.
-pub(in crate::shard) struct BorrowedRoute {
+pub(crate) struct BorrowedRoute {
     pub route: Arc<Route>,
     /// See [`TopicCache::version`].
     version: Option<u64>,
@@ -205,7 +208,7 @@ impl From<Arc<Route>> for BorrowedRoute {
 }
 
 /// The routes that one shard has looked up.
-pub(in crate::shard) struct Routes {
+pub(crate) struct Routes {
     id: ShardId,
     cache: TopicCache<Route>,
     last: Option<BorrowedRoute>,

@@ -8,19 +8,18 @@
 use super::{
     Publishing,
     audience::Lanes,
-    pending_acks::{AckId, OpenAck, PublishOutcome, ReplyTo},
+    pending_acks::{OpenAck, PublishOutcome, ReplyTo},
     pledged_route::PledgedRoute,
     route::Route,
 };
 use crate::{
-    ids::ShardId,
-    metrics::counters,
-    router::GroupMember,
-    shard::{
-        output::Full,
-        policy::retain_limits::{Candidate, NotRetained, may_retain},
-        sessions::SessionKey,
+    node::{
+        ids::{AckId, ShardId},
+        metrics::counters,
+        router::GroupMember,
     },
+    session::{entries::SessionKey, output::Full},
+    shard::policy::retain_limits::{Candidate, NotRetained, may_retain},
 };
 use raftmq_mqtt::{
     codec::{QoS, ReasonCode},
@@ -41,7 +40,7 @@ fn awaits_table(publication: &Publication<'_>, reply_to: &ReplyTo) -> bool {
 impl Publishing<'_> {
     /// Sends a publication along its route. With QoS 1 and 2, answers `reply_to` once all required destinations have
     /// stored it.
-    pub(in crate::shard) fn publish(
+    pub(crate) fn publish(
         &mut self,
         publication: &Publication<'_>,
         route: PledgedRoute,
@@ -107,7 +106,7 @@ impl Publishing<'_> {
 
     /// Stages a publication for other shards and nodes.
     #[inline]
-    pub(super) fn stage_for_lanes(
+    pub(crate) fn stage_for_lanes(
         &mut self,
         publication: &Publication<'_>,
         lanes: &Lanes,
@@ -121,7 +120,7 @@ impl Publishing<'_> {
         }
     }
 
-    pub(super) fn publish_to_groups(
+    pub(crate) fn publish_to_groups(
         &mut self,
         publication: &Publication<'_>,
         route: &Route,
@@ -134,7 +133,7 @@ impl Publishing<'_> {
         }
     }
 
-    pub(in crate::shard) fn publish_to_member(
+    pub(crate) fn publish_to_member(
         &mut self,
         publication: &Publication<'_>,
         group: &str,
@@ -157,7 +156,7 @@ impl Publishing<'_> {
 
     /// Sends a publication to the shard of a member that does not get it from a replicated queue.
     #[inline]
-    pub(super) fn send_to_member(
+    pub(crate) fn send_to_member(
         &mut self,
         publication: &Publication<'_>,
         (group, member): (&str, &GroupMember),
@@ -176,7 +175,7 @@ impl Publishing<'_> {
         };
         let node: u64 = member.node.into();
         if node == self.engine.node_id {
-            let shard = crate::ids::shard_of(&member.client_id, self.engine.mailboxes.len());
+            let shard = crate::node::ids::shard_of(&member.client_id, self.engine.mailboxes.len());
             if shard == self.deliverer.id {
                 self.deliverer.deliver_directed(&directed);
             } else {

@@ -4,13 +4,13 @@ use super::{
     Subscriptions,
     flow::{CheckedFilter, Source},
 };
-use crate::{scheduler, shard::sessions::SessionKey};
+use crate::{scheduler, session::entries::SessionKey};
 use raftmq_mqtt::{codec::SubscriptionOptions, topic};
 use raftmq_proto::v1;
 
 impl Subscriptions<'_> {
     /// Proposes the automatic subscriptions in the background, because CONNACK does not guarantee them.
-    pub(in crate::shard) fn auto_subscribe(&mut self, key: SessionKey) {
+    pub(crate) fn auto_subscribe(&mut self, key: SessionKey) {
         let Some(wanted) = self.configured_filters(key).filter(|all| !all.is_empty()) else {
             return;
         };

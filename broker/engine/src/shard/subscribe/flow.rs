@@ -4,14 +4,15 @@
 //! 2. The table decides. Commands of clients go with the batch of their turn, the others through [`Request::propose`].
 //! 3. [`Subscriptions::finish_subscribe`] consumes the request: it counts, reports, answers, and replays retained messages.
 
-use super::{Subscriptions, streams::StreamRequest, suback};
+use super::{Subscriptions, suback};
 use crate::{
-    engine::Engine,
-    shard::{
-        connection::state::ConnectionId,
-        deliver::retained::{LiveMark, RetainedRequest},
-        sessions::SessionKey,
+    node::engine::Engine,
+    session::{
+        connection::ConnectionId,
+        entries::SessionKey,
+        replay::{LiveMark, RetainedRequest},
     },
+    streams::subscribe::StreamRequest,
 };
 use raftmq_mqtt::{
     codec::{PacketId, ReasonCode, RetainHandling, SubscriptionIdentifier, SubscriptionOptions},
@@ -26,7 +27,7 @@ const RECORDED_MAX: usize = 8;
 
 /// The origin of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::shard) enum Source {
+pub(crate) enum Source {
     /// A SUBSCRIBE packet.
     Client(PacketId),
     /// The HTTP API.
@@ -36,14 +37,14 @@ pub(in crate::shard) enum Source {
 }
 
 /// One topic filter of a request, checked.
-pub(in crate::shard) struct CheckedFilter {
+pub(crate) struct CheckedFilter {
     /// The subscription to propose, or the reason code of its refusal.
     pub subscription: Result<v1::Subscription, ReasonCode>,
     pub options: SubscriptionOptions,
 }
 
 /// A SUBSCRIBE in flight.
-pub(in crate::shard) struct Request {
+pub(crate) struct Request {
     pub key: SessionKey,
     pub connection: ConnectionId,
     source: Source,
@@ -57,7 +58,7 @@ pub(in crate::shard) struct Request {
 
 impl Request {
     /// Whether any granted filter matches the topic name.
-    pub(in crate::shard) fn wants(&self, name: &str) -> bool {
+    pub(crate) fn wants(&self, name: &str) -> bool {
         let mut granted = self.entries.iter().flat_map(|filter| &filter.subscription);
         granted.any(|subscription| topic::matches(&subscription.filter, name))
     }
@@ -121,7 +122,7 @@ impl Request {
 
 impl Subscriptions<'_> {
     /// Returns the request, and its command if any filter is granted. Returns `None` if the client is not connected.
-    pub(in crate::shard) fn begin_subscribe<'f>(
+    pub(crate) fn begin_subscribe<'f>(
         &mut self,
         key: SessionKey,
         source: Source,
@@ -198,7 +199,7 @@ impl Subscriptions<'_> {
     }
 
     /// Applies the table's outcome for each proposed filter. Returns the reason codes of all filters.
-    pub(in crate::shard) fn finish_subscribe(
+    pub(crate) fn finish_subscribe(
         &mut self,
         mut request: Request,
         each: &[Subscribed],
@@ -282,7 +283,7 @@ impl Subscriptions<'_> {
     }
 
     /// Counts all filters of a request as refused, because the table could not be changed.
-    pub(in crate::shard) fn count_unsettled(&self, request: &Request) {
+    pub(crate) fn count_unsettled(&self, request: &Request) {
         self.counters
             .add(Metric::ClientSubscribeError, request.entries.len() as u64);
     }
@@ -331,7 +332,7 @@ impl Subscriptions<'_> {
     }
 
     /// Parses the topic filter, and checks it against the client's settings.
-    pub(super) fn checked<'f>(
+    pub(crate) fn checked<'f>(
         &self,
         key: SessionKey,
         filter: &'f str,
@@ -380,7 +381,7 @@ fn subscribe_op(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{router::testing::subscription, shard::testing::keys};
+    use crate::{node::router::testing::subscription, testing::keys};
 
     #[test]
     fn a_refused_filter_does_not_shift_the_outcomes_of_the_others() {

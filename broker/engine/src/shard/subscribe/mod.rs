@@ -1,7 +1,7 @@
 //! SUBSCRIBE and UNSUBSCRIBE.
 //!
 //! Subscriptions have three sources: a client (`request`), the operator's rules (`auto_subscribe`) and the HTTP API
-//! (`shard/admin/live_sessions`). All three go through `flow`.
+//! (`admin/live_sessions`). All three go through `flow`.
 //!
 //! | module | concern |
 //! | --- | --- |
@@ -9,50 +9,44 @@
 //! | `suback` | reason codes and reason strings of SUBACK |
 //! | `unsubscribe` | UNSUBSCRIBE and UNSUBACK |
 //! | `auto_subscribe` | subscriptions that every client gets |
-//! | `revoke` | ends the logins, and suspends the subscriptions and wills, that the plugins or accounts no longer allow |
-//! | `revoke_offline` | the same for offline sessions, and their queued messages |
-//! | `streams` | filters that read a stream |
 //! | `flow` | the steps that all new subscriptions take |
 //! | `unchanged` | requests that need no commit |
 //! | `removal` | the steps that all removals take |
 
 mod auto_subscribe;
-pub(super) mod flow;
-pub(super) mod removal;
+pub(crate) mod flow;
+pub(crate) mod removal;
 pub(super) mod request;
-pub(super) mod revoke;
-mod revoke_offline;
-mod streams;
 pub(super) mod suback;
 mod unchanged;
 pub(super) mod unsubscribe;
 
 use super::{
     Shard,
-    connection::state::ConnectionId,
     deliver::{Deliverer, borrow_deliverer},
-    disconnect::{Disconnector, releases::Releases},
-    handle::Handle,
+    disconnect::Disconnector,
     policy::Policy,
     proposals::{Continuation, Proposals},
-    sessions::SessionKey,
 };
-use crate::{clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters};
+use crate::{
+    node::{clock::CoarseClock, engine::Engine, mailbox::Handle, metrics::counters::ShardCounters},
+    session::{connection::ConnectionId, entries::SessionKey, releases::Releases},
+};
 use raftmq_plugin_api::Extensions;
 use raftmq_proto::v1;
 use raftmq_store::table::Outcome;
 use std::sync::Arc;
 
 /// Adds and removes subscriptions. It cannot route or answer a publisher.
-pub(super) struct Subscriptions<'s> {
+pub(crate) struct Subscriptions<'s> {
     proposals: &'s mut Proposals,
     releases: &'s Releases,
-    deliverer: Deliverer<'s>,
-    engine: &'s Arc<Engine>,
-    me: &'s Handle,
+    pub(crate) deliverer: Deliverer<'s>,
+    pub(crate) engine: &'s Arc<Engine>,
+    pub(crate) me: &'s Handle,
     counters: &'s ShardCounters,
-    extensions: &'s Extensions,
-    clock: &'s CoarseClock,
+    pub(crate) extensions: &'s Extensions,
+    pub(crate) clock: &'s CoarseClock,
     listeners_differ: bool,
 }
 
@@ -77,11 +71,11 @@ impl<'s> Subscriptions<'s> {
         }
     }
 
-    fn disconnector(&mut self) -> Disconnector<'_> {
+    pub(crate) fn disconnector(&mut self) -> Disconnector<'_> {
         Disconnector::new(self.releases, self.deliverer.reborrow(), self.engine)
     }
 
-    fn policy(&self, key: SessionKey) -> Policy<'_> {
+    pub(crate) fn policy(&self, key: SessionKey) -> Policy<'_> {
         Policy {
             entry: self.deliverer.sessions.get(key),
             engine: self.engine,
@@ -106,7 +100,7 @@ impl<'s> Subscriptions<'s> {
 }
 
 impl Shard {
-    pub(super) fn subscriptions(&mut self) -> Subscriptions<'_> {
+    pub(crate) fn subscriptions(&mut self) -> Subscriptions<'_> {
         Subscriptions::new(
             &mut self.proposals,
             &self.releases,

@@ -5,14 +5,14 @@
 //! 3. [`Subscriptions::finish_removal`] consumes the [`Removal`]: it stops retained messages, reports and counts.
 
 use super::Subscriptions;
-use crate::shard::{sessions::SessionKey, stream_readers::state::Source};
+use crate::session::{entries::SessionKey, stream_readers::Source};
 use raftmq_mqtt::{stream_filter::StreamFilter, topic};
 use raftmq_proto::v1;
 use raftmq_telemetry::counters::Metric;
 
 /// Why subscriptions are removed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(crate) enum Cause {
     /// A request of the client or the HTTP API. Leaving a share group does not stop retained messages.
     Requested,
     /// The access rules deny the filters, and the table keeps them for a correction.
@@ -23,7 +23,7 @@ pub(super) enum Cause {
 
 /// A removal that waits for the table.
 #[must_use]
-pub(in crate::shard) struct Removal {
+pub(crate) struct Removal {
     key: SessionKey,
     cause: Cause,
     /// The filters whose retained messages stop.
@@ -35,7 +35,7 @@ pub(in crate::shard) struct Removal {
 
 impl Subscriptions<'_> {
     /// Begins a removal for filters as a client writes them.
-    pub(in crate::shard) fn begin_unsubscribe<'f>(
+    pub(crate) fn begin_unsubscribe<'f>(
         &mut self,
         key: SessionKey,
         filters: impl IntoIterator<Item = &'f str>,
@@ -50,7 +50,7 @@ impl Subscriptions<'_> {
     }
 
     /// Returns the removal and its command, or `None` if the session is gone.
-    pub(super) fn begin_removal(
+    pub(crate) fn begin_removal(
         &mut self,
         key: SessionKey,
         subscriptions: Vec<v1::Subscription>,
@@ -82,7 +82,7 @@ impl Subscriptions<'_> {
     }
 
     /// Applies the table's outcome, which says for each subscription whether it existed.
-    pub(in crate::shard) fn finish_removal(&mut self, removal: Removal, existed: &[bool]) {
+    pub(crate) fn finish_removal(&mut self, removal: Removal, existed: &[bool]) {
         for source in &removal.streams {
             match removal.cause {
                 Cause::Requested | Cause::Denied => self.feeder().stop(removal.key, source),
@@ -145,7 +145,7 @@ impl Subscriptions<'_> {
 }
 
 /// Builds the command that removes subscriptions of one client.
-pub(in crate::shard) fn unsubscribe_op(
+pub(crate) fn unsubscribe_op(
     client_id: &str,
     epoch: u64,
     subscriptions: Vec<v1::Subscription>,

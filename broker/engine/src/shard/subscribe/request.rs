@@ -1,16 +1,18 @@
 //! Proposes a SUBSCRIBE to the replicated table, and answers it when every serving node has applied it (guarantee G2).
-//! Publications from this node reach the subscriber as soon as the SUBSCRIBE is read (`router/pending`).
+//! Publications from this node reach the subscriber as soon as the SUBSCRIBE is read (`node/router/pending`).
 
 use super::{
     Subscriptions,
     flow::{Request, Source},
     suback,
 };
-use crate::router::PendingRequest;
-use crate::shard::{
-    connection::{packets::Next, state::ConnectionId},
-    proposals::Continuation,
-    sessions::SessionKey,
+use crate::{
+    node::router::PendingRequest,
+    session::{
+        connection::{ConnectionId, Next},
+        entries::SessionKey,
+    },
+    shard::proposals::Continuation,
 };
 use raftmq_mqtt::{
     codec::{ReasonCode, Subscribe, Version},
@@ -25,11 +27,7 @@ use raftmq_telemetry::log_limit::LogLimit;
 static TOO_LARGE: LogLimit = LogLimit::new(10);
 
 impl Subscriptions<'_> {
-    pub(in crate::shard) fn subscribe_packet(
-        &mut self,
-        key: SessionKey,
-        subscribe: &Subscribe<'_>,
-    ) -> Next {
+    pub(crate) fn subscribe_packet(&mut self, key: SessionKey, subscribe: &Subscribe<'_>) -> Next {
         let Some(entry) = self.deliverer.sessions.get(key) else {
             return Next::More;
         };
@@ -81,7 +79,7 @@ impl Subscriptions<'_> {
         Next::More
     }
 
-    pub(in crate::shard) fn request_begun(&mut self, key: SessionKey) {
+    pub(crate) fn request_begun(&mut self, key: SessionKey) {
         if let Some(connection) = self
             .deliverer
             .sessions
@@ -93,13 +91,13 @@ impl Subscriptions<'_> {
     }
 
     /// Ends a SUBSCRIBE or UNSUBSCRIBE that the table has decided. Resumes a paused connection after its last request.
-    pub(in crate::shard) fn request_ended(&mut self, key: SessionKey, id: ConnectionId) {
+    pub(crate) fn request_ended(&mut self, key: SessionKey, id: ConnectionId) {
         self.proposals.request_ended(id);
         self.uncount_request(key, id);
     }
 
     /// Like `request_ended`, for a request whose command did not go with the batch of a turn.
-    pub(in crate::shard) fn uncount_request(&mut self, key: SessionKey, id: ConnectionId) {
+    pub(crate) fn uncount_request(&mut self, key: SessionKey, id: ConnectionId) {
         let Some(connection) = self.deliverer.sessions.connection_of(key, id) else {
             return;
         };
@@ -111,7 +109,7 @@ impl Subscriptions<'_> {
 
     /// Sends SUBACK and then the retained messages, once the table has decided.
     /// [MQTT-3.8.4-1], [MQTT-3.8.4-5]
-    pub(in crate::shard) fn subscribed(
+    pub(crate) fn subscribed(
         &mut self,
         mut request: Request,
         outcome: Option<Result<Outcome, ProposeError>>,
@@ -151,7 +149,7 @@ impl Subscriptions<'_> {
 
     /// Closes the connection with 0x89 (Server busy) when the table could not be changed, so that the client reconnects
     /// and retries.
-    pub(super) fn refuse_subscribe(&mut self, request: &Request) {
+    pub(crate) fn refuse_subscribe(&mut self, request: &Request) {
         self.count_unsettled(request);
         if self
             .deliverer

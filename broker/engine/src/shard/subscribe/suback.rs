@@ -4,9 +4,9 @@ use super::{
     Subscriptions,
     flow::{CheckedFilter, Request},
 };
-use crate::shard::{
-    connection::{packets::Next, state::Connection, suback_order::Kept},
-    sessions::SessionKey,
+use crate::session::{
+    connection::{Connection, Next, suback_order::Kept},
+    entries::SessionKey,
 };
 use raftmq_mqtt::{
     codec::{Diagnostics, PacketId, QoS, ReasonCode, ReasonCodes, SubAck, Subscribe, Version},
@@ -43,7 +43,7 @@ pub(super) fn malformed<'f>(
 
 /// Applies the table's outcome, and refuses the filters that exceeded a limit. Returns for each granted filter whether
 /// it replaced an existing subscription.
-pub(in crate::shard) fn settle(entries: &mut [CheckedFilter], each: &[Subscribed]) -> Vec<bool> {
+pub(crate) fn settle(entries: &mut [CheckedFilter], each: &[Subscribed]) -> Vec<bool> {
     let proposed = entries.iter_mut().filter(|e| e.subscription.is_ok());
     let mut existed = Vec::with_capacity(each.len());
     for (checked_filter, became) in proposed.zip(each) {
@@ -154,7 +154,7 @@ fn diagnostics<'a>(
     }
 }
 
-pub(in crate::shard) fn reason_code(checked_filter: &CheckedFilter) -> ReasonCode {
+pub(crate) fn reason_code(checked_filter: &CheckedFilter) -> ReasonCode {
     match &checked_filter.subscription {
         Err(reason) => *reason,
         Ok(_) => match checked_filter.options.qos {

@@ -4,7 +4,7 @@
 //! node routes to them already (G2). Access checks, notices and retained messages are as for any other request.
 
 use super::{Subscriptions, flow::Request};
-use crate::shard::sessions::SessionKey;
+use crate::session::entries::SessionKey;
 use raftmq_mqtt::codec::RetainHandling;
 use raftmq_proto::v1;
 use raftmq_store::table::Session;

@@ -2,10 +2,12 @@
 //! G2).
 
 use super::{Subscriptions, removal::Removal, suback};
-use crate::shard::{
-    connection::{packets::Next, state::ConnectionId},
-    proposals::Continuation,
-    sessions::SessionKey,
+use crate::{
+    session::{
+        connection::{ConnectionId, Next},
+        entries::SessionKey,
+    },
+    shard::proposals::Continuation,
 };
 use raftmq_mqtt::codec::{
     Diagnostics, PacketId, ReasonCode, ReasonCodes, UnsubAck, Unsubscribe, Version,
@@ -13,7 +15,7 @@ use raftmq_mqtt::codec::{
 use raftmq_store::{ProposeError, table::Outcome};
 
 /// An UNSUBSCRIBE in flight.
-pub(in crate::shard) struct Request {
+pub(crate) struct Request {
     pub key: SessionKey,
     pub connection: ConnectionId,
     version: Version,
@@ -24,7 +26,7 @@ pub(in crate::shard) struct Request {
 }
 
 impl Subscriptions<'_> {
-    pub(in crate::shard) fn unsubscribe_packet(
+    pub(crate) fn unsubscribe_packet(
         &mut self,
         key: SessionKey,
         unsubscribe: &Unsubscribe<'_>,
@@ -69,7 +71,7 @@ impl Subscriptions<'_> {
     }
 
     /// Sends UNSUBACK once the table has decided.
-    pub(in crate::shard) fn unsubscribed(
+    pub(crate) fn unsubscribed(
         &mut self,
         request: Request,
         outcome: Option<Result<Outcome, ProposeError>>,

@@ -1,12 +1,13 @@
-//! The stream of `rmqtt-message-storage`, and this node's index of it. `shard/deliver/stored` sends its messages.
+//! The stream of `rmqtt-message-storage`, and this node's index of it. `streams/storage/replay` sends its messages.
 //!
 //! A subscription has had all matching messages up to its end. So when it ends, its node appends a mark to the stream:
 //! the client, the filter and the sequence number. Marks are replicated and dropped like the messages that they cover.
 
 mod index;
+mod replay;
 
-use super::{StreamError, StreamMessage};
-use crate::engine::Engine;
+use super::{StreamError, message::StreamMessage};
+use crate::node::engine::Engine;
 pub(crate) use index::Found;
 use index::Index;
 use raftmq_mqtt::{

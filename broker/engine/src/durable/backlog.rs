@@ -1,0 +1,312 @@
+//! Finds the longest, oldest and fullest queues of persistent sessions, and those that will expire with messages. Sums up
+//! the suspended parts of all sessions.
+//!
+//! A round adds up the findings for all pages of queues, and reads only those that have changed, a bounded number in each
+//! second. So the message path keeps no index for these figures, and a million busy sessions make them older, not more
+//! expensive. During a [`Rest`] no round runs, and only the times advance.
+
+use super::idle::{PageRest, Rest, Revision};
+use crate::revoke::suspended::suspended_parts;
+use raftmq_net::connect_request::is_reserved;
+use raftmq_proto::v1::{Backlog, QueueMark, SuspendedParts};
+use raftmq_store::{
+    queues::{Growth, Queue, Queues, SessionId},
+    table::{Session, Table},
+};
+use std::{
+    cmp::Ordering::{self, Greater, Less},
+    sync::Arc,
+};
+
+/// Sessions read per lock, so that neither log waits for long.
+const PIECE_SESSIONS: usize = 1_024;
+/// A round that reads a million sessions takes about a minute.
+pub const PIECES_PER_SECOND: usize = 16;
+/// A session is about to expire when less than its expiry interval divided by this is left.
+const EXPIRING_DIVISOR: u64 = 4;
+
+/// The most sessions whose progress is watched at once.
+const WATCHED_MAX: usize = 4096;
+/// A session is watched once its oldest message has this age, unless its client has been away for the second time.
+const WATCHED_AGE_MS: u64 = 500;
+const AWAY_MS: u64 = 60_000;
+
+/// A change that only the table has, such as a later expiry, shows after this time.
+const REFRESH_MS: u64 = 60_000;
+
+/// One round over all sessions.
+#[derive(Default)]
+pub struct BacklogScan {
+    /// `None` between two rounds.
+    next: Option<Step>,
+    found: Findings,
+    pages: Vec<Page>,
+    rest: Rest,
+}
+
+enum Step {
+    /// The suspended parts of the sessions after this client identifier.
+    Suspended(Option<String>),
+    Page(usize),
+}
+
+/// The last reading of a page of queues.
+#[derive(Default)]
+struct Page {
+    rest: PageRest,
+    /// `None`: its queues are empty.
+    found: Option<Box<Findings>>,
+    table_index: u64,
+    read_at_ms: u64,
+}
+
+/// The extremes and sums of some sessions.
+#[derive(Default)]
+struct Findings {
+    /// Without the figures that depend on the time.
+    so_far: Backlog,
+    /// The arrival of the oldest message, and the first expiry of a session that is about to expire.
+    oldest_ms: Option<QueueMark>,
+    next_expiry_ms: Option<QueueMark>,
+    waiting: Vec<Arc<str>>,
+}
+
+impl BacklogScan {
+    /// Visits the next sessions. Returns the result if the round is complete, or if the last one still holds.
+    pub fn advance(
+        &mut self,
+        queues: &Queues,
+        table: &Table,
+        revision: Revision,
+        now_ms: u64,
+    ) -> Option<Backlog> {
+        let step = match self.next.take() {
+            Some(step) => step,
+            None if self.rest.lasts(revision, now_ms) => return Some(self.found.result(now_ms)),
+            None => {
+                self.rest = Rest::after_scan_of(revision, now_ms);
+                self.found = Findings::default();
+                match table.suspension_count() + queues.withheld_count() {
+                    0 => Step::Page(0),
+                    _ => Step::Suspended(None),
+                }
+            }
+        };
+        self.next = match step {
+            Step::Suspended(after) => match self.sum_suspended(queues, table, after.as_deref()) {
+                None => self.sum_pages(queues, table, 0, now_ms),
+                last => Some(Step::Suspended(last)),
+            },
+            Step::Page(first) => self.sum_pages(queues, table, first, now_ms),
+        };
+        self.next.is_none().then(|| self.found.result(now_ms))
+    }
+
+    /// After a complete round: the clients that are connected, or were a moment ago, and for which messages wait.
+    /// The session of a bridge never expires, so it always counts.
+    pub fn waiting(&self) -> Vec<Arc<str>> {
+        self.found.waiting.clone()
+    }
+
+    /// Visits one piece. Returns its last client identifier, if more may follow.
+    fn sum_suspended(
+        &mut self,
+        queues: &Queues,
+        table: &Table,
+        after: Option<&str>,
+    ) -> Option<String> {
+        let mut last = None;
+        for (session, count) in table.sessions_from(after).zip(1..=PIECE_SESSIONS) {
+            let queue = queues.queue(session.id);
+            if let Some(parts) = suspended_parts(table, &session.client_id, queue) {
+                self.found.add_suspended(&session.client_id, parts);
+            }
+            last = (count == PIECE_SESSIONS).then(|| session.client_id.to_string());
+        }
+        last
+    }
+
+    /// Visits one piece of the pages from `number` on. Returns the next step, if any.
+    fn sum_pages(
+        &mut self,
+        queues: &Queues,
+        table: &Table,
+        mut number: usize,
+        now_ms: u64,
+    ) -> Option<Step> {
+        let mut steps = 0;
+        while steps < PIECE_SESSIONS {
+            let all = queues.page(number)?;
+            if self.pages.len() <= number {
+                self.pages.resize_with(number + 1, Page::default);
+            }
+            let page = &mut self.pages[number];
+            let version = queues.page_version(number);
+            if !page.rest.lasts(version, now_ms) || page.refresh_ms(table) <= now_ms {
+                *page = Page {
+                    rest: PageRest(Rest::after_scan_of(version, now_ms)),
+                    found: None,
+                    table_index: table.applied_index(),
+                    read_at_ms: now_ms,
+                };
+                for (id, queue) in all {
+                    steps += 1;
+                    page.read(id, queue, (queues, table), now_ms);
+                }
+            }
+            self.rest.end_by(page.rest.0.deadline_ms());
+            self.rest.end_by(page.refresh_ms(table));
+            page.found.iter().for_each(|found| self.found.add(found));
+            steps += 1;
+            number += 1;
+        }
+        Some(Step::Page(number))
+    }
+}
+
+impl Page {
+    fn refresh_ms(&self, table: &Table) -> u64 {
+        match self.found.is_some() && self.table_index != table.applied_index() {
+            true => self.read_at_ms + REFRESH_MS,
+            false => u64::MAX,
+        }
+    }
+
+    fn read(
+        &mut self,
+        id: SessionId,
+        queue: &Queue,
+        (queues, table): (&Queues, &Table),
+        now_ms: u64,
+    ) {
+        if queue.after(0).len() == 0 {
+            return;
+        }
+        let PageRest(rest) = &mut self.rest;
+        let session = table.session(queue.client_id());
+        let session = session.filter(|session| session.id == id);
+        // One state is ahead of the other, and the table's part of the change gives the page no new version.
+        if session.is_none_or(|session| session.connected != queue.is_connected()) {
+            rest.end_by(now_ms);
+        }
+        if let Some(session) = session {
+            let found = self.found.get_or_insert_default();
+            found.visit(session, (queue, queues), rest, now_ms);
+        }
+    }
+}
+
+/// Keeps the mark whose value has the order `better` to the other's. The client identifier decides between equal ones.
+fn keep_best(best: &mut Option<QueueMark>, better: Ordering, client_id: &str, value: u64) {
+    let is_better = |known: &QueueMark| match value.cmp(&known.value) {
+        Ordering::Equal => client_id < known.client_id.as_str(),
+        order => order == better,
+    };
+    if best.as_ref().is_none_or(is_better) {
+        let client_id = client_id.to_owned();
+        *best = Some(QueueMark { client_id, value });
+    }
+}
+
+impl Findings {
+    fn add(&mut self, other: &Findings) {
+        let (own, more) = (&mut self.so_far, &other.so_far);
+        own.messages += more.messages;
+        own.expiring_messages += more.expiring_messages;
+        for (best, mark, better) in [
+            (&mut own.longest_messages, &more.longest_messages, Greater),
+            (&mut own.largest_bytes, &more.largest_bytes, Greater),
+            (&mut own.fullest_percent, &more.fullest_percent, Greater),
+            (&mut self.oldest_ms, &other.oldest_ms, Less),
+            (&mut self.next_expiry_ms, &other.next_expiry_ms, Less),
+        ] {
+            if let Some(mark) = mark {
+                keep_best(best, better, &mark.client_id, mark.value);
+            }
+        }
+        let places = WATCHED_MAX - self.waiting.len();
+        self.waiting
+            .extend(other.waiting.iter().take(places).cloned());
+    }
+
+    fn result(&self, now_ms: u64) -> Backlog {
+        let in_seconds = |mark: &QueueMark, ms: u64| QueueMark {
+            client_id: mark.client_id.clone(),
+            value: ms / 1_000,
+        };
+        let since = |mark: &QueueMark| in_seconds(mark, now_ms.saturating_sub(mark.value));
+        let until = |mark: &QueueMark| in_seconds(mark, mark.value.saturating_sub(now_ms));
+        Backlog {
+            oldest_seconds: self.oldest_ms.as_ref().map(since),
+            next_expiry_seconds: self.next_expiry_ms.as_ref().map(until),
+            ..self.so_far.clone()
+        }
+    }
+
+    fn add_suspended(&mut self, client_id: &str, parts: SuspendedParts) {
+        let found = &mut self.so_far;
+        let sum = found.suspended.get_or_insert_default();
+        let ends_first = parts.until_ms.unwrap_or(u64::MAX) < sum.until_ms.unwrap_or(u64::MAX);
+        if ends_first || found.suspended_sessions == 0 {
+            sum.until_ms = parts.until_ms;
+            client_id.clone_into(&mut found.first_suspended_client_id);
+        }
+        found.suspended_sessions += 1;
+        sum.subscriptions += parts.subscriptions;
+        sum.stream_readers += parts.stream_readers;
+        sum.withheld_messages += parts.withheld_messages;
+    }
+
+    fn visit(
+        &mut self,
+        session: &Session,
+        (queue, queues): (&Queue, &Queues),
+        rest: &mut Rest<Option<u64>>,
+        now_ms: u64,
+    ) {
+        let Some(first) = queue.after(0).next() else {
+            return;
+        };
+        let (counts, found) = (queue.counts(), &mut self.so_far);
+        let client_id = &*session.client_id;
+        // Each comparison with the time goes through here, so that the rest ends when its answer changes.
+        let mut has_come = |at_ms: u64| {
+            if now_ms < at_ms {
+                rest.end_by(at_ms);
+            }
+            now_ms >= at_ms
+        };
+        let arrival_ms = queues.message(first).at_ms;
+        keep_best(&mut self.oldest_ms, Less, client_id, arrival_ms);
+        found.messages += counts.deliveries();
+        let is_present = session.connected
+            || is_reserved(&session.client_id)
+            || !has_come(session.disconnected_at_ms.saturating_add(AWAY_MS));
+        if is_present && has_come(arrival_ms.saturating_add(WATCHED_AGE_MS)) {
+            self.waiting.push(session.client_id.clone());
+        }
+        let percent = match queue.limits().growth {
+            // The budget warns for such a queue.
+            Growth::Auto => 0,
+            _ => counts.waiting * 100 / u64::from(queue.limits().waiting_max).max(1),
+        };
+        for (highest, value) in [
+            (&mut found.longest_messages, counts.deliveries()),
+            (&mut found.largest_bytes, queue.bytes()),
+            (&mut found.fullest_percent, percent),
+        ] {
+            keep_best(highest, Greater, client_id, value);
+        }
+        let Some(at_ms) = session.expires_at_ms().filter(|_| counts.waiting > 0) else {
+            return;
+        };
+        let expiring_ms = u64::from(session.expiry_seconds) / EXPIRING_DIVISOR * 1_000;
+        if expiring_ms > 0 && has_come(at_ms.saturating_sub(expiring_ms) + 1) {
+            found.expiring_messages += counts.waiting;
+            keep_best(&mut self.next_expiry_ms, Less, client_id, at_ms);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

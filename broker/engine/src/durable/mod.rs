@@ -1,0 +1,41 @@
+//! Connects the replicated queues of persistent sessions to the node. `raft-store/state/src/queues` has the queues and their
+//! rules; this module proposes *records*, each of which is one change of the queues, and follows their effects.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `replicate` | into the queues: the records of a client's message |
+//! | `parked` | QoS 2 records that wait for the table |
+//! | `broadcasts`, `broadcast_acks` | messages for very many queues: the leader names the receivers, and the acknowledgement waits |
+//! | `forwarding` | wills and delayed messages, which have no connection |
+//! | `moved_replay` | the unsent retained messages of a session that has left this node |
+//! | `observer` | passes the effects of applied records to the shards |
+//! | `from_queue` | out of the queues: sends from this node's replica |
+//! | `passed` | messages that came through the log for sessions without a queue |
+//! | `limits`, `quotas` | the limits that records carry; the limit of each queue's user |
+//! | `duties` | hints for the leader's task, `runtime/leader_duties` |
+//! | `ends`, `chosen_ends` | finds queues whose session has ended, and tells an expiry from a wanted end |
+//! | `inherited` | sessions whose queues are still being imported |
+//! | `purge` | empties a queue for an operator |
+//! | `backlog`, `gauges` | the longest and fullest queues; the messages of offline sessions |
+//! | `walk`, `idle` | visit all queues in slices, and skip a scan that could find nothing new |
+
+pub mod backlog;
+pub(crate) mod broadcast_acks;
+pub(crate) mod broadcasts;
+mod chosen_ends;
+pub(crate) mod duties;
+pub(crate) mod ends;
+pub(crate) mod forwarding;
+mod from_queue;
+pub(crate) mod gauges;
+pub(crate) mod idle;
+pub(crate) mod inherited;
+pub(crate) mod limits;
+mod moved_replay;
+pub(crate) mod observer;
+pub(crate) mod parked;
+mod passed;
+pub(crate) mod purge;
+pub(crate) mod quotas;
+mod replicate;
+pub(crate) mod walk;

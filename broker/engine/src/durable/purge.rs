@@ -1,0 +1,75 @@
+//! Empties the queue of a persistent session for an operator. The session and its subscriptions stay.
+
+use crate::node::engine::Engine;
+use raftmq_proto::versions::WITH_BUDGETS;
+use raftmq_store::{
+    Urgency,
+    queues::{LAPSED_MAX, Record, Records},
+};
+
+/// The most deliveries that one record removes, so that applying it takes a few milliseconds.
+const RECORD_DELIVERIES: usize = 8_192;
+
+/// Why a queue was not emptied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PurgeError {
+    /// The client has no session, or an ordinary one.
+    #[error("the client has no persistent session")]
+    NoQueue,
+    /// A node of an earlier version could not apply the record.
+    #[error("a queue can be emptied only after every node has been upgraded")]
+    NotUpgraded,
+    /// This node has lost its place in the cluster. A part of the messages may be gone.
+    #[error("the queues cannot be changed at the moment")]
+    Unavailable,
+}
+
+/// Removes the messages that the queue has now, also the withheld ones, and returns their number. QoS 2 messages that
+/// the client may have seen stay. For a connected client, the number includes messages that it acknowledges during the call.
+///
+/// # Errors
+/// [`PurgeError`].
+pub async fn purge(engine: &Engine, client_id: &str) -> Result<u64, PurgeError> {
+    let session = engine
+        .store
+        .table()
+        .read()
+        .session(client_id)
+        .map(|session| session.id);
+    let session = session.ok_or(PurgeError::NoQueue)?;
+    let log = engine.store.queues();
+    let last = log.read().queue(session).map(|queue| queue.last_number());
+    let last = last.ok_or(PurgeError::NoQueue)?;
+    if !engine.store.uses_protocol(WITH_BUDGETS) {
+        return Err(PurgeError::NotUpgraded);
+    }
+    let (mut removed, mut upto) = (0, 0);
+    loop {
+        let before = removed;
+        if let Some(queue) = log.read().queue(session) {
+            for (_, delivery) in queue.removable(upto + 1..=last).take(RECORD_DELIVERIES) {
+                (removed, upto) = (removed + 1, delivery.number);
+            }
+        }
+        let mut records = Records::default();
+        if removed > before {
+            records.push(&Record::Purged { session, upto });
+        }
+        if let Some(queue) = log.read().queue(session)
+            && queue
+                .withheld()
+                .any(|withheld| withheld.delivery.number <= last)
+        {
+            removed += queue.withheld_count().min(LAPSED_MAX) as u64;
+            records.push(&Record::Lapsed {
+                session,
+                at_ms: u64::MAX,
+            });
+        }
+        if records.is_empty() {
+            return Ok(removed);
+        }
+        let applied = log.proposer().propose(records, Urgency::Awaited).await;
+        applied.map_err(|_| PurgeError::Unavailable)?;
+    }
+}

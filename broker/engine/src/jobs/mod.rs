@@ -1,0 +1,23 @@
+//! Moves *jobs*, the messages of a share group, from one member to another.
+//!
+//! | module | runs on | concern |
+//! | --- | --- | --- |
+//! | `balance` | the publisher's shard | passes over members whose replicated queues are stalled or full |
+//! | `forward` | any shard | sends a job to the chosen member |
+//! | `busy_member` | the member's shard | a new job for a member that is stalled, full or denied |
+//! | `hung_member` | the member's shard | the unsent jobs of a member that acknowledges nothing |
+//! | `left_members` | the member's shard | the jobs of a clean session that has ended |
+//! | `stale` | the leader | the jobs and expired messages in queues that nobody reads |
+//! | `withheld` | the leader | the jobs that their member may not read |
+//! | `orphans` | the leader | the jobs of a persistent session that has ended |
+//! | `heirs` | both | finds the member that takes a job over |
+
+mod balance;
+mod busy_member;
+mod forward;
+pub(crate) mod heirs;
+mod hung_member;
+mod left_members;
+pub(crate) mod orphans;
+pub(crate) mod stale;
+pub(crate) mod withheld;

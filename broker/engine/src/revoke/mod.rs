@@ -1,0 +1,18 @@
+//! Applies changed access rules and accounts to the sessions that exist. A denied subscription is *suspended*, and a denied
+//! queued message is *withheld*. Both return if the rules are corrected within the grace time.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `connected` | ends the logins, and suspends the subscriptions and wills, of connected clients |
+//! | `review` | judges each message of a connected client until none from before the change is left |
+//! | `offline` | the same for offline sessions and their queues |
+//! | `withhold` | searches a queue for denied messages, and withholds or reinstates them |
+//! | `votes` | whether a majority of the nodes confirms a denial |
+//! | `suspended` | counts the suspended and withheld parts of a session |
+
+pub(crate) mod connected;
+mod offline;
+mod review;
+pub(crate) mod suspended;
+pub(crate) mod votes;
+pub(crate) mod withhold;

@@ -1,0 +1,17 @@
+//! Starts and stops the threads and tasks of the engine, and passes their inputs to the other modules. Only this module
+//! works on a whole shard.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `lifecycle` | opens the store, builds the engine, starts and stops it |
+//! | `leader_duties` | the task of the queues' leader, which calls `durable`, `streams` and `jobs` |
+//! | `drain`, `delayed` | execute drains and publish delayed messages, as the table orders |
+//! | `table_observer` | passes the table's events to the shards, in log order |
+//! | `event_loop` | a shard's threads, timers and mail |
+
+mod delayed;
+mod drain;
+pub(crate) mod event_loop;
+mod leader_duties;
+pub(crate) mod lifecycle;
+mod table_observer;
