@@ -48,7 +48,6 @@ pub mod streams;
 mod testing;
 #[cfg(test)]
 mod tests;
-pub mod upgrade;
 
 use raftmq_cluster_port as cluster_port;
 use raftmq_scheduler as scheduler;
@@ -71,9 +70,11 @@ pub use durable::{
     forwarding::carry_all,
     gauges::count_offline,
     idle::Revision,
+    inherited,
     purge::{PurgeError, purge},
 };
 pub use node::{
+    disk_watch::RESERVE_BYTES,
     draining::Step as DrainStep,
     engine::{Engine, control},
     events::{Terms, Watch, Watched},

@@ -7,7 +7,7 @@ use crate::{
 };
 use raftmq_config::{Config, FlagValue, Sources};
 use raftmq_connector_runner::Supervisor;
-use raftmq_engine::{ClusterPort, Engine, Lifecycle, Parts, local_client, store_config, upgrade};
+use raftmq_engine::{ClusterPort, Engine, Lifecycle, Parts, local_client, store_config};
 use raftmq_plugin_api::{Extensions, ExtensionsCell, RetainLimits};
 use raftmq_store::{Limits, Readiness, queues::IdSpace, table::BroadcastSizes};
 use rand::{RngExt, rngs::StdRng};
@@ -282,7 +282,7 @@ async fn serve(
     lifecycle
         .start(&config, sockets, Vec::new())
         .expect("no thread is needed");
-    let import = tokio::spawn(upgrade::run(
+    let import = tokio::spawn(raftmq_legacy::run(
         engine.clone(),
         config.node.data_dir.clone(),
         None,

@@ -5,7 +5,7 @@
 
 use super::streams::add_to_streams;
 use raftmq_api::{BackupFile, ImportError, ImportReport, SessionExpiry};
-use raftmq_engine::{Engine, upgrade};
+use raftmq_engine::{Engine, inherited};
 use raftmq_proto::{
     v1::{self, backup_item::Kind},
     versions::{WITH_ACCOUNTS, WITH_CONNECTORS, WITH_RESTORE, WITH_STREAMS},
@@ -172,7 +172,7 @@ fn records_for(engine: &Engine, items: &[Kind]) -> Result<Records, ImportError> 
         if let Kind::Queue(part) = item
             && let Some(session) = table.session(&part.client_id)
             && session.is_restored
-            && upgrade::awaits_import(session, &table, &queues)
+            && inherited::awaits_import(session, &table, &queues)
         {
             let owner = Owner {
                 claim: Claim {
@@ -181,7 +181,7 @@ fn records_for(engine: &Engine, items: &[Kind]) -> Result<Records, ImportError> 
                 },
                 client_id: &part.client_id,
                 node: session.node.0,
-                limits: upgrade::limits_of(engine, &part.client_id),
+                limits: inherited::limits_of(engine, &part.client_id),
             };
             records.restore(owner, part).map_err(refused)?;
         }

@@ -1,7 +1,6 @@
 //! Creates the data directory and checks this process's access to it. The check changes nothing, so it is safe while
 //! another process uses the directory.
 
-use raftmq_engine::upgrade;
 use raftmq_mqtt::text::shell_word;
 use raftmq_plugins::COMMANDS_FILE;
 use raftmq_telemetry::platform::Platform;
@@ -23,7 +22,7 @@ const OURS: [&str; 9] = [
     "log",
     COMMANDS_FILE,
     "raft",
-    upgrade::JOURNAL_DIR,
+    raftmq_legacy::JOURNAL_DIR,
     "snapshots",
 ];
 /// The mode of a new data directory.

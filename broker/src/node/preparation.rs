@@ -10,8 +10,8 @@ use super::{
 };
 use raftmq_config::{Config, ListenerConfig, Loaded, Origin, Peer as Member, SocketKind};
 use raftmq_connector_rmqtt::RmqttBridges;
+use raftmq_engine::ClusterPort;
 use raftmq_engine::store_config;
-use raftmq_engine::{ClusterPort, upgrade};
 use raftmq_net::listener::{self, Listener};
 use raftmq_plugin_api::{Entrance, Note};
 use raftmq_plugins::{Deployment, PluginRegistry, Setup};
@@ -171,7 +171,11 @@ fn data_directory(config: &Config) -> Result<Vec<Note>, StartError> {
         return Err(StartError::Peer(obstacle));
     }
     match identity {
-        Some(identity) => Ok(upgrade::check(data_dir, &identity, config.members().len())?),
+        Some(identity) => Ok(raftmq_legacy::check(
+            data_dir,
+            &identity,
+            config.members().len(),
+        )?),
         None => Ok(Vec::new()),
     }
 }

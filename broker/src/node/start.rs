@@ -20,7 +20,7 @@ use super::{
 use futures::FutureExt;
 use raftmq_api::{Api, Identity, Phase};
 use raftmq_config::{Config, Loaded};
-use raftmq_engine::{Engine, Lifecycle, ListenSockets, Parts, permanent, store_config, upgrade};
+use raftmq_engine::{Engine, Lifecycle, ListenSockets, Parts, permanent, store_config};
 use raftmq_net::listener::open::{self, Opened};
 use raftmq_plugin_api::Note;
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
@@ -70,8 +70,8 @@ impl Node {
         raftmq_plugins::passwords::limit_memory(&engine.budget);
         raftmq_plugins::reserve_for_web_hook(&engine.budget);
         plugins.forget_overruled().map_err(StartError::Plugins)?;
-        // Queued messages that version 0.1.0 left on this node. `upgrade::run` imports them.
-        let journal = upgrade::load(&config.node.data_dir, engine.store.identity()).await?;
+        // Queued messages that version 0.1.0 left on this node. `raftmq_legacy::run` imports them.
+        let journal = raftmq_legacy::load(&config.node.data_dir, engine.store.identity()).await?;
         let plugins = Arc::new(plugins);
         for listener in &engine.listeners[1..] {
             tracing::info!(
@@ -105,7 +105,7 @@ impl Node {
             &query_threads,
             connectors,
         )?;
-        let import = upgrade::run(engine.clone(), config.node.data_dir.clone(), journal);
+        let import = raftmq_legacy::run(engine.clone(), config.node.data_dir.clone(), journal);
         servers.push(tokio::spawn(import));
         let of_files = permanent("the connectors of files", &engine.stopping, of_files);
         let mut ended = engine.ended.clone();

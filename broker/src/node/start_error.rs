@@ -2,7 +2,7 @@
 
 pub use super::data_dir::Unusable;
 use raftmq_config::ListenerConfig;
-use raftmq_engine::upgrade::JournalError;
+use raftmq_legacy::JournalError;
 use raftmq_store::OpenError;
 use raftmq_tls::TlsError;
 use std::{io, net::SocketAddr};

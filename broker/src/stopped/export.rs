@@ -3,7 +3,8 @@
 use super::{failed, report};
 use clap::Args;
 use raftmq_api::BackupExtent;
-use raftmq_engine::{carry_all, upgrade::JOURNAL_DIR};
+use raftmq_engine::carry_all;
+use raftmq_legacy::JOURNAL_DIR;
 use raftmq_store::{StoppedDir, StoppedNode};
 use raftmq_telemetry::clock::steady_ms;
 use raftmq_tools::{

@@ -2,7 +2,7 @@
 
 use super::{failed, report};
 use clap::Args;
-use raftmq_engine::upgrade::JOURNAL_DIR;
+use raftmq_legacy::JOURNAL_DIR;
 use raftmq_store::{RecoverableDir, Recovered, StoppedDir, StoppedNode};
 use raftmq_telemetry::clock::steady_ms;
 use raftmq_tools::{

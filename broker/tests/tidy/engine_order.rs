@@ -15,7 +15,7 @@ const ORDER: &str = "node node/ids node/clock node/fatal node/stored node/strike
     shard shard/policy shard/proposals shard/deliver shard/disconnect shard/publish shard/subscribe shard/connection \
     streams revoke durable jobs connect admin \
     runtime runtime/event_loop runtime/table_observer runtime/drain runtime/delayed \
-    runtime/leader_duties runtime/lifecycle upgrade";
+    runtime/leader_duties runtime/lifecycle";
 
 /// The imports against the order: in each line the user, the module with the items that it may name, and the reason.
 const EXCEPTIONS: &str = include_str!("upward_imports.txt");
@@ -298,9 +298,7 @@ fn the_documentation_lists_the_features_in_order() {
     let text = read(&Path::new(ENGINE).join("lib.rs"));
     let rows = text.lines().filter_map(|line| line.strip_prefix("//! | `"));
     let listed = Vec::from_iter(rows.filter_map(|row| row.split('`').next()).rev());
-    let features = ORDER
-        .split(' ')
-        .filter(|module| !module.contains('/') && *module != "upgrade");
+    let features = ORDER.split(' ').filter(|module| !module.contains('/'));
     assert_eq!(listed, Vec::from_iter(features));
 }
 

@@ -40,7 +40,7 @@ const FORMATS: [(&str, &str, &str); 14] = [
     ),
     (
         "journal",
-        "broker/engine/src/upgrade/journal.rs",
+        "broker/legacy/src/journal.rs",
         r"const FORMAT: Format = Format \{[^}]+version: ",
     ),
     (

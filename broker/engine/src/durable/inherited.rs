@@ -15,7 +15,11 @@ const IMPORT_TIMEOUT: Duration = Duration::from_secs(4);
 ///
 /// # Errors
 /// The session still awaits its import.
-pub async fn admit(engine: &Engine, client_id: &str, clean_start: bool) -> Result<(), String> {
+pub(crate) async fn admit(
+    engine: &Engine,
+    client_id: &str,
+    clean_start: bool,
+) -> Result<(), String> {
     let is_inherited = |table: &Table| {
         table
             .session(client_id)
@@ -46,7 +50,7 @@ pub fn awaits_import(session: &Session, table: &Table, queues: &Queues) -> bool 
 }
 
 /// The node of the client's session, if the session awaits its import.
-pub(crate) fn awaited_on(engine: &Engine, client_id: &str) -> Option<u64> {
+pub fn awaited_on(engine: &Engine, client_id: &str) -> Option<u64> {
     let queues = engine.store.queues().read();
     let table = engine.store.table().read();
     let session = table.session(client_id)?;

@@ -29,7 +29,7 @@ pub(crate) mod forwarding;
 mod from_queue;
 pub(crate) mod gauges;
 pub(crate) mod idle;
-pub(crate) mod inherited;
+pub mod inherited;
 pub(crate) mod limits;
 mod moved_replay;
 pub(crate) mod observer;

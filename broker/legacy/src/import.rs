@@ -11,7 +11,7 @@ use super::{
     plan::Plan,
     progress::{self, Progress},
 };
-use crate::node::engine::Engine;
+use raftmq_engine::Engine;
 use raftmq_store::{
     RecordsLost, Urgency,
     queues::{Queues, Records, SessionId},

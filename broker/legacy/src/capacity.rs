@@ -1,7 +1,8 @@
 //! Checks that this node can hold the queues of all nodes. A node that runs out of memory during the import would do so
 //! at each start, because the Raft log has the records.
 
-use crate::node::disk_watch::{RESERVE_BYTES, free_bytes};
+use raftmq_engine::RESERVE_BYTES;
+use raftmq_store::free_bytes;
 use std::path::Path;
 
 /// The free bytes of this node.

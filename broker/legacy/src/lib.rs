@@ -10,9 +10,14 @@
 //! | `plan` | a journal as numbered records |
 //! | `progress` | how far each node is, as the group stores it |
 //! | `import` | the steps of one node |
-//! | `opening` | sessions that await their import, and their CONNECTs |
+//! | `opening` | opens the sessions that await their import |
 //! | `capacity` | the memory and disk space that the import needs |
 //! | `aside` | the imported journal's last day |
+
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests run on the real machine")
+)]
 
 mod aside;
 mod capacity;
@@ -26,9 +31,9 @@ mod progress;
 #[cfg(test)]
 mod tests;
 
-use crate::node::engine::Engine;
 use capacity::Capacity;
 use plan::Plan;
+use raftmq_engine::Engine;
 use raftmq_plugin_api::Note;
 use raftmq_store::{
     Identity,
@@ -40,8 +45,6 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-
-pub use crate::durable::inherited::{admit, awaits_import, limits_of};
 
 /// The journal's folder in the data directory.
 pub const JOURNAL_DIR: &str = "sessions";

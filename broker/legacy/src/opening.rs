@@ -10,9 +10,9 @@ use super::{
     plan::Plan,
     progress::Progress,
 };
-use crate::{
-    durable::inherited::{awaited_on, awaits_import, limits_of},
-    node::engine::Engine,
+use raftmq_engine::{
+    Engine,
+    inherited::{awaited_on, awaits_import, limits_of},
 };
 use raftmq_store::{
     RecordsLost,
