@@ -61,11 +61,11 @@ export function askToRemove(id, done) {
  * @param {any} forecast
  * @returns {Child[]}
  */
-function meaning(id, { voters_after: left, majority_after: needed, spare_after: spare, unimported_sessions: unimported }) {
+function meaning(id, { voters_after: left, majority_after: needed, spare_after: spare, outage_after: outage, unimported_sessions: unimported }) {
   return [
     facts([["Nodes after that", listed(left)], ["Needed to serve", count(needed)]]),
     unimported ? notice("warn", `Node ${id} has not imported its data of version 0.1.0. The queued messages of ${plural(unimported, "session")} are lost.`)
       : h("p", {}, "Persistent sessions keep their queued messages."),
-    spare ? null : notice("warn", "After that, the next failure stops the service. Let another node join soon."),
+    spare ? null : notice("warn", outage ? `After that, the cluster is out of service: ${outage}.` : "After that, the next failure stops the service. Let another node join soon."),
   ];
 }

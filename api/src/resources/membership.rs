@@ -4,6 +4,7 @@
 use axum::extract::State;
 use axum::response::Response;
 use raftmq_api_types::{Code, MemberChange, MembershipChanged, RemovedLoad};
+use raftmq_store::health::{ClusterView, NodeState, NodeView, Outage};
 use raftmq_store::{MembershipChange, MembershipError, Mode};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -91,11 +92,20 @@ async fn removed_load(api: &Api, id: u64) -> Option<RemovedLoad> {
     })
 }
 
-fn member_change(done: MembershipChange) -> MemberChange {
-    let majority_after = done.voters_after.len() / 2 + 1;
+/// Judges the cluster after a change, from the present `view`.
+fn member_change(done: MembershipChange, view: ClusterView) -> MemberChange {
+    let after = view.with_members(&done.voters_after);
+    let outage = match after.outage() {
+        // A removal that is repeated after a change of the leader lists no voters.
+        _ if after.voters.is_empty() => None,
+        None | Some(Outage::NoLeader) => None,
+        Some(Outage::AllDrained) => Some("no node takes clients"),
+        Some(Outage::TooFewRunning | Outage::TooFewCurrent) => Some("no majority is ready"),
+    };
     MemberChange {
-        spare_after: done.up_after.len().saturating_sub(majority_after),
-        majority_after,
+        majority_after: after.needed(),
+        spare_after: after.failures_survived(),
+        outage_after: outage.map(str::to_owned),
         change: done.change,
         voters: done.voters,
         voters_after: done.voters_after,
@@ -117,8 +127,28 @@ async fn admit(
     let mode = mode(&parameters)?;
     let unimported = api.replicated().unimported_sessions(id).await;
     let changed = api.replicated().admit(id, address, mode).await;
-    let changed = changed.map(|change| with_moved_node_up(change, id));
-    told(id, mode, changed, None, unimported)
+    let done = with_moved_node_up(changed.map_err(|error| refused(id, error))?, id);
+    let mut view = api.view().await;
+    if done.change != "unchanged" {
+        view.nodes.insert(id, admitted_node(&api, id));
+    }
+    Ok(told(id, mode, member_change(done, view), None, unimported))
+}
+
+/// A node as it will be when it has caught up.
+fn admitted_node(api: &Api, id: u64) -> NodeView {
+    let nodes = api.replicated().nodes();
+    let state = match nodes
+        .iter()
+        .any(|node| node.id == id && node.drain.is_some())
+    {
+        true => NodeState::Drained,
+        false => NodeState::Serving,
+    };
+    NodeView {
+        state,
+        answers: true,
+    }
 }
 
 /// A node that moves is down at its old address, but it has just answered the leader at the new one.
@@ -139,25 +169,26 @@ async fn remove(
     let load = removed_load(&api, id).await;
     let unimported = api.replicated().unimported_sessions(id).await;
     let changed = api.replicated().remove(id, mode).await;
-    told(id, mode, changed, load, unimported)
+    let done = changed.map_err(|error| refused(id, error))?;
+    let change = member_change(done, api.view().await);
+    Ok(told(id, mode, change, load, unimported))
 }
 
 fn told(
     node_id: u64,
     mode: Mode,
-    changed: Result<MembershipChange, MembershipError>,
+    change: MemberChange,
     load: Option<RemovedLoad>,
     unimported: u64,
-) -> Result<Response, ApiError> {
-    let change = member_change(changed.map_err(|error| refused(node_id, error))?);
+) -> Response {
     let loses_disk = matches!(change.change.as_str(), "leaves" | "replaces");
-    Ok(reply::json(&MembershipChanged {
+    reply::json(&MembershipChanged {
         node_id,
         change,
         dry_run: mode == Mode::Forecast,
         unimported_sessions: (loses_disk && unimported > 0).then_some(unimported),
         load,
-    }))
+    })
 }
 
 fn mode(parameters: &Parameters) -> Result<Mode, ApiError> {
@@ -240,8 +271,7 @@ mod tests {
                 voters_after: vec![1, 2, 3],
                 up_after,
             };
-            let change = member_change(with_moved_node_up(done, 2));
-            assert_eq!((change.up_after, change.spare_after), (vec![1, 2, 3], 1));
+            assert_eq!(with_moved_node_up(done, 2).up_after, [1, 2, 3]);
         }
     }
 }

@@ -3,19 +3,49 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use raftmq_api::node::DrainReply;
+use raftmq_api::node::{DrainReply, VitalsReply};
+use raftmq_proto::v1::HealthReport;
+use raftmq_store::health::NodeState::{self, Behind, Drained, Serving};
 use raftmq_store::{MembershipChange, MembershipError};
 use serde_json::json;
 
 use crate::world::{Reply, Setup, TestNode, View, World, dead_peer, serve_peer};
 
 async fn world(membership: Result<MembershipChange, MembershipError>) -> (World, Arc<View>) {
+    world_of(&[Serving; 3], membership).await
+}
+
+/// Nodes 1, 2, ... in these states.
+async fn world_of(
+    states: &[NodeState],
+    membership: Result<MembershipChange, MembershipError>,
+) -> (World, Arc<View>) {
+    let node = |state: &NodeState| {
+        let health = HealthReport {
+            state: state.word().into(),
+            ..Default::default()
+        };
+        Arc::new(TestNode {
+            vitals: VitalsReply {
+                health: Some(health),
+                leader_id: Some(1),
+                ..Default::default()
+            },
+            ..Default::default()
+        })
+    };
+    let mut peers = Vec::new();
+    for (id, state) in (2..).zip(&states[1..]) {
+        peers.push((id, serve_peer(id, node(state)).await));
+    }
     let view = Arc::new(View {
         membership,
         ..View::default()
     });
     let setup = Setup {
         view: view.clone(),
+        local: node(&states[0]),
+        peers,
         ..Setup::default()
     };
     (setup.start().await, view)
@@ -61,6 +91,37 @@ async fn a_join_reaches_the_store_and_is_reported_with_its_failure_margin() {
         "Forecast remove 4",
     ];
     assert_eq!(asked, expected);
+}
+
+#[tokio::test]
+async fn the_forecast_of_a_removal_counts_drained_nodes_and_those_that_are_behind() {
+    let leaves = MembershipChange {
+        change: "leaves".into(),
+        voters: vec![1, 2, 3, 4],
+        voters_after: vec![2, 3, 4],
+        up_after: vec![2, 3, 4],
+    };
+    for (states, spare, outage) in [
+        ([Drained, Drained, Drained, Serving], 0, None),
+        ([Drained, Drained, Serving, Serving], 1, None),
+        ([Serving, Behind, Serving, Serving], 0, None),
+        (
+            [Serving, Drained, Drained, Drained],
+            0,
+            Some("no node takes clients"),
+        ),
+        (
+            [Serving, Behind, Behind, Serving],
+            0,
+            Some("no majority is ready"),
+        ),
+    ] {
+        let (world, _) = world_of(&states, Ok(leaves.clone())).await;
+        let forecast = world.delete("/api/v1/cluster/nodes/1?dry_run=true").await;
+        let forecast = forecast.json();
+        assert_eq!(forecast["spare_after"], spare, "{states:?}");
+        assert_eq!(forecast["outage_after"].as_str(), outage, "{states:?}");
+    }
 }
 
 /// Node 2 has clients and sessions, or does not answer.

@@ -189,6 +189,9 @@ pub struct MemberChange {
     pub voters_after: Vec<u64>,
     pub up_after: Vec<u64>,
     pub majority_after: usize,
-    /// How many of those that are up may fail then.
+    /// How many nodes may fail then, whichever they are, while a majority is ready and a node takes clients.
     pub spare_after: usize,
+    /// Why the cluster does not serve then. Absent: it serves.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outage_after: Option<String>,
 }

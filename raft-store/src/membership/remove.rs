@@ -9,6 +9,7 @@ use raftmq_proto::v1 as proto;
 use super::{
     Members, MembershipChange, MembershipError, Mode, STEP_TIMEOUT, holds_within, of_node, refused,
 };
+use crate::health::{ClusterView, NodeState};
 use crate::network::pool::Purpose;
 use crate::types::{Member, Membership, voters};
 
@@ -71,8 +72,9 @@ impl Members {
             let reason = format!("node {node_id} is the last one that votes");
             return Err(refused("last_node", reason));
         }
-        let (up, all) = (told.up_after.len(), told.voters_after.len());
-        if up <= all / 2 {
+        let after = self.view_after_removal(&told.voters_after);
+        if after.running() < after.needed() {
+            let (up, all) = (after.running(), after.voters.len());
             let reason = format!(
                 "without node {node_id} only {up} of {all} voters are up, which is no majority: start those that are down, \
                  or remove them first"
@@ -80,11 +82,9 @@ impl Members {
             return Err(refused("no_quorum", reason));
         }
         // A node that is down supplies no segments, and a copy may be waiting for its removal.
-        let lacks = |id: &&u64| self.stream_copy.is_incomplete(**id);
-        let lacking: Vec<&u64> = told.up_after.iter().filter(lacks).collect();
-        if let Some(other) = lacking.first()
+        if let Some(other) = after.in_state(NodeState::Behind).first()
             && self.is_up(node_id)
-            && up - lacking.len() <= all / 2
+            && after.current() < after.needed()
         {
             let reason = format!(
                 "node {other} lacks parts of the streams, so without node {node_id} no majority would have them. Wait until \
@@ -92,7 +92,30 @@ impl Members {
             );
             return Err(refused("change_refused", reason));
         }
+        // A leader must hand over first, and only a node that takes clients succeeds it.
+        let takers = self.table.read().view().takers_beside(node_id);
+        if node_id == self.local.node_id && takers.is_empty() {
+            let reason = format!(
+                "node {node_id} leads, and without it no node would take clients: run 'raftmq ctl undrain' for another node \
+                 first"
+            );
+            return Err(refused("change_refused", reason));
+        }
         Ok(told)
+    }
+
+    /// The leader's view of the remaining voters. A node that is up counts as current unless it lacks parts of the
+    /// streams, so a passing fault refuses no removal.
+    fn view_after_removal(&self, voters: &[u64]) -> ClusterView {
+        let mut view = self.table.read().view().with_members(voters);
+        for (id, node) in view.nodes.iter_mut().filter(|(_, node)| node.answers) {
+            if self.stream_copy.is_incomplete(*id) {
+                node.state = NodeState::Behind;
+            } else if !node.state.takes_clients() {
+                node.state = NodeState::Drained;
+            }
+        }
+        view
     }
 
     /// Asks the node to stop serving, and waits until the table shows it as down.

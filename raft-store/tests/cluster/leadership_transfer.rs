@@ -1,8 +1,8 @@
 use std::time::Duration;
 
 use raftmq_proto::v1::{Drain, Op, SetDrain, op::Kind};
-use raftmq_store::Role;
 use raftmq_store::table::{Outcome, Refusal};
+use raftmq_store::{MembershipError, Mode, Role};
 
 use crate::harness::{Cluster, TestResult, note, propose_until_done, until};
 
@@ -83,5 +83,25 @@ async fn a_single_node_cannot_transfer_leadership_and_keeps_serving() -> TestRes
     let refused = cluster.store(1).propose(drain(1)).await?;
     assert_eq!(refused, Outcome::Refused(Refusal::NoOtherNode));
     propose_until_done(cluster.store(1), &note("t", "goes on")).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn forecast_and_removal_refuse_only_a_leader_without_a_successor() -> TestResult {
+    let cluster = Cluster::serving(3).await?;
+    let leader = cluster.leader().await?;
+    let store = cluster.store(leader);
+    let others = Vec::from_iter((1..=3).filter(|id| *id != leader));
+    for id in &others {
+        propose_until_done(store, &drain(*id)).await?;
+    }
+    for mode in [Mode::Forecast, Mode::Do] {
+        let answer = store.remove(leader, mode).await;
+        let Err(MembershipError::Refused { reason, .. }) = &answer else {
+            panic!("{mode:?}: {answer:?}");
+        };
+        assert!(reason.contains("raftmq ctl undrain"), "{reason}");
+    }
+    store.remove(others[0], Mode::Do).await?;
     Ok(())
 }

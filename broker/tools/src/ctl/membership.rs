@@ -131,6 +131,9 @@ fn sentences(forecast: &MembershipChanged, address: &str) -> Vec<String> {
 
 /// Describes how many failures the cluster survives after the change.
 fn spare(forecast: &MembershipChanged) -> String {
+    if let Some(outage) = &forecast.change.outage_after {
+        return format!("After this the cluster is out of service: {outage}.");
+    }
     match forecast.change.spare_after as u64 {
         0 => "After this the next failure stops the service.".to_owned(),
         spare => {
@@ -212,6 +215,14 @@ mod tests {
         forecast["unimported_sessions"] = 4.into();
         let text = sentences(&sample(&forecast), "").join(" ");
         assert!(text.ends_with("of 4 sessions are lost."), "{text}");
+    }
+
+    #[test]
+    fn a_removal_that_stops_the_service_says_so() {
+        let mut forecast = forecast("leaves", &[1, 2], 0);
+        forecast["outage_after"] = "no node takes clients".into();
+        let expected = "After this the cluster is out of service: no node takes clients.";
+        assert_eq!(sentences(&sample(&forecast), "")[1], expected);
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! The health of a node and of the cluster. Each verdict in the API, the doctor, the metrics, a stop or a drain comes
-//! from [`ClusterView`].
+//! The health of a node and of the cluster. [`ClusterView`] says whether the cluster serves, and whether it would without
+//! a node. The API, the doctor, the metrics, a stop, a drain and a removal ask it.
 
 mod node;
 #[cfg(test)]

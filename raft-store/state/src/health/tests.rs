@@ -56,7 +56,26 @@ fn service_needs_a_current_majority_and_a_node_that_takes_clients() {
         assert_eq!(view.outage(), outage, "{states:?}");
         let found = view.voters.iter().copied().filter(|id| view.can_spare(*id));
         assert_eq!(Vec::from_iter(found), spare, "{states:?}");
+        assert_eq!(
+            view.survives_a_failure(),
+            spare.len() == states.len(),
+            "{states:?}"
+        );
     }
+}
+
+#[test]
+fn the_failures_survived_leave_a_majority_and_a_node_that_takes_clients() {
+    for (states, failures) in [
+        ([Serving, Serving, Serving, Drained, Drained], 2),
+        ([Serving, Serving, Drained, Drained, Drained], 1),
+        ([Serving, Serving, Serving, Serving, Behind], 1),
+    ] {
+        assert_eq!(view(&states).failures_survived(), failures, "{states:?}");
+    }
+    let four = view(&[Serving, Serving, Drained, Drained]);
+    assert_eq!(four.clone().with_members(&[1, 2, 3]).failures_survived(), 1);
+    assert_eq!(four.with_members(&[2, 3, 4]).failures_survived(), 0);
 }
 
 #[test]

@@ -123,7 +123,27 @@ impl ClusterView {
 
     /// Whether the cluster would serve after the failure of any one node.
     pub fn survives_a_failure(&self) -> bool {
-        self.nodes.keys().all(|id| self.can_spare(*id))
+        self.failures_survived() > 0
+    }
+
+    /// The number of nodes that may fail, whichever they are, while the cluster serves on.
+    pub fn failures_survived(&self) -> usize {
+        let spare_voters = |set: &Vec<u64>| {
+            let current = set.iter().filter(|id| self.state(**id).is_current());
+            current.count().saturating_sub(set.len() / 2 + 1)
+        };
+        let spare_takers = self.in_state(NodeState::Serving).len().saturating_sub(1);
+        let sets = std::iter::once(&self.voters).chain(&self.joint_voters);
+        sets.map(spare_voters).fold(spare_takers, usize::min)
+    }
+
+    /// The view after a change that leaves these members.
+    #[must_use]
+    pub fn with_members(mut self, members: &[u64]) -> Self {
+        self.nodes.retain(|id, _| members.contains(id));
+        self.voters = members.to_vec();
+        self.joint_voters.clear();
+        self
     }
 
     /// The other nodes that take clients.
