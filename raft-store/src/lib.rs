@@ -79,7 +79,7 @@ pub use queue_log::{
 };
 pub use raftmq_state::{Slice, health, queues, streams, table};
 pub use service::RaftService;
-pub use status::{ClusterStatus, MemberStatus, Readiness, Role};
+pub use status::{ClusterStatus, MemberStatus, Role};
 pub use stopped::{LogEnd, RecoverableDir, Recovered, StoppedDir, StoppedError, StoppedNode};
 pub use storage::identity::{Identity, IdentityError};
 pub use storage::log::{FlushTimes, LogOpenError, is_panic_handled};

@@ -74,15 +74,6 @@ pub struct ClusterStatus {
     pub members: Vec<MemberStatus>,
 }
 
-/// Whether this node may serve clients.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Readiness {
-    /// The node holds a lease, and its queues work.
-    Ready,
-    /// The node may not serve; holds the reason.
-    NotReady(String),
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -152,11 +152,11 @@ impl Cluster {
     /// The state of each node, for a report.
     pub fn describe(&self) -> String {
         let state = |id| {
-            let readiness = self
+            let health = self
                 .process(id)
-                .and_then(|it| it.ask(|engine| engine.store.readiness()));
+                .and_then(|it| it.ask(|engine| engine.store.health()));
             format!(
-                "\n    node {id}: {readiness:?}, job {:?}",
+                "\n    node {id}: {health:?}, job {:?}",
                 self.nodes[id - 1].job
             )
         };

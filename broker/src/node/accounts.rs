@@ -8,7 +8,7 @@ use raftmq_proto::{
     v1::{self, backup_item::Kind},
     versions::WITH_ACCOUNTS,
 };
-use raftmq_store::{ProposeError, Readiness, table::Outcome};
+use raftmq_store::{ProposeError, table::Outcome};
 use raftmq_tools::backup::file::Decoder;
 use std::{
     io::{self, BufReader},
@@ -30,10 +30,10 @@ impl TableDirectory {
         if self.0.lease.is_held() {
             return Ok(());
         }
-        match self.0.store.readiness() {
-            Readiness::Ready => Ok(()),
-            Readiness::NotReady(reason) => Err(ChangeError::Unavailable(format!(
-                "this node does not serve: {reason}"
+        match self.0.store.health() {
+            health if health.state.is_current() => Ok(()),
+            health => Err(ChangeError::Unavailable(format!(
+                "this node does not serve: {health}"
             ))),
         }
     }

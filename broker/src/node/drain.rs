@@ -7,10 +7,7 @@ use raftmq_api::{
 };
 use raftmq_engine::{DrainLoad, DrainStep, Engine};
 use raftmq_proto::v1;
-use raftmq_store::{
-    Readiness,
-    table::{Outcome, Refusal},
-};
+use raftmq_store::table::{Outcome, Refusal};
 use raftmq_telemetry::clock::wall_clock_ms;
 
 /// This node's clients and sessions, and the progress of its drain.
@@ -64,9 +61,9 @@ pub(super) fn progress(engine: &Engine, clients: u64) -> Option<DrainProgress> {
         sent_away: engine.draining.disconnected(),
         is_automatic: order.is_automatic,
         is_standby: order.is_standby,
-        behind: match engine.store.readiness() {
-            Readiness::Ready => String::new(),
-            Readiness::NotReady(reason) => reason,
+        behind: match engine.store.health() {
+            health if health.state.is_current() => String::new(),
+            health => health.to_string(),
         },
     })
 }

@@ -57,7 +57,7 @@ pub use memory::suit_allocator_to_budget;
 use raftmq_api::{Api, Phase};
 use raftmq_engine::{Engine, Lifecycle};
 use raftmq_plugins::PluginRegistry;
-use raftmq_store::Readiness;
+use raftmq_store::health::NodeHealth;
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 use tokio::{sync::watch, task::JoinHandle};
 
@@ -104,12 +104,9 @@ impl Node {
         self.http
     }
 
-    /// Whether the node serves clients, and if not, why.
-    pub fn readiness(&self) -> Readiness {
-        match health::of_member(&self.engine) {
-            health if health.state.takes_clients() => Readiness::Ready,
-            health => Readiness::NotReady(health.to_string()),
-        }
+    /// The node's state as a member of its cluster.
+    pub fn health(&self) -> NodeHealth {
+        health::of_member(&self.engine)
     }
 
     /// The addresses of the cluster's members, by node id. Empty until the node belongs to a cluster.

@@ -13,7 +13,7 @@ use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::time::{Duration, Instant};
 
-use raftmq_store::Readiness;
+use raftmq_store::health::{NodeHealth, NodeState};
 use tokio::time::sleep;
 
 use crate::cli::Lifetime;
@@ -61,7 +61,7 @@ pub async fn narrate(node: &Node, config: &Config, lifetime: Lifetime) -> Infall
         }
     }
     while manager.listens() {
-        manager.tell(&status(&node.readiness()));
+        manager.tell(&status(&node.health()));
         sleep(WHILE_SERVING).await;
     }
     std::future::pending().await
@@ -86,11 +86,14 @@ fn say(text: &str) {
 async fn until_serving(node: &Node, config: &Config, lifetime: Lifetime, manager: &ServiceManager) {
     let mut told = String::new();
     let mut tell_at = Instant::now() + PATIENCE;
-    while let Readiness::NotReady(reason) = node.readiness() {
+    while let health = node.health()
+        && !health.state.takes_clients()
+    {
+        let reason = health.to_string();
         if reason != told && Instant::now() >= tell_at {
-            manager.tell(&status(&Readiness::NotReady(reason.clone())));
+            manager.tell(&status(&health));
             match lifetime {
-                Lifetime::Own => say(&waiting(&reason, is_forming(node, config))),
+                Lifetime::Own => say(&waiting(&health, is_forming(node, config))),
                 Lifetime::Parent => say(&format!("{}\n", Report::Waiting(reason.clone()))),
             }
             told = reason;
@@ -100,10 +103,10 @@ async fn until_serving(node: &Node, config: &Config, lifetime: Lifetime, manager
     }
 }
 
-fn status(readiness: &Readiness) -> String {
-    match readiness {
-        Readiness::Ready => "STATUS=Serving clients".to_owned(),
-        Readiness::NotReady(reason) => format!("STATUS=Not serving: {}", reason.replace('\n', " ")),
+fn status(health: &NodeHealth) -> String {
+    match health.state.takes_clients() {
+        true => "STATUS=Serving clients".to_owned(),
+        false => format!("STATUS=Not serving: {health}").replace('\n', " "),
     }
 }
 
@@ -112,16 +115,16 @@ fn is_forming(node: &Node, config: &Config) -> bool {
     node.members().is_empty() && !config.cluster.join
 }
 
-/// Formats the reason with advice, unless the reason already names a command.
-fn waiting(reason: &str, is_forming: bool) -> String {
+/// Formats the reason for waiting. General advice follows, unless the node has its own or has failed.
+fn waiting(health: &NodeHealth, is_forming: bool) -> String {
     let advice = match is_forming {
-        _ if reason.contains("raftmq ctl") => "",
+        _ if health.advice.is_some() || health.state == NodeState::Failed => "",
         true => {
             "  Start all nodes of cluster.peers. A new cluster forms when they have reached each other.\n"
         }
         false => "  The node serves by itself as soon as this has changed.\n",
     };
-    format!("not serving yet: {reason}\n{advice}")
+    format!("not serving yet: {health}\n{advice}")
 }
 
 /// Lists the node's addresses and data directory, the dashboard first.
@@ -189,18 +192,19 @@ mod tests {
 
     #[test]
     fn a_node_that_waits_says_what_to_do() {
-        let forming = waiting("node 2 does not answer", true);
+        let not_joined = |problem| NodeHealth::new(NodeState::NotJoined, problem);
+        let forming = waiting(&not_joined("node 2 does not answer"), true);
         assert!(forming.contains("Start all nodes"), "{forming}");
-        let command = "not a member. To add this node: raftmq ctl join 2 m2:5363";
+        let refused = not_joined("not a member").advising("Admit it");
         assert_eq!(
-            waiting(command, true),
-            format!("not serving yet: {command}\n")
+            waiting(&refused, true),
+            "not serving yet: not a member. Admit it\n"
         );
     }
 
     #[test]
     fn a_status_is_one_line() {
-        let status = status(&Readiness::NotReady("one\nREADY=1".to_owned()));
+        let status = status(&NodeHealth::new(NodeState::Starting, "one\nREADY=1"));
         assert_eq!(status, "STATUS=Not serving: one READY=1");
     }
 }

@@ -63,7 +63,7 @@ impl Store {
     }
 
     /// Opens the data directory and starts to take part in the cluster, or to form it. Does not wait for other nodes;
-    /// [`Store::readiness`] reports progress. Runs on the current tokio runtime, which should have spare threads,
+    /// [`Store::health`] reports progress. Runs on the current tokio runtime, which should have spare threads,
     /// because a late heartbeat can cause an election.
     pub async fn open(config: StoreConfig, observer: impl Observer) -> Result<Self, OpenError> {
         Self::open_boxed(config, Box::new(observer)).await

@@ -8,7 +8,6 @@ use crate::clock::Moment;
 use crate::health::{NodeHealth, NodeState};
 use crate::membership::formation::Formation;
 use crate::raft::abdication::QueueHealth;
-use crate::status::Readiness;
 
 /// A leader finds a node that has just started within a fraction of this time.
 const FOUND_WITHIN: Duration = Duration::from_secs(2);
@@ -16,14 +15,6 @@ const FOUND_WITHIN: Duration = Duration::from_secs(2);
 const NO_MAJORITY: &str = "there is no contact with a majority of the cluster";
 
 impl Store {
-    /// Whether this node may serve, and why not.
-    pub fn readiness(&self) -> Readiness {
-        match self.health() {
-            health if health.state.is_current() => Readiness::Ready,
-            health => Readiness::NotReady(health.to_string()),
-        }
-    }
-
     /// The state of this node, regardless of a drain.
     pub fn health(&self) -> NodeHealth {
         if self.inner.followers.lease.is_held() {

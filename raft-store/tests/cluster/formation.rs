@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use raftmq_store::{IdentityError, OpenError, Readiness, Role, Store};
+use raftmq_store::{IdentityError, OpenError, Role, Store};
 
 use crate::harness::{Cluster, TestResult, Witness, note, noted, propose_until_done, until};
 
@@ -19,8 +19,8 @@ async fn no_cluster_forms_before_every_listed_node_has_answered() -> TestResult 
     cluster.start(1).await?;
     cluster.start(3).await?;
     until("node 1 says whom it waits for", || async {
-        let readiness = cluster.store(1).readiness();
-        matches!(&readiness, Readiness::NotReady(reason) if reason.contains("node 2")).then_some(())
+        let health = cluster.store(1).health();
+        health.to_string().contains("node 2").then_some(())
     })
     .await?;
     assert_eq!(cluster.store(1).identity().cluster_id, None);
@@ -57,8 +57,10 @@ async fn a_node_that_lost_its_disk_does_not_rejoin_and_reports_why() -> TestResu
     std::fs::remove_dir_all(cluster.data_dir(2))?;
     cluster.start(2).await?;
     until("node 2 says that its directory is empty", || async {
-        let readiness = cluster.store(2).readiness();
-        matches!(&readiness, Readiness::NotReady(reason) if reason.contains("already a member"))
+        let health = cluster.store(2).health();
+        health
+            .to_string()
+            .contains("already a member")
             .then_some(())
     })
     .await?;
@@ -86,14 +88,13 @@ async fn nodes_of_two_clusters_never_become_one() -> TestResult {
     until(
         "the stray node says that there is another cluster",
         || async {
-            let readiness = stray.readiness();
-            matches!(&readiness, Readiness::NotReady(reason) if reason.contains("not a member"))
-                .then_some(())
+            let health = stray.health();
+            health.to_string().contains("not a member").then_some(())
         },
     )
     .await?;
     assert_eq!(stray.identity().cluster_id, None);
-    assert_eq!(first.store(1).readiness(), Readiness::Ready);
+    assert!(first.store(1).health().state.is_current());
     stray.shutdown(Duration::ZERO).await;
     Ok(())
 }

@@ -16,8 +16,7 @@ use raftmq_proto::v1::{
 use raftmq_proto::versions::Spoken;
 use raftmq_store::table::{Outcome, TableEvent};
 use raftmq_store::{
-    Limits, Observer, OpenError, Peer, Phase, ProposeError, Readiness, Role, Store, StoreConfig,
-    Timing,
+    Limits, Observer, OpenError, Peer, Phase, ProposeError, Role, Store, StoreConfig, Timing,
 };
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -441,7 +440,7 @@ impl Cluster {
 
     pub async fn all_serve(&self) -> TestResult {
         until("all nodes serve", || async {
-            let ready = |node: &Running| node.store.readiness() == Readiness::Ready;
+            let ready = |node: &Running| node.store.health().state.is_current();
             self.nodes.values().all(ready).then_some(())
         })
         .await
@@ -449,7 +448,7 @@ impl Cluster {
             let states: Vec<_> = self
                 .nodes
                 .iter()
-                .map(|(id, node)| (*id, node.store.readiness(), node.store.status()))
+                .map(|(id, node)| (*id, node.store.health(), node.store.status()))
                 .collect();
             format!("{error}: {states:#?}").into()
         })

@@ -1,8 +1,6 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use raftmq_store::Readiness;
-
 use crate::harness::{Cluster, TestResult, note, noted, propose_until_done, until};
 
 /// Guarantee G8, and the order that G2 depends on: the lease expires before the other nodes proceed.
@@ -26,10 +24,7 @@ async fn an_isolated_node_loses_its_lease_before_the_others_go_on_without_it() -
             !lease.is_held(),
             "it may still serve, and does not show what was answered"
         );
-        assert!(matches!(
-            cluster.store(isolated).readiness(),
-            Readiness::NotReady(_)
-        ));
+        assert!(!cluster.store(isolated).health().state.is_current());
         cluster.heal_all();
         cluster.all_serve().await?;
         assert_eq!(
@@ -79,8 +74,8 @@ async fn followers_that_do_not_reach_each_other_still_serve() -> TestResult {
         propose_until_done(cluster.store(a), &note("t", &text)).await?;
         assert_eq!(noted(cluster.store(b), "t").as_ref(), Some(&text));
     }
-    assert_eq!(cluster.store(a).readiness(), Readiness::Ready);
-    assert_eq!(cluster.store(b).readiness(), Readiness::Ready);
+    assert!(cluster.store(a).health().state.is_current());
+    assert!(cluster.store(b).health().state.is_current());
     Ok(())
 }
 

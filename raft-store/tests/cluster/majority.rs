@@ -7,7 +7,7 @@ use raftmq_proto::v1::{
     AppendRequest, HelloRequest, ProbeRequest, RaftHeader, RaftLogEntry, RaftLogId, RaftVoterSet,
     raft_client::RaftClient, raft_log_entry::Payload,
 };
-use raftmq_store::{Dialer, Mode, Readiness, Timing};
+use raftmq_store::{Dialer, Mode, Timing};
 use tokio::net::TcpStream;
 use tonic::transport::Uri;
 
@@ -27,7 +27,7 @@ async fn take_over(cluster: &Cluster, ids: [u64; 2]) -> TestResult {
     until("the majority serves", || async {
         let serves = |id: &u64| {
             let store = cluster.store(*id);
-            store.readiness() == Readiness::Ready
+            store.health().state.is_current()
                 && store
                     .status()
                     .leader

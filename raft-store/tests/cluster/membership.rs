@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftmq_store::{MembershipError, Mode, Readiness};
+use raftmq_store::{MembershipError, Mode};
 
 use crate::harness::{Cluster, TestResult, note, noted, propose_until_done, until};
 
@@ -34,15 +34,15 @@ async fn voters_become(cluster: &Cluster, asked: &[u64], expected: &[u64]) -> Te
 
 pub async fn says(cluster: &Cluster, id: u64, what: &str) -> TestResult {
     let said = until(&format!("node {id} says {what}"), || async {
-        let readiness = cluster.store(id).readiness();
-        matches!(&readiness, Readiness::NotReady(why) if why.contains(what)).then_some(())
+        let health = cluster.store(id).health();
+        health.to_string().contains(what).then_some(())
     })
     .await;
     said.map_err(|error| {
         let store = cluster.store(id);
         format!(
             "{error}; it says {:?}; {:?}; {:?}",
-            store.readiness(),
+            store.health(),
             store.identity(),
             store.table().nodes()
         )
@@ -302,8 +302,8 @@ async fn a_node_that_was_asked_to_leave_and_is_not_removed_serves_again() -> Tes
     let gone = cluster.leader().await? % 3 + 1;
     let first_life = cluster.store(gone).identity().incarnation;
     cluster.ask_to_leave(gone).await?;
-    let readiness = cluster.store(gone).readiness();
-    assert!(matches!(readiness, Readiness::NotReady(_)), "{readiness:?}");
+    let health = cluster.store(gone).health();
+    assert!(!health.state.is_current(), "{health:?}");
     let others = cluster.running().into_iter().find(|id| *id != gone);
     let other = others.ok_or("no other node")?;
     propose_until_done(cluster.store(other), &note("meanwhile", "x")).await?;

@@ -206,10 +206,7 @@ async fn a_replica_that_is_behind_keeps_its_lease_and_can_become_the_leader() ->
         (store.queues().is_behind() && store.lease().is_held()).then_some(())
     })
     .await?;
-    assert_ne!(
-        cluster.store(slow).readiness(),
-        raftmq_store::Readiness::Ready
-    );
+    assert!(!cluster.store(slow).health().state.is_current());
     cluster.kill(leader).await?;
     enqueue(cluster.store(slow), 10..20).await?;
     one_node_leads_both_groups(&cluster).await?;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use raftmq_store::{Limits, Readiness};
+use raftmq_store::Limits;
 
 use crate::harness::{Cluster, TestResult, note, noted, propose_until_done, until};
 use crate::membership::says;
@@ -195,7 +195,7 @@ async fn a_node_keeps_its_data_and_stays_out_if_the_majority_has_lost_that_data(
         // The last entry of each group may not be known as committed.
         assert!(noted(cluster.store(intact), "t/8").is_some());
         assert!(numbers(cluster.store(intact)).contains(&8));
-        assert_eq!(cluster.store(restored).readiness(), Readiness::Ready);
+        assert!(cluster.store(restored).health().state.is_current());
         cluster.kill(intact).await?;
     }
     fs::remove_dir_all(cluster.data_dir(intact))?;
@@ -242,7 +242,7 @@ async fn an_older_copy_gives_a_deposed_leader_no_majority() -> TestResult {
     cluster.heal_all();
     cluster.start(restored).await?;
     says(&cluster, restored, "is a copy").await?;
-    assert_ne!(cluster.store(deposed).readiness(), Readiness::Ready);
+    assert!(!cluster.store(deposed).health().state.is_current());
     cluster.start(intact).await?;
     all_have(&cluster, 1).await
 }

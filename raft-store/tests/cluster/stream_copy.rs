@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use raftmq_store::queues::{Options, Path, Record, Records, SessionId, Source, Target};
 use raftmq_store::streams::{self, StreamId, StreamRecord, encode_limits};
-use raftmq_store::{Limits, MembershipError, Mode, Readiness, Store, Urgency};
+use raftmq_store::{Limits, MembershipError, Mode, Store, Urgency};
 
 use crate::harness::{Cluster, TestResult, until};
 use crate::queue_members::join;
@@ -153,8 +153,8 @@ async fn begin_replacement(cluster: &mut Cluster) -> TestResult {
 
 async fn not_ready_for(cluster: &Cluster, id: u64, text: &str) -> TestResult {
     until(text, || async {
-        let readiness = cluster.store(id).readiness();
-        matches!(readiness, Readiness::NotReady(reason) if reason.contains(text)).then_some(())
+        let health = cluster.store(id).health();
+        health.to_string().contains(text).then_some(())
     })
     .await
 }
@@ -239,7 +239,7 @@ async fn a_copy_ends_although_the_stream_is_written_and_trimmed_meanwhile() -> T
             let _ = append(cluster.store(1), 5).await;
         }
     };
-    let has_joined = || cluster.store(3).readiness() == Readiness::Ready;
+    let has_joined = || cluster.store(3).health().state.is_current();
     tokio::select! {
         () = publishing => {}
         joined = until("the copy ends", || async { has_joined().then_some(()) }) => joined?,

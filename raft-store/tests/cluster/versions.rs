@@ -5,7 +5,7 @@ use std::fmt::{Debug, Write};
 use std::sync::{Mutex, Once, PoisonError};
 
 use raftmq_proto::versions::{REMEDY, Spoken};
-use raftmq_store::{MembershipError, Mode, Readiness};
+use raftmq_store::{MembershipError, Mode};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -69,8 +69,8 @@ fn spoken(oldest: u32, newest: u32) -> Spoken {
 /// Waits until the node reports that its version is incompatible.
 async fn refuses(cluster: &Cluster, id: u64) -> TestResult {
     until(&format!("node {id} says what to do"), || async {
-        let readiness = cluster.store(id).readiness();
-        matches!(&readiness, Readiness::NotReady(why) if why.contains(REMEDY)).then_some(())
+        let health = cluster.store(id).health();
+        health.to_string().contains(REMEDY).then_some(())
     })
     .await
 }
@@ -151,7 +151,7 @@ async fn a_member_that_restarts_with_another_version_is_refused_until_it_is_comp
         obstacle.contains(REMEDY).then_some(())
     })
     .await?;
-    assert_eq!(cluster.store(1).readiness(), Readiness::Ready);
+    assert!(cluster.store(1).health().state.is_current());
     cluster.stop(3).await?;
     cluster.protocol.insert(3, spoken(newest, newest + 1));
     cluster.start(3).await?;

@@ -9,7 +9,7 @@ use raftmq_proto::{
 };
 use raftmq_store::streams::LetterOrder;
 use raftmq_store::{
-    Readiness, Urgency,
+    Urgency,
     queues::{Record, Records},
     streams::{self, Entry, ReaderKey, STREAMS_MAX, StreamId, StreamRecord, When},
     table::{Outcome, Refusal},
@@ -71,9 +71,9 @@ impl Streams {
             self.check_filters(&stream.filters, &[])?;
         }
         if let Err(obstacle) = self.0.store.use_protocol(WITH_STREAMS).await {
-            return Err(match self.0.store.readiness() {
-                Readiness::NotReady(why) if !self.0.lease.is_held() => {
-                    StreamError::Unavailable(format!("this node does not serve: {why}"))
+            return Err(match self.0.store.health() {
+                health if !health.state.is_current() && !self.0.lease.is_held() => {
+                    StreamError::Unavailable(format!("this node does not serve: {health}"))
                 }
                 _ => StreamError::NotUpgraded(obstacle),
             });
@@ -130,9 +130,10 @@ impl Streams {
     /// [`StreamError::NotUpgraded`] while a member is older, and others.
     pub async fn repair_times(&self) -> Result<(), StreamError> {
         // Only a node that has served has the cluster's time.
-        if let Readiness::NotReady(why) = self.0.store.readiness() {
+        let health = self.0.store.health();
+        if !health.state.is_current() {
             return Err(StreamError::Unavailable(format!(
-                "this node does not serve: {why}"
+                "this node does not serve: {health}"
             )));
         }
         let upgraded = self.0.store.use_protocol(WITH_CALENDAR).await;

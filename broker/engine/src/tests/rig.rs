@@ -24,7 +24,7 @@ use raftmq_config::{self as config, Config, MqttConfig, Sources};
 use raftmq_mqtt::codec::Version;
 use raftmq_net::listener::{self, open};
 use raftmq_plugin_api::{Extensions, ExtensionsCell, RetainLimits};
-use raftmq_store::{Readiness, table::BroadcastSizes};
+use raftmq_store::table::BroadcastSizes;
 use std::{
     io::{Read, Write},
     net::{Shutdown, SocketAddr, TcpStream},
@@ -230,9 +230,7 @@ impl Rig {
         let (lifecycle, address) = runtime.block_on(start_engine(config, sizes));
         let engine = lifecycle.engine();
         let started = Instant::now();
-        while !matches!(engine.store.readiness(), Readiness::Ready)
-            || engine.store.queues().is_behind()
-        {
+        while !engine.store.health().state.is_current() || engine.store.queues().is_behind() {
             assert!(started.elapsed() < DEADLINE, "the node is not ready");
             std::thread::sleep(Duration::from_millis(5));
         }

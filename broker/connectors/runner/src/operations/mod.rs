@@ -24,7 +24,7 @@ use raftmq_proto::{
     versions::WITH_CONNECTORS,
 };
 use raftmq_store::{
-    ReadLimits, Readiness,
+    ReadLimits,
     streams::{Stream, StreamId},
     table::{CONNECTORS_MAX, Outcome, Refusal, check_connector},
 };
@@ -198,9 +198,9 @@ impl Connectors {
         let definition = self.check(definition)?;
         let (engine, store) = (&self.engine, &self.engine.store);
         if let Err(obstacle) = store.use_protocol(WITH_CONNECTORS).await {
-            return Err(match store.readiness() {
-                Readiness::NotReady(why) if !engine.lease.is_held() => {
-                    ConnectorError::Unavailable(format!("this node does not serve: {why}"))
+            return Err(match store.health() {
+                health if !health.state.is_current() && !engine.lease.is_held() => {
+                    ConnectorError::Unavailable(format!("this node does not serve: {health}"))
                 }
                 _ => ConnectorError::NotUpgraded(obstacle),
             });

@@ -4,7 +4,6 @@
 //! lasted for a moment, so an election or a quick reconnect logs nothing.
 
 use super::{host::Host, receiver::SENDER_NOT_UP};
-use raftmq_store::Readiness;
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
@@ -267,7 +266,9 @@ fn write_unavailable(host: &Host, sight: &Sight) {
         );
         return;
     }
-    if let Readiness::NotReady(reason) = host.store.readiness() {
+    let health = host.store.health();
+    if !health.state.is_current() {
+        let reason = health.to_string();
         tracing::warn!(reason, "this node does not serve clients");
     }
 }
