@@ -15,7 +15,7 @@ use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures::StreamExt;
 use futures::stream::{self, AbortHandle, Abortable, BoxStream, SelectAll};
-use raftmq_api_types::{Code, NodeState, Skipped, WatchEnd, WatchRow};
+use raftmq_api_types::{Code, FeedState, Skipped, WatchEnd, WatchRow};
 use raftmq_mqtt::topic;
 use schemars::JsonSchema;
 use tokio::sync::OwnedSemaphorePermit;
@@ -62,7 +62,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
 enum EventData<'a> {
     Message(Box<WatchRow<'a>>),
     Skipped(Skipped<'a>),
-    NodeState(NodeState<'a>),
+    FeedState(FeedState<'a>),
     Ended(WatchEnd<'a>),
 }
 

@@ -56,8 +56,8 @@ pub struct Skipped<'a> {
 /// Whether a node's events come: `listening` or `unreachable`.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[schemars(!default)]
-pub struct NodeState<'a> {
+#[schemars(!default, rename = "NodeState")]
+pub struct FeedState<'a> {
     pub event: &'a str,
     pub node_id: u64,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -23,7 +23,7 @@ pub trait Host: Send + Sync {
     fn status(&self) -> NodeStatus;
 
     /// The members of the cluster, including this node, in ascending order of identifier.
-    fn nodes(&self) -> Vec<NodeState>;
+    fn nodes(&self) -> Vec<KnownMember>;
 
     /// Compares this node's version of a part of the files with the [fingerprints](super::Extensions::fingerprints) of
     /// the other nodes. `own` is `None` if this node's files lack the part.
@@ -84,7 +84,7 @@ pub struct StorageCounts {
     pub displaced: u64,
 }
 
-/// Whether a node serves clients.
+/// The state of a node, reduced to the cases that a plugin acts on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeStatus {
     /// The node is starting, or has lost contact with the cluster. Its view of the cluster may be stale.
@@ -97,7 +97,7 @@ pub enum NodeStatus {
 
 /// One member of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NodeState {
+pub struct KnownMember {
     /// The node's identifier.
     pub id: u64,
     /// Whether the cluster considers the node up.

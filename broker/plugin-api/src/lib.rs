@@ -204,7 +204,7 @@ pub use event_queue::EventQueue;
 pub use extensions::{Extensions, ExtensionsCell, ExtensionsView, MessageStorage, RetainLimits};
 pub use flapping::{BrokenOn, FlappingDetector};
 pub use host::{
-    Counters, Host, KnownClient, KnownRetained, KnownStream, LocalClient, Message, NodeState,
+    Counters, Host, KnownClient, KnownMember, KnownRetained, KnownStream, LocalClient, Message,
     NodeStatus, PublishError, Receipt, StorageCounts,
 };
 pub use ignored_settings::IgnoredSettings;

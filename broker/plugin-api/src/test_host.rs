@@ -1,8 +1,8 @@
 //! A [`Host`] in memory and a client, for the unit tests of plugins.
 
 use super::{
-    Agreement, Counters, Fingerprint, Host, KnownClient, KnownRetained, LocalClient, Message,
-    NodeState, NodeStatus, PublishError, Receipt,
+    Agreement, Counters, Fingerprint, Host, KnownClient, KnownMember, KnownRetained, LocalClient,
+    Message, NodeStatus, PublishError, Receipt,
 };
 use futures::future::{BoxFuture, ready};
 use parking_lot::Mutex;
@@ -139,8 +139,8 @@ impl Host for TestHost {
         self.state.lock().status
     }
 
-    fn nodes(&self) -> Vec<NodeState> {
-        vec![NodeState { id: 1, is_up: true }]
+    fn nodes(&self) -> Vec<KnownMember> {
+        vec![KnownMember { id: 1, is_up: true }]
     }
 
     fn session(&self, client_id: &str) -> Option<KnownClient> {

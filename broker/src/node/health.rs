@@ -3,6 +3,7 @@
 use parking_lot::Mutex;
 use raftmq_api::Phase;
 use raftmq_engine::Engine;
+use raftmq_plugin_api::NodeStatus;
 use raftmq_proto::v1::HealthReport;
 use raftmq_store::health::{NodeHealth, NodeState};
 use raftmq_telemetry::clock::wall_clock_ms;
@@ -32,6 +33,19 @@ pub(super) fn of_member(engine: &Engine) -> NodeHealth {
             health.advising(format!("Also check DNS for {host}: {trouble}"))
         }
         _ => health,
+    }
+}
+
+/// The state of this node for its plugins. They work on through a fault as long as the node holds its lease.
+pub(super) fn for_plugins(engine: &Engine) -> NodeStatus {
+    match of_member(engine).state {
+        _ if !engine.lease.is_held() => NodeStatus::Unavailable,
+        _ if *engine.stopping.borrow() => NodeStatus::Leaving,
+        NodeState::Serving => NodeStatus::Serving,
+        NodeState::Drained => NodeStatus::Leaving,
+        // The state of a fault hides a drain.
+        _ if engine.draining.order().is_some() => NodeStatus::Leaving,
+        _ => NodeStatus::Serving,
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream, Stream};
-use raftmq_api_types::{NodeState, Skipped};
+use raftmq_api_types::{FeedState, Skipped};
 use raftmq_telemetry::event::{Budget, Told};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -31,7 +31,7 @@ pub(crate) const COMMENT: &str = ": nothing happened\n\n";
 pub(super) enum TailData<'a> {
     Event(Row<'a>),
     Skipped(Skipped<'a>),
-    NodeState(NodeState<'a>),
+    FeedState(FeedState<'a>),
     /// The end of a trace.
     Ended {
         event: &'static str,
@@ -126,7 +126,7 @@ impl Lines {
 }
 
 pub(crate) fn node_state(event: &'static str, node_id: u64, error: Option<&str>) -> String {
-    let state = NodeState {
+    let state = FeedState {
         event,
         node_id,
         error,

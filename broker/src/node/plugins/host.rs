@@ -9,8 +9,8 @@ use raftmq_mqtt::{
     topic,
 };
 use raftmq_plugin_api::{
-    Agreement, Backlog, Counters, Fingerprint, Host, KnownClient, KnownRetained, KnownStream,
-    LocalClient, Message, NodeState, NodeStatus, PublishError, Receipt, StorageCounts,
+    Agreement, Backlog, Counters, Fingerprint, Host, KnownClient, KnownMember, KnownRetained,
+    KnownStream, LocalClient, Message, NodeStatus, PublishError, Receipt, StorageCounts,
 };
 use raftmq_telemetry::{clock::steady_ms, counters::LossReason};
 use std::{
@@ -62,17 +62,12 @@ impl Host for NodeHost {
     }
 
     fn status(&self) -> NodeStatus {
-        let Some(engine) = self.engine().filter(|engine| engine.lease.is_held()) else {
-            return NodeStatus::Unavailable;
-        };
-        let is_stopping = *engine.stopping.borrow();
-        match is_stopping || engine.draining.order().is_some() {
-            true => NodeStatus::Leaving,
-            false => NodeStatus::Serving,
-        }
+        self.engine().map_or(NodeStatus::Unavailable, |engine| {
+            crate::node::health::for_plugins(&engine)
+        })
     }
 
-    fn nodes(&self) -> Vec<NodeState> {
+    fn nodes(&self) -> Vec<KnownMember> {
         let Some(engine) = self.engine() else {
             return Vec::new();
         };
@@ -81,7 +76,7 @@ impl Host for NodeHost {
         ids.push(self.node_id);
         ids.sort_unstable();
         let table = engine.store.table().read();
-        let state = |id: u64| NodeState {
+        let state = |id: u64| KnownMember {
             id,
             is_up: table.is_node_up(id.into()),
         };

@@ -12,7 +12,7 @@ use super::{
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
 use raftmq_api::client::Incoming;
-use raftmq_api_types::{NodeState, RetainedPage, RetainedRow, Skipped, WatchEnd, WatchRow};
+use raftmq_api_types::{FeedState, RetainedPage, RetainedRow, Skipped, WatchEnd, WatchRow};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,
@@ -178,7 +178,7 @@ impl Watching {
     fn take(&mut self, data: &str) -> Result<Option<String>, Failure> {
         let event: Value =
             serde_json::from_str(data).map_err(|error| Failure::Unreadable(error.to_string()))?;
-        let state: NodeState<'_> = typed(&event)?;
+        let state: FeedState<'_> = typed(&event)?;
         let node = state.node_id;
         match state.event {
             "message" | "retained" => {

@@ -10,7 +10,7 @@ use super::{
     plan::{node, parameters, shown},
     request::{Server, typed},
 };
-use raftmq_api_types::{EventHead, NodeState, Skipped, TracedStep};
+use raftmq_api_types::{EventHead, FeedState, Skipped, TracedStep};
 use raftmq_telemetry::event::EventName;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -118,7 +118,7 @@ struct Silent(BTreeSet<u64>);
 
 impl Silent {
     /// Returns a notice when a node becomes unreachable, and when it is back.
-    fn notice(&mut self, event: &NodeState<'_>) -> Option<String> {
+    fn notice(&mut self, event: &FeedState<'_>) -> Option<String> {
         let node = event.node_id;
         if event.event == "listening" {
             let was_silent = self.0.remove(&node);
