@@ -1,7 +1,9 @@
-//! The certificates that this node shows or trusts, for the HTTP API.
+//! The certificates that this node shows or trusts, for the HTTP API and for `raftmq check`.
 
 use raftmq_api::node::{CertificateRole, CertificateState, TlsCertificate, TlsUsage};
-use raftmq_tls::{InUse, Role, Validity};
+use raftmq_config::Config;
+use raftmq_plugin_api::Note;
+use raftmq_tls::{InUse, Role, ServerFiles, Takeover, TlsFiles, Validity};
 use std::path::Path;
 
 /// One entry for each listener, port, bridge or plugin that has certificate files.
@@ -41,4 +43,34 @@ pub(super) fn state(listener: &str, file: &Path, validity: Validity) -> Certific
         now_ms: raftmq_telemetry::clock::machine_clock_ms(),
         listener: listener.to_owned(),
     }
+}
+
+/// A note for each port whose `sni_certificate` takes names over. Only a listener's is a warning: the second
+/// certificate of the HTTP API is meant for the browsers that use such a name.
+pub(super) fn takeovers(config: &Config) -> Vec<Note> {
+    let of_listeners = config.listeners.iter().filter_map(|(name, own)| {
+        let default = TlsFiles::of(own.tls_certificate.as_deref(), own.tls_key.as_deref());
+        let sni = TlsFiles::of(own.sni_certificate.as_deref(), own.sni_key.as_deref());
+        let takeover = takeover(&format!("listener.{name}"), default?, sni?)?;
+        Some(match takeover.changes_authority {
+            true => Note::warning(takeover.to_string()),
+            false => Note::info(takeover.to_string()),
+        })
+    });
+    let http = &config.http;
+    let default = TlsFiles::of(http.tls_certificate.as_deref(), http.tls_key.as_deref());
+    let sni = TlsFiles::of(http.sni_certificate.as_deref(), http.sni_key.as_deref());
+    let of_http = default
+        .zip(sni)
+        .and_then(|(default, sni)| takeover("http", default, sni));
+    Vec::from_iter(of_listeners.chain(of_http.map(|takeover| Note::info(takeover.to_string()))))
+}
+
+/// The checks before this one have reported files that cannot be read.
+fn takeover(section: &str, default: TlsFiles, sni: TlsFiles) -> Option<Takeover> {
+    let files = ServerFiles {
+        default,
+        sni: Some(sni),
+    };
+    files.read(section, &mut Vec::new()).ok()?.takeover(section)
 }

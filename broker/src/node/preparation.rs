@@ -94,7 +94,11 @@ impl Preparation {
 pub fn check(loaded: &Loaded) -> Result<Vec<Note>, StartError> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().map_err(StartError::Thread)?;
-    runtime.block_on(async { Preparation::new(loaded).map(|preparation| preparation.notes) })
+    let mut notes = runtime
+        .block_on(async { Preparation::new(loaded).map(|preparation| preparation.notes) })?;
+    // A listener that starts logs its own.
+    notes.extend(super::certificates::takeovers(&loaded.config));
+    Ok(notes)
 }
 
 fn plugins(

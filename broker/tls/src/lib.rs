@@ -29,7 +29,7 @@ pub use client::{
 };
 pub use files::{TlsError, TlsFiles, certificates};
 pub use followed::{Followed, InUse, Loaded, Role, Usage, follow_files, in_use};
-pub use sni::{ServerCertificates, ServerFiles};
+pub use sni::{ServerCertificates, ServerFiles, Takeover};
 pub use trust::{Distrust, Trust};
 pub use verifiers::{ClientVerifier, ServerNames};
 

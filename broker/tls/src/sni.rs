@@ -3,6 +3,8 @@
 //! Devices and browsers get the certificate of a public CA under the public name. Tools, health checks and Prometheus
 //! keep the cluster's own, and so still work when the public one has expired.
 
+use std::collections::BTreeSet;
+use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -11,6 +13,9 @@ use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use x509_cert::Certificate;
+use x509_cert::der::Decode;
+use x509_cert::ext::pkix::{SubjectAltName, name::GeneralName};
 
 use crate::certificate::Issued;
 use crate::{InUse, Role, TlsError, TlsFiles, Validity};
@@ -88,6 +93,26 @@ impl ServerCertificates {
         self.default.validity.clone()
     }
 
+    /// The names for which the second certificate replaces the default one, if there are any. `section` has their
+    /// settings, such as `listener.tls`.
+    pub fn takeover(&self, section: &str) -> Option<Takeover> {
+        let (default, sni) = (&self.default, self.sni.as_ref()?);
+        let (own_names, sni_names) = (default.dns_names(), sni.dns_names());
+        let is_shared = |name: &&String| {
+            (own_names.contains(*name) || default.is_accepted_for(name))
+                && (sni_names.contains(*name) || sni.has_name(name))
+        };
+        let common_name = default.common_name().filter(|_| own_names.is_empty());
+        let candidates = own_names.iter().chain(&sni_names).chain(&common_name);
+        let names = BTreeSet::from_iter(candidates.filter(is_shared).cloned());
+        let authority = &default.validity.authority;
+        (!names.is_empty()).then(|| Takeover {
+            section: section.to_owned(),
+            names,
+            changes_authority: authority.is_none() || *authority != sni.validity.authority,
+        })
+    }
+
     pub(crate) fn default_certificate(&self) -> CertificateDer<'static> {
         self.default.chain[0].clone()
     }
@@ -102,6 +127,33 @@ impl ResolvesServerCert for ServerCertificates {
                 && (sni.is_from(trusted) || !self.default.is_from(trusted))
         });
         sni.unwrap_or(&self.default).pair.resolve(hello)
+    }
+}
+
+/// The names that both certificates of a port have. A client that asks for one gets `sni_certificate`.
+#[derive(Debug)]
+pub struct Takeover {
+    section: String,
+    names: BTreeSet<String>,
+    /// Whether the certificates have different CAs, so that a client can trust one and not the other.
+    pub changes_authority: bool,
+}
+
+impl fmt::Display for Takeover {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names = Vec::from_iter(self.names.iter().map(String::as_str)).join(", ");
+        let section = &self.section;
+        write!(
+            f,
+            "{section}.sni_certificate takes over {names} from {section}.tls_certificate"
+        )?;
+        if self.changes_authority {
+            f.write_str(
+                ". A client that connects by such a name, and trusts only the CA of tls_certificate, fails with \
+                 \"unknown CA\". Give those clients the new CA or another name first",
+            )?;
+        }
+        Ok(())
     }
 }
 
@@ -124,6 +176,36 @@ impl Candidate {
         }
     }
 
+    /// Whether a client accepts the certificate for a name. The common name counts only without alternative names.
+    fn is_accepted_for(&self, name: &str) -> bool {
+        self.has_name(name)
+            || (self.dns_names().is_empty() && self.common_name().as_deref() == Some(name))
+    }
+
+    /// The alternative names of the type DNS in lower case, wildcards included. No client asks for an IP address.
+    fn dns_names(&self) -> Vec<String> {
+        let certificate = Certificate::from_der(&self.chain[0]).ok();
+        let extension = certificate.and_then(|certificate| {
+            certificate
+                .tbs_certificate()
+                .get_extension::<SubjectAltName>()
+                .ok()?
+        });
+        let names = extension.into_iter().flat_map(|(_, names)| names.0);
+        Vec::from_iter(names.filter_map(|name| match name {
+            GeneralName::DnsName(name) => Some(name.as_str().to_ascii_lowercase()),
+            _ => None,
+        }))
+    }
+
+    /// The common name in lower case, if it can be a host name.
+    fn common_name(&self) -> Option<String> {
+        let mut attributes = self.validity.subject.split(',');
+        let name = attributes.find_map(|attribute| attribute.strip_prefix("CN="))?;
+        let is_host = matches!(ServerName::try_from(name), Ok(ServerName::DnsName(_)));
+        is_host.then(|| name.to_ascii_lowercase())
+    }
+
     fn is_from(&self, authorities: &[DistinguishedName]) -> bool {
         self.chain
             .iter()
@@ -134,5 +216,73 @@ impl Candidate {
                     .iter()
                     .any(|name| name.as_ref() == issuer.as_ref())
             })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, DnType, KeyPair};
+
+    use super::*;
+
+    /// The takeover between two self-signed certificates. The default one has the common name `old.example.org`.
+    fn takeover(default: &str, sni: &str) -> Option<String> {
+        let folder = tempfile::tempdir().unwrap();
+        let write = |file: &str, names: &str| {
+            let key = KeyPair::generate().unwrap();
+            let names = Vec::from_iter(names.split_whitespace().map(str::to_owned));
+            let mut params = CertificateParams::new(names).unwrap();
+            params
+                .distinguished_name
+                .push(DnType::CommonName, format!("{file}.example.org"));
+            let files = TlsFiles {
+                certificate: folder.path().join(file),
+                key: folder.path().join(file).with_extension("key"),
+            };
+            std::fs::write(&files.certificate, params.self_signed(&key).unwrap().pem()).unwrap();
+            std::fs::write(&files.key, key.serialize_pem()).unwrap();
+            files
+        };
+        let files = ServerFiles {
+            default: write("old", default),
+            sni: Some(write("new", sni)),
+        };
+        let takeover = files
+            .read("http", &mut Vec::new())
+            .unwrap()
+            .takeover("http")?;
+        assert!(takeover.changes_authority);
+        Some(Vec::from_iter(takeover.names).join(" "))
+    }
+
+    #[test]
+    fn each_name_that_both_certificates_have_is_taken_over() {
+        for (default, sni, expected) in [
+            (
+                "a.org b.org localhost",
+                "B.org a.org c.org",
+                Some("a.org b.org"),
+            ),
+            (
+                "a.example.org a.b.example.org",
+                "*.example.org",
+                Some("a.example.org"),
+            ),
+            (
+                "*.example.org",
+                "a.example.org example.org",
+                Some("a.example.org"),
+            ),
+            ("*.example.org", "*.example.org", Some("*.example.org")),
+            ("", "*.example.org", Some("old.example.org")),
+            ("a.org", "old.example.org", None),
+            ("a.org 10.0.0.1", "b.org 10.0.0.1", None),
+        ] {
+            assert_eq!(
+                takeover(default, sni).as_deref(),
+                expected,
+                "{default} and {sni}"
+            );
+        }
     }
 }

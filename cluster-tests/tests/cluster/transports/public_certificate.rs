@@ -109,6 +109,16 @@ async fn the_public_name_has_the_public_certificate_and_the_commands_outlive_it(
         &own.sign("server", "server", &["raftmq1", "localhost"], 1),
     ) + &settings("sni", &public.sign_expired("site", &names));
     let site = Site::start(own.path("raftmq.toml"), &certificates).await;
+    site.until(&["check", "--exit-code"], |ran| {
+        let warning = "warning: listener.tls.sni_certificate takes over localhost from";
+        ran.code == Some(0)
+            && ran.stderr.contains(warning)
+            && ran
+                .stderr
+                .contains("http.sni_certificate takes over localhost from")
+            && !ran.stderr.contains("warning: http.sni")
+    })
+    .await;
     let [http, mqtt] = site.ports();
     let ca = own.ca().display().to_string();
     let url = format!("https://{}", by_name(http).await);

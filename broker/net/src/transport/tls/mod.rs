@@ -157,7 +157,13 @@ struct Recipe {
 impl Recipe {
     fn read(&self, used: &mut Vec<InUse>) -> Result<InForce, TlsError> {
         let (listener, file) = (&self.listener, &self.files.default.certificate);
-        let certificates = self.files.read(&format!("listener.{}", self.name), used)?;
+        let section = format!("listener.{}", self.name);
+        let certificates = self.files.read(&section, used)?;
+        // A renewal can add a name, and nobody runs `raftmq check` for a renewal.
+        let takeover = certificates.takeover(&section);
+        if let Some(takeover) = takeover.filter(|takeover| takeover.changes_authority) {
+            tracing::warn!("{takeover}");
+        }
         let validity = certificates.validity();
         let own_fault = |error: rustls::Error| TlsError::new(file, error.to_string());
         let versions = match listener.tls_min_version {
