@@ -69,9 +69,10 @@ impl From<NodeError> for ApiError {
             other => other.to_string(),
         };
         match error {
-            NodeError::Unreachable(_) | NodeError::NotJoined(_) | NodeError::Incompatible(_) => {
-                Self::new(Code::NodeUnreachable, message)
-            }
+            NodeError::Unreachable { .. }
+            | NodeError::Late(..)
+            | NodeError::NotJoined(_)
+            | NodeError::Incompatible(_) => Self::new(Code::NodeUnreachable, message),
             NodeError::NotServing(_) => Self::new(Code::NotReady, message),
             NodeError::UnknownClient => Self::new(Code::UnknownClient, message),
             NodeError::UnknownPlugin => Self::new(Code::UnknownPlugin, message),

@@ -69,7 +69,7 @@ pub use config::{Limits, Peer, StoreConfig, Timing, WantedMembers};
 pub use dialer::Dialer;
 pub use error::{OpenError, ProposeError, ReadError};
 pub use membership::{MembershipChange, MembershipError, Mode};
-pub use network::cause::{NAME_UNRESOLVED, cause};
+pub use network::cause::{NAME_UNRESOLVED, TlsFailure, cause};
 pub use network::peer_channel::PeerChannel;
 pub use network::peer_versions::PeerVersions;
 pub use node::lease::Lease;

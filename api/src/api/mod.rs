@@ -127,7 +127,7 @@ impl Member {
     }
 
     fn late(&self, deadline: Duration) -> NodeError {
-        NodeError::Unreachable(format!("{} did not answer in {deadline:?}", self.name))
+        NodeError::Late(self.name.clone(), deadline)
     }
 }
 

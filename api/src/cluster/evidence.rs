@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 
 use crate::api::{Api, Member};
-use crate::node::{InspectReply, MemberState, Node, NodeDelay, NodeError, VitalsReply};
+use crate::node::{
+    HAS_NOT_JOINED, InspectReply, MemberState, Node, NodeDelay, NodeError, VitalsReply,
+};
 
 /// Timeout for resolving a host name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
@@ -61,20 +63,41 @@ pub(crate) struct Silence {
     pub(crate) cause: SilenceCause,
     /// The error text of the operating system or of the node.
     pub(crate) reason: String,
+    /// The reason without the node and its address, for a sentence that names them already.
+    pub(crate) short_reason: String,
     /// The host name in the node's address, when it does not resolve on the asked node.
     pub(crate) unresolved: Option<String>,
 }
 
 impl Silence {
-    /// The reason without the node and its address, for a sentence that names them already.
-    pub(crate) fn short_reason(&self) -> String {
-        const LATE: &str = " did not answer in ";
-        let reason = self.reason.as_str();
-        if let Some((_, time)) = reason.split_once(LATE) {
-            return format!("no answer in {time}");
+    pub(crate) fn new(cause: SilenceCause, reason: &str) -> Self {
+        Self {
+            cause,
+            reason: reason.to_owned(),
+            short_reason: reason.to_owned(),
+            unresolved: None,
         }
-        let words = reason.rsplit_once("Unavailable: ");
-        words.map_or(reason, |(_, words)| words).to_owned()
+    }
+}
+
+impl From<&NodeError> for Silence {
+    fn from(error: &NodeError) -> Self {
+        let (cause, short_reason) = match error {
+            NodeError::Unreachable {
+                cause,
+                is_tls: true,
+                ..
+            } => (SilenceCause::Tls, cause.clone()),
+            NodeError::Unreachable { cause, .. } => (SilenceCause::NoAnswer, cause.clone()),
+            NodeError::Late(_, time) => (SilenceCause::NoAnswer, format!("no answer in {time:?}")),
+            NodeError::NotJoined(_) => (SilenceCause::NotJoined, HAS_NOT_JOINED.to_owned()),
+            NodeError::Incompatible(why) => (SilenceCause::OtherProtocol, why.clone()),
+            _ => (SilenceCause::NoAnswer, error.to_string()),
+        };
+        Self {
+            short_reason,
+            ..Self::new(cause, &error.to_string())
+        }
     }
 }
 
@@ -82,6 +105,8 @@ impl Silence {
 pub(crate) enum SilenceCause {
     /// Nothing answers at its address.
     NoAnswer,
+    /// The node runs, but the TLS handshake with it fails.
+    Tls,
     /// The node runs, but its data directory is not that of a member.
     NotJoined,
     /// The node runs, but has no version of the protocol in common with the asked one.
@@ -158,20 +183,9 @@ async fn inspect(api: &Api, member: Member) -> NodeEvidence {
 }
 
 fn silence(api: &Api, error: &NodeError) -> Silence {
-    let cause = match error {
-        _ if api.knows_its_cluster().is_err() => SilenceCause::AskerNotJoined,
-        NodeError::NotJoined(_) => SilenceCause::NotJoined,
-        NodeError::Incompatible(_) => SilenceCause::OtherProtocol,
-        _ => SilenceCause::NoAnswer,
-    };
-    let reason = match cause {
-        SilenceCause::AskerNotJoined => NOT_ASKED.to_owned(),
-        _ => error.to_string(),
-    };
-    Silence {
-        cause,
-        reason,
-        unresolved: None,
+    match api.knows_its_cluster() {
+        Ok(_) => error.into(),
+        Err(_) => Silence::new(SilenceCause::AskerNotJoined, NOT_ASKED),
     }
 }
 
@@ -281,21 +295,19 @@ mod tests {
 
     #[test]
     fn a_short_reason_omits_the_node_and_its_address() {
-        for (reason, short) in [
-            (
-                "node 3 at c:1: Unavailable: tcp connect error",
-                "tcp connect error",
-            ),
-            ("node 3 at c:1 did not answer in 5s", "no answer in 5s"),
-            ("3@c:1 did not answer in 1s", "no answer in 1s"),
-            ("connection refused", "connection refused"),
+        let refused = |is_tls| NodeError::Unreachable {
+            node: "node 3 at c:1: Unavailable".into(),
+            cause: "refused".into(),
+            is_tls,
+        };
+        let late = NodeError::Late("3@c:1".into(), Duration::from_secs(5));
+        for (error, cause, short) in [
+            (refused(false), SilenceCause::NoAnswer, "refused"),
+            (refused(true), SilenceCause::Tls, "refused"),
+            (late, SilenceCause::NoAnswer, "no answer in 5s"),
         ] {
-            let silence = Silence {
-                cause: SilenceCause::NoAnswer,
-                reason: reason.into(),
-                unresolved: None,
-            };
-            assert_eq!(silence.short_reason(), short);
+            let silence = Silence::from(&error);
+            assert_eq!((silence.cause, &*silence.short_reason), (cause, short));
         }
     }
 

@@ -63,7 +63,7 @@ impl NodeEvidence {
             Err(silence) => silence,
         };
         let state = match silence.cause {
-            SilenceCause::NoAnswer => NodeState::Unreachable,
+            SilenceCause::NoAnswer | SilenceCause::Tls => NodeState::Unreachable,
             SilenceCause::NotJoined => NodeState::NotJoined,
             SilenceCause::AskerNotJoined => NodeState::Unknown,
             SilenceCause::OtherProtocol => return older::health(&silence.reason),

@@ -62,7 +62,11 @@ pub(super) fn replies<T: Send + 'static>(
             Ok(Err(status)) => status.message().to_owned(),
             Err(_) => "it has been silent for too long".to_owned(),
         };
-        Err(NodeError::Unreachable(format!("{peer}: {why}")))
+        Err(NodeError::Unreachable {
+            node: peer,
+            cause: why,
+            is_tls: false,
+        })
     });
     Box::pin(replies)
 }

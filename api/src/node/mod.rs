@@ -19,6 +19,7 @@ mod service;
 mod timeline;
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use futures::{future::BoxFuture, stream::BoxStream};
 pub use raftmq_proto::v1::{
@@ -46,8 +47,8 @@ pub use history::{HistoryQuery, decode_samples, encode_next_sample, encode_sampl
 pub use order::{Direction, Order, OrderField};
 pub(crate) use page::merge;
 pub use page::{ClientPage, PageBuilder};
-pub(crate) use peer::PROBE_TIMEOUT;
 pub use peer::PeerNode;
+pub(crate) use peer::{HAS_NOT_JOINED, PROBE_TIMEOUT};
 pub use plugin::{PluginCommand, PluginNotice, PluginNoticeKind, PluginRow};
 pub use queries::Node;
 pub use query::ClientQuery;
@@ -92,9 +93,19 @@ pub struct ExplainQuestion {
 /// Why a node gave no answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NodeError {
-    /// The node could not be reached, or did not answer in time. The request may still have taken effect.
-    #[error("{0}")]
-    Unreachable(String),
+    /// The node could not be reached. The request may still have taken effect.
+    #[error("{node}: {cause}")]
+    Unreachable {
+        /// The node, and the gRPC code if there is one.
+        node: String,
+        /// The words of the operating system or of the node.
+        cause: String,
+        /// Whether the TLS handshake has failed.
+        is_tls: bool,
+    },
+    /// The node, named first, did not answer in this time. The request may still have taken effect.
+    #[error("{0} did not answer in {1:?}")]
+    Late(String, Duration),
     /// The node runs, but belongs to no cluster.
     #[error("{0}")]
     NotJoined(String),

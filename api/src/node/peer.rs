@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use raftmq_proto::v1::{QueryOrigin, SettingsReply, Timeline, node_query_client::NodeQueryClient};
-use raftmq_store::PeerChannel;
 use raftmq_store::health::NodeState;
+use raftmq_store::{PeerChannel, TlsFailure};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 
@@ -19,6 +19,8 @@ pub(super) const MESSAGE_BYTES_MAX: usize = 288 * 1024 * 1024;
 pub(super) const TABLE_FULL: &[u8] = b"table_full";
 /// Likewise for [`NodeError::NotJoined`].
 pub(super) const NOT_JOINED: &[u8] = b"not_joined";
+/// The text of that error.
+pub(crate) const HAS_NOT_JOINED: &str = "this node has not joined its cluster yet";
 
 /// The least time for a probe, which decides whether a peer runs at all. A busy node answers well within it.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -98,7 +100,7 @@ impl PeerNode {
     }
 
     pub(super) fn origin(&self) -> Result<QueryOrigin, NodeError> {
-        let none = || NodeError::NotServing("this node has not joined its cluster yet".into());
+        let none = || NodeError::NotServing(HAS_NOT_JOINED.into());
         Ok(QueryOrigin {
             cluster_id: self.identity.cluster_id().ok_or_else(none)?.to_owned(),
             group_id: 0,
@@ -111,10 +113,7 @@ impl PeerNode {
     /// Awaits a reply until the deadline.
     pub(super) async fn ask<T>(&self, call: impl Call<T>) -> Result<T, NodeError> {
         let reply = tokio::time::timeout(self.deadline, self.ask_without_deadline(call)).await;
-        reply.map_err(|_| {
-            let after = self.deadline;
-            NodeError::Unreachable(format!("{} did not answer in {after:?}", self.name()))
-        })?
+        reply.map_err(|_| NodeError::Late(self.name(), self.deadline))?
     }
 
     /// For a query that can take long. Its caller decides when to give up.
@@ -168,15 +167,16 @@ impl PeerNode {
             Code::Aborted if status.details() == TABLE_FULL => NodeError::TableFull(message),
             Code::Aborted => NodeError::NotKept(message),
             Code::Internal => NodeError::Failed(message),
-            code => {
-                let text = format!("{}: {code:?}: {message}", self.name());
-                match status.details() == NOT_JOINED
-                    || super::older::silence(&message) == NodeState::NotJoined
-                {
-                    true => NodeError::NotJoined(text),
-                    false => NodeError::Unreachable(text),
-                }
+            code if status.details() == NOT_JOINED
+                || super::older::silence(&message) == NodeState::NotJoined =>
+            {
+                NodeError::NotJoined(format!("{}: {code:?}: {message}", self.name()))
             }
+            code => NodeError::Unreachable {
+                node: format!("{}: {code:?}", self.name()),
+                cause: message,
+                is_tls: TlsFailure::has_caused(status),
+            },
         }
     }
 }

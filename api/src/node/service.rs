@@ -8,7 +8,7 @@ use raftmq_proto::versions::Speaker;
 use tokio::runtime::Handle;
 use tonic::Status;
 
-use super::peer::{MESSAGE_BYTES_MAX, NOT_JOINED, TABLE_FULL};
+use super::peer::{HAS_NOT_JOINED, MESSAGE_BYTES_MAX, NOT_JOINED, TABLE_FULL};
 use super::{Identity, Node, NodeError};
 
 /// The tonic service that answers peers' queries about `node`. It refuses queries for another cluster or node with
@@ -50,9 +50,7 @@ impl QueryService {
         common.map_err(Status::unimplemented)?;
         let here = self.identity.cluster_id();
         let Some(here) = here else {
-            return Err(status(NodeError::NotJoined(
-                "this node has not joined its cluster yet".into(),
-            )));
+            return Err(status(NodeError::NotJoined(HAS_NOT_JOINED.into())));
         };
         if origin.cluster_id != here {
             return Err(Status::permission_denied(
@@ -72,7 +70,9 @@ impl QueryService {
 pub(super) fn status(error: NodeError) -> Status {
     let message = error.to_string();
     match error {
-        NodeError::Unreachable(_) | NodeError::Incompatible(_) => Status::unavailable(message),
+        NodeError::Unreachable { .. } | NodeError::Late(..) | NodeError::Incompatible(_) => {
+            Status::unavailable(message)
+        }
         NodeError::NotJoined(_) => {
             Status::with_details(tonic::Code::Unavailable, message, NOT_JOINED.into())
         }

@@ -68,7 +68,7 @@ async fn secured<S>(
         None | Some(rustls::Error::InvalidMessage(_)) if !tls.is_required => Ok(None),
         // The store concludes from the kind of error whether the peer's process has ended.
         None => Err(error.into()),
-        Some(_) => Err(io::Error::other(format!("TLS: {}", tls.explain(&error))).into()),
+        Some(_) => Err(io::Error::other(raftmq_store::TlsFailure(tls.explain(&error))).into()),
     }
 }
 

@@ -103,6 +103,11 @@ async fn request(config: &Config, address: &str) -> String {
     let dialer = ClusterPort::new(config).unwrap().dialer();
     let mut client = RaftClient::new(dialer.channel(crate::endpoint(address).unwrap()));
     let status = client.hello(HelloRequest::default()).await.unwrap_err();
+    assert_eq!(
+        raftmq_store::TlsFailure::has_caused(&status),
+        status.message().starts_with("TLS: "),
+        "{status:?}"
+    );
     match status.code() {
         Code::Unimplemented => REACHED.to_owned(),
         _ => raftmq_store::cause(&status),

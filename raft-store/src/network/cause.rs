@@ -9,6 +9,20 @@ const LOOKUP_FAILED: &str = "dns error";
 /// The result of [`cause`] for a failed DNS lookup.
 pub const NAME_UNRESOLVED: &str = "its name does not resolve";
 
+/// The TLS handshake with another node has failed, so that node runs. A dialer returns it inside an I/O error.
+#[derive(Debug, thiserror::Error)]
+#[error("TLS: {0}")]
+pub struct TlsFailure(pub String);
+
+impl TlsFailure {
+    /// Whether a request has failed for this reason.
+    pub fn has_caused(status: &Status) -> bool {
+        std::iter::successors(status.source(), |&error| error.source())
+            .filter_map(|error| error.downcast_ref::<std::io::Error>()?.get_ref())
+            .any(|cause| cause.is::<Self>())
+    }
+}
+
 /// The innermost cause of a failed request. tonic wraps it several times, and each layer says less than the one below.
 pub fn cause(status: &Status) -> String {
     let mut innermost = status.message().to_owned();

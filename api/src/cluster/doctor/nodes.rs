@@ -42,7 +42,7 @@ fn missing(
     silence: &Silence,
 ) -> Finding {
     let (id, address) = (node.id, node.address());
-    let reason = silence.short_reason();
+    let reason = silence.short_reason.clone();
     let start = [Remedy::Start(&[id]), Remedy::ReadLastLog(id)]
         .map(|step| evidence.words(step))
         .join(" ");
@@ -69,7 +69,7 @@ fn missing(
             format!("Node {id} does not answer, and the name {host} does not resolve."),
             format!("{start} {} {readdress}", evidence.words(Remedy::ResolveName(host))),
         ),
-        (_, None) if reason.starts_with("TLS: ") => (
+        (SilenceCause::Tls, None) => (
             "node_unreachable",
             format!("Node {id} ({address}) runs, but cannot be reached: {reason}."),
             "Compare rpc.tls_ca, rpc.tls_names and rpc.tls_required of the nodes. On each machine, raftmq check \

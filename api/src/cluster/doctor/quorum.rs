@@ -78,7 +78,7 @@ fn outage(evidence: &Evidence, service: &Service) -> Finding {
         }
     }
     let reason = |(node, silence): &(&NodeEvidence, &Silence)| {
-        let reason = silence.short_reason();
+        let reason = &silence.short_reason;
         json!({"node_id": node.id, "reason": reason})
     };
     let finding = Finding::new(Severity::Critical, "no_quorum", message)
@@ -125,7 +125,7 @@ fn bring_back(
     lacking: usize,
 ) -> String {
     let mut dead = missing.to_vec();
-    dead.retain(|(_, silence)| silence.cause == SilenceCause::NoAnswer);
+    dead.retain(|(_, silence)| matches!(silence.cause, SilenceCause::NoAnswer | SilenceCause::Tls));
     let mut steps = Vec::from_iter(starting(evidence, &dead, lacking));
     let is_foreign = |(_, silence): &(_, &Silence)| silence.cause == SilenceCause::OtherProtocol;
     if missing.iter().any(is_foreign) {

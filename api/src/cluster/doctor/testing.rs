@@ -102,9 +102,8 @@ pub(crate) fn silent_because(
         id,
         name: format!("{id}@{}:7000", unresolved.unwrap_or(&format!("n{id}"))),
         answer: Err(Silence {
-            cause,
-            reason: "connection refused".into(),
             unresolved: unresolved.map(str::to_owned),
+            ..Silence::new(cause, "connection refused")
         }),
         clock: None,
     }
@@ -123,7 +122,7 @@ pub(crate) fn of_another_version(id: u64) -> NodeEvidence {
     };
     if let (Err(silence), Err(reason)) = (&mut node.answer, Speaker::of_version_1(id).common(&own))
     {
-        silence.reason = reason;
+        *silence = Silence::new(silence.cause, &reason);
     }
     node
 }

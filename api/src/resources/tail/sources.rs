@@ -80,7 +80,7 @@ impl<T> Source<T> {
                         };
                     }
                     Some(Err(error)) => error,
-                    None => NodeError::Unreachable("it ended the stream of its events".into()),
+                    None => NodeError::Failed("it ended the stream of its events".into()),
                 },
                 State::Asking => match self.ask().await {
                     Ok(heard) => return heard,
