@@ -200,7 +200,7 @@ impl Publishing<'_> {
         ack: AckId,
     ) {
         let mut is_awaited = publisher.durability == Durability::Disk;
-        let (chooser, relief) = (self.chooser(publication), self.relief(publication));
+        let (chooser, balancer) = (self.chooser(publication), self.balancer(publication));
         let broadcast = self.begin_broadcast(route, ack);
         let everybody = route.everybody(self.engine, self.extensions, publication.topic);
         if everybody.withheld > 0 {
@@ -224,7 +224,7 @@ impl Publishing<'_> {
             draft.add_subscriber(subscriber);
         }
         for (group, member) in route.chosen_members(chooser) {
-            let member = relief.member(group, member);
+            let member = balancer.member(group, member);
             is_awaited |= member.is_queued() && !member.recipient.in_memory;
             draft.add_member(&group.name, member);
         }

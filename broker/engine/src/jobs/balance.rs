@@ -1,6 +1,7 @@
 //! Passes over the members of a share group whose replicated queues are stalled or full. Every node has these queues.
 //! Other members count as free here, because their own shards hand their jobs on.
 
+use super::reassign::{Job, Member, Step, reassign};
 use crate::node::{
     engine::Engine,
     router::{GroupMember, ShareGroup},
@@ -16,24 +17,36 @@ const COMPARED_MAX: usize = 32;
 
 /// Corrects the strategy's choice for one message.
 #[derive(Clone, Copy)]
-pub(crate) struct Relief<'a> {
+pub(crate) struct Balancer<'a> {
     pub engine: &'a Engine,
     /// Unix milliseconds.
     pub now_ms: u64,
-    /// False for a message that enters no queue, or that the strategy pins to its member.
-    pub applies: bool,
+    /// Whether the message enters no queue, or the strategy pins it to its member.
+    pub is_pinned: bool,
 }
 
-impl Relief<'_> {
+impl Balancer<'_> {
     /// The member that gets a message for which the strategy has chosen `chosen`.
     #[inline]
     pub fn member<'g>(self, group: &'g ShareGroup, chosen: &'g GroupMember) -> &'g GroupMember {
-        if !self.applies || !chosen.is_queued() || group.members.len() == 1 {
+        if self.is_pinned || !chosen.is_queued() || group.members.len() == 1 {
             return chosen;
         }
-        let others = ring_after(group, &chosen.client_id);
-        self.fittest([chosen].into_iter().chain(others))
-            .unwrap_or(chosen)
+        let queues = self.engine.store.queues().read();
+        let (mut lowest, mut fittest) = (self.load(&queues, chosen), chosen);
+        // The first free member, or else the one with the lowest load and the fewest messages.
+        for (compared, member) in ring_after(group, &chosen.client_id).enumerate() {
+            if reassign(Member::Chosen(lowest.0), Job::default()) == Step::Keep
+                || (compared >= COMPARED_MAX && lowest.0 < Load::Full)
+            {
+                break;
+            }
+            let load = self.load(&queues, member);
+            if load < lowest {
+                (lowest, fittest) = (load, member);
+            }
+        }
+        fittest
     }
 
     /// The member that gets a job which `busy` hands on. It is `busy` itself if all others have full queues.
@@ -42,7 +55,7 @@ impl Relief<'_> {
         let others = ring.clone().filter(|it| *it.client_id != *busy.client_id);
         let queues = self.engine.store.queues().read();
         let first_upto = |load: Load| {
-            let is_fit = |it: &&GroupMember| !self.applies || self.load(&queues, it).0 <= load;
+            let is_fit = |it: &&GroupMember| self.is_pinned || self.load(&queues, it).0 <= load;
             others.clone().find(is_fit)
         };
         // In its later hops a job looks for room, which a stalled member has.
@@ -50,26 +63,6 @@ impl Relief<'_> {
         let free = is_early.then(|| first_upto(Load::Free)).flatten();
         free.or_else(|| first_upto(Load::Stalled))
             .or_else(|| ring.clone().next_back())
-    }
-
-    /// The first free member, or else the one with the lowest load and the fewest messages.
-    fn fittest<'g>(
-        self,
-        members: impl Iterator<Item = &'g GroupMember>,
-    ) -> Option<&'g GroupMember> {
-        let queues = self.engine.store.queues().read();
-        let mut best = None;
-        for (compared, member) in members.enumerate() {
-            let load = self.load(&queues, member);
-            let (lowest, _) = *best.insert(match best {
-                Some((lowest, fittest)) if lowest <= load => (lowest, fittest),
-                _ => (load, member),
-            });
-            if lowest.0 == Load::Free || (compared >= COMPARED_MAX && lowest.0 < Load::Full) {
-                break;
-            }
-        }
-        best.map(|(_, member)| member)
     }
 
     fn load(self, queues: &Queues, member: &GroupMember) -> (Load, usize) {

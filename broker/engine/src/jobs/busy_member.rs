@@ -1,9 +1,10 @@
 //! Hands a job on from a share group member that is stalled or full, or that is denied the job.
 //!
 //! Only the member's own shard knows the load of a session without a replicated queue. So that shard passes the job to
-//! the next member, whose shard decides in the same way. A job counts its hops, so it comes to rest when all members
-//! are busy. A full member hands on for more hops than a stalled one, so the job rests where there is room.
+//! the next member, whose shard decides in the same way. A job counts its hops, so it stops when all members
+//! are busy. A full member hands on for more hops than a stalled one, so the job stays where there is room.
 
+use super::reassign::{Job, Member, reassign};
 use crate::{
     scheduler,
     session::entries::{SessionEntry, SessionKey},
@@ -23,12 +24,13 @@ impl Deliverer<'_> {
     /// Takes over a job for the member `key` if another member should get it. Returns `false` if the caller should
     /// deliver it as usual.
     pub(crate) fn hand_on_if_busy(&mut self, key: SessionKey, job: &Publication<'_>) -> bool {
-        let entry = self.sessions.get(key);
-        if entry.is_some_and(|entry| !entry.may_read(job.topic)) {
-            return self.hand_on_if_denied(job);
-        }
-        let load = entry.map_or(Load::Free, |entry| self.load_of(entry, job));
-        load != Load::Free && self.hand_on(load, job)
+        let member = match self.sessions.get(key) {
+            // Routes leave such members out. But the table chooses the member for a will, and the rules can change.
+            Some(entry) if !entry.may_read(job.topic) => Member::Denied,
+            Some(entry) => Member::Chosen(self.load_of(entry, job)),
+            None => return false,
+        };
+        member != Member::Chosen(Load::Free) && self.hand_on(member, job)
     }
 
     /// Hands on the jobs that new rules have taken from the queue of the member `key`.
@@ -38,23 +40,8 @@ impl Deliverer<'_> {
             .get_mut(key)
             .map(SessionEntry::take_denied_jobs);
         for job in jobs.into_iter().flatten() {
-            self.hand_on_if_denied(&job.message().publication());
+            self.hand_on(Member::Denied, &job.message().publication());
         }
-    }
-
-    /// Routes leave out the members that are known to be denied a job. But the table chooses the member for a will, and a
-    /// job can be on its way while the rules change. It then visits each other member, even if it has no hops left.
-    #[cold]
-    fn hand_on_if_denied(&self, job: &Publication<'_>) -> bool {
-        let Some(target) = job.target else {
-            return false;
-        };
-        let others = count_others(&self.engine.store.table().read(), target, |_| true);
-        let has_next = others > 0 && target.hops() < Load::Full.hops_max(others) + others;
-        if has_next {
-            self.pass_later(job, target.hops() + 1);
-        }
-        has_next
     }
 
     /// Passes a job to the next member in a later turn, because this handler cannot route.
@@ -97,21 +84,22 @@ impl Deliverer<'_> {
     }
 
     #[cold]
-    fn hand_on(&mut self, load: Load, job: &Publication<'_>) -> bool {
-        let Some(target) = job
-            .target
-            .filter(|_| !self.extensions.share_strategy.pins())
-        else {
+    fn hand_on(&self, member: Member, job: &Publication<'_>) -> bool {
+        let Some(target) = job.target else {
             return false;
         };
-        let others = count_others(&self.engine.store.table().read(), target, |member| {
-            member.connected
+        let others = count_others(&self.engine.store.table().read(), target, |other| {
+            other.connected || member == Member::Denied
         });
-        let has_next = target.hops() < load.hops_max(others);
-        if has_next {
+        let facts = Job {
+            is_pinned: self.extensions.share_strategy.pins(),
+            hops_and_others: Some((target.hops(), others)),
+        };
+        let moves = reassign(member, facts).heir().is_some();
+        if moves {
             self.pass_later(job, target.hops() + 1);
         }
-        has_next
+        moves
     }
 }
 
@@ -119,7 +107,7 @@ impl Deliverer<'_> {
 pub(super) fn count_others(
     table: &Table,
     target: Target<'_>,
-    counts: fn(&ShareMember<'_>) -> bool,
+    counts: impl Fn(&ShareMember<'_>) -> bool,
 ) -> usize {
     let Some((share, filter)) = target.group.split_once('/') else {
         return 0;

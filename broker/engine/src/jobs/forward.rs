@@ -1,7 +1,7 @@
 //! Chooses the members of share groups for this shard's messages, and again when a member has left or is busy.
 //! [`raftmq_mqtt::share`] has the strategies.
 
-use super::balance::Relief;
+use super::balance::Balancer;
 use crate::{
     node::{router::Chooser, strikes::Subscriber},
     shard::{deliver::set_aside::Screened, publish::Publishing},
@@ -11,12 +11,12 @@ use raftmq_store::queues::Source;
 
 impl<'s> Publishing<'s> {
     #[inline]
-    pub(crate) fn relief(&self, publication: &Publication<'_>) -> Relief<'s> {
+    pub(crate) fn balancer(&self, publication: &Publication<'_>) -> Balancer<'s> {
         let (engine, clock) = (self.engine, self.clock);
-        Relief {
+        Balancer {
             engine,
             now_ms: clock.steady_ms(),
-            applies: publication.qos != QoS::AtMostOnce && !self.extensions.share_strategy.pins(),
+            is_pinned: publication.qos == QoS::AtMostOnce || self.extensions.share_strategy.pins(),
         }
     }
 
@@ -46,7 +46,7 @@ impl<'s> Publishing<'s> {
         let Some(from) = job.target else { return };
         let route = self.route(job.topic);
         let group = route.groups().iter().find(|g| *g.name == *from.group);
-        let Some(member) = group.and_then(|g| self.relief(job).next(g, from)) else {
+        let Some(member) = group.and_then(|g| self.balancer(job).next(g, from)) else {
             return self.deliverer.lose(from.client_id, job);
         };
         let job = Publication {
@@ -87,7 +87,7 @@ impl<'s> Publishing<'s> {
             return;
         };
         let member = group.map_or(member, |group| {
-            self.relief(publication).member(group, member)
+            self.balancer(publication).member(group, member)
         });
         let undirected = Publication {
             target: None,

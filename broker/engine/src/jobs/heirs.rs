@@ -1,6 +1,7 @@
 //! Chooses the member of a share group that takes over a job. One round reads each group once, however many jobs it
 //! has.
 
+use super::reassign::Fitness;
 use crate::{
     access::members::{Admission, MemberRules},
     node::{
@@ -28,21 +29,6 @@ pub(crate) fn ordinary_places(engine: &Engine) -> usize {
         true => GROWING_PLACES,
         false => (limits.queue_messages_max as usize / 2).max(1),
     }
-}
-
-/// How well a member can take a job, the best first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Fitness {
-    /// Connected, and without a backlog as far as the leader knows.
-    Idle = 0,
-    /// Connected, with room.
-    Busy = 1,
-    /// Offline, with room.
-    Absent = 2,
-    /// Its policy decides the fate of the job.
-    Full = 3,
-    /// It may not read the job, which can only wait in its queue.
-    Denied = 4,
 }
 
 /// The members of the groups that a round has asked for.

@@ -6,33 +6,30 @@
 
 use super::{
     busy_member::count_others,
-    heirs::{Fitness, Heirs, ORDINARY_PASS_BYTES, ordinary_places},
+    heirs::{Heirs, ORDINARY_PASS_BYTES, ordinary_places},
     left_members::{is_in_target_group, is_member},
+    reassign::{Fitness, Job, Member, reassign},
 };
 use crate::{
     access::members::MemberRules,
     node::stored::is_shared,
-    session::entries::{SessionEntry, SessionKey},
+    session::{
+        cursor::Cursor,
+        entries::{SessionEntry, SessionKey},
+    },
     shard::deliver::Deliverer,
 };
 use raftmq_mqtt::{codec::QoS, session::Waiting};
-use raftmq_store::{
-    queues::{Queue, SessionId},
-    table::Table,
-};
+use raftmq_store::{queues::Queue, table::Table};
 use rustc_hash::FxHashMap;
 
-/// A client hangs at this patrol without an acknowledgement, which is after 3 to 4 s.
-const HUNG_PATROLS: u8 = 4;
 /// The most jobs of ordinary members that one patrol sends round. It bounds the work if all members are merely slow.
 const ROUND_JOBS_MAX: usize = 1_024;
 
 impl SessionEntry {
-    /// Called at each patrol. Returns whether the client hangs while messages wait for it.
-    pub(crate) fn count_silence(&mut self) -> bool {
-        let Some(connection) = &mut self.connection else {
-            return false;
-        };
+    /// Called at each patrol. Returns the earlier patrols since the last acknowledgement, while messages wait.
+    pub(crate) fn count_silence(&mut self) -> Option<u8> {
+        let connection = self.connection.as_mut()?;
         let outbound = &self.session.outbound;
         let has_backlog = self
             .cursor
@@ -40,19 +37,25 @@ impl SessionEntry {
             .map_or(outbound.queue_len() > 0, |cursor| cursor.has_more);
         if !has_backlog || outbound.inflight_len() == 0 || connection.paused {
             connection.end_silence();
-            return false;
+            return None;
         }
         let patrols = &mut connection.extras().silent_patrols;
-        *patrols = patrols.saturating_add(1);
-        *patrols >= HUNG_PATROLS
+        Some(std::mem::replace(patrols, patrols.saturating_add(1)))
     }
 }
 
 impl Deliverer<'_> {
-    /// `hung` are the clients that a patrol has found.
-    pub(crate) fn relieve_hung_members(&mut self, mut hung: Vec<SessionKey>) {
-        if hung.is_empty() || self.extensions.share_strategy.pins() || !self.engine.lease.is_held()
-        {
+    /// `silent` are the clients that a patrol has found, each with the length of its silence.
+    pub(crate) fn hand_on_hung_jobs(&mut self, mut silent: Vec<(SessionKey, u64)>) {
+        let job = Job {
+            is_pinned: self.extensions.share_strategy.pins(),
+            hops_and_others: None,
+        };
+        // The longest silence comes first, so that each member gets its turn.
+        silent.sort_by_key(|(_, for_ms)| std::cmp::Reverse(*for_ms));
+        let heir = |(key, for_ms)| Some((key, reassign(Member::Silent { for_ms }, job).heir()?));
+        let hung = Vec::from_iter(silent.into_iter().map_while(heir));
+        if hung.is_empty() || !self.engine.lease.is_held() {
             return;
         }
         let queues = self.engine.store.queues().read();
@@ -60,26 +63,6 @@ impl Deliverer<'_> {
         if !queues.is_live_first() {
             return;
         }
-        hung.retain(|key| {
-            self.sessions.get(*key).is_some_and(|entry| {
-                is_member(&table, &entry.client_id)
-                    || table.suspension_of(&entry.client_id).is_some()
-            })
-        });
-        // The longest silence comes first, so that each member gets its turn.
-        hung.sort_by_key(|key| {
-            Some(
-                u8::MAX
-                    - self
-                        .sessions
-                        .get(*key)?
-                        .connection
-                        .as_ref()?
-                        .extras
-                        .as_ref()?
-                        .silent_patrols,
-            )
-        });
         let now_ms = self.clock.steady_ms();
         let rules = MemberRules::new(self.engine, &table);
         let places = ordinary_places(self.engine);
@@ -88,17 +71,18 @@ impl Deliverer<'_> {
             jobs: places.min(ROUND_JOBS_MAX),
             bytes: ORDINARY_PASS_BYTES,
         };
-        for key in hung {
-            let Some(entry) = self.sessions.get_mut(key) else {
+        for (key, worst) in hung {
+            let Some(entry) = self.sessions.get_mut(key).filter(|entry| {
+                is_member(&table, &entry.client_id)
+                    || table.suspension_of(&entry.client_id).is_some()
+            }) else {
                 continue;
             };
             if let Some(cursor) = &mut entry.cursor {
                 let queue = queues
                     .served(cursor.claim)
                     .filter(|_| !cursor.is_stalled(self.records));
-                let moves = queue.map(|queue| {
-                    moves_of(cursor.claim.session, queue, cursor.read_upto, &mut heirs)
-                });
+                let moves = queue.map(|queue| moves_of(cursor, queue, worst, &mut heirs));
                 if let Some(moves) = moves.filter(|moves| !moves.is_empty()) {
                     cursor.hand_on(key, now_ms, &moves, self.records);
                     self.output.wake();
@@ -114,9 +98,9 @@ impl Deliverer<'_> {
     }
 }
 
-/// The moves of the jobs after `read_upto` that the queue takes to be in flight. The leader moves the later ones.
-fn moves_of(session: SessionId, queue: &Queue, read_upto: u64, heirs: &mut Heirs<'_>) -> Vec<u8> {
-    let unread = queue.after(read_upto);
+/// The moves of the jobs after the cursor that the queue takes to be in flight. The leader moves the later ones.
+fn moves_of(cursor: &Cursor, queue: &Queue, worst: Fitness, heirs: &mut Heirs<'_>) -> Vec<u8> {
+    let unread = queue.after(cursor.read_upto);
     let in_flight = queue.after(0).len() - unread.len();
     let mut moves = Vec::new();
     let mut busy_groups = Vec::new();
@@ -124,7 +108,7 @@ fn moves_of(session: SessionId, queue: &Queue, read_upto: u64, heirs: &mut Heirs
         let group = job.options().group;
         if !group.is_empty()
             && !busy_groups.contains(&group)
-            && !heirs.append_move(session, job, Fitness::Idle, &mut moves)
+            && !heirs.append_move(cursor.claim.session, job, worst, &mut moves)
         {
             busy_groups.push(group);
         }

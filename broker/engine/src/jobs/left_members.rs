@@ -3,16 +3,14 @@
 //! The publisher's shard chooses a member from the table. When a session ends with its connection, the table lists it
 //! for a few more milliseconds. Messages for such a member wait here until the table has removed it, and then go to a
 //! remaining member. The member's queued messages and unacknowledged QoS 1 messages are reassigned too. For a
-//! persistent member, `durable/forwarding` does that.
+//! persistent member, `orphans` does that.
 //!
 //! The publishers already have their acknowledgements, so a crash loses the waiting messages. A session that ends with
 //! its connection has no guarantee against crashes.
 
+use super::reassign::{Job, Member, Step, reassign};
 use crate::{
-    node::stored::is_shared,
-    scheduler,
-    session::{entries::SessionKey, left_members::Offered},
-    shard::deliver::Deliverer,
+    node::stored::is_shared, scheduler, session::entries::SessionKey, shard::deliver::Deliverer,
 };
 use raftmq_mqtt::{
     codec::QoS,
@@ -66,12 +64,15 @@ impl Deliverer<'_> {
             }
             return has_come_back_without;
         }
+        let waiting = self.left_members.waiting_of(client_id);
+        let member = waiting.as_ref().map_or(Member::Gone, |_| Member::Leaving);
         let queue_max = self.engine.settings.outbound_limits.queue_messages_max as usize;
-        let message = || Stored::new(publication, self.clock.steady_ms());
-        match self.left_members.offer(client_id, queue_max, message) {
-            Offered::Kept => {}
-            Offered::Reassign => self.reassign_later(client_id, publication),
-            Offered::Full => self.lose(client_id, publication),
+        match (reassign(member, Job::default()), waiting) {
+            (Step::Wait, Some(waiting)) if waiting.len() < queue_max => {
+                waiting.push(Stored::new(publication, self.clock.steady_ms()));
+            }
+            (Step::Move(_), _) => self.reassign_later(client_id, publication),
+            _ => self.lose(client_id, publication),
         }
         true
     }

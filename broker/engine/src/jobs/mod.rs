@@ -1,7 +1,9 @@
-//! Moves *jobs*, the messages of a share group, from one member to another.
+//! Moves *jobs*, the messages of a share group, from one member to another. [`reassign`] is the only place that decides
+//! whether a job moves. Each other file collects the facts for one occasion, and executes the decision.
 //!
 //! | module | runs on | concern |
 //! | --- | --- | --- |
+//! | `reassign` | both | the decision, as a pure function |
 //! | `balance` | the publisher's shard | passes over members whose replicated queues are stalled or full |
 //! | `forward` | any shard | sends a job to the chosen member |
 //! | `busy_member` | the member's shard | a new job for a member that is stalled, full or denied |
@@ -19,5 +21,6 @@ pub(crate) mod heirs;
 mod hung_member;
 mod left_members;
 pub(crate) mod orphans;
+mod reassign;
 pub(crate) mod stale;
 pub(crate) mod withheld;

@@ -1,6 +1,9 @@
 //! Gives the jobs of persistent members whose sessions have ended to other members. The leader of the queues does this.
 
-use super::heirs::{Fitness, Heirs};
+use super::{
+    heirs::Heirs,
+    reassign::{Job, Member, reassign},
+};
 use crate::{
     access::members::MemberRules,
     node::{engine::Engine, queue_news::Inbox, stored::publication_in},
@@ -16,7 +19,7 @@ use raftmq_telemetry::clock::steady_ms;
 const ROUND_ORPHANS: usize = 4_096;
 
 /// Gives each orphan to another member of its group. Returns the messages that have expired or found none.
-pub(crate) fn reassign(
+pub(crate) fn hand_on(
     queues: &Queues,
     table: &Table,
     members: &MemberRules<'_>,
@@ -32,10 +35,11 @@ pub(crate) fn reassign(
         let message = queues.message(orphan);
         targets.clear();
         if let Some(publication) = publication_in(message).filter(is_fresh)
+            && let Some(worst) = reassign(Member::Gone, Job::default()).heir()
             && let Some(member) = heirs.take(
                 orphan.options().group,
                 publication.topic,
-                Fitness::Denied,
+                worst,
                 orphan.number,
             )
         {
@@ -94,7 +98,7 @@ mod tests {
             targets: &targets,
         });
         let mut records = Records::default();
-        let unwanted = reassign(
+        let unwanted = hand_on(
             &cluster.queues,
             &cluster.table,
             &MemberRules::default(),
@@ -159,7 +163,7 @@ mod tests {
         });
         offer(&mut cluster, SessionId(1), 200);
         let mut records = Records::default();
-        reassign(
+        hand_on(
             &cluster.queues,
             &cluster.table,
             &MemberRules::default(),
@@ -181,7 +185,7 @@ mod tests {
             offer(&mut cluster, SessionId(1), count);
             let times = [(); 5].map(|()| {
                 let start = std::time::Instant::now();
-                reassign(
+                hand_on(
                     &cluster.queues,
                     &cluster.table,
                     &MemberRules::default(),

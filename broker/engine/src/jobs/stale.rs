@@ -4,7 +4,10 @@
 //! A *pass* visits each such queue once, in rounds of one slice. It reads a delivery of a long queue again only if
 //! the notes of an earlier pass say that there is work. No pass begins during a [`Rest`].
 
-use super::heirs::{Fitness, Heirs, ORDINARY_PASS_BYTES};
+use super::{
+    heirs::{Heirs, ORDINARY_PASS_BYTES},
+    reassign::{Fitness, Job, Member, Step, reassign},
+};
 use crate::{
     access::members::MemberRules,
     durable::{
@@ -28,9 +31,6 @@ const PAUSE_MS: u64 = 1_000;
 const QUEUES_PER_MS: u64 = 200;
 /// An offline queue up to this length is read in each pass. Notes would need more memory than the queue.
 const SHORT_DELIVERIES: u64 = 8;
-/// A connected client hangs if it has a backlog, and its largest window has not moved for this time. Only its own shard
-/// knows which jobs within that window are unsent, and hands them on.
-const HUNG_MS: u64 = 3_000;
 /// Reading a queue again for expired messages waits a millisecond for so many deliveries: about 1 % of a core.
 const DELIVERIES_PER_MS: u64 = 100;
 
@@ -246,22 +246,26 @@ impl<'s> Round<'s, '_> {
                 ..Notes::default()
             };
         }
-        // A client that returns at once keeps its jobs. So does an ended session, whose orphans keep their order.
-        let is_unread = match queue.is_connected() {
-            true => self.hangs(queue, notes),
-            false => self.now_ms.abs_diff(notes.seen_ms) >= PAUSE_MS,
+        let member = match queue.is_connected() {
+            true => Member::Silent {
+                for_ms: self.silence_ms(queue, notes),
+            },
+            false => Member::Offline {
+                for_ms: self.now_ms.abs_diff(notes.seen_ms),
+            },
         };
+        let job = Job {
+            is_pinned: self.rules.pins,
+            hops_and_others: None,
+        };
+        let step = reassign(member, job);
+        // An ended session keeps its jobs, so that they keep their order as orphans.
         let known = self.table.session(queue.client_id());
-        if !is_unread || known.is_none_or(|known| known.id != session) {
+        if step == Step::Wait || known.is_none_or(|known| known.id != session) {
             self.end_by(self.now_ms);
             return true;
         }
-        // A member that only hangs gives nothing to one with a backlog, or two slow ones would swap theirs for ever.
-        let worst = if queue.is_connected() {
-            Fitness::Idle
-        } else {
-            Fitness::Busy
-        };
+        let worst = step.heir();
         if !notes.is_unfinished && self.has_work(queue, notes, worst) {
             (notes.read_upto, notes.expiry_ms, notes.started_ms) = (0, None, self.now_ms);
             notes.groups.clear();
@@ -283,7 +287,9 @@ impl<'s> Round<'s, '_> {
         !notes.is_unfinished
     }
 
-    fn hangs(&self, queue: &Queue, notes: &mut Notes) -> bool {
+    /// The time since the largest window of the client has moved. Only its own shard knows which jobs within that window
+    /// are unsent, and hands them on.
+    fn silence_ms(&self, queue: &Queue, notes: &mut Notes) -> u64 {
         let last = usize::from(queue.limits().window).saturating_sub(1);
         let number = queue
             .after(0)
@@ -292,21 +298,23 @@ impl<'s> Round<'s, '_> {
         if notes.window_end.0 != number {
             notes.window_end = (number, self.now_ms);
         }
-        self.now_ms.saturating_sub(notes.window_end.1) >= HUNG_MS
+        self.now_ms.saturating_sub(notes.window_end.1)
     }
 
     /// Whether a delivery that was read before needs a record now.
-    fn has_work(&mut self, queue: &Queue, notes: &Notes, worst: Fitness) -> bool {
+    fn has_work(&mut self, queue: &Queue, notes: &Notes, worst: Option<Fitness>) -> bool {
         let rested_ms = notes.started_ms + queue.counts().waiting / DELIVERIES_PER_MS;
         self.slice.spend(notes.groups.len());
         let mut groups = notes.groups.iter();
         notes
             .expiry_ms
             .is_some_and(|expiry_ms| expiry_ms.max(rested_ms) <= self.now_ms)
-            || groups.any(|(group, topic)| self.heirs.has_any(group, topic, worst))
+            || worst.is_some_and(|worst| {
+                groups.any(|(group, topic)| self.heirs.has_any(group, topic, worst))
+            })
     }
 
-    fn read(&mut self, claim: Claim, queue: &'s Queue, notes: &mut Notes, worst: Fitness) {
+    fn read(&mut self, claim: Claim, queue: &'s Queue, notes: &mut Notes, worst: Option<Fitness>) {
         let (mut expired, mut moves) = (Vec::new(), Vec::new());
         let mut unsent = queue.unsent(notes.read_upto + 1..=u64::MAX).peekable();
         while let Some((_, delivery)) = unsent.next_if(|_| self.slice.admit(1)) {
@@ -322,9 +330,9 @@ impl<'s> Round<'s, '_> {
             }
             notes.expiry_ms = notes.expiry_ms.into_iter().chain(expiry_ms).min();
             let group = delivery.options().group;
-            if group.is_empty() || self.rules.pins {
+            let Some(worst) = worst.filter(|_| !group.is_empty()) else {
                 continue;
-            }
+            };
             if !notes.groups.contains_key(group) {
                 notes.groups.insert(group.into(), publication.topic.into());
             }

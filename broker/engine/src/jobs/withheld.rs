@@ -2,7 +2,10 @@
 //!
 //! A *pass* reads all withheld deliveries, in rounds of one slice. No pass begins during a [`Rest`].
 
-use super::heirs::{Fitness, Heirs};
+use super::{
+    heirs::Heirs,
+    reassign::{Job, Member, reassign},
+};
 use crate::{
     access::members::{Admission, MemberRules},
     durable::{
@@ -115,8 +118,10 @@ impl WithheldJobs {
                 break;
             }
             slice.spend(1);
-            if !withheld.delivery.options().group.is_empty() {
-                heirs.append_move(session, &withheld.delivery, Fitness::Absent, &mut moves);
+            if !withheld.delivery.options().group.is_empty()
+                && let Some(worst) = reassign(Member::Denied, Job::default()).heir()
+            {
+                heirs.append_move(session, &withheld.delivery, worst, &mut moves);
             }
         }
         moves

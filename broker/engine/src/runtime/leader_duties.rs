@@ -40,7 +40,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const IDLE_PAUSE: Duration = Duration::from_millis(200);
 
 /// The pause between two attempts to get the queues below their mark without a new message.
-const RELIEF_PAUSE: Duration = Duration::from_secs(1);
+const SHEDDING_PAUSE: Duration = Duration::from_secs(1);
 
 /// The open work of a node while it leads.
 #[derive(Default)]
@@ -85,7 +85,7 @@ impl Work {
     fn set_room(&mut self, room: Room, queues: &Queues, records: &mut Records) {
         let has_paused = self
             .room_set_at
-            .is_none_or(|at| at.elapsed() >= RELIEF_PAUSE);
+            .is_none_or(|at| at.elapsed() >= SHEDDING_PAUSE);
         if queues.room() != Some(room)
             || queues.must_evict()
             || (has_paused && queues.is_beyond_mark())
@@ -166,7 +166,7 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
         work.tend_streams(engine, (&queues, &table), &mut records);
         let uncaptured = forwarding::carry(&queues, &table, &mut records);
         let members = MemberRules::new(engine, &table);
-        let unwanted = orphans::reassign(&queues, &table, &members, &mut records);
+        let unwanted = orphans::hand_on(&queues, &table, &members, &mut records);
         // After the orphans, because they would be dropped if a move took their places.
         if let Some(rules) = room.map(|room| search_rules(engine, room))
             && work.search.round(

@@ -25,18 +25,6 @@ struct LeftMember {
     waiting: Vec<Stored>,
 }
 
-/// The next step for a message whose member has left.
-#[derive(Debug, PartialEq, Eq)]
-#[must_use]
-pub(crate) enum Offered {
-    /// It waits until the table has removed the member.
-    Kept,
-    /// The caller chooses another member.
-    Reassign,
-    /// The caller reports the loss.
-    Full,
-}
-
 impl LeftMembers {
     pub fn contains(&self, client_id: &str) -> bool {
         self.0.contains_key(client_id)
@@ -56,24 +44,10 @@ impl LeftMembers {
         left.waiting.extend(untaken);
     }
 
-    pub(crate) fn offer(
-        &mut self,
-        client_id: &str,
-        queue_max: usize,
-        message: impl FnOnce() -> Stored,
-    ) -> Offered {
-        match self
-            .0
-            .get_mut(client_id)
-            .filter(|left| left.forgotten_at.is_none())
-        {
-            None => Offered::Reassign,
-            Some(left) if left.waiting.len() >= queue_max => Offered::Full,
-            Some(left) => {
-                left.waiting.push(message());
-                Offered::Kept
-            }
-        }
+    /// The messages that wait for the table to remove the member. `None` once it has done so.
+    pub fn waiting_of(&mut self, client_id: &str) -> Option<&mut Vec<Stored>> {
+        let left = self.0.get_mut(client_id)?;
+        left.forgotten_at.is_none().then_some(&mut left.waiting)
     }
 
     /// The table has ended the session with this `epoch`. Returns the messages that the caller must reassign.
@@ -109,11 +83,10 @@ mod tests {
     fn messages_wait_until_the_table_has_removed_the_member_that_left() {
         let (mut left, now) = (LeftMembers::default(), Instant::now());
         left.leave("a".into(), 5, vec![message()]);
-        assert_eq!(left.offer("a", 2, message), Offered::Kept);
-        assert_eq!(left.offer("a", 2, message), Offered::Full);
+        left.waiting_of("a").expect("listed").push(message());
         assert!(left.removed("a", 4, now).is_empty(), "an earlier session");
         assert_eq!(left.removed("a", 5, now).len(), 2);
-        assert_eq!(left.offer("a", 2, message), Offered::Reassign);
+        assert!(left.waiting_of("a").is_none());
     }
 
     #[test]

@@ -193,7 +193,7 @@ impl Shard {
         let wall = self.clock.wall();
         let connect_timeout = self.engine.settings.connect_timeout;
         let authentication_seconds_max = connect_timeout.as_secs() as u32;
-        let mut hung = Vec::new();
+        let mut silent = Vec::new();
         for key in self.sessions.connected_keys() {
             let Some(entry) = self.sessions.get_mut(key) else {
                 continue;
@@ -205,7 +205,12 @@ impl Shard {
             entry.session.free_idle_memory();
             role_limits::apply(entry, &self.engine, self.clock.now);
             let has_new_window = tick_window(entry, now_ms);
-            hung.extend(entry.count_silence().then_some(key));
+            let silent_ms = |patrols| u64::from(patrols) * PATROL_INTERVAL.as_millis() as u64;
+            silent.extend(
+                entry
+                    .count_silence()
+                    .map(|patrols| (key, silent_ms(patrols))),
+            );
             let has_reserved_ids = entry.has_reserved_ids();
             let is_under_review = entry.reviewed_rights().is_some();
             let Some(connection) = entry.connection.as_deref_mut() else {
@@ -246,7 +251,7 @@ impl Shard {
                 self.subscriptions().review(key);
             }
         }
-        self.deliverer().relieve_hung_members(hung);
+        self.deliverer().hand_on_hung_jobs(silent);
     }
 
     /// Disconnects the clients whose certificates are revoked or no longer trusted.

@@ -128,7 +128,7 @@ impl Publishing<'_> {
         ack: Option<AckId>,
     ) {
         for (group, member) in route.chosen_members(self.chooser(publication)) {
-            let member = self.relief(publication).member(group, member);
+            let member = self.balancer(publication).member(group, member);
             self.publish_to_member(publication, &group.name, member, source, ack);
         }
     }
