@@ -13,6 +13,13 @@
 //! | `questions`, `server_access`, `answer_cache` | the access server: the requests that it decides, its outages, its answers |
 //! | `receivers`, `members` | predict from the table whether a subscriber, or a member of a share group, may get a message |
 //! | `other_rules` | the rules of the nodes whose files differ from this node's |
+//!
+//! # Invariants
+//!
+//! - `TopicRules::decide` has the order of the sources for a request. `tests/topic_rights` compares it with real packets.
+//! - This module changes no session: it lies below `session`, and only returns decisions.
+//! - The table lacks passwords and the rules of a login. So the decision on an offline client can be "unknown", and such a
+//!   decision deletes nothing.
 
 pub(crate) mod account;
 mod answer_cache;

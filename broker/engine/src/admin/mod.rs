@@ -9,6 +9,11 @@
 //! | `explain` | dry run of a publication |
 //! | `forecast` | dry run of a change of the accounts |
 //! | `trace` | traces of a client or a topic, and watches of a filter |
+//!
+//! # Invariants
+//!
+//! - A query changes no session: `Inspector` borrows them immutably.
+//! - A command takes the same steps as a client's own request, in `shard`.
 
 pub(super) mod consumers;
 pub(super) mod explain;

@@ -117,9 +117,11 @@ impl Installer<'_> {
             connection.extras().authentication = authentication;
         }
         connection.begin_trace(&request.client_id, self.engine);
+        debug_assert!(connection.out.is_empty(), "CONNACK comes first");
         let written = acceptance.write(connection.recipient.max_packet_size, &mut connection.out);
         let sessions = &mut *self.claimant.deliverer.sessions;
-        sessions.connect(key, connection);
+        let previous = sessions.connect(key, connection);
+        debug_assert!(previous.is_none(), "the old connection has ended");
         if let Some(entry) = sessions.get_mut(key) {
             entry.last_login = Some(login);
             let limits = listener.settings.window_limits(request);

@@ -29,6 +29,13 @@
 //! | `install` | attaches the connection to its session |
 //! | `connack` | writes CONNACK |
 //! | `stream_login` | applies the same logins to a user that reads streams over HTTP |
+//!
+//! # Invariants
+//!
+//! - A CONNECT is decided on the shard of its client identifier. `establish` asserts it.
+//! - CONNACK is the first packet in the out-buffer [MQTT-3.2.0-1], and the session's old connection has ended before it
+//!   [MQTT-3.1.4-3]. `install` asserts both.
+//! - Each claim ends once: only winning or abandoning consumes its `ClaimInFlight`.
 
 pub(super) mod accept;
 pub(crate) mod acceptor;

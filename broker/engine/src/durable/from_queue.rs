@@ -11,7 +11,7 @@ use crate::{
     revoke::votes::Votes,
     session::{
         connection::Connection, cursor::Cursor, entries::SessionKey, records::RecordBuffer,
-        replay::Replay, reserved::PATROLS_MAX,
+        replay::Replay,
     },
     shard::deliver::{
         Deliverer, retained::passes_replay, send_queued::Dequeued, set_aside::text_of,
@@ -19,7 +19,7 @@ use crate::{
     },
 };
 use raftmq_mqtt::{
-    codec::{QoS, ReasonCode},
+    codec::QoS,
     fanout::Scratch,
     publication::{Origin, Publication, Stored},
     session::{Delivery, DropReason, InflightState, Pumped, Session, Waiting},
@@ -167,6 +167,7 @@ impl Deliverer<'_> {
 
 impl Reading<'_> {
     fn resume(&mut self) {
+        debug_assert_eq!(self.cursor.read_upto, 0, "each claim has a new cursor");
         let queue = self.queue;
         self.session.inbound.restore_qos2(queue.fingerprints());
         self.cursor.has_more = true;
@@ -471,30 +472,4 @@ impl Reading<'_> {
 
 fn qos_of(delivery: &queues::Delivery) -> QoS {
     QoS::from_number(delivery.options().qos).unwrap_or(QoS::ExactlyOnce)
-}
-
-impl Deliverer<'_> {
-    /// Counts a patrol, and ends the reservations after the last one.
-    pub(crate) fn age_reserved_ids(&mut self, key: SessionKey) {
-        let Some(entry) = self.sessions.get_mut(key) else {
-            return;
-        };
-        let Some(reserved) = entry
-            .cursor
-            .as_mut()
-            .and_then(|cursor| cursor.reserved.as_mut())
-        else {
-            return;
-        };
-        reserved.patrols += 1;
-        if reserved.patrols < PATROLS_MAX {
-            return;
-        }
-        let mut all = Vec::from_iter(reserved.numbers.clone());
-        all.sort_unstable_by_key(|(_, number)| *number);
-        for (packet_id, _) in all {
-            entry.release_reserved(packet_id, ReasonCode::Success, self.records);
-        }
-        self.mark_dirty(key);
-    }
 }

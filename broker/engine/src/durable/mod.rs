@@ -18,6 +18,13 @@
 //! | `purge` | empties a queue for an operator |
 //! | `backlog`, `gauges` | the longest and fullest queues; the messages of offline sessions |
 //! | `walk`, `idle` | visit all queues in slices, and skip a scan that could find nothing new |
+//!
+//! # Invariants
+//!
+//! - PUBACK, PUBREC, PUBREL and PUBCOMP wait until their record is applied, unless the session is only in memory.
+//! - Each record of the leader counts once, so two leaders do no harm.
+//! - A connection reads its queue only under the claim that the queue has, and only forwards. `Reading::resume` asserts that it
+//!   begins at the front.
 
 pub mod backlog;
 pub(crate) mod broadcast_acks;

@@ -84,6 +84,7 @@ impl<'s> Heirs<'s> {
         worst: Fitness,
         turn: u64,
     ) -> Option<GroupMember> {
+        debug_assert!(!group.is_empty(), "only a job moves");
         let key = self.read(group, topic);
         let ranks = self.groups.get_mut(&*key)?;
         loop {

@@ -13,6 +13,13 @@
 //! | `withheld` | the leader | the jobs that their member may not read |
 //! | `orphans` | the leader | the jobs of a persistent session that has ended |
 //! | `heirs` | both | finds the member that takes a job over |
+//!
+//! # Invariants
+//!
+//! - Only the messages of a share group move, and the leader never gives one to the member that has it. `Heirs` and `stale`
+//!   assert both.
+//! - A QoS 2 job that its member may have seen never moves [MQTT-4.8.2-5].
+//! - A job that goes from shard to shard counts its hops, so it stops.
 
 mod balance;
 mod busy_member;

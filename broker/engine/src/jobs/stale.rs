@@ -342,6 +342,7 @@ impl<'s> Round<'s, '_> {
             else {
                 continue;
             };
+            debug_assert_ne!(heir.recipient.session, claim.session);
             moves.extend(delivery.number.to_le_bytes());
             heir.append_target(group, &publication, &mut moves);
             if !heir.is_queued() {

@@ -17,6 +17,12 @@
 //! | `stored` | the messages of the table and the queues, as publications |
 //! | `fatal` | ends the process when a thread or task is lost |
 //! | `clock`, `ids`, `control_topics` | a turn's clock; numbers and hashes; the topics of mosquitto's dynamic security |
+//!
+//! # Invariants
+//!
+//! - A mailbox counts the bytes of exactly the publications that it holds. `receive_mail` asserts it.
+//! - `router` never awaits, and reads only memory. `tidy` checks that.
+//! - Each counter has one writer, so counting needs no lock.
 
 pub(crate) mod account_news;
 pub(crate) mod agreement;

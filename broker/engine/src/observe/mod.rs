@@ -11,6 +11,11 @@
 //! | `gauges` | lengths of queues and windows |
 //! | `dead_node_clients` | disconnections of the clients of a dead node |
 //! | `reasons` | reason strings |
+//!
+//! # Invariants
+//!
+//! - Reporting changes no session: `Reporter` borrows them immutably.
+//! - Reporting never waits. A slow listener loses events, and the loss is counted.
 
 pub(super) mod dead_node_clients;
 pub(super) mod denials;

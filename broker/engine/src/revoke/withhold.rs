@@ -101,6 +101,7 @@ pub(crate) async fn withhold_denied(
     mut claim: Claim,
     is_denied: impl Fn(&str) -> bool,
 ) -> Result<(), RecordsLost> {
+    debug_assert!(engine.guards_users());
     let log = engine.store.queues();
     let mut upto = 0;
     loop {

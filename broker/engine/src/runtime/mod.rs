@@ -8,6 +8,13 @@
 //! | `drain`, `delayed` | execute drains and publish delayed messages, as the table orders |
 //! | `table_observer` | passes the table's events to the shards, in log order |
 //! | `event_loop` | a shard's threads, timers and mail |
+//!
+//! # Invariants
+//!
+//! - The store calls the observers while it applies an entry, so they never wait.
+//! - The leader's duties run only while this node leads the queues and has its lease. A new leader derives all open work from
+//!   the two states.
+//! - The loss of a permanent task ends the process.
 
 mod delayed;
 mod drain;

@@ -78,6 +78,7 @@ impl Cursor {
 
     /// Records PUBACK or PUBCOMP.
     pub(crate) fn done(&self, number: u64, records: &mut RecordBuffer) {
+        debug_assert!(number <= self.read_upto, "the delivery was read");
         let done = Record::Done {
             claim: self.claim,
             first: number,

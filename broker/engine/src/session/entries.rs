@@ -240,7 +240,8 @@ impl Sessions {
             index,
             generation: cell.generation,
         };
-        self.by_client.insert(client_id, key);
+        let earlier = self.by_client.insert(client_id, key);
+        debug_assert!(earlier.is_none(), "a client has one entry");
         key
     }
 
@@ -357,7 +358,9 @@ impl Sessions {
 
     pub fn connected_keys(&self) -> Vec<SessionKey> {
         let connected = self.iter().filter(|(_, entry)| entry.connection.is_some());
-        connected.map(|(key, _)| key).collect()
+        let keys = Vec::from_iter(connected.map(|(key, _)| key));
+        debug_assert_eq!(keys.len(), self.connected);
+        keys
     }
 }
 

@@ -13,6 +13,13 @@
 //! | `left_members` | the jobs of share group members that have just left |
 //! | `output` | the buffers that are written once in a turn, and the budget of a turn |
 //! | `records` | the records of a turn for the replicated queues |
+//!
+//! # Invariants
+//!
+//! - A client identifier has at most one entry, and the count of connections agrees with the entries. `Sessions` asserts both.
+//! - The epoch of a session never falls. `Ownership::win` asserts it.
+//! - A connection completes only deliveries that it has read from its queue. `Cursor::done` asserts it.
+//! - Work waits for records in the order of their proposals. `RecordBuffer::wait_as` asserts it.
 
 pub(crate) mod connection;
 pub(crate) mod cursor;

@@ -99,6 +99,7 @@ impl Ownership {
     }
 
     pub fn win(&mut self, LatestEpoch(epoch): LatestEpoch) {
+        debug_assert!(epoch >= self.epoch && epoch > self.ended);
         self.epoch = epoch;
         self.see(epoch);
     }

@@ -28,6 +28,12 @@
 //! | [`policy`] | applies access rules, topic rewriting and limits to a packet |
 //!
 //! No shard expires sessions. The table does, in `raft-store/state/src/table/apply`, and the shard gets an event.
+//!
+//! # Invariants
+//!
+//! - Nothing is written to a client while the node has no lease (G10). `Writer::write` asserts it.
+//! - Acknowledgements wait for a link in the order of its batches. `PendingAcks` asserts it.
+//! - The tasks of a shard come from `scheduler::spawn`, so no two run at once. `tidy` checks that.
 
 pub(crate) mod connection;
 pub(crate) mod deliver;

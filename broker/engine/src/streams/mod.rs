@@ -14,6 +14,12 @@
 //! | `message` | a stored message, decoded |
 //! | `limits` | on the leader: follows the definitions, and drops segments for age or disk space |
 //! | `leavers` | on the leader: finds the bookings and readers whose connection or subscription has ended |
+//!
+//! # Invariants
+//!
+//! - A stream is one more target in the record of a message, so queues and streams get the message together or not at all.
+//! - A reader keeps no message while it waits, and reads files outside the shard's lock.
+//! - The index of `storage` is in the order of the stream. `Index::add` asserts it.
 
 mod access;
 mod capture;

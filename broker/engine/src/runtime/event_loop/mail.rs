@@ -37,7 +37,8 @@ pub(crate) async fn receive_mail(shard: ShardRef, mailbox: Arc<Mailbox>) {
             if bytes > 0 {
                 await_budget(&shard).await;
             }
-            mailbox.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
+            let counted = mailbox.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
+            debug_assert!(counted >= bytes, "a mailbox counts all that it holds");
             open(&shard, mail).await;
         }
         mailbox.unopened.fetch_sub(count, Ordering::Relaxed);

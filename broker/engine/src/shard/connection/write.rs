@@ -34,6 +34,7 @@ impl Writer<'_> {
 
     /// Writes one connection's out-buffer. If the socket would block, the connection's task writes the rest later.
     pub(super) fn write(&mut self, key: SessionKey) {
+        let is_withheld = self.deliverer.sessions.is_withheld();
         let Some(entry) = self.deliverer.sessions.get_mut(key) else {
             return;
         };
@@ -48,6 +49,7 @@ impl Writer<'_> {
         if connection.blocked {
             return;
         }
+        debug_assert_eq!(connection.is_withheld(), is_withheld);
         match connection.write(self.deliverer.records.applied()) {
             // The return of the lease schedules the next write.
             Ok(Written::Held) if connection.is_withheld() => {}

@@ -9,6 +9,7 @@
 //! | `send_queued` | sends queued messages when the client can take them |
 //! | `acknowledged` | a subscriber's PUBACK, PUBREC and PUBCOMP |
 //! | `retained` | retained messages for new subscriptions |
+//! | `reserved_ids` | frees the identifiers of QoS 2 deliveries that cannot be resent |
 //! | `scarce` | holds messages back and shrinks queues when memory is scarce |
 //! | `set_aside` | messages on which a subscriber closes its connection |
 //! | `lose` | counts and reports the messages that reach no session |
@@ -18,6 +19,7 @@ mod acknowledged;
 pub(crate) mod enqueue;
 pub(super) mod fan_out;
 mod lose;
+mod reserved_ids;
 pub(crate) mod retained;
 pub(crate) mod scarce;
 pub(crate) mod send_queued;
