@@ -3,6 +3,7 @@
 mod availability;
 mod cluster_threads;
 mod cluster_watch;
+mod default_expiry;
 pub(crate) mod open;
 mod peer_server;
 pub(crate) mod store_config;
@@ -95,6 +96,10 @@ impl Lifecycle {
         self.tasks.extend(permanent_tasks.map(spawn));
         self.tasks
             .push(tokio::spawn(cluster_watch::raise_protocol(engine.clone())));
+        self.tasks
+            .push(tokio::spawn(default_expiry::extend_sessions(
+                engine.clone(),
+            )));
         Ok(())
     }
 
