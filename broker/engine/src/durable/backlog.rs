@@ -1,20 +1,33 @@
 //! Finds the longest, oldest and fullest queues of persistent sessions, and those that will expire with messages. Sums up
-//! the suspended parts of all sessions.
+//! the suspended parts of all sessions, and chooses the backlogs that get a [`forecast`].
 //!
 //! A round adds up the findings for all pages of queues, and reads only those that have changed, a bounded number in each
 //! second. So the message path keeps no index for these figures, and a million busy sessions make them older, not more
 //! expensive. During a [`Rest`] no round runs, and only the times advance.
 
+mod forecast;
+mod trend;
+mod unread;
+
+pub(crate) use self::unread::Unread;
+use self::{
+    forecast::{Forecaster, Size},
+    unread::reads_stream,
+};
 use super::idle::{PageRest, Rest, Revision};
 use crate::revoke::suspended::suspended_parts;
+use raftmq_mqtt::budget::WARNING_PERCENT;
 use raftmq_net::connect_request::is_reserved;
-use raftmq_proto::v1::{Backlog, QueueMark, SuspendedParts};
+use raftmq_proto::v1::{Backlog, LossForecast, QueueMark, SuspendedParts};
 use raftmq_store::{
     queues::{Growth, Queue, Queues, SessionId},
     table::{Session, Table},
 };
 use std::{
-    cmp::Ordering::{self, Greater, Less},
+    cmp::{
+        Ordering::{self, Greater, Less},
+        Reverse,
+    },
     sync::Arc,
 };
 
@@ -33,6 +46,12 @@ const AWAY_MS: u64 = 60_000;
 
 /// A change that only the table has, such as a later expiry, shows after this time.
 const REFRESH_MS: u64 = 60_000;
+/// The same for the messages that streams get while their readers are offline.
+const UNREAD_REFRESH_MS: u64 = 10_000;
+
+/// The most large backlogs whose space is watched, and the most of their forecasts in a result.
+const LARGE_MAX: usize = 64;
+const LARGE_REPORTED_MAX: usize = 5;
 
 /// One round over all sessions.
 #[derive(Default)]
@@ -42,6 +61,7 @@ pub struct BacklogScan {
     found: Findings,
     pages: Vec<Page>,
     rest: Rest,
+    forecaster: Forecaster,
 }
 
 enum Step {
@@ -54,9 +74,11 @@ enum Step {
 #[derive(Default)]
 struct Page {
     rest: PageRest,
-    /// `None`: its queues are empty.
+    /// `None`: its queues are empty, and none belongs to an offline reader of a stream.
     found: Option<Box<Findings>>,
     table_index: u64,
+    /// The [`streams_extent`] at the reading, if the page has an offline reader of a stream.
+    streams_extent: Option<u64>,
     read_at_ms: u64,
 }
 
@@ -68,8 +90,15 @@ struct Findings {
     /// The arrival of the oldest message, and the first expiry of a session that is about to expire.
     oldest_ms: Option<QueueMark>,
     next_expiry_ms: Option<QueueMark>,
+    /// The same expiry among the sessions that have only [`Unread::possible`] messages, and among all large backlogs.
+    doubtful_expiry_ms: Option<QueueMark>,
+    large_expiry_ms: Option<QueueMark>,
+    /// The large backlogs with their bytes and messages, the largest first.
+    large: Vec<LargeBacklog>,
     waiting: Vec<Arc<str>>,
 }
+
+type LargeBacklog = (Reverse<(u64, u64)>, Arc<str>);
 
 impl BacklogScan {
     /// Visits the next sessions. Returns the result if the round is complete, or if the last one still holds.
@@ -82,7 +111,9 @@ impl BacklogScan {
     ) -> Option<Backlog> {
         let step = match self.next.take() {
             Some(step) => step,
-            None if self.rest.lasts(revision, now_ms) => return Some(self.found.result(now_ms)),
+            None if self.rest.lasts(revision, now_ms) => {
+                return Some(self.result((queues, table), now_ms));
+            }
             None => {
                 self.rest = Rest::after_scan_of(revision, now_ms);
                 self.found = Findings::default();
@@ -99,7 +130,39 @@ impl BacklogScan {
             },
             Step::Page(first) => self.sum_pages(queues, table, first, now_ms),
         };
-        self.next.is_none().then(|| self.found.result(now_ms))
+        self.next
+            .is_none()
+            .then(|| self.result((queues, table), now_ms))
+    }
+
+    fn result(&mut self, state: (&Queues, &Table), now_ms: u64) -> Backlog {
+        let mut backlog = self.found.result(now_ms);
+        let fullest = backlog.fullest_percent.as_ref();
+        // Its trend needs some time before the doctor asks for it.
+        let fullest = fullest.filter(|mark| mark.value >= WARNING_PERCENT / 2);
+        let named = fullest.into_iter().chain(&backlog.next_expiry_seconds);
+        let named = Vec::from_iter(named.map(|mark| mark.client_id.as_str()));
+        let mut watched =
+            Vec::from_iter(self.found.large.iter().map(|(_, client_id)| &**client_id));
+        let first_large = self
+            .found
+            .large_expiry_ms
+            .iter()
+            .map(|mark| mark.client_id.as_str());
+        for client_id in first_large.chain(named.iter().copied()) {
+            if !watched.contains(&client_id) {
+                watched.push(client_id);
+            }
+        }
+        let mut large_count = 0;
+        let is_reported = |forecast: &LossForecast| {
+            large_count += usize::from(forecast.is_large);
+            large_count <= LARGE_REPORTED_MAX || named.contains(&forecast.client_id.as_str())
+        };
+        let mut forecasts = self.forecaster.forecast(&watched, state, now_ms);
+        forecasts.retain(is_reported);
+        backlog.forecasts = forecasts;
+        backlog
     }
 
     /// After a complete round: the clients that are connected, or were a moment ago, and for which messages wait.
@@ -134,7 +197,7 @@ impl BacklogScan {
         mut number: usize,
         now_ms: u64,
     ) -> Option<Step> {
-        let mut steps = 0;
+        let (mut steps, streams_extent) = (0, streams_extent(queues));
         while steps < PIECE_SESSIONS {
             let all = queues.page(number)?;
             if self.pages.len() <= number {
@@ -142,20 +205,24 @@ impl BacklogScan {
             }
             let page = &mut self.pages[number];
             let version = queues.page_version(number);
-            if !page.rest.lasts(version, now_ms) || page.refresh_ms(table) <= now_ms {
+            if !page.rest.lasts(version, now_ms) || page.refresh_ms(table, streams_extent) <= now_ms
+            {
                 *page = Page {
                     rest: PageRest(Rest::after_scan_of(version, now_ms)),
                     found: None,
                     table_index: table.applied_index(),
+                    streams_extent: None,
                     read_at_ms: now_ms,
                 };
                 for (id, queue) in all {
                     steps += 1;
-                    page.read(id, queue, (queues, table), now_ms);
+                    if page.read(id, queue, (queues, table), now_ms) {
+                        page.streams_extent = Some(streams_extent);
+                    }
                 }
             }
             self.rest.end_by(page.rest.0.deadline_ms());
-            self.rest.end_by(page.refresh_ms(table));
+            self.rest.end_by(page.refresh_ms(table, streams_extent));
             page.found.iter().for_each(|found| self.found.add(found));
             steps += 1;
             number += 1;
@@ -164,35 +231,72 @@ impl BacklogScan {
     }
 }
 
+/// A number that changes when a stream gains or drops messages.
+fn streams_extent(queues: &Queues) -> u64 {
+    let ends = queues
+        .streams()
+        .map(|(_, stream)| stream.first() + stream.next());
+    ends.fold(0, u64::wrapping_add)
+}
+
 impl Page {
-    fn refresh_ms(&self, table: &Table) -> u64 {
-        match self.found.is_some() && self.table_index != table.applied_index() {
-            true => self.read_at_ms + REFRESH_MS,
-            false => u64::MAX,
+    fn refresh_ms(&self, table: &Table, streams_extent: u64) -> u64 {
+        if self
+            .streams_extent
+            .is_some_and(|read| read != streams_extent)
+        {
+            self.read_at_ms + UNREAD_REFRESH_MS
+        } else if self.found.is_some() && self.table_index != table.applied_index() {
+            self.read_at_ms + REFRESH_MS
+        } else {
+            u64::MAX
         }
     }
 
+    /// Returns whether the queue belongs to an offline reader of a stream.
     fn read(
         &mut self,
         id: SessionId,
         queue: &Queue,
         (queues, table): (&Queues, &Table),
         now_ms: u64,
-    ) {
-        if queue.after(0).len() == 0 {
-            return;
+    ) -> bool {
+        let is_empty = queue.after(0).len() == 0;
+        let may_have_unread = !queue.is_connected() && queues.streams().len() > 0;
+        if is_empty && !may_have_unread {
+            return false;
         }
-        let PageRest(rest) = &mut self.rest;
         let session = table.session(queue.client_id());
         let session = session.filter(|session| session.id == id);
+        let is_reader = may_have_unread && session.is_some_and(reads_stream);
+        if is_empty && !is_reader {
+            return false;
+        }
+        let PageRest(rest) = &mut self.rest;
         // One state is ahead of the other, and the table's part of the change gives the page no new version.
         if session.is_none_or(|session| session.connected != queue.is_connected()) {
             rest.end_by(now_ms);
         }
+        // Each comparison with the time goes through here, so that the rest ends when its answer changes.
+        let mut has_come = |at_ms: u64| {
+            if now_ms < at_ms {
+                rest.end_by(at_ms);
+            }
+            now_ms >= at_ms
+        };
         if let Some(session) = session {
+            let size = Size::of(queue, || match is_reader {
+                true => Unread::of_session(queues, table, id),
+                false => Unread::default(),
+            });
             let found = self.found.get_or_insert_default();
-            found.visit(session, (queue, queues), rest, now_ms);
+            found.visit_queue(session, (queue, queues), &mut has_come);
+            found.visit_expiry(session, queue.counts().waiting, size.unread, &mut has_come);
+            if size.is_large(&session.client_id, queues) {
+                found.visit_large(session, size);
+            }
         }
+        is_reader
     }
 }
 
@@ -219,11 +323,21 @@ impl Findings {
             (&mut own.fullest_percent, &more.fullest_percent, Greater),
             (&mut self.oldest_ms, &other.oldest_ms, Less),
             (&mut self.next_expiry_ms, &other.next_expiry_ms, Less),
+            (
+                &mut self.doubtful_expiry_ms,
+                &other.doubtful_expiry_ms,
+                Less,
+            ),
+            (&mut self.large_expiry_ms, &other.large_expiry_ms, Less),
         ] {
             if let Some(mark) = mark {
                 keep_best(best, better, &mark.client_id, mark.value);
             }
         }
+        other
+            .large
+            .iter()
+            .for_each(|backlog| self.add_large(backlog));
         let places = WATCHED_MAX - self.waiting.len();
         self.waiting
             .extend(other.waiting.iter().take(places).cloned());
@@ -236,9 +350,12 @@ impl Findings {
         };
         let since = |mark: &QueueMark| in_seconds(mark, now_ms.saturating_sub(mark.value));
         let until = |mark: &QueueMark| in_seconds(mark, mark.value.saturating_sub(now_ms));
+        let next_expiry_ms = self.next_expiry_ms.as_ref();
         Backlog {
             oldest_seconds: self.oldest_ms.as_ref().map(since),
-            next_expiry_seconds: self.next_expiry_ms.as_ref().map(until),
+            next_expiry_seconds: next_expiry_ms
+                .or(self.doubtful_expiry_ms.as_ref())
+                .map(until),
             ..self.so_far.clone()
         }
     }
@@ -257,25 +374,35 @@ impl Findings {
         sum.withheld_messages += parts.withheld_messages;
     }
 
-    fn visit(
+    fn add_large(&mut self, backlog: &LargeBacklog) {
+        // A walk can see a queue twice.
+        let is_known = || self.large.iter().any(|known| known.1 == backlog.1);
+        let place = self.large.partition_point(|known| known < backlog);
+        if place < LARGE_MAX && !is_known() {
+            self.large.insert(place, backlog.clone());
+            self.large.truncate(LARGE_MAX);
+        }
+    }
+
+    fn visit_large(&mut self, session: &Session, size: Size) {
+        let weight = Reverse((size.queued_bytes, size.messages()));
+        self.add_large(&(weight, session.client_id.clone()));
+        if let Some(at_ms) = session.expires_at_ms() {
+            keep_best(&mut self.large_expiry_ms, Less, &session.client_id, at_ms);
+        }
+    }
+
+    fn visit_queue(
         &mut self,
         session: &Session,
         (queue, queues): (&Queue, &Queues),
-        rest: &mut Rest<Option<u64>>,
-        now_ms: u64,
+        has_come: &mut impl FnMut(u64) -> bool,
     ) {
         let Some(first) = queue.after(0).next() else {
             return;
         };
         let (counts, found) = (queue.counts(), &mut self.so_far);
         let client_id = &*session.client_id;
-        // Each comparison with the time goes through here, so that the rest ends when its answer changes.
-        let mut has_come = |at_ms: u64| {
-            if now_ms < at_ms {
-                rest.end_by(at_ms);
-            }
-            now_ms >= at_ms
-        };
         let arrival_ms = queues.message(first).at_ms;
         keep_best(&mut self.oldest_ms, Less, client_id, arrival_ms);
         found.messages += counts.deliveries();
@@ -297,13 +424,33 @@ impl Findings {
         ] {
             keep_best(highest, Greater, client_id, value);
         }
-        let Some(at_ms) = session.expires_at_ms().filter(|_| counts.waiting > 0) else {
+    }
+
+    fn visit_expiry(
+        &mut self,
+        session: &Session,
+        waiting: u64,
+        unread: Unread,
+        has_come: &mut impl FnMut(u64) -> bool,
+    ) {
+        let expiring_ms = u64::from(session.expiry_seconds) / EXPIRING_DIVISOR * 1_000;
+        let Some(at_ms) = session.expires_at_ms().filter(|_| expiring_ms > 0) else {
             return;
         };
-        let expiring_ms = u64::from(session.expiry_seconds) / EXPIRING_DIVISOR * 1_000;
-        if expiring_ms > 0 && has_come(at_ms.saturating_sub(expiring_ms) + 1) {
-            found.expiring_messages += counts.waiting;
-            keep_best(&mut self.next_expiry_ms, Less, client_id, at_ms);
+        if !has_come(at_ms.saturating_sub(expiring_ms) + 1) {
+            return;
+        }
+        let messages = waiting + unread.certain;
+        self.so_far.expiring_messages += messages;
+        if messages > 0 {
+            keep_best(&mut self.next_expiry_ms, Less, &session.client_id, at_ms);
+        } else if unread.possible > 0 {
+            keep_best(
+                &mut self.doubtful_expiry_ms,
+                Less,
+                &session.client_id,
+                at_ms,
+            );
         }
     }
 }

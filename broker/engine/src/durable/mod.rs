@@ -16,7 +16,7 @@
 //! | `ends`, `chosen_ends` | finds queues whose session has ended, and tells an expiry from a wanted end |
 //! | `inherited` | sessions whose queues are still being imported |
 //! | `purge` | empties a queue for an operator |
-//! | `backlog`, `gauges` | the longest and fullest queues; the messages of offline sessions |
+//! | `backlog`, `gauges` | the longest and fullest queues, and their first losses; the messages of offline sessions |
 //! | `walk`, `idle` | visit all queues in slices, and skip a scan that could find nothing new |
 //!
 //! # Invariants

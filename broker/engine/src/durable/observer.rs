@@ -1,6 +1,6 @@
 //! Sorts the effects of applied records by shard. Each shard hears once of all entries that are applied together.
 
-use super::{duties::Duties, gauges::OfflineWatch};
+use super::{backlog::Unread, duties::Duties, gauges::OfflineWatch};
 use crate::{
     node::{
         engine::Engine,
@@ -15,7 +15,7 @@ use raftmq_plugin_api::{ExtensionsView, NoticeKind};
 use raftmq_store::{
     QueueObserver,
     queues::{Effects, Loss, Message, Options, Path, Queue, SessionId, Target},
-    streams::{ReaderKey, StreamId},
+    streams::{Reader, ReaderKey, Stream, StreamId},
     table::SharedTable,
 };
 use raftmq_telemetry::counters::LossReason;
@@ -169,6 +169,23 @@ impl Effects for Observer {
         match all.last_mut().filter(continues) {
             Some(last) => last.count += 1,
             None => all.push(lost),
+        }
+    }
+
+    /// A client or an operator that ends a session gives up its positions, so only an expiry counts as a loss.
+    fn reader_ended(&mut self, queue: &Queue, stream: (StreamId, &Stream), reader: &Reader) {
+        let reason = self.duties.chosen_ends.reason(queue);
+        if reason != LossReason::SessionExpired || !self.reports(queue) {
+            return;
+        }
+        let count = Unread::of_reader(&self.table.read(), stream, reader).certain;
+        if count > 0 {
+            self.news_for(queue.client_id()).lost.push(Lost {
+                client_id: queue.client_id().clone(),
+                reason,
+                count,
+                message: None,
+            });
         }
     }
 

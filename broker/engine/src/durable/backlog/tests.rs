@@ -2,7 +2,11 @@
 
 use super::*;
 use crate::node::router::testing::Cluster;
-use raftmq_store::queues::{Claim, Options, Path, Record, Source, Target};
+use raftmq_proto::v1::LossCause;
+use raftmq_store::{
+    queues::{Claim, Options, Owner, Path, QueueLimits, Record, Records, Room, Source, Target},
+    streams::{ReaderKey, StreamId, StreamRecord, When},
+};
 
 fn enqueue(cluster: &mut Cluster, claim: Claim, frame: &[u8], at_ms: u64) {
     let mut targets = Vec::new();
@@ -108,4 +112,181 @@ fn a_session_with_messages_is_expiring_in_the_last_quarter_of_its_interval() {
     let (found, _) = round(&cluster, 80_000);
     assert_eq!(found.expiring_messages, 3);
     assert_eq!(shown(&found.next_expiry_seconds), Some(("away", 20)));
+}
+
+const ROOM_BYTES: u64 = 4 << 20;
+
+/// A cluster in which only the memory limits the queues of these clients. They are connected to node 2.
+fn with_room<const N: usize>(client_ids: [&str; N], expiry_seconds: u32) -> (Cluster, [Claim; N]) {
+    let mut cluster = Cluster::up().formed();
+    let room = Room {
+        bytes: ROOM_BYTES,
+        ..Room::default()
+    };
+    cluster.record(Record::Room { room, at_ms: 0 });
+    let claims = client_ids.map(|client_id| {
+        let mut claim = cluster.connect(2, client_id, expiry_seconds);
+        claim.epoch += 1;
+        let limits = QueueLimits {
+            growth: Growth::Auto,
+            ..cluster
+                .queues
+                .queue(claim.session)
+                .expect("a queue")
+                .limits()
+        };
+        cluster.record(Record::Claimed(Owner {
+            claim,
+            client_id,
+            node: 2,
+            limits,
+        }));
+        claim
+    });
+    (cluster, claims)
+}
+
+/// Ends the connections of node 2 at the time 0.
+fn leave(cluster: &mut Cluster, claims: &[Claim]) {
+    cluster.lose_node_2();
+    for &claim in claims {
+        let sent_upto = Some(0);
+        cluster.record(Record::Disconnected { claim, sent_upto });
+    }
+}
+
+/// A round through a few sessions, after new entries in the log of the queues.
+fn look(scan: &mut BacklogScan, cluster: &Cluster, now_ms: u64) -> Backlog {
+    let revision = Revision {
+        table: cluster.table.applied_index(),
+        queues: now_ms,
+    };
+    let found = scan.advance(&cluster.queues, &cluster.table, revision, now_ms);
+    found.expect("one step")
+}
+
+fn first_losses(backlog: &Backlog) -> Vec<(&str, LossCause, u64)> {
+    let large = backlog
+        .forecasts
+        .iter()
+        .filter(|forecast| forecast.is_large);
+    Vec::from_iter(
+        large.map(|forecast| (&*forecast.client_id, forecast.cause(), forecast.in_seconds)),
+    )
+}
+
+#[test]
+fn the_forecast_names_the_largest_queue_and_the_second_in_which_it_drops() {
+    let (mut cluster, claims) = with_room(["device", "second", "worker"], 7_200);
+    let [device, second, worker] = claims;
+    leave(&mut cluster, &claims);
+    enqueue(&mut cluster, device, &[0; ROOM_BYTES as usize / 16], 0);
+    (0..100).for_each(|_| enqueue(&mut cluster, second, &[0; 3_000], 0));
+    let (mut scan, mut foretold) = (BacklogScan::default(), None);
+    let mut now = 0;
+    while cluster
+        .queues
+        .queue(worker.session)
+        .expect("a queue")
+        .counts()
+        .waiting
+        == 20 * now
+    {
+        now += 1;
+        (0..20).for_each(|_| enqueue(&mut cluster, worker, &[0; 1_000], now * 1_000));
+        let found = look(&mut scan, &cluster, now * 1_000);
+        if now == 60 {
+            let [("worker", LossCause::Memory, seconds), other] = first_losses(&found)[..] else {
+                panic!("{found:?}");
+            };
+            assert_eq!(other, ("second", LossCause::Expiry, 7_140));
+            assert_eq!(found.forecasts[0].queued_messages, 1_200);
+            foretold = Some(now + seconds + 1);
+        }
+    }
+    assert_eq!(foretold, Some(now));
+    let found = look(&mut scan, &cluster, now * 1_000);
+    assert_eq!(first_losses(&found)[0], ("worker", LossCause::Memory, 0));
+}
+
+#[test]
+fn a_connected_client_has_a_forecast_only_while_it_falls_behind() {
+    let (mut cluster, [claim]) = with_room(["worker"], 7_200);
+    let (mut scan, mut last) = (BacklogScan::default(), 0);
+    let mut run = |seconds: std::ops::Range<u64>, acknowledged: u64| {
+        let found = seconds.map(|now| {
+            (0..20).for_each(|_| enqueue(&mut cluster, claim, &[0; 1_000], now * 1_000));
+            for _ in 0..acknowledged {
+                last += 1;
+                let first = last;
+                cluster.record(Record::Done { claim, first, last });
+            }
+            look(&mut scan, &cluster, now * 1_000)
+        });
+        let last = found.last().expect("a round");
+        Vec::from_iter(last.forecasts.iter().map(LossForecast::cause))
+    };
+    assert_eq!(run(0..30, 20), []);
+    assert_eq!(run(30..130, 10), [LossCause::Memory]);
+    assert_eq!(run(130..140, 30), []);
+}
+
+/// Offline readers with these filters, which are also their client identifiers. The stream captures the topic `t`.
+fn with_readers<const N: usize>(filters: [&str; N], max_age_seconds: u64) -> (Cluster, StreamId) {
+    let (mut cluster, claims) = with_room(filters, 100);
+    let stream = cluster.add_stream("s", |stream| {
+        (stream.max_bytes, stream.max_age_seconds) = (1 << 40, max_age_seconds);
+    });
+    let mut records = Records::default();
+    crate::streams::push_definitions(&cluster.queues, &cluster.table, &mut records);
+    cluster.apply(&records);
+    for (filter, Claim { session, .. }) in filters.into_iter().zip(claims) {
+        cluster.subscribe(filter, &format!("/{filter}"), 1, 0);
+        cluster.record(Record::Stream(StreamRecord::ReaderSet {
+            stream,
+            reader: ReaderKey::Session { session, filter },
+            next: 1,
+            start: "",
+            when: When::New,
+        }));
+    }
+    leave(&mut cluster, &claims);
+    (cluster, stream)
+}
+
+#[test]
+fn unread_messages_count_for_an_expiring_reader_and_are_only_possible_behind_a_narrower_filter() {
+    for (filter, certain, possible) in [
+        ("$stream/s", 5, 0),
+        ("$stream/s/+", 5, 0),
+        ("$stream/s/u", 0, 5),
+    ] {
+        let (mut cluster, stream) = with_readers([filter], 0);
+        let mut scan = BacklogScan::default();
+        assert_eq!(look(&mut scan, &cluster, 80_000), Backlog::default());
+        (0..5).for_each(|_| cluster.capture(stream, 80_000));
+        // The page of the reader has no new version.
+        let found = look(&mut scan, &cluster, 80_000 + UNREAD_REFRESH_MS);
+        assert_eq!(shown(&found.next_expiry_seconds), Some((filter, 10)));
+        assert_eq!(found.expiring_messages, certain);
+        let forecast = &found.forecasts[0];
+        assert_eq!(
+            (forecast.unread_messages, forecast.possible_messages),
+            (certain, possible)
+        );
+    }
+}
+
+#[test]
+fn a_large_backlog_in_a_stream_ends_with_the_session_or_with_the_retention() {
+    for (max_age_seconds, cause, seconds) in
+        [(0, LossCause::Expiry, 90), (50, LossCause::Stream, 40)]
+    {
+        let (mut cluster, stream) = with_readers(["$stream/s", "$stream/s/u"], max_age_seconds);
+        (0..9_999).for_each(|_| cluster.capture(stream, 0));
+        assert_eq!(round(&cluster, 10_000).0.forecasts, []);
+        cluster.capture(stream, 0);
+        let (found, _) = round(&cluster, 10_000);
+        assert_eq!(first_losses(&found), [("$stream/s", cause, seconds)]);
+    }
 }
