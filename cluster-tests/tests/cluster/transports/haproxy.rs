@@ -33,6 +33,15 @@ impl Haproxy {
 
     /// `edit` changes the file before it gets the addresses of the nodes.
     pub fn start_with(cluster: &Cluster, edit: impl Fn(&str) -> String) -> Self {
+        Self::launch(cluster, edit, &[])
+    }
+
+    /// Leaves out the sections that begin with these lines.
+    pub fn start_without(cluster: &Cluster, sections: &[&str]) -> Self {
+        Self::launch(cluster, str::to_owned, sections)
+    }
+
+    fn launch(cluster: &Cluster, edit: impl Fn(&str) -> String, deleted: &[&str]) -> Self {
         let at = Loopback::reserve();
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/haproxy.cfg");
         let mut text = edit(&std::fs::read_to_string(file).expect("deploy/haproxy.cfg"));
@@ -53,7 +62,9 @@ impl Haproxy {
             replace(&format!(" raftmq{id}:6060\n"), &format!(" {http}\n"));
         }
         let file = cluster.node(1).data_dir().with_extension("haproxy");
-        std::fs::write(&file, text).expect("written");
+        let sections = text.split_inclusive("\n\n");
+        let kept = sections.filter(|section| !section.lines().any(|line| deleted.contains(&line)));
+        std::fs::write(&file, String::from_iter(kept)).expect("written");
         let mut haproxy = Self {
             processes: Vec::new(),
             file,

@@ -12,6 +12,12 @@ use super::haproxy::{Haproxy, MQTT};
 /// Shorter than a client needs to notice the failure itself, even with a keep alive of 10 s.
 const NOTICED_WITHIN: Duration = Duration::from_secs(12);
 
+/// The edit that the manual names for a faster failover.
+fn impatient(text: &str) -> String {
+    assert!(text.contains("inter 4s fall 3"));
+    text.replace("inter 4s fall 3", "inter 1s fall 3")
+}
+
 fn setup() -> Option<Setup> {
     needed_program("haproxy")?;
     Some(
@@ -76,7 +82,7 @@ async fn a_node_that_says_that_it_is_not_ready_keeps_its_clients() {
         .set("RAFTMQ_CLUSTER_PARTITION_GRACE", "60s")
         .start()
         .await;
-    let haproxy = Haproxy::start(&cluster);
+    let haproxy = Haproxy::start_with(&cluster, impatient);
     haproxy.shows(["UP", "UP", "UP"]).await;
     let mut clients = haproxy.clients(&cluster).await;
     for id in [2, 3] {
@@ -101,6 +107,53 @@ async fn a_node_at_the_address_of_another_one_gets_no_clients_in_its_name() {
     haproxy.shows(["UP", "NOLB", "UP"]).await;
 }
 
+/// HAProxy 2.6 once crashed at its first check when the later sections were missing.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_connect_without_any_other_section() {
+    const SECTIONS: [&str; 4] = [
+        "backend ready_nodes",
+        "listen http",
+        "backend http_live",
+        "listen statistics",
+    ];
+    let Some(setup) = setup() else { return };
+    let cluster = setup.start().await;
+    for deleted in SECTIONS.chunks(1).chain([&SECTIONS[..]]) {
+        let haproxy = Haproxy::start_without(&cluster, deleted);
+        eventually(&format!("a client without {deleted:?}"), SOON, async || {
+            let connected = RawClient::try_connect(haproxy.at.port(MQTT), 4, "alone", true).await;
+            connected.map(drop).ok_or("no CONNACK".to_owned())
+        })
+        .await;
+    }
+    let haproxy = Haproxy::start_without(&cluster, &["listen mqtt"]);
+    haproxy.shows_in("http", ["UP", "UP", "UP"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_misses_its_checks_gets_no_new_clients_and_keeps_its_own() {
+    let Some(setup) = setup() else { return };
+    let cluster = setup.start().await;
+    // The slow checks do not give up while this test runs, however busy the machine is.
+    let haproxy = Haproxy::start_with(&cluster, |text| text.replace("4s fall 3", "4s fall 99"));
+    for backend in ["mqtt", "ready_nodes"] {
+        haproxy.shows_in(backend, ["UP", "UP", "UP"]).await;
+    }
+    let mut clients = haproxy.clients(&cluster).await;
+    let Some(_unplugged) = Unplugged::between(&[(cluster.node(3).http_address(), None)]) else {
+        return;
+    };
+    haproxy.shows_in("ready_nodes", ["UP", "UP", "DOWN"]).await;
+    for number in 0..3 {
+        let id = format!("later-{number}");
+        let client = RawClient::open(haproxy.at.port(MQTT)).await;
+        clients.push(client.connected(4, &id).await);
+        let path = format!("/api/v1/clients/{id}");
+        assert_ne!(cluster.node(1).http().json(&path).await["node_id"], 3);
+    }
+    is_there(&mut clients[2]).await;
+}
+
 mod timed {
     use raftmq_cluster_tests::bound;
 
@@ -110,7 +163,7 @@ mod timed {
     async fn clients_of_an_unreachable_host_fail_over_within_seconds() {
         let Some(setup) = setup() else { return };
         let cluster = setup.start().await;
-        let haproxy = Haproxy::start(&cluster);
+        let haproxy = Haproxy::start_with(&cluster, impatient);
         haproxy.shows(["UP", "UP", "UP"]).await;
         let mut clients = haproxy.clients(&cluster).await;
         let gone = cluster.node(3);
@@ -140,7 +193,27 @@ mod timed {
 }
 
 mod long {
+    use std::time::Instant;
+
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: scripts/test --long runs it"]
+    async fn clients_of_a_frozen_node_are_released_after_about_15_seconds() {
+        let Some(setup) = setup() else { return };
+        let cluster = setup.start().await;
+        let haproxy = Haproxy::start(&cluster);
+        haproxy.shows(["UP", "UP", "UP"]).await;
+        let mut clients = haproxy.clients(&cluster).await;
+        cluster.node(3).sigstop().await;
+        let frozen_at = Instant::now();
+        clients[2]
+            .frames_until_closed(Duration::from_secs(25))
+            .await;
+        let waited = frozen_at.elapsed();
+        cluster.node(3).sigcont();
+        assert!(waited > Duration::from_secs(12), "{waited:?}");
+    }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "long: scripts/test --long runs it"]
