@@ -2,17 +2,23 @@
 # Operates the cluster of this folder, on one machine or on several. It needs only Docker with Compose.
 #
 #   cluster.sh start             start the containers that do not run
+#   cluster.sh check             find mistakes in the settings, and print what a roll-out would change
 #   cluster.sh rollout           restart node by node, with the present settings and image
 #       --image IMAGE              change to this image
 #       --clients-per-second N     the pace of drains and of the rebalance (100)
 #       --wait SECONDS             the time for a node to return (300)
+#       --yes                      do not ask before HAProxy restarts, or before an upgrade that cannot be undone
 #   cluster.sh update --image IMAGE  bring this folder's files up to that release, keep your changes, and roll it out
 #   cluster.sh ctl ARGUMENT...   raftmq ctl, on a node that runs
 #   cluster.sh compose [N] ARGUMENT...  docker compose, on each machine or on that of node N
 #   cluster.sh backup FILE       write a backup
 #   cluster.sh check-backup FILE  print what a backup holds
 #   cluster.sh restore FILE [--yes]  check a backup, delete the cluster's data, and import the backup
-#   cluster.sh replace N [--yes] delete the volume of node N, and fill a new one from the other nodes
+#   cluster.sh logs N [OPTION]...  the end of the log of node N, with the options of docker logs
+#   cluster.sh restart N         restart a node that hangs
+#   cluster.sh replace N [ADDRESS] [--yes]  give node N a new volume or machine, and fill it from the other nodes
+#   cluster.sh recover [N] [--salvage] [--yes]  after the loss of the majority, go on with the data of one node
+#   cluster.sh keepalived        install keepalived on each machine, with its file from the folder keepalived
 #   cluster.sh verify [OPTION]...  raftmq verify, against all nodes
 #   cluster.sh renew [--days N] [HOST]...  renew the certificates, and add these names
 #   cluster.sh sync              hand changed files to the nodes and Prometheus, without a restart
@@ -25,11 +31,10 @@ set -euo pipefail
 readonly caller=$PWD
 cd "$(dirname "${BASH_SOURCE[0]}")"
 readonly home=$PWD
-# The size of a backup that has only its header and its checksum, in every release.
-readonly empty_backup_bytes=20
 wait_seconds=300
 pace=100
 new_image=''
+is_confirmed='' # --yes
 terminal='' # t: docker exec allocates a terminal
 workdir=''  # of docker exec
 partial=''  # a file to remove at the end
@@ -37,6 +42,12 @@ partial=''  # a file to remove at the end
 . lib/docker.sh
 . lib/haproxy.sh
 . lib/older-releases.sh
+. lib/settings.sh
+. lib/ports.sh
+. lib/addresses.sh
+. lib/logs.sh
+. lib/backups.sh
+. lib/repair.sh
 
 # A lost terminal must not end a task halfway.
 say() { (printf '%s\n' "$*") 2>/dev/null || true; }
@@ -60,9 +71,16 @@ await() { # <command>...
     done
 }
 
+# A script without --yes gets a no, and does not wait for an answer.
+agrees() { # <question>
+    local answer limit=1
+    if [ -t 0 ]; then limit=86400; fi
+    [ -n "$is_confirmed" ] || { read -r -t "$limit" -p "$1 [y/N] " answer && [[ $answer == [yY]* ]]; }
+}
+
 confirm() { # <question> [--yes]
     local answer
-    [ "${2:-}" = --yes ] || { read -r -p "$1 [y/N] " answer && [[ $answer == [yY]* ]]; } || fail "nothing was deleted. In a script, add --yes"
+    [ "${2:-$is_confirmed}" = --yes ] || { read -r -p "$1 [y/N] " answer && [[ $answer == [yY]* ]]; } || fail "nothing was deleted. In a script, add --yes"
 }
 
 # --- nodes ----------------------------------------------------------------------------------------
@@ -79,9 +97,14 @@ is_drained() { or_older older_is_drained "$1" ctl_on "$1" drain "$1" --status --
 has_returned() { ctl_on "$1" undrain "$1" && is_ready "$1"; }
 would_start() { quietly in_new_container "$1" check --id "$1" || fail "node $1 cannot start with these files"; }
 
+need_node() { [[ $1 =~ ^[0-9]+$ && " ${nodes[*]} " == *" $1 "* ]] || fail "$1 is no node. The nodes are ${nodes[*]}"; }
+
+# A node on an empty volume cannot say what the cluster lacks.
+knows_its_cluster() { values_of term <<<"$(ctl_on "$1" cluster --json </dev/null)" | grep -vx 0; }
+
 any_node() {
     local test node
-    for test in is_ready is_running; do
+    for test in is_ready knows_its_cluster is_running; do
         for node in "${nodes[@]}"; do
             if "$test" "$node" >/dev/null 2>&1; then say "$node"; return; fi
         done
@@ -96,7 +119,13 @@ others_are_ready() { # <node>
     done
 }
 
-start_node() { copy_files "$1" config && compose_node "$1" up -d --no-deps --no-build --force-recreate; }
+start_node() { resume_node "$1" --force-recreate; }
+
+# An existing container stays, unless its variables or its image have changed.
+resume_node() { # <node> [option of docker compose up]
+    save_log "$1"
+    copy_files "$1" config && compose_node "$1" up -d --no-deps --no-build "${@:2}"
+}
 
 start_haproxy() { # <node>
     [ -z "$(container "$1" haproxy)" ] || return 0
@@ -107,7 +136,7 @@ start_haproxy() { # <node>
 
 await_nodes() {
     if is_one_machine; then find_project; fi
-    await others_are_ready none || fail "the nodes do not serve. See: cluster.sh compose logs"
+    await others_are_ready none || fail "not all nodes serve. See: cluster.sh ctl doctor, and cluster.sh logs N"
 }
 
 # Also starts the services of an override.
@@ -130,16 +159,22 @@ await_service() {
 }
 
 start() {
-    local node
+    local node is_first_start=yes
     lock
     [ ! -e .unfinished-restore ] || fail "clients must stay out. To give up the restore: rm $PWD/.unfinished-restore, and roll out"
     find_image
+    follow_addresses
+    (begin_move)
+    for node in $machines; do [ -z "$(container "$node" haproxy --all)" ] || is_first_start=''; done
     for node in "${nodes[@]}"; do
         if [[ "$silent " == *" $node "* ]] || is_running "$node"; then continue; fi
         copy_image "$node"
         say "Node $node: starting."
         would_start "$node"
-        start_node "$node"
+        preview "$node"
+        show_changes "$node"
+        if [ -n "$is_first_start" ] && has_private_ports; then derive_ports "$node" && is_first_start=''; fi
+        if [ -n "$(container "$node" "$(service_of "$node")" --filter=status=paused)" ]; then start_node "$node"; else resume_node "$node"; fi
     done
     await_service
 }
@@ -168,7 +203,7 @@ init() { # [--days N] [host]...
     [ -z "$(variable COMPOSE_PROJECT_NAME)" ] || need_own_containers
     for node in "${nodes[@]}"; do
         [ -z "$foreign" ] || break
-        ! is_running "$node" || fail "all nodes change to TLS together, so stop them first. They keep their data: docker compose down"
+        ! is_running "$node" || fail "all nodes change to TLS together, so stop them first. They keep their data: cluster.sh compose down"
         # Only a new cluster gets a name of its own. An override may name the project or its volumes.
         if has_volume "$node" || grep -qs . docker-compose.override.y*ml; then is_new=''; fi
     done
@@ -204,9 +239,7 @@ sync_files() {
     need_all_machines
 }
 
-renew() { # [--days N] [host]...
-    lock
-    [ -r site/ca.key ] || fail "a renewal needs $PWD/site/ca.key, which init has made"
+sign_certificates() { # [--days N] [host]...
     # shellcheck disable=SC2046 # Each name is a word.
     certificate_options $(tr -d '\r' <site/names) "$@" "${hosts[@]}"
     find_image
@@ -214,6 +247,12 @@ renew() { # [--days N] [host]...
     find site/ca.* site/config/{ca,node,server}.* |
         edit_in_image 'ln -s config site/localhost; raftmq init localhost --renew --out site "$@" >/dev/null' "${options[@]}"
     printf '%s\n' "${options[@]}" | sed -n 's/^--name=//p' | awk '!seen[$0]++' >site/names
+}
+
+renew() { # [--days N] [host]...
+    lock
+    [ -r site/ca.key ] || fail "a renewal needs $PWD/site/ca.key, which init has made"
+    sign_certificates "$@"
     sync_files
     # A node looks at its certificates every 2 seconds. Until then, the ctl of an older release does not accept it.
     sleep 3
@@ -225,7 +264,7 @@ update() { # [option of rollout]...
     [ -d .init ] || fail "git updates the files of a checkout. After that: cluster.sh rollout --image IMAGE"
     check_image
     # Every file of a release is smaller than this.
-    find -L . -type f -size -1000k ! -path './backups/*' ! -path './.git/*' ! -name '*.key' ! -name '*.pem' ! -name .env |
+    find -L . -type f -size -1000k ! -path './backups/*' ! -path './logs/*' ! -path './.git/*' ! -name '*.key' ! -name '*.pem' ! -name '.env*' |
         edit_in_image 'raftmq init --update --out .'
     remains roll-out "The files are new, but not the nodes. Run: cluster.sh update $*"
     exec 9<&-
@@ -237,6 +276,7 @@ update() { # [option of rollout]...
 
 rollout_options() { # [option]...
     while [ "$#" -gt 0 ]; do
+        if [ "$1" = --yes ]; then is_confirmed=--yes; shift; continue; fi
         [ -n "${2:-}" ] || misused
         case "$1" in
             --image) export RAFTMQ_IMAGE=$2 && new_image=$2 ;;
@@ -248,14 +288,16 @@ rollout_options() { # [option]...
     done
     [[ "$pace $wait_seconds" =~ ^[1-9][0-9]*\ [1-9][0-9]*$ ]] || misused
     lock
+    find_image
+    follow_addresses
     need_all_machines
+    begin_move
     need_haproxy
     [ ! -e .unfinished-restore ] || fail "a roll-out would let clients in"
 }
 
 check_image() {
     local node version
-    find_image
     node=$(any_node)
     version=$(in_image 'raftmq --version' </dev/null)
     quietly or_older older_can_run "$version" ctl_on "$node" can-run "$version" || fail "$image is refused. No node was touched."
@@ -266,6 +308,18 @@ check_configuration() { # <node>
     report=$(or_older older_check "$1" in_new_container "$1" check --id "$1" --exit-code) ||
         fail "$report"$'\n'"The configuration of node $1 has a mistake. No node was touched."
     sed -n "s/^warning:/& node $1:/p" <<<"$report" >&2
+    preview "$1"
+}
+
+check() {
+    local node
+    lock
+    find_image
+    need_all_machines
+    for node in "${nodes[@]}"; do copy_image "$node" && check_configuration "$node"; done
+    show_changes "${nodes[@]}"
+    if node=$(any_node 2>/dev/null); then keeps_way_back "$node" || true; fi
+    say "The configuration is good."
 }
 
 drain() { # <node>
@@ -309,14 +363,15 @@ restart() { # <node> [node that follows]...
 }
 
 # Nodes that take no clients come first, so that they can take those of the others.
-rollout() { # [option]...
+roll() { # [node that is new already]
     local node down='' drained='' others=''
-    rollout_options "$@"
     check_image
     for node in "${nodes[@]}"; do
         copy_image "$node"
         check_configuration "$node"
-        if ! serves "$node"; then
+        if [ "$node" = "${1:-}" ]; then
+            continue
+        elif ! serves "$node"; then
             down+=" $node"
         elif takes_clients "$node" >/dev/null 2>&1; then
             others+=" $node"
@@ -327,125 +382,42 @@ rollout() { # [option]...
     node=$(any_node)
     [ -d .init ] || check_variables "$node"
     quietly ctl_on "$node" nodes || fail "node $node does not answer with the present settings. No node was touched."
+    show_changes "${nodes[@]}"
+    keeps_way_back "$node" || [ ! -t 0 ] || agrees "Go on without a way back?" || fail "no node was touched. In a script, add --yes"
+    follow_listeners "$node"
     if [ -n "$new_image" ]; then store RAFTMQ_IMAGE "$new_image"; fi
     # shellcheck disable=SC2086 # Each node is a word.
     set -- $down $drained $others
     for node; do uninterrupted restart "$@"; shift; done
+    finish_move
     say "All nodes run with the present settings and image."
     ctl_on "$node" rebalance --clients-per-second "$pace" </dev/null || say "warning: the clients were not rebalanced" >&2
 }
 
-# --- data -----------------------------------------------------------------------------------------
-
-is_empty_backup() { [ ! -e "$1" ] || [ "$(wc -c <"$1")" -le "$empty_backup_bytes" ]; }
-
-# Prints nothing on success, because cron mails all output.
-backup() { # <file>
-    local node report
-    [ ! -e "$1" ] || [ -f "$1" ] || fail "$1 is not a regular file"
-    [ ! -e .unfinished-restore ] || fail "no backup was written, because the data is incomplete"
-    node=$(any_node)
-    mkdir -p "$(dirname "$1")"
-    partial=$(mktemp "$1.XXXXXX")
-    report=$(ctl_on "$node" export --with-messages - 2>&1 >"$partial" </dev/null) || fail "no backup was written: $report"
-    ! is_empty_backup "$partial" || is_empty_backup "$1" || fail "the cluster is empty, so $1 stays as it is"
-    sync "$partial"
-    mv "$partial" "$1"
-    if [ -t 1 ]; then say "$report"; fi
-}
-
-check_backup() { # <file>
-    [ -f "$1" ] && [ -r "$1" ] || fail "cannot read $1"
-    find_image
-    or_older older_check_backup "$1" in_image 'raftmq check-backup -' <"$1"
-}
-
-delete_data() { # <node>
-    local volume
-    volume=$(volume_of "$1")
-    compose_node "$1" rm --stop --force
-    quietly on "$1" docker volume rm "$volume"
-}
-
-import_backup() { # <file> [node with data]...
-    local node report
-    remains restore "The nodes stay closed to clients. Run: cluster.sh restore '$1'"
-    for node in "${@:2}"; do delete_data "$node"; done
-    for node in "${nodes[@]}"; do RAFTMQ_MQTT_CLOSED=true start_node "$node"; done
-    await_nodes
-    report=$(ctl_on "$node" import --restart-expiry - <"$1" 2>&1) || fail "$report"
-    say "$report"
-    for node in "${nodes[@]}"; do RAFTMQ_MQTT_CLOSED='' start_node "$node"; done
-    remains restore
-    remains roll-out
-    await_service
-}
-
-restore() { # <file> [--yes]
-    local node used='' volumes=''
-    lock
-    need_all_machines
-    check_backup "$1" || fail "$1 cannot be restored. Nothing has changed"
-    for node in "${nodes[@]}"; do
-        copy_image "$node"
-        if [ -n "$(container "$node" "$(service_of "$node")" --all)" ]; then
-            volumes+=" $(volume_of "$node")"
-            used+=" $node"
-        elif has_volume "$node"; then
-            fail "node $node has a volume but no container, so its data may be another folder's. If it is yours: cluster.sh compose up --no-start"
-        fi
-    done
-    for node in $used; do would_start "$node"; done
-    [ -z "$used" ] || confirm "Delete all data of the cluster $project, in the volumes$volumes?" "${2:-}"
-    # shellcheck disable=SC2086 # Each node is a word.
-    uninterrupted import_backup "$1" $used
-}
-
-refill() { # <node> <another node>
-    remains replacement "Run: cluster.sh replace $1"
-    if serves "$1"; then drain "$1"; fi
-    delete_data "$1"
-    start_node "$1"
-    await ctl_on "$2" join "$1" "${hosts[$1]}:$(variable NODE_RPC_PORT 5363)" || fail "node $1 has not joined. See: cluster.sh compose logs"
-    remains replacement
-    await has_returned "$1" || fail "node $1 does not serve yet. It may still copy streams: cluster.sh ctl doctor"
-    readmit "$1"
-    say "Node $1 serves again. To give it clients: cluster.sh ctl rebalance"
-}
-
-replace() { # <node> [--yes]
-    local volume other
-    [[ " ${nodes[*]} " == *" $1 "* ]] && [ "${#nodes[@]}" -gt 1 ] || fail "name one of several nodes. The nodes are ${nodes[*]}"
-    lock
-    need_all_machines
-    wait_seconds=10 await others_are_ready "$1" || fail "node $1 keeps its volume, because the cluster may need it. See: cluster.sh ctl doctor"
-    if [ "$1" = "${nodes[0]}" ]; then other=${nodes[1]}; else other=${nodes[0]}; fi
-    quietly ctl_on "$other" nodes || fail "node $1 keeps its volume, because node $other could not admit a new one"
-    check_variables "$other"
-    find_image
-    copy_image "$1"
-    start_haproxy "$1"
-    compose_node "$1" up --no-start --no-deps --no-build --no-recreate
-    need_haproxy
-    volume=$(volume_of "$1")
-    confirm "Delete the volume $volume of node $1?" "${2:-}"
-    uninterrupted refill "$1" "$other"
-}
+rollout() { rollout_options "$@"; roll; }
 
 # --- other programs -------------------------------------------------------------------------------
 
 ctl() { # <argument>...
-    local node word run=in_node
+    local node word run=in_node status=0
     node=$(any_node)
     for word; do
         if [[ -f $caller/${word#--*=} || $word =~ ^(apply|export|--passwords(=.*)?)$ ]]; then run=with_files_of_caller; fi
     done
     if [ -t 0 ] && [ -t 1 ]; then terminal=t; fi
-    "$run" "$node" raftmq ctl "$@"
+    "$run" "$node" raftmq ctl "$@" || status=$?
+    for word; do
+        word=${word#--*=}
+        if [[ $status != 0 && $word == /* && -e $word ]] && ! terminal='' in_node "$node" test -e "$word" </dev/null; then
+            say "note: an absolute path means a file of node $node. For this machine's file, run the command in ${word%/*}/ with ./${word##*/}" >&2
+        fi
+    done
+    return "$status"
 }
 
 compose() { # [node] <argument>...
-    local machine
+    local machine node
+    if [[ " $* " =~ \ (down|rm|up|create)\  ]]; then for node in "${nodes[@]}"; do save_log "$node"; done; fi
     if [[ " ${nodes[*]} " == *" ${1:-} "* ]]; then compose_on "$@"; return; fi
     for machine in $machines; do
         is_one_machine || say "--- node $machine, ${hosts[machine]}" >&2
@@ -455,15 +427,18 @@ compose() { # [node] <argument>...
 }
 
 verify() { # [option]...
-    local node scheme addresses=("${hosts[@]}") ca=''
+    local node scheme addresses=("${hosts[@]}") ca='' settings tls http
     node=$(any_node)
+    settings=$(raftmq_on "$node" config --id "$node" </dev/null)
+    tls=$(setting listener.tls addr <<<"$settings")
+    http=$(setting http addr <<<"$settings")
     scheme=$(variable API_SCHEME http)
     if [ "$scheme" = https ]; then
-        addresses=("${hosts[@]/%/:$(variable NODE_MQTTS_PORT 8883)}")
+        addresses=("${hosts[@]/%/:$(variable NODE_MQTTS_PORT "$(sed 's/.*://' <<<"${tls:-8883}")")}")
         addresses=("${addresses[@]/#/tls://}")
         ca=/config/ca.crt
     fi
-    in_node "$node" env RAFTMQ_CA="$ca" raftmq verify "${addresses[@]}" --url "$scheme://localhost:$(variable NODE_HTTP_PORT 6060)" "$@"
+    in_node "$node" env RAFTMQ_CA="$ca" raftmq verify "${addresses[@]}" --url "$scheme://localhost:$(variable NODE_HTTP_PORT "${http##*:}")" "$@"
 }
 
 finish() {
@@ -472,7 +447,9 @@ finish() {
 }
 
 case "${1:-}:$#" in
-    init:* | start:1 | rollout:* | update:* | ctl:* | compose:* | verify:* | renew:* | replace:[23]) task=("$@") ;;
+    init:* | start:1 | rollout:* | update:* | ctl:* | compose:* | verify:* | renew:*) task=("$@") ;;
+    check:1 | keepalived:1 | logs:[2-9] | replace:[234] | recover:[1-4]) task=("$@") ;;
+    restart:2) task=(restart_container "$2") ;;
     backup:2 | check-backup:2 | restore:[23]) task=("${1/-/_}" "$(absolute "$2")" "${3:-}") ;;
     reload-haproxy:1) task=(reload_haproxy) ;;
     sync:1) task=(sync_files) ;;
@@ -483,6 +460,8 @@ scratch=$(mktemp -d)
 trap finish EXIT
 trap 'exit 130' HUP INT TERM
 prefer_file
+# A user who cannot write here can still ask the nodes.
+if [ -w . ]; then collect_settings || fail "the settings of .env cannot be copied to $settings_file"; fi
 discover
 case "$1" in init | check-backup) ;; *) need_own_containers ;; esac
 "${task[@]}"

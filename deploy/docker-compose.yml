@@ -14,19 +14,23 @@
 # does not resolve yet is tried again.
 x-node: &node
   image: ${RAFTMQ_IMAGE:-raftmq:local}
+  # cluster.sh copies all other settings of .env into this file.
+  env_file: ${NODE_SETTINGS:-/dev/null}
   environment:
     RAFTMQ_CONFIG: /config/raftmq.toml
+    # The doctor then names the commands of cluster.sh.
+    OPERATED_BY_CLUSTER_SH: "yes"
     # Three nodes leave a tenth of the machine to the rest. In lower case, an image older than 0.4.0 ignores the name.
     raftmq_node_memory_percent: ${NODE_MEMORY_PERCENT:-30}
     raftmq_cluster_name: ${COMPOSE_PROJECT_NAME:-}
     # A backup passes through a temporary file, and only the volume is writable.
     TMPDIR: /var/lib/raftmq
-    RAFTMQ_CLUSTER_PEERS: 1@raftmq1:5363,2@raftmq2:5363,3@raftmq3:5363
+    RAFTMQ_CLUSTER_PEERS: ${RAFTMQ_CLUSTER_PEERS:-1@raftmq1:5363,2@raftmq2:5363,3@raftmq3:5363}
     # HAProxy says who the client is; it is believed because its address is a private one. Other containers, such as
     # that of `raftmq verify`, need no header. This also turns on cluster.auto_drain, unless the settings turn it off.
-    RAFTMQ_MQTT_PROXY_PROTOCOL: any
+    RAFTMQ_MQTT_PROXY_PROTOCOL: ${RAFTMQ_MQTT_PROXY_PROTOCOL:-any}
     # The same for HTTP (X-Forwarded-For): limits of rates count each client, not the load balancer.
-    RAFTMQ_HTTP_PROXY_TRUSTED: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
+    RAFTMQ_HTTP_PROXY_TRUSTED: ${RAFTMQ_HTTP_PROXY_TRUSTED:-10.0.0.0/8,172.16.0.0/12,192.168.0.0/16}
     # An empty variable is a setting that is not given.
     RAFTMQ_LOG_FILTER: ${RAFTMQ_LOG_FILTER:-}
     RAFTMQ_MQTT_REQUIRE_LOGIN: ${RAFTMQ_MQTT_REQUIRE_LOGIN:-}

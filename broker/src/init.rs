@@ -125,7 +125,9 @@ fn instructions(plan: &Plan, out: &Path) -> String {
             "  haproxy.cfg  copy it to /etc/haproxy on the load balancer. The nodes trust {addresses}\n"
         );
     }
-    if plan.shared_address.is_some() {
+    if plan.shared_address.is_some() && plan.layout != Layout::Systemd {
+        text += "\nAfter the start, set up the shared address: ./cluster.sh keepalived\n";
+    } else if plan.shared_address.is_some() {
         text += "\nInstall keepalived beside each HAProxy, with its file from keepalived/ as /etc/keepalived/keepalived.conf.\n";
     }
     format!("{text}\n{start}\n")

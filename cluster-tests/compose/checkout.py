@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from devices import soon
+
 HERE = Path(__file__).parent
 ROOT = HERE.parent.parent
 PAGE = (ROOT / "docs/compose.md").read_text()
@@ -78,6 +80,19 @@ class Folder:
         output = self.run(commands)
         print(f"\n{commands}{output[-1500:]}")
         return output
+
+    def advice(self, command: str) -> str:
+        """Waits until the doctor names this command of cluster.sh, and returns it as printed."""
+        named: list[str] = []
+
+        def is_named() -> list[str]:
+            report = self.attempt("./cluster.sh ctl doctor --json").stdout
+            assert not re.search(r"docker |systemctl|raftmq (ctl|recover)", report), report
+            named.extend(re.findall(rf"\./cluster\.sh {command}(?: \d+)?", report))
+            return named
+
+        soon(f"the doctor names {command}", is_named)
+        return named[0]
 
     def ctl(self, arguments: str) -> Any:
         return json.loads(self.run(f"./cluster.sh ctl {arguments} --json"))

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Runs docs/compose.md on three machines, while 60 devices publish. Each machine is a network and mount namespace with its
+# Runs docs/compose.md on three machines, with a spare one, while 60 devices publish. Each machine is a network and mount namespace with its
 # own Docker daemon, sshd and keepalived. They reach only each other, and end with this script. Arguments go to pytest.
 #
-# Environment: RAFTMQ_BIN (the program; it is built when not set).
+# Environment: RAFTMQ_BIN (the program; it is built when not set), PREVIOUS_BIN (the program of 0.5.0).
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -14,10 +14,11 @@ if [ "$$" != 1 ]; then
     work=$(mktemp -d)
     export environment work OLD_IMAGE=raftmq:machines-old-$$ NEW_IMAGE=raftmq:machines-new-$$
     export COMPOSE_PLUGIN=${prebuilt:?}/docker-compose=2/bin/docker-compose
-    trap 'rm -rf "$work"; docker rmi --no-prune "$NEW_IMAGE" "$OLD_IMAGE" >/dev/null' EXIT
+    trap 'rm -rf "$work"; docker rmi --no-prune "$NEW_IMAGE" "$OLD_IMAGE" ${PREVIOUS_IMAGE:-} >/dev/null' EXIT
     "$here/base-images.sh" debian haproxy prometheus
     "$here/image.sh" "$binary" "$OLD_IMAGE" >/dev/null
     printf 'FROM %s\nLABEL release=next\n' "$OLD_IMAGE" | docker build -q -t "$NEW_IMAGE" - >/dev/null
+    if [ -n "${PREVIOUS_BIN:-}" ]; then export PREVIOUS_IMAGE=raftmq:machines-previous-$$ && "$here/image.sh" "$PREVIOUS_BIN" "$PREVIOUS_IMAGE" >/dev/null; fi
     unshare --net --mount --pid --fork --kill-child --mount-proc "$0" "$@" </dev/null
     exit
 fi
@@ -36,7 +37,8 @@ printf '#!/bin/sh\nexec %s -F %s "$@"\n' "$(command -v ssh)" "$work/ssh_config" 
 printf '#!/bin/sh\n[ "$*" = "install -y keepalived" ]\n' >machine-bin/apt-get
 cat >machine-bin/systemctl <<'END'
 #!/bin/sh -e
-[ "$*" = "restart keepalived" ]
+if [ "$*" = "reload-or-restart keepalived" ] && [ -e /run/keepalived.pid ]; then exec kill -HUP "$(cat /run/keepalived.pid)"; fi
+[ "${1#reload-or-} $2" = "restart keepalived" ]
 if [ -e /run/keepalived.pid ]; then kill "$(cat /run/keepalived.pid)"; fi
 while [ -e /run/keepalived.pid ]; do sleep 0.1; done
 keepalived --vrrp --dont-fork --log-console >>/run/keepalived.log 2>&1 &
@@ -69,13 +71,13 @@ ip link add lan address 02:00:00:00:00:01 type bridge
 ip address add 10.0.0.1/24 dev lan
 ip link set lan up
 ip link set lo up
-for node in 1 2 3; do unshare --net --mount bash -ec "$(declare -f boot); boot $node" >"m$node.log" 2>&1 & done
+for node in 1 2 3 4; do unshare --net --mount bash -ec "$(declare -f boot); boot $node" >"m$node.log" 2>&1 & done
 # A machine would pull these.
 mapfile -t images < <(sed -n 's/^ *image: \([a-z]\)/\1/p' "$here/../../broker/src/init/machine-compose.yml")
 docker save -o images.tar "${images[@]}"
-for node in 1 2 3; do
+for node in 1 2 3 4; do
     timeout 180 sh -c "until ssh 10.0.0.1$node docker version; do sleep 1; done" >wait.log 2>&1 || { tail -n 20 wait.log "m$node.log"; exit 1; }
     ssh "10.0.0.1$node" docker load -q -i "$work/images.tar" >/dev/null
 done
 DEVICES_CONNECT_TO=10.0.0.10 PYTHONDONTWRITEBYTECODE=1 "$environment/bin/python" -m pytest -p no:cacheprovider -v -s --no-header --tb=short \
-    --basetemp "$work/workstation/tmp" "$here/test_machines.py" "$@"
+    --basetemp "$work/workstation/tmp" "$here"/test_{way_back,machines}.py "$@"

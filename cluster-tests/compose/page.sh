@@ -6,7 +6,7 @@
 #   page.sh               the whole page
 #
 # Environment: RAFTMQ_BIN (the program), RELEASED_BIN (the program that makes the volumes; by default the same),
-# COMPOSE_PLUGIN (a program to use as `docker compose`).
+# PREVIOUS_BIN (the program of 0.5.0), COMPOSE_PLUGIN (a program to use as `docker compose`).
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -16,9 +16,10 @@ need docker docker-compose python3-venv
 
 environment=$(python_environment "$here/../interop")
 binary=$(program)
-export OLD_IMAGE=raftmq:page-old-$$ NEW_IMAGE=raftmq:page-new-$$
-trap 'docker rmi --no-prune "$OLD_IMAGE" "$NEW_IMAGE" >/dev/null' EXIT
+export RAFTMQ_BIN=$binary OLD_IMAGE=raftmq:page-old-$$ NEW_IMAGE=raftmq:page-new-$$
+trap 'docker rmi --no-prune "$OLD_IMAGE" "$NEW_IMAGE" ${PREVIOUS_IMAGE:-} >/dev/null' EXIT
 "$here/base-images.sh" debian haproxy
 "$here/image.sh" "$binary" "$NEW_IMAGE" >/dev/null
 if [ -n "${RELEASED_BIN:-}" ]; then "$here/image.sh" "$RELEASED_BIN" "$OLD_IMAGE" >/dev/null; else docker tag "$NEW_IMAGE" "$OLD_IMAGE"; fi
-PYTHONDONTWRITEBYTECODE=1 "$environment/bin/python" -m pytest -p no:cacheprovider -v -s --no-header --tb=short "$here"/test_{script,folder,page}.py "$@"
+if [ -n "${PREVIOUS_BIN:-}" ]; then export PREVIOUS_IMAGE=raftmq:page-previous-$$ && "$here/image.sh" "$PREVIOUS_BIN" "$PREVIOUS_IMAGE" >/dev/null; fi
+PYTHONDONTWRITEBYTECODE=1 "$environment/bin/python" -m pytest -p no:cacheprovider -v -s --no-header --tb=short "$here"/test_{script,derived,folder,way_back,page}.py "$@"

@@ -5,11 +5,13 @@ import os
 import re
 import signal
 import subprocess
+from contextlib import closing
 
 import pytest
 
+import drills
 from checkout import OVERRIDE, Folder
-from devices import connack, soon
+from devices import Fleet, connack, enrol, soon
 
 OFFSET = 3_000 + os.getpid() % 100 * 10
 IMAGE = os.environ["NEW_IMAGE"]
@@ -45,17 +47,20 @@ def test_the_image_reads_the_files_of_a_machine_or_fails(tmp_path):
 
 def test_the_cluster_is_closed_and_its_empty_backup_replaces_nothing(plant):
     assert connack(8883 + OFFSET, plant.ca, (), "mqtt.example.org") == NOT_AUTHORIZED
+    assert "1883" not in plant.run("docker port $(docker compose ps -q haproxy)")
     plant.refuses("seq 100 >good; ./cluster.sh backup good", "the cluster is empty")
     plant.run("seq 100 | cmp - good")
 
 
 def test_ctl_reads_and_writes_the_files_of_its_caller(plant):
-    plant.follow("Add a device")
+    plant.words["-h mqtt.example.org -p 8883"] = f"-h localhost -p {8883 + OFFSET}"
+    assert "sensors/boiler/celsius 21.5" in plant.follow("Add a device")
     plant.run("cd ..; mkdir out; echo pump >'my devices.csv'; plant/cluster.sh ctl export all")
     plant.run("cd ..; plant/cluster.sh ctl accounts import 'my devices.csv' --role sensor --passwords out/passwords.csv")
     login = tuple(plant.run("grep ^pump ../out/passwords.csv").strip().split(",")[:2])
     assert connack(8883 + OFFSET, plant.ca, login) == 0
     plant.run("./cluster.sh check-backup ../all")
+    assert "a file of node" in plant.attempt('./cluster.sh ctl accounts import "$PWD/../my devices.csv"').stderr
     assert plant.run("docker compose exec -T raftmq1 find . -name '*.csv'") == ""
 
 
@@ -103,9 +108,56 @@ def test_start_brings_back_only_a_stopped_node(plant):
     assert plant.run("./cluster.sh start") == "Node 3: starting.\nThe cluster serves.\n"
 
 
-def test_the_advice_of_the_doctor_brings_back_a_stopped_node(plant):
-    advice = "docker compose up -d --no-recreate"
-    plant.run("docker compose stop raftmq2")
-    soon("the advice", lambda: advice in plant.attempt("./cluster.sh ctl doctor --json").stdout)
-    plant.run(advice)
-    soon("no critical finding", lambda: plant.attempt("./cluster.sh ctl doctor").returncode == 0)
+@pytest.fixture(scope="module")
+def fleet(plant):
+    enrol(plant.run, "./cluster.sh ctl", 8883 + OFFSET, plant.ca)
+    with closing(Fleet(8883 + OFFSET, plant.ca)) as fleet:
+        yield fleet
+
+
+def test_a_kill_fails_no_request(plant):
+    nodes = f"curl -sSf --noproxy '*' --cacert site/ca.crt https://localhost:{6060 + OFFSET}/api/v1/nodes"
+    request = nodes + ' -H "Authorization: Bearer $RAFTMQ_HTTP_BEARER_TOKEN"'
+    plant.run(f". ./.env; docker kill $(docker compose ps -q raftmq3); for n in $(seq 9); do {request}; done; ./cluster.sh start")
+
+
+def test_a_throttled_haproxy_disconnects_nobody(plant, fleet):
+    drills.throttle(plant, fleet, "docker", "$(docker compose ps -q haproxy)")
+
+
+def test_a_new_port_needs_one_edit_and_a_free_port(plant, fleet):
+    haproxy = plant.run("docker compose ps -q haproxy")
+    plant.run(f"echo PORT_8884={6061 + OFFSET} >>.env")
+    plant.refuses(plant.commands("Add a port"), "is not free")
+    plant.run("sed -i /^PORT_8884/d .env; sed -i '/listener.devices/,$d' site/config/raftmq.toml")
+    assert plant.run("docker compose ps -q haproxy") == haproxy
+    drills.add_a_port(plant, fleet, 8884 + OFFSET)
+
+
+def test_haproxy_keeps_its_container_without_a_yes(plant):
+    haproxy = plant.run("docker compose ps -q haproxy")
+    output = plant.run("echo RAFTMQ_MQTT_LISTEN=true >>.env; ./cluster.sh rollout 2>&1")
+    assert f"port {1883 + OFFSET} stays closed" in output and plant.run("docker compose ps -q haproxy") == haproxy
+    plant.run("./" + re.findall(r"cluster.sh compose up.*", output)[0])
+    soon("the plain port", lambda: connack(1883 + OFFSET, None) == 0)
+
+
+def test_the_advice_of_the_doctor_brings_back_a_node(plant, fleet):
+    drills.revive(plant, fleet)
+
+
+def test_a_lost_majority_is_recovered(plant, fleet):
+    plant.refuses("./cluster.sh recover --yes", "has its majority")
+    plant.run("docker compose stop raftmq1 raftmq3")
+    plant.refuses(plant.advice("recover") + " --yes", "a majority still has its data")
+    plant.run("./cluster.sh start")
+    with fleet.surviving("before the loss"):
+        pass
+    plant.run(". ./.env; docker compose rm -sf raftmq1 raftmq3; docker volume rm ${COMPOSE_PROJECT_NAME}_raftmq{1,3}")
+    # The usual first attempt leaves a node that runs on an empty volume.
+    plant.run("docker compose up -d raftmq1")
+    plant.refuses(plant.commands("Recover from the loss of the majority"), "add --yes")
+    with fleet.surviving("lost majority"):
+        print(plant.run("echo y | " + plant.advice("recover")))
+    assert plant.ctl("cluster")["service"]["serving"] == 3
+    assert not list(plant.folder.glob(".unfinished*"))

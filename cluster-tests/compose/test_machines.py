@@ -5,10 +5,12 @@ from contextlib import closing
 
 import pytest
 
+import drills
 from checkout import Folder
 from devices import DEVICES, HOST, Fleet, connack, enrol, soon
 
 MACHINES = {node: f"10.0.0.1{node}" for node in (1, 2, 3)}
+SPARE = "10.0.0.14"
 NOT_AUTHORIZED = 5
 
 
@@ -27,12 +29,13 @@ def plant(tmp_path_factory):
     try:
         plant.follow("Start on three machines")
         plant.folder /= "plant"
+        plant.words["-h mqtt.example.org"] = f"-h {HOST}"
         soon("the shared address", lambda: holders(plant))
         enrol(plant.run, "./cluster.sh ctl", 8883, plant.ca)
         yield plant
     finally:
         last_words = "tail -n 5 /run/keepalived.log; for id in $(docker ps -aq); do docker logs -n 5 $id; docker rm -f $id; done"
-        for machine in MACHINES.values():
+        for machine in {SPARE, *MACHINES.values()}:
             print(plant.attempt(f"ssh {machine} '{last_words}' 2>&1").stdout)
 
 
@@ -88,6 +91,20 @@ def test_the_address_leaves_a_dead_haproxy(plant, fleet):
     plant.run("./cluster.sh start")
 
 
+def test_a_throttled_haproxy_disconnects_nobody(plant, fleet):
+    [holder] = holders(plant)
+    drills.throttle(plant, fleet, f"docker -H ssh://{MACHINES[holder]}", f"$(./cluster.sh compose {holder} ps -q haproxy)")
+
+
+def test_a_new_port_needs_one_edit(plant, fleet):
+    plant.words["0.0.0.0:8884"] = "0.0.0.0:18884"
+    drills.add_a_port(plant, fleet, 8884)
+
+
+def test_the_advice_of_the_doctor_brings_back_a_node(plant, fleet):
+    drills.revive(plant, fleet)
+
+
 def test_a_mistake_reaches_no_machine(plant):
     plant.refuses("echo nonsense >>site/config/raftmq.toml; ./cluster.sh rollout", "No node was touched")
     plant.refuses("echo nonsense >>haproxy/haproxy.cfg; ./cluster.sh reload-haproxy", "has a mistake")
@@ -136,3 +153,46 @@ def test_a_second_cluster_takes_the_backup_and_leaves_the_first_alone(plant):
         with closing(Fleet(port, ca)) as fleet, fleet.surviving(f"after the restore, port {port}"):
             soon("the queued message", lambda fleet=fleet: b"queued" in fleet.received)
     assert containers(plant) == before
+    plant.run("../drill/cluster.sh compose --profile tools down --volumes")
+
+
+def lose(plant, machine):
+    """Afterwards the machine is empty, and cut off."""
+    wipe = "kill $(cat /run/keepalived.pid); rm /etc/keepalived/*; docker rm -f $(docker ps -aq); docker volume prune -af"
+    plant.run(f"ssh {machine} '{wipe}'; ssh -O exit {machine}; ip link set m{machine[-1]} nomaster")
+
+
+def assert_each_machine_serves(plant):
+    publish = "mosquitto_pub --cafile site/ca.crt -p 8883 -u fleet -P password-of-the-fleet -q 1 -t fleet/check -m 1"
+    for machine in MACHINES.values():
+        plant.run(f"for n in 1 2 3 4 5 6; do {publish} -h {machine}; done")
+        peers = plant.run(f"ssh {machine} 'kill -0 $(cat /run/keepalived.pid) && cat /etc/keepalived/keepalived.conf'")
+        assert all(other in peers for other in MACHINES.values() if other != machine)
+    soon("one holder of the shared address", lambda: len(holders(plant)) == 1)
+    assert plant.ctl("cluster")["service"]["serving"] == 3
+    assert not list(plant.folder.glob(".unfinished*"))
+
+
+def test_a_machine_with_another_address_replaces_a_lost_one(plant, fleet):
+    with fleet.surviving("new address"):
+        lose(plant, MACHINES[2])
+        plant.refuses(plant.advice("replace") + " --yes", "replace 2 ADDRESS")
+        plant.refuses(f"./cluster.sh replace 2 {MACHINES[1]} --yes", "is the machine of node 1")
+        plant.follow("Replace a machine")
+    assert plant.attempt(f"grep -rlF {MACHINES[2]} . --exclude-dir logs --exclude-dir backups").stdout == ""
+    MACHINES[2] = SPARE
+    assert_each_machine_serves(plant)
+
+
+def test_two_lost_machines_are_recovered_from_and_replaced(plant, fleet):
+    with fleet.surviving("before the loss"):
+        pass
+    for node in (1, 3):
+        lose(plant, MACHINES[node])
+    with fleet.surviving("lost majority"):
+        assert "replace 3 ADDRESS" in plant.run("echo y | " + plant.advice("recover"))
+    with fleet.surviving("two new machines"):
+        MACHINES[1] = "10.0.0.12"
+        print(plant.run(f"ip link set m2 master lan; ./cluster.sh replace 1 {MACHINES[1]} --yes 2>&1"))
+        print(plant.run("ip link set m3 master lan; ./cluster.sh replace 3 --yes 2>&1"))
+    assert_each_machine_serves(plant)

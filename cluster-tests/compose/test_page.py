@@ -66,7 +66,7 @@ def fleet(deploy: Checkout) -> Iterator[Fleet]:
 def test_an_upgrade_loses_nothing_and_keeps_the_cluster_closed(deploy: Checkout) -> None:
     variables, haproxy = blocks("A cluster of an earlier release")
     before = deploy.containers()
-    deploy.refuses("./cluster.sh rollout", "docker compose up -d haproxy")
+    deploy.refuses("./cluster.sh rollout", "cluster.sh compose up -d haproxy")
     deploy.run("./cluster.sh backup before.backup; ./cluster.sh check-backup before.backup")
     deploy.run(haproxy)
     await_service(deploy)
@@ -99,7 +99,7 @@ def test_init_keeps_the_data_and_any_terminal_keeps_the_cluster_closed(deploy: C
     deploy.refuses("./cluster.sh init https://mqtt.example.org", "Nothing has changed")
     deploy.follow("A cluster in a checkout", 0)
     deploy.refuses("./cluster.sh init", "exists already")
-    deploy.follow("Add a device")
+    deploy.follow("Add a device", 0)
     deploy.run("cd ..; docker compose -f deploy/docker-compose.yml -f deploy/docker-compose.override.yml up -d")
     await_service(deploy)
     assert connack(deploy.ports["MQTTS"], deploy.ca, ("boiler", "change-this-password"), "mqtt.example.org") == 0
@@ -226,7 +226,7 @@ def test_init_makes_the_tokens_of_a_new_cluster(deploy: Checkout) -> None:
 
 
 def test_the_cluster_moves_out_of_the_checkout(deploy: Checkout) -> None:
-    deploy.follow("Add a device")
+    deploy.follow("Add a device", 0)
     deploy.words["/opt"] = str(deploy.folder.parent)
     deploy.words["cp -a site"] = "cp -a docker-compose.override.yml site"
     deploy.follow("A cluster in a checkout", 1)

@@ -105,6 +105,10 @@ in_new_container() { # <node> <argument>...
     copy_files "$1" staged && CONFIG_VOLUME=staged compose_on "$1" run --rm --no-deps -T "$(service_of "$1")" "${@:2}" </dev/null
 }
 
+shell_beside() { # <node> <script> [argument]...
+    copy_files "$1" staged && CONFIG_VOLUME=staged compose_on "$1" run --rm --no-deps -T --entrypoint sh "$(service_of "$1")" -ec "$2" sh "${@:3}" </dev/null
+}
+
 volume_of() { # <node>
     on "$1" docker inspect -f '{{range .Mounts}}{{if eq .Destination "/var/lib/raftmq"}}{{.Name}}{{end}}{{end}}' \
         "$(container "$1" "$(service_of "$1")" --all)" | grep . || fail "the data of node $1 is not in a volume of Docker"

@@ -29,7 +29,7 @@ await_haproxy() { # <node>
 
 need_haproxy() {
     local machine advice='cluster.sh start'
-    if is_one_machine; then advice='docker compose up -d haproxy'; fi
+    if is_one_machine; then advice='cluster.sh compose up -d haproxy'; fi
     for machine in $machines; do
         ask_haproxy "$machine" 'show proc' >/dev/null 2>&1 ||
             fail "HAProxy does not run, or is that of an older compose file. This starts it anew, and its clients reconnect: $advice"
@@ -48,18 +48,22 @@ check_haproxy() { # <machine>
     fi
 }
 
-reload_haproxy() {
+load_haproxy() {
     local machine old
-    lock
-    need_haproxy
     for machine in $machines; do
         quietly check_haproxy "$machine" || fail "haproxy.cfg has a mistake. HAProxy keeps its configuration"
-        copy_files "$machine" haproxy
+        copy_files "$machine" haproxy || fail "the machine of node $machine has not got haproxy.cfg"
         old=$(worker "$machine")
         # After a signal by `docker kill`, Docker would not start the container again at the next boot.
         inside "$machine" haproxy bash -c 'kill -USR2 1' </dev/null
         wait_seconds=30 await has_other_worker "$machine" "$old" || fail "HAProxy has not loaded the file. See: cluster.sh compose logs haproxy"
     done
+}
+
+reload_haproxy() {
+    lock
+    need_haproxy
+    load_haproxy
     need_all_machines
     say "HAProxy has loaded haproxy.cfg."
 }

@@ -4,7 +4,7 @@ use raftmq_api_types::Service;
 use raftmq_store::health::{ClusterView, NodeState, Outage};
 use raftmq_telemetry::platform::Platform;
 
-use super::doctor::{Remedy, naming};
+use super::doctor::{Remedy, as_typed_on, naming};
 use super::evidence::{NodeEvidence, outsider};
 use super::view;
 
@@ -17,7 +17,8 @@ pub(crate) fn service(nodes: &[NodeEvidence]) -> Service {
                 "Node {} is not part of a cluster, and takes no clients: {}.",
                 node.id, health.problem
             );
-            (text, health.advice.map(|advice| format!("{advice}.")))
+            let typed = |advice| as_typed_on(Platform::of_this_process(), format!("{advice}."));
+            (text, health.advice.map(typed))
         }
         None => (sentence(&view), first_step(&view, nodes)),
     };

@@ -21,6 +21,23 @@ const SCRIPT_MODE: u32 = 0o755;
 
 const PROMETHEUS: &str = include_str!("deploy/monitoring/https.yml");
 
+/// The files that `cluster.sh` loads.
+const SCRIPT_PARTS: [(&str, &str); 10] = [
+    ("addresses", include_str!("deploy/lib/addresses.sh")),
+    ("backups", include_str!("deploy/lib/backups.sh")),
+    ("docker", include_str!("deploy/lib/docker.sh")),
+    ("folder", include_str!("deploy/lib/folder.sh")),
+    ("haproxy", include_str!("deploy/lib/haproxy.sh")),
+    ("logs", include_str!("deploy/lib/logs.sh")),
+    (
+        "older-releases",
+        include_str!("deploy/lib/older-releases.sh"),
+    ),
+    ("ports", include_str!("deploy/lib/ports.sh")),
+    ("repair", include_str!("deploy/lib/repair.sh")),
+    ("settings", include_str!("deploy/lib/settings.sh")),
+];
+
 /// Texts by their path in the cluster's folder.
 pub(super) type Files = BTreeMap<String, String>;
 
@@ -36,7 +53,7 @@ pub(super) fn of(plan: &Plan) -> Files {
         Layout::Systemd if plan.load_balancers.is_empty() => {}
         Layout::Systemd => add("haproxy.cfg", &haproxy::configuration(plan)),
         Layout::ComposeOnOneMachine => {
-            add("docker-compose.yml", &compose_without_build());
+            add("docker-compose.yml", &compose_on_one_machine(plan));
             add("monitoring/https.yml", PROMETHEUS);
         }
         Layout::ComposeOnEachMachine => {
@@ -46,13 +63,9 @@ pub(super) fn of(plan: &Plan) -> Files {
     }
     if plan.layout != Layout::Systemd {
         add("cluster.sh", include_str!("deploy/cluster.sh"));
-        add("lib/docker.sh", include_str!("deploy/lib/docker.sh"));
-        add("lib/folder.sh", include_str!("deploy/lib/folder.sh"));
-        add("lib/haproxy.sh", include_str!("deploy/lib/haproxy.sh"));
-        add(
-            "lib/older-releases.sh",
-            include_str!("deploy/lib/older-releases.sh"),
-        );
+        for (name, text) in SCRIPT_PARTS {
+            add(&format!("lib/{name}.sh"), text);
+        }
         add("alerts.yml", include_str!("deploy/alerts.yml"));
         add("haproxy/haproxy.cfg", &haproxy::configuration(plan));
     }
@@ -68,13 +81,14 @@ pub(super) fn of(plan: &Plan) -> Files {
 }
 
 /// Leaves out the parts that need a checkout: the first paragraph, and the build.
-fn compose_without_build() -> String {
+fn compose_on_one_machine(plan: &Plan) -> String {
     let lines = include_str!("deploy/docker-compose.yml").split_inclusive('\n');
     let mut text = "# Three RaftMQ nodes behind HAProxy, on one machine. cluster.sh operates them, and .env has the variables.\n".to_owned();
     let mut is_build = false;
     for line in lines.skip_while(|line| line.starts_with('#')) {
         is_build = line.trim() == "build:" || is_build && line.starts_with("      ");
-        if !is_build {
+        let is_omitted = plan.omits_plain_port && line.contains("${MQTT_PORT");
+        if !is_build && !is_omitted {
             text += line;
         }
     }

@@ -65,6 +65,7 @@ fn with_addresses(plan: &Plan, line: &str) -> String {
         ["bind", address] if has_port(address, STATISTICS_PORT) => {
             format!("    bind 127.0.0.1:{}\n", plan.port(STATISTICS_PORT))
         }
+        ["bind", address] if plan.omits_plain_port && has_port(address, MQTT_PORT) => String::new(),
         ["bind", address] => {
             let mut ports = [MQTT_PORT, MQTTS_PORT, WEBSOCKET_PORT, HTTP_PORT].into_iter();
             let port = ports.find(|port| has_port(address, *port));

@@ -15,12 +15,16 @@ services:
   raftmq:
     <<: *service
     image: ${RAFTMQ_IMAGE:?.env is missing}
+    # cluster.sh copies all other settings of .env into this file.
+    env_file: ${NODE_SETTINGS:-/dev/null}
     environment:
+      # The doctor then names the commands of cluster.sh.
+      OPERATED_BY_CLUSTER_SH: "yes"
       RAFTMQ_NODE_ID: ${CLUSTER_NODE:?run ./cluster.sh compose instead of docker compose}
       RAFTMQ_CONFIG: /config/raftmq.toml
-      RAFTMQ_CLUSTER_NAME: ${COMPOSE_PROJECT_NAME}
+      RAFTMQ_CLUSTER_NAME: ${RAFTMQ_CLUSTER_NAME:-${COMPOSE_PROJECT_NAME}}
       # The rest is for HAProxy and the system.
-      RAFTMQ_NODE_MEMORY_PERCENT: ${NODE_MEMORY_PERCENT:-80}
+      RAFTMQ_NODE_MEMORY_PERCENT: ${RAFTMQ_NODE_MEMORY_PERCENT:-${NODE_MEMORY_PERCENT:-80}}
       RAFTMQ_HTTP_BEARER_TOKEN: ${RAFTMQ_HTTP_BEARER_TOKEN:?.env has no token}
       # An empty variable is a setting that is not given.
       RAFTMQ_HTTP_READ_ONLY_TOKEN: ${RAFTMQ_HTTP_READ_ONLY_TOKEN:-}

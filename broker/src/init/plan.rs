@@ -76,6 +76,9 @@ pub(super) struct Plan {
     pub shared_address: Option<SharedAddress>,
     pub require_login: bool,
     pub port_offset: u16,
+    /// The folder does not publish port 1883, until `cluster.sh` finds a listener for it. Older folders keep that port.
+    #[serde(default)]
+    pub omits_plain_port: bool,
 }
 
 impl Plan {
@@ -108,6 +111,7 @@ impl Plan {
             shared_address: shared.map(|(address, interface)| SharedAddress { address, interface }),
             require_login: request.require_login || request.compose,
             port_offset: request.port_offset,
+            omits_plain_port: request.compose,
         };
         plan.check()?;
         Ok(plan)

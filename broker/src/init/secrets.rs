@@ -95,16 +95,16 @@ fn compose_variables(request: &Request, plan: &Plan) -> String {
         text += &format!("RAFTMQ_HTTP_{token}_TOKEN='{}'\n", secret::generate());
     }
     text += &format!("PROMETHEUS_PORT={}\n", plan.port(plan::PROMETHEUS_PORT));
+    text += "# A roll-out lets HAProxy pass on the port of each listener, except these.\nPRIVATE_PORTS=\n";
     if plan.layout == Layout::ComposeOnEachMachine {
-        text += "# Each machine's Docker: the name of a context, or an address as for DOCKER_HOST, such as ssh://USER@HOST.\n";
-        for (node, host) in (1..).zip(&plan.hosts) {
-            text += &format!("NODE{node}_DOCKER=ssh://{host}\n");
-        }
-        text += "# These tell cluster.sh where the nodes listen. They must agree with site/config/raftmq.toml.\n";
+        text +=
+            "# The machines, from node 1 on. cluster.sh carries a change into the other files.\n";
         text += &format!("NODE_HOSTS='{}'\n", plan.hosts.join(" "));
-        text += &format!("NODE_MQTTS_PORT={}\n", plan.node_port(plan::MQTTS_PORT));
-        text += &format!("NODE_HTTP_PORT={}\n", plan.node_port(HTTP_PORT));
-        return text + &format!("NODE_RPC_PORT={}\n", plan.port(plan::RPC_PORT));
+        text += "# Each machine's Docker, if it is not ssh://HOST: the name of a context, or an address such as ssh://USER@HOST.\n";
+        for node in 1..=plan.hosts.len() {
+            text += &format!("NODE{node}_DOCKER=\n");
+        }
+        return text;
     }
     for (name, usual) in [
         ("MQTT", plan::MQTT_PORT),

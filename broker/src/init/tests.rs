@@ -117,6 +117,30 @@ fn haproxy_and_prometheus_get_each_machine_and_its_ports() {
 }
 
 #[test]
+fn only_a_folder_of_an_earlier_release_publishes_the_plain_port() {
+    for (arguments, file, words) in [
+        ("--compose", "docker-compose.yml", ":1883\""),
+        ("--compose 10.0.0.1", "haproxy/haproxy.cfg", "bind :1883"),
+    ] {
+        let out = folder(arguments);
+        assert!(!text(&out, file).contains(words), "{file}");
+        let plan = text(&out, ".init/plan.json").replace("omits_plain_port", "unknown");
+        fs::write(out.path().join(".init/plan.json"), plan).unwrap();
+        init(out.path(), "--update").unwrap();
+        assert!(text(&out, file).contains(words), "{file}");
+    }
+}
+
+#[test]
+fn a_folder_has_each_part_of_its_script() {
+    let out = folder("--compose");
+    let script = text(&out, "cluster.sh");
+    for part in script.lines().filter_map(|line| line.strip_prefix(". ")) {
+        assert!(out.path().join(part).exists(), "{part}");
+    }
+}
+
+#[test]
 fn folders_of_one_name_are_different_projects_and_need_no_checkout() {
     let [first, second] = [(); 2].map(|()| {
         let parent = tempfile::tempdir().unwrap();

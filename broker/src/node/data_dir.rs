@@ -60,7 +60,7 @@ impl Unusable {
             io::ErrorKind::PermissionDenied
                 if matches!(
                     Platform::of_this_process(),
-                    Platform::Container | Platform::Kubernetes
+                    Platform::Container | Platform::Compose | Platform::Kubernetes
                 ) =>
             {
                 let uid = rustix::process::geteuid().as_raw();

@@ -78,6 +78,7 @@ impl Http {
                     "set http.bearer_token, or listen on 127.0.0.1"
                 }
                 Platform::Container => "set http.bearer_token",
+                Platform::Compose => "set RAFTMQ_HTTP_BEARER_TOKEN in .env",
                 Platform::Kubernetes => "set the chart's value http.generateToken=true",
             };
             tracing::warn!(%address, "the HTTP API asks for no token, and everybody who reaches this address can publish, disconnect clients and change plugins: {remedy}");

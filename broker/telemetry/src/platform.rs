@@ -4,6 +4,8 @@ use std::env;
 
 /// The variable that names the platform: `container`, `kubernetes` or `dev`. The image, the chart and `raftmq dev` set it.
 pub const VARIABLE: &str = "RAFTMQ_PLATFORM";
+/// The compose files that come with `cluster.sh` set this variable. Older images would not know a new value of [`VARIABLE`].
+const CLUSTER_SCRIPT_VARIABLE: &str = "OPERATED_BY_CLUSTER_SH";
 /// The kubelet sets this variable in every container.
 const KUBELET_VARIABLE: &str = "KUBERNETES_SERVICE_HOST";
 
@@ -14,6 +16,8 @@ pub enum Platform {
     Machine,
     /// Docker, or a program with the same commands.
     Container,
+    /// Docker, in a folder with `cluster.sh`.
+    Compose,
     /// Kubernetes.
     Kubernetes,
     /// `raftmq dev`.
@@ -26,6 +30,7 @@ impl Platform {
         match env::var(VARIABLE).as_deref() {
             Ok("kubernetes") => Platform::Kubernetes,
             Ok("container") if env::var_os(KUBELET_VARIABLE).is_some() => Platform::Kubernetes,
+            Ok("container") if env::var_os(CLUSTER_SCRIPT_VARIABLE).is_some() => Platform::Compose,
             Ok("container") => Platform::Container,
             Ok("dev") => Platform::Development,
             _ if env::args_os().nth(1).is_some_and(|it| it == "dev") => Platform::Development,

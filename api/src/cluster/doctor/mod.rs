@@ -57,7 +57,7 @@ use super::table_hashes::Comparison;
 
 pub(crate) use self::balance::is_uneven;
 pub(crate) use self::logins::Logins;
-pub(crate) use self::remedy::Remedy;
+pub(crate) use self::remedy::{Remedy, as_typed_on};
 pub(crate) use self::streams::Streams;
 
 pub(crate) type Finding = raftmq_api_types::Finding<'static>;
@@ -169,6 +169,9 @@ pub(crate) fn diagnose(evidence: &Evidence) -> Vec<Finding> {
             findings
         }
     };
+    for finding in &mut findings {
+        finding.fix = as_typed_on(evidence.platform, std::mem::take(&mut finding.fix));
+    }
     findings.sort_by_key(|finding| finding.severity);
     findings
 }

@@ -1,5 +1,6 @@
 //! The remedies that depend on the deployment. A rule chooses a [`Remedy`], and each platform words it.
 
+mod compose;
 mod container;
 mod kubernetes;
 mod machine;
@@ -55,10 +56,11 @@ impl Remedy<'_> {
         let own = match platform {
             Platform::Machine => None,
             Platform::Container => container::words(self),
+            Platform::Compose => compose::words(self).or_else(|| container::words(self)),
             Platform::Kubernetes => kubernetes::words(self, nodes),
             Platform::Development => self.for_development(),
         };
-        own.unwrap_or_else(|| machine::words(self, nodes))
+        as_typed_on(platform, own.unwrap_or_else(|| machine::words(self, nodes)))
     }
 
     fn for_development(self) -> Option<String> {
@@ -82,6 +84,14 @@ impl Remedy<'_> {
             }
             _ => return None,
         })
+    }
+}
+
+/// Writes the commands of `raftmq` in an advice as the operator of this platform types them.
+pub(crate) fn as_typed_on(platform: Platform, advice: String) -> String {
+    match platform {
+        Platform::Compose => compose::through_script(&advice),
+        _ => advice,
     }
 }
 

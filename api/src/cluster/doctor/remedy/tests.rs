@@ -39,6 +39,7 @@ fn a_stopped_node_is_to_be_started_first_even_if_its_name_has_gone() {
         for (platform, command) in [
             (Platform::Machine, "systemctl start"),
             (Platform::Container, "docker start"),
+            (Platform::Compose, "./cluster.sh start"),
             (Platform::Kubernetes, "kubectl describe pod"),
             (Platform::Development, "raftmq dev --restart 3"),
         ] {
@@ -48,9 +49,8 @@ fn a_stopped_node_is_to_be_started_first_even_if_its_name_has_gone() {
     }
 }
 
-#[test]
-fn only_a_machine_gets_the_commands_of_a_machine() {
-    let faults = [
+fn faults() -> impl Iterator<Item = Evidence> {
+    let of_running_nodes = [
         healthy_with(2, |node| node.not_ready = "it catches up".into()),
         healthy_with(2, |node| node.version = "0".into()),
         healthy_with(2, |node| node.http_address = "0.0.0.0:6060".into()),
@@ -58,7 +58,31 @@ fn only_a_machine_gets_the_commands_of_a_machine() {
         healthy_with(2, |node| node.links[0].up = false),
         healthy_with(2, |node| node.links[0].oldest_unacknowledged_ms = 9_000),
     ];
-    for evidence in stopped().into_iter().chain(faults) {
+    stopped().into_iter().chain(of_running_nodes)
+}
+
+#[test]
+fn compose_gets_only_commands_that_its_script_has() {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/cluster.sh");
+    let script = std::fs::read_to_string(script).unwrap();
+    let mut not_joined = healthy();
+    not_joined.nodes[2] = silent_because(3, SilenceCause::NotJoined, None);
+    for evidence in faults().chain([not_joined]) {
+        let text = fixes(&evidence, Platform::Compose);
+        for foreign in OF_MACHINES.iter().chain(&["docker ", "raftmq "]) {
+            assert!(!text.contains(foreign), "{text}");
+        }
+        for rest in text.split("./cluster.sh ").skip(1) {
+            let command = rest.split([' ', '.', ')']).next().unwrap();
+            let usage = format!("#   cluster.sh {command} ");
+            assert!(script.contains(&usage), "{text}");
+        }
+    }
+}
+
+#[test]
+fn only_a_machine_gets_the_commands_of_a_machine() {
+    for evidence in faults() {
         for platform in [Platform::Machine, Platform::Container, Platform::Kubernetes] {
             let text = fixes(&evidence, platform);
             let has_them = OF_MACHINES.iter().any(|word| text.contains(word));

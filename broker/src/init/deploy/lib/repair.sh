@@ -1,0 +1,1 @@
+../../../../../deploy/lib/repair.sh

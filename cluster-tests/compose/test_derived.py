@@ -1,0 +1,97 @@
+"""The files that cluster.sh derives from .env and from the listeners. These tests need no container."""
+
+import os
+import subprocess
+
+import pytest
+
+PROGRAM = os.environ["RAFTMQ_BIN"]
+MACHINES = "10.0.0.1 {} 10.0.0.12 --shared-address 10.0.0.100 --interface eth0"
+LISTENERS = """
+[listener.new]
+addr = "0.0.0.0:18884"
+[listener.private]
+addr = "0.0.0.0:18885"
+[listener.local]
+addr = "127.0.0.1:18886"
+[listener.direct]
+addr = "0.0.0.0:18887"
+proxy_protocol = "off"
+"""
+
+
+def init(parent, machines=""):
+    subprocess.run([PROGRAM, "init", "--compose", *machines.split(), "--out", parent / "plant"], check=True, capture_output=True)
+    return parent / "plant"
+
+
+def shell(folder, commands):
+    prelude = 'say() { echo "$*"; }; fail() { exit 1; }; scratch=$PWD/..; for part in lib/*; do . $part; done; '
+    line = ["bash", "-euo", "pipefail", "-c", prelude + commands]
+    return subprocess.run(line, cwd=folder, env={"PATH": os.environ["PATH"]}, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+def texts(folder):
+    files = [file for file in folder.rglob("*") if file.is_file() and file.suffix not in (".crt", ".key") and file.name != ".env"]
+    return {str(file.relative_to(folder)): file.read_text() for file in files}
+
+
+def test_script_hands_on_each_setting_and_nothing_else(tmp_path):
+    plant = init(tmp_path)
+    (plant / "docker-compose.override.yml").write_text("services: {raftmq1: {image: 'raftmq:${RAFTMQ_TAG}'}}")
+    others = "RAFTMQ_IMAGE=x\nRAFTMQ_URL=x\nRAFTMQ_TAG=x\n#RAFTMQ_A=x\nDB_PASSWORD='x\nRAFTMQ_B=x'\n"
+    (plant / ".env").write_text(f"\ufeffexport RAFTMQ_C = 1\r\n{others}RMQTT_D='a\nb'\nraftmq_e=\"#\" # why")
+    settings = shell(plant, "collect_settings; tail -n +2 $(variable NODE_SETTINGS)")
+    assert settings == "RAFTMQ_C=1\nRMQTT_D='a\nb'\nraftmq_e=\"#\" # why\n"
+    assert (plant / ".env.settings").stat().st_mode & 0o007 == 0
+    assert shell(plant, "sed -i '/RAFTMQ_C/d; /RMQTT_D/,/raftmq_e/d' .env; collect_settings; tail -n +2 .env.settings").strip() == ""
+
+
+def test_script_shows_changed_variables_without_their_secrets(tmp_path):
+    (tmp_path / "old").write_text("RAFTMQ_A=1\nRAFTMQ_B=1\nRAFTMQ_C=1\nRAFTMQ_D=\nRAFTMQ_X_TOKEN=old\nHOME=/a\n")
+    (tmp_path / "new").write_text("RAFTMQ_A=1\nRAFTMQ_B=2=2\nRAFTMQ_X_TOKEN=new\nHOME=/b\n")
+    changes = shell(init(tmp_path), "changed_variables ../old ../new | sort")
+    assert changes == "RAFTMQ_B: 1 -> 2=2\nRAFTMQ_C: 1 -> not set\nRAFTMQ_X_TOKEN: a new value\n"
+
+
+@pytest.mark.parametrize(
+    ("machines", "added"),
+    [("", ["bind :18884", '- "${PORT_18884:-18884}:18884"']), (MACHINES.format("10.0.0.2"), ["bind :8884"])],
+)
+def test_script_lets_a_port_come_and_go_with_its_listener(tmp_path, machines, added):
+    plant = init(tmp_path, machines)
+    before = texts(plant)
+    derive = f"""{"dockers[1]=any;" if machines else ""} store PRIVATE_PORTS 18885
+        (printenv; echo --- settings; {PROGRAM} config --id 1 -f ../raftmq.toml) >../preview-1; derive_ports 1; derive_ports 1"""
+    (tmp_path / "raftmq.toml").write_text(before["site/config/raftmq.toml"] + LISTENERS)
+    shell(plant, derive)
+    lines = [line for name, text in texts(plant).items() for line in text.splitlines() if line not in before[name].splitlines()]
+    assert sorted(line.split(" #")[0].strip() for line in lines) == sorted(added)
+    (tmp_path / "raftmq.toml").write_text(before["site/config/raftmq.toml"])
+    shell(plant, derive)
+    assert texts(plant) == before
+
+
+def test_script_gives_a_moved_machine_the_files_of_a_new_folder(tmp_path):
+    plant = init(tmp_path / "old", MACHINES.format("10.0.0.10"))
+    assert shell(plant, "planned_address $(planned_host 2)") == "10.0.0.10\n"
+    shell(plant, "move_files 10.0.0.10 10.0.0.7 10.0.0.10 10.0.0.7")
+    assert texts(plant) == texts(init(tmp_path / "new", MACHINES.format("10.0.0.7")))
+
+
+def test_script_replaces_a_name_only_where_it_is_a_host(tmp_path):
+    plant = init(tmp_path, MACHINES.format("10.0.0.2"))
+    before = texts(plant)
+    shell(plant, "move_files 10.0.0.2 mqtt 10.0.0.2 10.0.0.7")
+    settings = (plant / "site/config/raftmq.toml").read_text()
+    assert '"2@mqtt:5363"' in settings and '"10.0.0.7/32"' in settings
+    assert "updated" not in shell(plant, f"{PROGRAM} init --update --out .")
+    shell(plant, "move_files mqtt 10.0.0.2 $(planned_address mqtt) 10.0.0.2")
+    assert texts(plant) == before
+
+
+def test_script_keeps_the_edits_of_a_keepalived_that_gets_new_peers(tmp_path):
+    plant = init(tmp_path, MACHINES.format("10.0.0.2"))
+    wanted = (plant / "keepalived/10.0.0.1.conf").read_text().replace("eth0", "ens3")
+    (tmp_path / "installed").write_text(wanted.replace("10.0.0.2", "10.0.0.99"))
+    assert shell(plant, "with_peers_of keepalived/10.0.0.1.conf <../installed") == wanted

@@ -1,0 +1,126 @@
+# shellcheck shell=bash disable=SC2154 # cluster.sh sets the variables.
+# Part of cluster.sh: derives the ports of HAProxy from the listeners of the nodes.
+
+# Ends each derived line, which goes when its listener goes.
+readonly derived='# follows a listener'
+# On several machines, a node listens this much above HAProxy, as the `server` lines say.
+readonly node_port_shift=10000
+
+haproxy_file() { say "$(variable HAPROXY_CONFIG .)/haproxy.cfg"; }
+
+# Prints the port of each listener that HAProxy can serve, from the output of `raftmq config`.
+listener_ports() {
+    tr -d '"' | awk '
+        function finish() {
+            if (is_listener && address != "" && address !~ /^(127\.|\[::1\])/) { sub(/.*:/, "", address); print address }
+            address = ""
+        }
+        /^\[/ { finish(); is_listener = $1 == "[mqtt]" || $1 ~ /^\[listener\./; table = $1 }
+        $1 == "addr" { address = $3 }
+        $1 == "listen" && $3 == "false" || $1 == "transport" && $3 == "quic" { is_listener = 0 }
+        $1 == "proxy_protocol" && $3 == "off" && table != "[mqtt]" { is_listener = 0 }
+        END { finish() }'
+}
+
+outer_port() { if is_one_machine; then say "$1"; else say $(($1 - node_port_shift)); fi; }
+is_bound() { grep -qE "^[[:space:]]*bind[[:space:]][^#]*:$1([^0-9]|\$)" "$(haproxy_file)"; }
+is_published() { ! is_one_machine || grep -qE ":$1([^0-9}]|\$)|target\"?: *\"?$1([^0-9]|\$)" <<<"$(compose_text)"; }
+is_forwarded() { is_bound "$(outer_port "$1")" && is_published "$1"; }
+has_private_ports() { grep -qsE '^ *(export +)?PRIVATE_PORTS *=' .env; }
+
+# In a folder of an earlier release, a listener without a port in HAProxy may be meant for other containers only.
+keep_ports_private() { # <node that runs>
+    local port private=''
+    if has_private_ports; then return; fi
+    for port in $(new_settings "$1" | listener_ports); do
+        if ! is_forwarded "$port" && in_node "$1" sh -c "cat /proc/net/tcp* | grep -q ':$(printf %04X "$port") 0*:0000 0A'" </dev/null; then
+            say "HAProxy still does not pass on port $port. To change that, remove it from PRIVATE_PORTS in .env, and roll out."
+            private+=" $port"
+        fi
+    done
+    store PRIVATE_PORTS "'${private# }'"
+}
+
+# Changes the file in place, so that it keeps its owner and mode.
+rewrite() { # <file> <filter>...
+    "${@:2}" <"$1" >"$scratch/rewritten"
+    cmp -s "$scratch/rewritten" "$1" || cat "$scratch/rewritten" >"$1"
+}
+
+# Adds a line behind the first one that matches the second pattern, from the first pattern on.
+insert() { # <pattern> <pattern> <line>
+    awk -v from="$1" -v after="$2" -v line="$3 $derived" '{print} $0 ~ from {is_inside = 1} is_inside && !done && $0 ~ after {print line; done = 1}'
+}
+
+without_other_derived_ports() { # <ports>
+    awk -v mark="$derived" -v ports=" $1 " '{port = $0; sub(/.*:/, "", port); sub(/[^0-9].*/, "", port)} !index($0, mark) || index(ports, " " port " ")'
+}
+
+derive_ports() { # <node with a preview>
+    local port outer name offset wanted='' file
+    file=$(haproxy_file)
+    offset=$(values_of port_offset 2>/dev/null <.init/plan.json) 2>/dev/null || offset=0
+    for port in $(new_settings "$1" | listener_ports); do
+        [[ " $(variable PRIVATE_PORTS | tr , ' ') " != *" $port "* ]] || continue
+        outer=$(outer_port "$port")
+        # HAProxy does not run as root.
+        if ! is_one_machine && [ "$outer" -lt 1024 ]; then
+            say "warning: clients of port $port bypass HAProxy. To balance them, let the listener have port $((port + node_port_shift))." >&2
+            continue
+        fi
+        wanted+=" $outer"
+        is_bound "$outer" || rewrite "$file" insert '^listen mqtt\r?$' '' "    bind :$outer"
+        if [ "$port" = 1883 ]; then name=MQTT_PORT; else name=PORT_$port; fi
+        is_published "$port" || rewrite docker-compose.yml insert '^  haproxy:' '^    ports:\r?$' "      - \"\${$name:-$((port + offset))}:$port\""
+        is_forwarded "$port" || say "warning: add port $outer to $file and docker-compose.yml yourself, because they have another shape." >&2
+    done
+    rewrite "$file" without_other_derived_ports "$wanted"
+    if is_one_machine; then rewrite docker-compose.yml without_other_derived_ports "$wanted"; fi
+}
+
+# Prints [ADDRESS:]PORT for each fixed port of the machine that the compose files give to HAProxy.
+wanted_host_ports() {
+    compose_on 1 config | tr -d "\"'" | awk '
+        /^  [^ ]/ { is_haproxy = $1 == "haproxy:" }
+        /^    [a-z]/ { is_ports = is_haproxy && $1 == "ports:" }
+        !is_ports { next }
+        $1 == "-" { address = ""; $1 = ""; $0 = $0 }
+        $1 == "host_ip:" { address = $2 ":" }
+        $1 == "published:" && $2 ~ /^[0-9]+$/ { print address $2 }
+        $1 ~ /[0-9]:[0-9]+(\/tcp)?$/ && $1 !~ /::[0-9]+(\/tcp)?$/ { sub(/:[^:]*$/, "", $1); print $1 }'
+}
+
+# Docker cannot add a port to a container. The old one stays until the new ports have proved to be free.
+publish_ports() {
+    local port present new=''
+    present=$(docker port "$(container 1 haproxy)" | sed 's/.*://')
+    for port in $(wanted_host_ports); do
+        if grep -qx "${port##*:}" <<<"$present"; then continue; fi
+        quietly docker run --rm -p "$port:1" --entrypoint true "$image" ||
+            fail "port $port of this machine is not free. Give its variable of docker-compose.yml another value in .env. No node was touched."
+        new+=" $port"
+    done
+    [ -n "$new" ] || return 0
+    if agrees "HAProxy needs a new container for port$new, and all clients reconnect. Go on?"; then
+        say "HAProxy: restarting, for port$new."
+        quietly compose_on 1 up -d --no-deps haproxy
+        await ask_haproxy 1 'show proc' || fail "HAProxy has not started. See: cluster.sh compose logs haproxy"
+    else
+        say "warning: port$new stays closed. This opens it, and all clients reconnect: cluster.sh compose up -d haproxy" >&2
+    fi
+}
+
+follow_listeners() { # <node that runs and has a preview>
+    local file machine
+    file=$(haproxy_file)
+    keep_ports_private "$1"
+    cp "$file" "$scratch/haproxy.cfg"
+    derive_ports "$1"
+    if ! cmp -s "$file" "$scratch/haproxy.cfg" && ! (load_haproxy); then
+        # A container must not meet this file at its next start.
+        cat "$scratch/haproxy.cfg" >"$file"
+        (load_haproxy) || for machine in $machines; do copy_files "$machine" haproxy; done
+        fail "HAProxy cannot open the ports of the listeners. No node was touched."
+    fi
+    if is_one_machine; then publish_ports; fi
+}

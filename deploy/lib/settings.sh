@@ -1,0 +1,126 @@
+# shellcheck shell=bash disable=SC2154 # cluster.sh sets the variables.
+# Part of cluster.sh: hands the settings of .env to the nodes, and tells what a roll-out changes.
+
+readonly settings_file=.env.settings
+readonly hold=RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION
+
+compose_text() { cat ./*compose*.y*ml 2>/dev/null | grep -v '^ *#' || true; }
+
+# Prints the lines of .env for the nodes. The variables of raftmq ctl stay out, and so does each variable that a compose
+# file uses as ${NAME}: it may be no setting, and a node refuses an unknown variable with the prefix RAFTMQ_.
+settings_of_env() {
+    local used
+    used=$(compose_text | grep -oE '\$\{?[A-Za-z0-9_]+' | tr -d '${' | tr '\n' ' ') || true
+    tr -d '\r' <.env | sed $'1s/^\xef\xbb\xbf//' | awk -v others=" $used RAFTMQ_IMAGE RAFTMQ_URL RAFTMQ_TOKEN RAFTMQ_CA " '
+        function closes(text) { gsub(/\\./, "", text); return index(text, quote) }
+        quote { if (is_setting) print; if (closes($0)) quote = ""; next }
+        { sub(/^[ \t]*(export +)?/, "") }
+        match($0, /^[A-Za-z0-9_.-]+ *= */) {
+            name = $0; sub(/ *=.*/, "", name)
+            value = substr($0, RLENGTH + 1)
+            is_setting = toupper(name) ~ /^(RAFTMQ|RMQTT)_/ && !index(others, " " name " ")
+            if (is_setting) print name "=" value
+            if (value ~ /^["\047]/) { quote = substr(value, 1, 1); if (closes(substr(value, 2))) quote = "" }
+        }'
+}
+
+# .env names the file, so that plain `docker compose` keeps the settings, too.
+collect_settings() {
+    local text
+    [ -e .env ] || return 0
+    text=$(settings_of_env)
+    [ -n "$text$(variable NODE_SETTINGS)" ] || return 0
+    text="# cluster.sh writes this file from .env."$'\n'$text
+    if [ "$(cat "$settings_file" 2>/dev/null)" != "${text%$'\n'}" ]; then
+        cp -p .env "$settings_file.$$" && chmod o= "$settings_file.$$" && say "$text" >"$settings_file.$$" &&
+            mv "$settings_file.$$" "$settings_file" || return
+    fi
+    [ -n "$(variable NODE_SETTINGS)" ] || store NODE_SETTINGS "$settings_file"
+}
+
+# `environment` in a compose file has priority over the collected settings.
+warn_of_overruled_settings() {
+    local name text
+    [ -e .env ] || return 0
+    text=$(compose_text)
+    for name in $(settings_of_env | sed -nE 's/^([A-Za-z0-9_-]+)=.*/\1/p'); do
+        if [[ $text != *NODE_SETTINGS* ]]; then
+            say "warning: $name in .env has no effect, because docker-compose.yml lacks the line: env_file: \${NODE_SETTINGS:-/dev/null}"
+        elif grep -qE "(^|[^A-Za-z0-9_])$name\"? *(: *[^ ]|=)" <<<"$text"; then
+            say "warning: $name in .env has no effect where a compose file sets it, too."
+        fi
+    done >&2
+}
+
+# Records the variables and the settings that a new container of the node would have.
+preview() { # <node>
+    shell_beside "$1" 'printenv; echo "--- settings"; raftmq config --id "$1"' "$1" >"$scratch/preview-$1" 2>"$scratch/errors" ||
+        fail "$(cat "$scratch/errors")"$'\n'"The settings of node $1 cannot be read. No node was touched."
+}
+
+new_settings() { sed '1,/^--- settings$/d' "$scratch/preview-$1"; }
+
+old_variables() { # <node>
+    local id
+    id=$(container "$1" "$(service_of "$1")" --all)
+    [ -n "$id" ] && on "$1" docker inspect -f '{{range .Config.Env}}{{println .}}{{end}}' "$id" </dev/null
+}
+
+# Reads the output of `raftmq config`.
+setting() { # <table> <name>
+    awk -v table="[$1]" -v name="$2" '/^\[/ {is_inside = $1 == table} is_inside && $1 == name {sub(/^[^=]*= /, ""); sub(/  #.*/, ""); print}' | tr -d '"'
+}
+
+# Compares the variables of two containers. Plugins may have secrets under any name.
+changed_variables() { # <file with the old ones> <file with the new ones>
+    awk '
+        function shown(values, name) { return name in values ? values[name] : "not set" }
+        /^--- settings$/ { exit }
+        toupper($0) ~ /^(RAFTMQ|RMQTT)_[^=]*=./ && !/^RAFTMQ_PLATFORM=/ {
+            name = $0; sub(/=.*/, "", name); names[name]
+            if (FILENAME == ARGV[1]) old[name] = substr($0, length(name) + 2); else new[name] = substr($0, length(name) + 2)
+        }
+        END {
+            for (name in names) {
+                if (shown(old, name) == shown(new, name)) continue
+                if (toupper(name) !~ /TOKEN|PASSWORD|SECRET|^RMQTT_/) print name ": " shown(old, name) " -> " shown(new, name)
+                else print name ": " (name in new ? "a new value" : "no longer set")
+            }
+        }' "$1" "$2"
+}
+
+show_changes() { # <node with a preview>...
+    local node
+    warn_of_overruled_settings
+    for node; do
+        if old_variables "$node" >"$scratch/old"; then changed_variables "$scratch/old" "$scratch/preview-$node"; fi
+    done | sort -u | sed 's/^/Changes /'
+}
+
+# Prints each value of a field, from the JSON of raftmq ctl.
+values_of() { tr -d ' "' | tr ',{}' '\n' | sed -n "s/^$1://p"; }
+
+# Says whether the nodes' release can come back after the roll-out. Fails if the roll-out ends that possibility.
+keeps_way_back() { # <node that runs>
+    local cluster old new protocol limit
+    cluster=$(ctl_on "$1" cluster --json </dev/null 2>/dev/null) || true
+    old=$(values_of version <<<"$cluster" | sort -V | sed -n 1p)
+    protocol=$(values_of protocol_version <<<"$cluster" | sort -n | sed -n 1p)
+    new=$(in_image 'raftmq --version' </dev/null | cut -d ' ' -f 2)
+    limit=$(new_settings "$1" | setting cluster max_protocol_version)
+    [ -n "$old" ] && [ -n "$protocol" ] && [ -n "$limit" ] || return 0
+    if ! printf '%s\n' "$new" "$old" | sort -V -C; then
+        if [ "$limit" -le "$protocol" ]; then
+            say "The upgrade from $old to $new can be undone while the protocol is held at $limit: cluster.sh rollout --image FORMER_IMAGE"
+            return
+        fi
+        say "The upgrade from $old to $new CANNOT BE UNDONE once the last node has restarted, except by restoring a backup."
+        say "To keep the way back, first run: echo $hold=$protocol >> .env"
+        return 1
+    fi
+    if [ "$limit" -gt "$protocol" ] && [ "$(variable_of "$1" "$hold")" = "$protocol" ]; then
+        say "The protocol is no longer held at $protocol, so the upgrade to $new CANNOT BE UNDONE once the last node has restarted."
+        say "To keep the way back, first run: echo $hold=$protocol >> .env"
+        return 1
+    fi
+}
