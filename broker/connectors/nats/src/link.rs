@@ -5,7 +5,6 @@ use async_nats::jetstream::{self, response::Response};
 use async_nats::{
     Client, ConnectErrorKind, Event, Message, RequestErrorKind, ServerError, Subscriber,
 };
-use bytes::Bytes;
 use futures::StreamExt;
 use raftmq_connector_api::{Carryover, Failure, Room, Setup};
 use serde_json::{Value, json};
@@ -17,6 +16,11 @@ use tokio::sync::mpsc;
 pub(crate) const FAILURES_MAX: usize = 120;
 /// Stands before the quoted subject in the refusal of a message.
 const FORBIDDEN: &str = "Permissions Violation for Publish to ";
+/// No valid subject, because `>` is not its last token. The server answers a subscription to it with an error, and keeps
+/// the connection open.
+const BARRIER: &str = "_INBOX.>.raftmq";
+/// The text of that error in the NATS protocol.
+const INVALID_SUBJECT: &str = "Invalid Subject";
 const STREAM_NAMES: &str = "STREAM.NAMES";
 
 pub(crate) struct Link {
@@ -30,7 +34,14 @@ pub(crate) struct Link {
     /// The beginning of the subjects of JetStream's requests.
     pub api: String,
     pub answer_time: std::time::Duration,
-    failures: mpsc::Receiver<Failure>,
+    reports: mpsc::Receiver<Report>,
+}
+
+/// An event of the connection.
+enum Report {
+    Failed(Failure),
+    /// The server has refused the subscription to [`BARRIER`].
+    Barrier,
 }
 
 /// A subscription for answers. Each request gets a subject of its own, with a number.
@@ -56,13 +67,13 @@ impl Link {
     pub(crate) async fn open(setup: &Setup) -> Result<Self, Failure> {
         let servers = Servers::read(&setup.definition).map_err(Failure::Misconfigured)?;
         let (name, dropped) = (servers.name(), Arc::new(AtomicU64::new(0)));
-        let (sender, failures) = mpsc::channel(FAILURES_MAX);
+        let (sender, reports) = mpsc::channel(FAILURES_MAX);
         let (server, counter) = (name.clone(), dropped.clone());
         let options = servers.options(setup)?.event_callback(move |event| {
             if let Event::SlowConsumer(_) = event {
                 counter.fetch_add(1, Relaxed);
-            } else if let Some(failure) = failure_of(&server, event) {
-                let _ = sender.try_send(failure);
+            } else if let Some(report) = report_of(&server, event) {
+                let _ = sender.try_send(report);
             }
             async {}
         });
@@ -87,7 +98,7 @@ impl Link {
             carryover: setup.carryover.clone(),
             api: servers.api,
             answer_time: answer_time(setup),
-            failures,
+            reports,
         })
     }
 
@@ -95,7 +106,11 @@ impl Link {
     pub(crate) async fn guard<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Failure> {
         tokio::select! {
             biased;
-            failure = self.failures.recv() => Err(failure.unwrap_or_else(|| lost(&self.name))),
+            report = self.reports.recv() => Err(match report {
+                Some(Report::Failed(failure)) => failure,
+                // Only an unusable link has a barrier that nobody awaits.
+                Some(Report::Barrier) | None => lost(&self.name),
+            }),
             result = work => Ok(result),
         }
     }
@@ -122,31 +137,25 @@ impl Link {
     }
 
     /// Returns when the server has handled all earlier packets, and has refused none.
-    pub(crate) async fn round_trip(&mut self, inbox: &mut Inbox) -> Result<(), Failure> {
-        let first = self.refusals(inbox).await?.into_iter().next();
+    pub(crate) async fn round_trip(&mut self) -> Result<(), Failure> {
+        let first = self.refusals().await?.into_iter().next();
         first.map_or(Ok(()), |why| Err(Failure::Misconfigured(why)))
     }
 
     /// Returns the refusals of all earlier packets, in their order. With [`FAILURES_MAX`] of them, further ones may be
     /// lost or come late, and the link is unusable.
-    pub(crate) async fn refusals(&mut self, inbox: &mut Inbox) -> Result<Vec<String>, Failure> {
+    ///
+    /// The library passes the server's errors through a task of their own, so any message can overtake a refusal. Only
+    /// another error keeps its place behind them. So this provokes one, and waits for it.
+    pub(crate) async fn refusals(&mut self) -> Result<Vec<String>, Failure> {
+        let barrier = self.client.subscribe(BARRIER).await;
+        let _barrier = barrier.map_err(|error| self.broken(&error))?;
         let mut refusals = Vec::new();
-        // The library passes a refusal through another task, so one echo could overtake it.
-        for _ in 0..2 {
-            let echo = inbox.new_subject();
-            let sent = self.client.publish(echo.clone(), Bytes::new()).await;
-            sent.map_err(|error| self.broken(&error))?;
-            while refusals.len() < FAILURES_MAX {
-                match self.receive(&mut inbox.answers).await {
-                    Err(Failure::Misconfigured(why))
-                        if !why.contains(&format!("{FORBIDDEN}\"{echo}")) =>
-                    {
-                        refusals.push(why)
-                    }
-                    // A refusal of the echo proves as much as the echo.
-                    Ok(_) | Err(Failure::Misconfigured(_)) => break,
-                    Err(failure) => return Err(failure),
-                }
+        while refusals.len() < FAILURES_MAX {
+            match self.reports.recv().await.ok_or_else(|| lost(&self.name))? {
+                Report::Barrier => break,
+                Report::Failed(Failure::Misconfigured(why)) => refusals.push(why),
+                Report::Failed(failure) => return Err(failure),
             }
         }
         Ok(refusals)
@@ -240,17 +249,22 @@ fn lost(server: &str) -> Failure {
     Failure::Unavailable(format!("the connection to {server} was lost"))
 }
 
-fn failure_of(server: &str, event: Event) -> Option<Failure> {
-    match event {
-        Event::Disconnected | Event::Closed => Some(lost(server)),
+fn report_of(server: &str, event: Event) -> Option<Report> {
+    Some(Report::Failed(match event {
+        Event::Disconnected | Event::Closed => lost(server),
+        // For a user who may not subscribe to the barrier, the error is a violation that names it.
+        Event::ServerError(ServerError::Other(text))
+            if text == INVALID_SUBJECT
+                || text.ends_with(&format!("Subscription to \"{BARRIER}\"")) =>
+        {
+            return Some(Report::Barrier);
+        }
         Event::ServerError(ServerError::Other(text))
             if text.starts_with("Permissions Violation") =>
         {
-            Some(Failure::Misconfigured(format!("{server} reports: {text}")))
+            Failure::Misconfigured(format!("{server} reports: {text}"))
         }
-        Event::ServerError(error) => {
-            Some(Failure::Unavailable(format!("{server} reports: {error}")))
-        }
-        _ => None,
-    }
+        Event::ServerError(error) => Failure::Unavailable(format!("{server} reports: {error}")),
+        _ => return None,
+    }))
 }

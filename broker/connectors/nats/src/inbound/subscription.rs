@@ -37,8 +37,7 @@ pub(super) async fn subscribe(
         None => link.client.subscribe(subject.to_owned()).await,
     };
     let subscriber = subscriber.map_err(|error| link.broken(&error))?;
-    let mut inbox = link.inbox().await?;
-    link.round_trip(&mut inbox).await?;
+    link.round_trip().await?;
     Ok(subscriber)
 }
 

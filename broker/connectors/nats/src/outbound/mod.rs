@@ -3,7 +3,7 @@
 mod record;
 mod stream;
 
-use crate::link::{FAILURES_MAX, Inbox, Link, forbidden_subject};
+use crate::link::{FAILURES_MAX, Link, forbidden_subject};
 use async_nats::HeaderMap;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -111,10 +111,13 @@ impl Outbound {
 
     pub(crate) async fn open(self, mut link: Link) -> Result<Box<dyn Sink>, Failure> {
         let receivers = self.receivers(&mut link).await?;
-        let (inbox, form) = (link.inbox().await?, self.form);
+        let form = self.form;
         Ok(match receivers {
-            Receivers::Subscribers => Box::new(PlainSink { link, inbox, form }),
-            _ => Box::new(StreamSink::new(link, inbox, form, self.order)),
+            Receivers::Subscribers => Box::new(PlainSink { link, form }),
+            _ => {
+                let inbox = link.inbox().await?;
+                Box::new(StreamSink::new(link, inbox, form, self.order))
+            }
         })
     }
 }
@@ -122,7 +125,6 @@ impl Outbound {
 /// Publishes without JetStream. A batch is written when the server has read it.
 struct PlainSink {
     link: Link,
-    inbox: Inbox,
     form: Form,
 }
 
@@ -144,7 +146,7 @@ impl Sink for PlainSink {
                     .await;
                 published.map_err(|error| self.link.broken(&error))?;
             }
-            let refusals = self.link.refusals(&mut self.inbox).await?;
+            let refusals = self.link.refusals().await?;
             let Some(reason) = refusals.first().cloned() else {
                 return Ok(());
             };

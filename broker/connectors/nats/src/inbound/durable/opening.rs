@@ -164,8 +164,7 @@ async fn stream_info(link: &mut Link, stream: &str) -> Result<Value, Failure> {
 
 /// Fails if the user may not publish to a subject of JetStream. The message is no valid request, and has no effect.
 async fn try_subject(link: &mut Link, subject: String) -> Result<(), Failure> {
-    let mut inbox = link.inbox().await?;
     let sent = link.client.publish(subject, "{".into()).await;
     sent.map_err(|error| link.broken(&error))?;
-    link.round_trip(&mut inbox).await
+    link.round_trip().await
 }
