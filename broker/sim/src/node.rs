@@ -37,6 +37,8 @@ pub struct Setup {
     /// The cluster admits empty disks without a command.
     pub manages_members: bool,
     pub queues_qos_0: bool,
+    /// `mqtt.session_expiry_default` of the processes that start from now on.
+    pub default_expiry_seconds: u32,
     shards: usize,
     pub snapshot_log_bytes: u64,
     pub log_keep_bytes: u64,
@@ -54,6 +56,7 @@ impl Setup {
             has_little_room: dice.random_ratio(1, 10),
             manages_members: dice.random_ratio(1, 3),
             queues_qos_0: dice.random_ratio(1, 3),
+            default_expiry_seconds: 7_200,
             shards: dice.random_range(1..=2),
             snapshot_log_bytes: 2 << dice.random_range(10..16),
             log_keep_bytes: 1 << dice.random_range(4..14),
@@ -93,6 +96,10 @@ impl Setup {
             // Short, so that the faults of a run meet the later steps of a drain.
             ("node.drain_delay", "500ms".to_owned()),
             ("mqtt.queue_qos0", self.queues_qos_0.to_string()),
+            (
+                "mqtt.session_expiry_default",
+                format!("{}s", self.default_expiry_seconds),
+            ),
             ("listener.small.addr", "0.0.0.0:1884".to_owned()),
             ("listener.small.max_queued_messages", "8".to_owned()),
             ("listener.strict.addr", "0.0.0.0:1885".to_owned()),

@@ -1,5 +1,6 @@
 //! One run: the cluster forms, suffers faults, recovers, survives an outage, recovers, and is checked.
 
+mod default_expiry;
 mod flushes;
 mod limping;
 mod mistakes;
@@ -75,16 +76,22 @@ const FIRST_SEED_OF_MISTAKES: u64 = 1_000_000_000;
 const FIRST_SEED_OF_LIMPING: u64 = 2_000_000_000;
 /// The seeds from this one on count the [`flushes`] for which a client waits.
 const FIRST_SEED_OF_FLUSHES: u64 = 3_000_000_000;
+/// The seeds from this one on change the [`default_expiry`] of sessions. The odd ones have a single node.
+const FIRST_SEED_OF_EXPIRY: u64 = 4_000_000_000;
 
 pub fn run(seed: u64) -> Report {
     let mut dice = StdRng::seed_from_u64(!seed);
     let mut setup = Setup::new(&mut dice);
     let has_mistakes = (FIRST_SEED_OF_MISTAKES..FIRST_SEED_OF_LIMPING).contains(&seed);
-    let has_limping = seed >= FIRST_SEED_OF_LIMPING;
+    let changes_expiry = seed >= FIRST_SEED_OF_EXPIRY;
+    if changes_expiry {
+        default_expiry::adjust(&mut setup, seed);
+    }
+    let has_limping = (FIRST_SEED_OF_LIMPING..FIRST_SEED_OF_EXPIRY).contains(&seed);
     if has_limping {
         limping::adjust(&mut setup);
     }
-    let counts_flushes = seed >= FIRST_SEED_OF_FLUSHES;
+    let counts_flushes = (FIRST_SEED_OF_FLUSHES..FIRST_SEED_OF_EXPIRY).contains(&seed);
     if counts_flushes {
         flushes::adjust(&mut setup);
     }
@@ -125,6 +132,7 @@ pub fn run(seed: u64) -> Report {
     };
     let ended = match has_mistakes {
         true => run.phases_with_mistakes(),
+        false if changes_expiry => return run.change_default_expiry(),
         false if counts_flushes => return run.count_flushes(),
         false if has_limping => run.phases_with_limping(),
         false => run.phases(),

@@ -61,6 +61,12 @@ fn a_client_of_an_idle_cluster_waits_for_few_flushes() {
     simulated(&["3000000000..3000000002"]);
 }
 
+/// A roll-out on three nodes, and the restart of a single one.
+#[test]
+fn a_raised_default_saves_an_offline_session() {
+    simulated(&["4000000000..4000000002"]);
+}
+
 mod long {
     #[test]
     #[ignore = "long: scripts/test --long runs it"]

@@ -1,9 +1,12 @@
-//! One connection of a client, as MQTT 5 packets. The codec is rumqttc's, so it shares no code with the broker.
+//! One connection of a client, as packets of MQTT 5 or 3.1.1. The codec is rumqttc's, so it shares no code with the broker.
 
 use crate::network::Socket;
 use bytes::{Buf, BytesMut};
 use raftmq_platform::net::Socket as _;
-use rumqttc::v5::mqttbytes::{Error, v5::Packet};
+use rumqttc::{
+    mqttbytes::{self, v4},
+    v5::mqttbytes::{Error, v5::Packet},
+};
 use std::{
     io::ErrorKind,
     task::{Context, Poll, Waker},
@@ -40,6 +43,12 @@ impl Wire {
             .expect("a valid packet");
     }
 
+    pub fn send_v3(&mut self, packet: &v4::Packet) {
+        packet
+            .write(&mut self.output, usize::MAX)
+            .expect("a valid packet");
+    }
+
     pub fn say_goodbye(&mut self) {
         self.output.extend_from_slice(&[DISCONNECT, 0]);
         self.flush();
@@ -66,11 +75,33 @@ impl Wire {
                     packet => return Ok(Some(packet.expect("the node sends valid packets"))),
                 }
             }
-            let mut buffer = [0; 1024];
-            match self.socket.try_read(&mut buffer) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(None),
-                Ok(0) | Err(_) => return Err(Closed),
-                Ok(count) => self.input.extend_from_slice(&buffer[..count]),
+            if !self.read_more()? {
+                return Ok(None);
+            }
+        }
+    }
+
+    pub fn receive_v3(&mut self) -> Result<Option<v4::Packet>, Closed> {
+        loop {
+            match v4::Packet::read(&mut self.input, usize::MAX) {
+                Err(mqttbytes::Error::InsufficientBytes(_)) => {}
+                packet => return Ok(Some(packet.expect("the node sends valid packets"))),
+            }
+            if !self.read_more()? {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Returns whether bytes have arrived.
+    fn read_more(&mut self) -> Result<bool, Closed> {
+        let mut buffer = [0; 1024];
+        match self.socket.try_read(&mut buffer) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(false),
+            Ok(0) | Err(_) => Err(Closed),
+            Ok(count) => {
+                self.input.extend_from_slice(&buffer[..count]);
+                Ok(true)
             }
         }
     }
