@@ -122,11 +122,11 @@ impl Publishing<'_> {
         let checked = queued.filter(|_| !is_delayed);
         if let Some(why) = checked.and_then(|queued| self.refusal(publication, route, queued)) {
             self.log_refusal(why);
-            return self.refuse_pending_ack(reply_to);
+            return self.refuse_durable(reply_to);
         }
         let client = reply_to.client();
         if !is_delayed && self.is_refused_by_stream(publication, route, client) {
-            return self.refuse_pending_ack(reply_to);
+            return self.refuse_durable(reply_to);
         }
         let publisher = self.persistent_publisher(&reply_to);
         let urgency = self.deliverer.records.urgency();

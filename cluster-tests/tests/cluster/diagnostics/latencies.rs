@@ -3,6 +3,9 @@
 use std::time::Instant;
 
 use raftmq_cluster_tests::{Cluster, START, eventually};
+use serde_json::json;
+
+use crate::streams::add_stream_with;
 
 const MESSAGES: u32 = 20;
 
@@ -76,4 +79,19 @@ async fn each_connect_and_each_durable_message_is_timed_once() {
         .json("/api/v1/cluster/latencies")
         .await;
     assert_eq!(recent["cluster"][0]["count"], MESSAGES, "{recent}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_durable_message_that_fails_counts_against_the_slo() {
+    let cluster = Cluster::start(1).await;
+    let stream = json!({"name": "s", "topics": ["t"], "max_bytes": 65_536, "when_full": "refuse"});
+    add_stream_with(&cluster, stream).await;
+    let sensor = cluster.connect(1, "sensor").open().await;
+    assert_eq!(sensor.publish("$SYS/denied", 1, "1").await, Ok(0x87));
+    let mut stored = 0.0;
+    while sensor.publish("t", 1, vec![b'x'; 3_000]).await == Ok(0) {
+        stored += 1.0;
+    }
+    let buckets = values(&cluster, "raftmq_durable_publish_duration_seconds_bucket").await;
+    assert_eq!(buckets[buckets.len() - 2..], [stored, stored + 1.0]);
 }

@@ -29,7 +29,7 @@ use raftmq_mqtt::{
     session::AckTicket,
 };
 use raftmq_store::Timing;
-use raftmq_telemetry::counters::Metric;
+use raftmq_telemetry::{counters::Metric, latency::BOUNDS_US};
 use std::{sync::atomic::Ordering, time::Duration};
 
 /// Writes acknowledgements. It cannot route, deliver or end a connection.
@@ -113,8 +113,11 @@ impl Acknowledger<'_> {
                 None
             }
             ReservedReply::Client { key, ticket } => {
-                if let (Some(since_us), Condition::Met) = (due.durable_since_us, due.outcome) {
-                    let took_us = self.clock.wrapping_us().wrapping_sub(since_us);
+                if let Some(since_us) = due.durable_since_us {
+                    let took_us = match due.outcome {
+                        Condition::Met => self.clock.wrapping_us().wrapping_sub(since_us),
+                        Condition::Refused | Condition::Unknown => FAILED_US,
+                    };
                     self.counters
                         .durable_publish_times
                         .lock()
@@ -159,6 +162,8 @@ impl Acknowledger<'_> {
 }
 
 const NOT_STORED: ReasonCode = ReasonCode::QuotaExceeded;
+/// The duration that stands for a durable message that has failed. It is in the bucket `+Inf`, so it misses every SLO.
+const FAILED_US: u32 = BOUNDS_US[BOUNDS_US.len() - 1] + 1;
 
 impl Publishing<'_> {
     #[inline(always)]
@@ -225,6 +230,15 @@ impl Publishing<'_> {
     pub(crate) fn refuse_pending_ack(&mut self, reply_to: ReplyTo) {
         let ack = self.acknowledger().defer(reply_to).into_condition();
         self.resolve_condition(ack, Condition::Refused);
+    }
+
+    /// Refuses a publish for a persistent session or a stream, and counts it among the durable ones.
+    pub(crate) fn refuse_durable(&mut self, reply_to: ReplyTo) {
+        if reply_to.client().is_some() {
+            let times = &self.counters.durable_publish_times;
+            times.lock().record_us(FAILED_US);
+        }
+        self.refuse_pending_ack(reply_to);
     }
 
     /// Resolves the conditions that the links have confirmed.

@@ -106,7 +106,11 @@ impl Publishing<'_> {
                 return Ok(self.refuse_publish(key, publish, reason)?);
             }
             PublishDecision::NotKept => {
-                self.refuse_pending_ack(reply_to);
+                let route = self.route(publish.topic);
+                match self.needs_queues(publish.topic, publish.qos, &route, &reply_to) {
+                    true => self.refuse_durable(reply_to),
+                    false => self.refuse_pending_ack(reply_to),
+                }
                 return Ok(());
             }
         };
