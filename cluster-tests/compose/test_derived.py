@@ -1,9 +1,12 @@
 """The files that cluster.sh derives from .env and from the listeners. These tests need no container."""
 
 import os
+import re
 import subprocess
 
 import pytest
+
+from checkout import ROOT
 
 PROGRAM = os.environ["RAFTMQ_BIN"]
 MACHINES = "10.0.0.1 {} 10.0.0.12 --shared-address 10.0.0.100 --interface eth0"
@@ -26,7 +29,7 @@ def init(parent, machines=""):
 
 
 def shell(folder, commands):
-    prelude = 'say() { echo "$*"; }; fail() { exit 1; }; scratch=$PWD/..; for part in lib/*; do . $part; done; '
+    prelude = f'say() {{ echo "$*"; }}; fail() {{ exit 1; }}; scratch=$PWD/..; for part in "{ROOT}"/deploy/lib/*; do . "$part"; done; '
     line = ["bash", "-euo", "pipefail", "-c", prelude + commands]
     return subprocess.run(line, cwd=folder, env={"PATH": os.environ["PATH"]}, check=True, stdout=subprocess.PIPE, text=True).stdout
 
@@ -38,13 +41,22 @@ def texts(folder):
 
 def test_script_hands_on_each_setting_and_nothing_else(tmp_path):
     plant = init(tmp_path)
-    (plant / "docker-compose.override.yml").write_text("services: {raftmq1: {image: 'raftmq:${RAFTMQ_TAG}'}}")
-    others = "RAFTMQ_IMAGE=x\nRAFTMQ_URL=x\nRAFTMQ_TAG=x\n#RAFTMQ_A=x\nDB_PASSWORD='x\nRAFTMQ_B=x'\n"
-    (plant / ".env").write_text(f"\ufeffexport RAFTMQ_C = 1\r\n{others}RMQTT_D='a\nb'\nraftmq_e=\"#\" # why")
-    settings = shell(plant, "collect_settings; tail -n +2 $(variable NODE_SETTINGS)")
-    assert settings == "RAFTMQ_C=1\nRMQTT_D='a\nb'\nraftmq_e=\"#\" # why\n"
+    (plant / "docker-compose.override.yml").write_text("services: {raftmq1: {image: 'raftmq:${RAFTMQ_NODE_TAG}'}}")
+    others = "RAFTMQ_IMAGE=x\nRAFTMQ_URL=x\nRAFTMQ_NODE_TAG=x\n#RAFTMQ_LOG_A=x\nPASSWORD='x\nRAFTMQ_LOG_B=x'\nRAFTMQ_MINE=x\n"
+    as_they_are = "RMQTT_D='a\nb'\nraftmq_log_e=\"#\" # why\nRAFTMQ_NODE_ID=1\nRAFTMQ_CLUSTER_X=1"
+    (plant / ".env").write_text(f"\ufeffexport RAFTMQ_LISTENER_C = 1\r\n{others}{as_they_are}")
+    assert shell(plant, "collect_settings; tail -n +2 $(variable NODE_SETTINGS)") == f"RAFTMQ_LISTENER_C=1\n{as_they_are}\n"
     assert (plant / ".env.settings").stat().st_mode & 0o007 == 0
-    assert shell(plant, "sed -i '/RAFTMQ_C/d; /RMQTT_D/,/raftmq_e/d' .env; collect_settings; tail -n +2 .env.settings").strip() == ""
+    (plant / "compose.more.yml").write_text("services: {raftmq1: {environment: {RAFTMQ_CLUSTER_X: 2}}}")
+    assert re.findall(r"warning: (\w+)", shell(plant, "warn_of_idle_settings 2>&1")) == ["RAFTMQ_MINE", "RAFTMQ_CLUSTER_X"]
+    assert shell(plant, "sed -i '/NODE_SETTINGS/!d' .env; collect_settings; tail -n +2 .env.settings").strip() == ""
+
+
+def test_script_knows_each_group_of_settings(tmp_path):
+    plant = init(tmp_path)
+    groups = re.findall(r"^\[(\w+)\]", shell(plant, f"{PROGRAM} config --print-default"), re.MULTILINE)
+    (plant / ".env").write_text("".join(f"RAFTMQ_{group.upper()}_A=1\n" for group in groups))
+    assert shell(plant, "collect_settings; grep -c _A= .env.settings") == f"{len(groups)}\n"
 
 
 def test_script_shows_changed_variables_without_their_secrets(tmp_path):
@@ -60,6 +72,7 @@ def test_script_shows_changed_variables_without_their_secrets(tmp_path):
 )
 def test_script_lets_a_port_come_and_go_with_its_listener(tmp_path, machines, added):
     plant = init(tmp_path, machines)
+    (plant / "docker-compose.override.yml").write_text("services: {app: {command: 'mqtt://raftmq1:18884'}}")
     before = texts(plant)
     derive = f"""{"dockers[1]=any;" if machines else ""} store PRIVATE_PORTS 18885
         (printenv; echo --- settings; {PROGRAM} config --id 1 -f ../raftmq.toml) >../preview-1; derive_ports 1; derive_ports 1"""

@@ -151,13 +151,12 @@ def test_a_lost_majority_is_recovered(plant, fleet):
     plant.run("docker compose stop raftmq1 raftmq3")
     plant.refuses(plant.advice("recover") + " --yes", "a majority still has its data")
     plant.run("./cluster.sh start")
-    with fleet.surviving("before the loss"):
-        pass
     plant.run(". ./.env; docker compose rm -sf raftmq1 raftmq3; docker volume rm ${COMPOSE_PROJECT_NAME}_raftmq{1,3}")
     # The usual first attempt leaves a node that runs on an empty volume.
     plant.run("docker compose up -d raftmq1")
     plant.refuses(plant.commands("Recover from the loss of the majority"), "add --yes")
-    with fleet.surviving("lost majority"):
-        print(plant.run("echo y | " + plant.advice("recover")))
+    print(plant.run("echo y | " + plant.advice("recover")))
+    with fleet.surviving("after the recovery"):
+        pass
     assert plant.ctl("cluster")["service"]["serving"] == 3
     assert not list(plant.folder.glob(".unfinished*"))

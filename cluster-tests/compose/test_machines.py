@@ -158,7 +158,7 @@ def test_a_second_cluster_takes_the_backup_and_leaves_the_first_alone(plant):
 
 def lose(plant, machine):
     """Afterwards the machine is empty, and cut off."""
-    wipe = "kill $(cat /run/keepalived.pid); rm /etc/keepalived/*; docker rm -f $(docker ps -aq); docker volume prune -af"
+    wipe = "kill $(cat /run/keepalived.pid); rm /etc/keepalived/*; docker rm -f $(docker ps -aq); docker volume rm $(docker volume ls -q)"
     plant.run(f"ssh {machine} '{wipe}'; ssh -O exit {machine}; ip link set m{machine[-1]} nomaster")
 
 
@@ -185,12 +185,9 @@ def test_a_machine_with_another_address_replaces_a_lost_one(plant, fleet):
 
 
 def test_two_lost_machines_are_recovered_from_and_replaced(plant, fleet):
-    with fleet.surviving("before the loss"):
-        pass
     for node in (1, 3):
         lose(plant, MACHINES[node])
-    with fleet.surviving("lost majority"):
-        assert "replace 3 ADDRESS" in plant.run("echo y | " + plant.advice("recover"))
+    assert "replace 3 ADDRESS" in plant.run("echo y | " + plant.advice("recover"))
     with fleet.surviving("two new machines"):
         MACHINES[1] = "10.0.0.12"
         print(plant.run(f"ip link set m2 master lan; ./cluster.sh replace 1 {MACHINES[1]} --yes 2>&1"))

@@ -106,9 +106,9 @@ finish_move() {
 
 # Logs in as for Docker and uses sudo, or else logs in as root.
 as_root() { # <node> <script>
-    local target=${dockers[$1]}
-    if [[ $target != ssh://* ]] || ! ssh "$target" '[ "$(id -u)" = 0 ] || sudo -n true' </dev/null >/dev/null 2>&1; then target=root@${hosts[$1]}; fi
-    ssh "$target" "\$([ \"\$(id -u)\" = 0 ] || echo sudo -n) sh -ec '$2'"
+    local target=${dockers[$1]} ssh=(ssh -o BatchMode=yes -o ConnectTimeout=10)
+    if [[ $target != ssh://* ]] || ! "${ssh[@]}" "$target" '[ "$(id -u)" = 0 ] || sudo -n true' </dev/null >/dev/null 2>&1; then target=root@${hosts[$1]}; fi
+    "${ssh[@]}" "$target" "\$([ \"\$(id -u)\" = 0 ] || echo sudo -n) sh -ec '$2'"
 }
 
 # A reload leaves the shared address where it is.

@@ -24,7 +24,7 @@ listener_ports() {
 
 outer_port() { if is_one_machine; then say "$1"; else say $(($1 - node_port_shift)); fi; }
 is_bound() { grep -qE "^[[:space:]]*bind[[:space:]][^#]*:$1([^0-9]|\$)" "$(haproxy_file)"; }
-is_published() { ! is_one_machine || grep -qE ":$1([^0-9}]|\$)|target\"?: *\"?$1([^0-9]|\$)" <<<"$(compose_text)"; }
+is_published() { ! is_one_machine || grep -qE "[[\"' }:][0-9]*:$1([^0-9}]|\$)|target\"?: *\"?$1([^0-9]|\$)" <<<"$(compose_text)"; }
 is_forwarded() { is_bound "$(outer_port "$1")" && is_published "$1"; }
 has_private_ports() { grep -qsE '^ *(export +)?PRIVATE_PORTS *=' .env; }
 

@@ -85,10 +85,12 @@ change_machine() { # <node> <host>
 }
 
 refill() { # <node> <node that serves> [host]
+    local is_new_machine=''
     remains replacement "Run: cluster.sh replace $1${3:+ $3}"
     if [ -n "${3:-}" ]; then change_machine "$1" "$3"; fi
     follow_addresses
     copy_image "$1"
+    [ -n "$(container "$1" haproxy --all)" ] && [ -z "${3:-}" ] || is_new_machine=yes
     if is_moving; then begin_move; else start_haproxy "$1" && need_haproxy; fi
     if serves "$1"; then drain "$1"; fi
     compose_node "$1" up --no-start --no-deps --no-build --no-recreate
@@ -99,7 +101,7 @@ refill() { # <node> <node that serves> [host]
     readmit "$1"
     say "Node $1 serves again."
     if ! is_moving; then
-        mend_keepalived
+        if [ -n "$is_new_machine" ]; then mend_keepalived; fi
         say "To give it clients: cluster.sh ctl rebalance"
     fi
 }

@@ -2,23 +2,25 @@
 # Part of cluster.sh: hands the settings of .env to the nodes, and tells what a roll-out changes.
 
 readonly settings_file=.env.settings
+# A node refuses an unknown variable with the prefix RAFTMQ_, so it gets only those of its groups of settings.
+readonly setting_pattern='^(RAFTMQ_(NODE|MQTT|HTTP|RPC|CLUSTER|LOG|PLUGINS|LISTENER)|RMQTT)_'
 readonly hold=RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION
 
 compose_text() { cat ./*compose*.y*ml 2>/dev/null | grep -v '^ *#' || true; }
 
-# Prints the lines of .env for the nodes. The variables of raftmq ctl stay out, and so does each variable that a compose
-# file uses as ${NAME}: it may be no setting, and a node refuses an unknown variable with the prefix RAFTMQ_.
-settings_of_env() {
+# Prints the lines of .env whose names match. Those of raftmq ctl stay out, and so does each variable that a compose
+# file uses as ${NAME}, because that file decides where it goes.
+lines_of_env() { # <pattern>
     local used
     used=$(compose_text | grep -oE '\$\{?[A-Za-z0-9_]+' | tr -d '${' | tr '\n' ' ') || true
-    tr -d '\r' <.env | sed $'1s/^\xef\xbb\xbf//' | awk -v others=" $used RAFTMQ_IMAGE RAFTMQ_URL RAFTMQ_TOKEN RAFTMQ_CA " '
+    tr -d '\r' <.env | sed $'1s/^\xef\xbb\xbf//' | awk -v pattern="$1" -v others=" $used RAFTMQ_IMAGE RAFTMQ_URL RAFTMQ_TOKEN RAFTMQ_CA " '
         function closes(text) { gsub(/\\./, "", text); return index(text, quote) }
         quote { if (is_setting) print; if (closes($0)) quote = ""; next }
         { sub(/^[ \t]*(export +)?/, "") }
         match($0, /^[A-Za-z0-9_.-]+ *= */) {
             name = $0; sub(/ *=.*/, "", name)
             value = substr($0, RLENGTH + 1)
-            is_setting = toupper(name) ~ /^(RAFTMQ|RMQTT)_/ && !index(others, " " name " ")
+            is_setting = toupper(name) ~ pattern && !index(others, " " name " ")
             if (is_setting) print name "=" value
             if (value ~ /^["\047]/) { quote = substr(value, 1, 1); if (closes(substr(value, 2))) quote = "" }
         }'
@@ -28,7 +30,7 @@ settings_of_env() {
 collect_settings() {
     local text
     [ -e .env ] || return 0
-    text=$(settings_of_env)
+    text=$(lines_of_env "$setting_pattern")
     [ -n "$text$(variable NODE_SETTINGS)" ] || return 0
     text="# cluster.sh writes this file from .env."$'\n'$text
     if [ "$(cat "$settings_file" 2>/dev/null)" != "${text%$'\n'}" ]; then
@@ -38,13 +40,15 @@ collect_settings() {
     [ -n "$(variable NODE_SETTINGS)" ] || store NODE_SETTINGS "$settings_file"
 }
 
-# `environment` in a compose file has priority over the collected settings.
-warn_of_overruled_settings() {
+# Names each line of .env that looks like a setting and has no effect. `environment` in a compose file has priority.
+warn_of_idle_settings() {
     local name text
     [ -e .env ] || return 0
     text=$(compose_text)
-    for name in $(settings_of_env | sed -nE 's/^([A-Za-z0-9_-]+)=.*/\1/p'); do
-        if [[ $text != *NODE_SETTINGS* ]]; then
+    for name in $(lines_of_env '^(RAFTMQ|RMQTT)_' | sed -nE 's/^([A-Za-z0-9_-]+)=.*/\1/p'); do
+        if ! grep -qiE "$setting_pattern" <<<"$name"; then
+            say "warning: $name in .env is no setting, so the nodes do not get it."
+        elif [[ $text != *NODE_SETTINGS* ]]; then
             say "warning: $name in .env has no effect, because docker-compose.yml lacks the line: env_file: \${NODE_SETTINGS:-/dev/null}"
         elif grep -qE "(^|[^A-Za-z0-9_])$name\"? *(: *[^ ]|=)" <<<"$text"; then
             say "warning: $name in .env has no effect where a compose file sets it, too."
@@ -91,7 +95,7 @@ changed_variables() { # <file with the old ones> <file with the new ones>
 
 show_changes() { # <node with a preview>...
     local node
-    warn_of_overruled_settings
+    warn_of_idle_settings
     for node; do
         if old_variables "$node" >"$scratch/old"; then changed_variables "$scratch/old" "$scratch/preview-$node"; fi
     done | sort -u | sed 's/^/Changes /'
