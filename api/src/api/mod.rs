@@ -311,7 +311,7 @@ impl Api {
     /// Fails on a node that has not joined a cluster: its empty table says nothing about the cluster.
     pub(crate) async fn freshen(&self, consistency: Consistency) -> Result<(), ApiError> {
         // The API learns the cluster's identifier a moment after the node begins to serve.
-        if self.knows_its_cluster().is_err() && self.replicated().readiness().is_err() {
+        if self.knows_its_cluster().is_err() && !self.replicated().health().state.takes_clients() {
             let message = "This node has not joined its cluster yet, so the cluster's data is \
                 unknown here. Ask another node.";
             return Err(ApiError::new(Code::NoLeader, message));

@@ -157,7 +157,8 @@ fn access_of(scope: TokenScope) -> Access {
 }
 
 fn undecided(api: &Api) -> ApiError {
-    let reason = api.replicated().readiness().err();
+    let health = api.replicated().health();
+    let reason = (!health.state.takes_clients()).then(|| health.to_string());
     let reason = reason.as_deref().unwrap_or("it has had no lease");
     let message = format!(
         "This node cannot know the cluster's tokens now: {reason}. Ask another node, or use http.bearer_token, \

@@ -205,13 +205,6 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn may_be_standby(&self) -> bool {
         false
     }
-    /// Whether this node may serve, else why not.
-    fn readiness(&self) -> Result<(), String> {
-        match self.health() {
-            health if health.state.takes_clients() => Ok(()),
-            health => Err(health.to_string()),
-        }
-    }
     /// The state of this node as a member of its cluster.
     fn health(&self) -> NodeHealth;
     /// When the cluster has declared a node down, in Unix milliseconds; `None` if it has not.

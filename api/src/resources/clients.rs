@@ -303,9 +303,9 @@ async fn online(
     let (mut online, mut unreachable) = (false, Vec::new());
     if let Some(row) = known.filter(|row| row.connected) {
         // Without a majority, the table cannot record that a client has disconnected.
-        online = match api.replicated().readiness() {
-            Ok(()) => true,
-            Err(_) => match ask_owner(&api, &row).await {
+        online = match api.replicated().health().state.takes_clients() {
+            true => true,
+            false => match ask_owner(&api, &row).await {
                 Ok(found) => found.is_some_and(|row| row.connected),
                 Err(_) => {
                     unreachable.push(row.node_id);

@@ -67,13 +67,14 @@ fn find(api: &Api, name: &str) -> Result<KnownStream, ApiError> {
 }
 
 pub(super) fn serving(api: &Api) -> Result<(), ApiError> {
-    api.replicated().readiness().map_err(|why| {
-        let why = why.trim_end_matches('.');
-        ApiError::new(
-            Code::NotReady,
-            format!("This node does not serve: {why}. Ask another node."),
-        )
-    })
+    let health = api.replicated().health();
+    if health.state.takes_clients() {
+        return Ok(());
+    }
+    let why = health.to_string();
+    let why = why.trim_end_matches('.');
+    let message = format!("This node does not serve: {why}. Ask another node.");
+    Err(ApiError::new(Code::NotReady, message))
 }
 
 /// Parses the value of the parameter or field `name`.
