@@ -133,6 +133,9 @@ fn run(serve: Serve) -> Result<(), Box<dyn std::error::Error>> {
             },
             failure => failure,
         };
+        if failure.is_none() {
+            node.record_stop_request();
+        }
         node.stop().await;
         failure.map_or(Ok(()), |reason| Err(reason.into()))
     })

@@ -12,6 +12,7 @@
 //! | [`doctor`] | rules: evidence in, findings out |
 //! | [`examination`] | one run of the doctor |
 //! | [`timeline`] | the history of findings, leaders and states |
+//! | [`incidents`] | that history with one row for each event |
 //! | [`watch`] | the doctor at intervals, for the log and the metrics |
 
 pub(crate) mod certificates;
@@ -19,6 +20,7 @@ pub(crate) mod connectors;
 pub(crate) mod doctor;
 pub(crate) mod evidence;
 pub(crate) mod examination;
+mod incidents;
 pub(crate) mod memory;
 pub(crate) mod queues;
 pub(crate) mod reach;

@@ -2,6 +2,9 @@
 //!
 //! Each node has a gap for each of its restarts. The other nodes cover it, so an episode stays whole in a roll-out.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use futures::future::join_all;
 use raftmq_api_types::{ClusterHistory, EpisodeKind, EpisodeRow, Severity};
 use raftmq_mqtt::text::{Keep, shortened};
@@ -9,6 +12,7 @@ use raftmq_proto::v1::{Condition, Episode, Timeline, condition::Kind};
 use raftmq_store::health::{ClusterView, NodeState};
 
 use super::doctor::Finding;
+use super::incidents::{Observation, extend, incidents};
 use crate::api::Api;
 use crate::node::state_condition;
 
@@ -28,6 +32,8 @@ const SUBJECTS: [&str; 10] = [
 ];
 /// A longer subject is cut. Clients choose some names.
 const SUBJECT_CHARS_MAX: usize = 200;
+/// The interval at which a node looks for others that have returned.
+const RETURN_INTERVAL: Duration = Duration::from_secs(2);
 
 fn condition_of(finding: &Finding) -> Condition {
     let kind = match finding.severity {
@@ -76,6 +82,31 @@ pub(super) fn conditions(
     leader.into_iter().chain(states).chain(findings).collect()
 }
 
+impl Api {
+    /// Records that this node was told to stop, so that the history does not take its absence for a failure.
+    pub fn record_stop_request(&self) {
+        self.timeline()
+            .end_with_stop(self.own_id(), crate::time::now_ms());
+    }
+}
+
+/// Asks each node that has returned whether it was told to stop. Otherwise its planned stops would turn into failures
+/// whenever it is down, and for good with the loss of its disk. Never returns.
+pub(super) async fn learn_stop_requests(api: &Api) {
+    let mut learned_ms = BTreeMap::<u64, u64>::new();
+    loop {
+        tokio::time::sleep(RETURN_INTERVAL).await;
+        let mut news_ms = api.timeline().returns_ms();
+        news_ms.retain(|id, end_ms| *id != api.own_id() && learned_ms.get(id) != Some(&*end_ms));
+        let ids = api.members().into_iter().map(|member| member.id);
+        let skipped = Vec::from_iter(ids.filter(|id| !news_ms.contains_key(id)));
+        for (id, timeline) in Timelines::collect(api, &skipped).await.answers {
+            api.timeline().adopt_stop_requests(timeline);
+            learned_ms.extend(news_ms.remove_entry(&id));
+        }
+    }
+}
+
 /// The timelines of the nodes, by node.
 #[derive(Default)]
 pub(crate) struct Timelines {
@@ -105,28 +136,26 @@ impl Timelines {
     }
 
     /// Joins the overlapping episodes of each condition. The earliest start comes first.
-    fn merged(&self) -> Vec<(&Condition, EpisodeRow)> {
+    fn merged(&self) -> Vec<Observation<'_>> {
         let mut all = Vec::new();
         for (observer, timeline) in &self.answers {
             all.extend(timeline.episodes.iter().map(|episode| (*observer, episode)));
         }
         all.sort_by_key(|(_, episode)| episode.start_ms);
-        let mut merged: Vec<(&Condition, EpisodeRow)> = Vec::new();
+        let mut merged: Vec<Observation<'_>> = Vec::new();
         for (observer, episode) in all {
             let Some(condition) = &episode.condition else {
                 continue;
             };
-            match merged.iter_mut().rfind(|(known, _)| *known == condition) {
-                Some((_, row)) if row.end_ms.is_none_or(|end_ms| end_ms >= episode.start_ms) => {
-                    row.end_ms = row
-                        .end_ms
-                        .zip(episode.end_ms)
-                        .map(|(one, other)| one.max(other));
-                    if let Err(at) = row.seen_by.binary_search(&observer) {
-                        row.seen_by.insert(at, observer);
-                    }
+            let row = row_of(condition, episode, observer);
+            match merged
+                .iter_mut()
+                .rfind(|known| known.condition == condition)
+            {
+                Some(known) if known.row.end_ms.is_none_or(|end_ms| end_ms >= row.start_ms) => {
+                    extend(&mut known.row, &row);
                 }
-                _ => merged.push((condition, row_of(condition, episode, observer))),
+                _ => merged.push(Observation { condition, row }),
             }
         }
         merged
@@ -135,31 +164,32 @@ impl Timelines {
     /// Gives each finding the start of its episode.
     pub(crate) fn date(&self, findings: &mut [Finding]) {
         let mut open = self.merged();
-        open.retain(|(_, row)| row.end_ms.is_none());
+        open.retain(|known| known.row.end_ms.is_none());
         for finding in findings {
             let condition = condition_of(finding);
-            let found = open.iter().find(|(known, _)| **known == condition);
-            finding.since_ms = found.map(|(_, row)| row.start_ms);
+            let found = open.iter().find(|known| *known.condition == condition);
+            finding.since_ms = found.map(|known| known.row.start_ms);
         }
     }
 
     pub(crate) fn history(&self) -> ClusterHistory {
         let timelines = self.answers.iter().map(|(_, timeline)| timeline);
         let begun = timelines.filter(|timeline| timeline.from_ms > 0);
+        let complete_from_ms = begun.clone().map(|timeline| timeline.from_ms).min();
+        let until_ms = begun.map(|timeline| timeline.until_ms).max();
+        let merged = self.merged();
+        let first_ms = merged.first().map_or(u64::MAX, |first| first.row.start_ms);
         ClusterHistory {
-            from_ms: begun.clone().map(|timeline| timeline.from_ms).min(),
-            until_ms: begun.map(|timeline| timeline.until_ms).max(),
-            episodes: self
-                .merged()
-                .into_iter()
-                .rev()
-                .map(|(_, row)| row)
-                .collect(),
+            from_ms: complete_from_ms.map(|from_ms| from_ms.min(first_ms)),
+            complete_from_ms,
+            until_ms,
+            incidents: Some(incidents(&merged, until_ms.unwrap_or(0))),
+            episodes: Vec::from_iter(merged.into_iter().rev().map(|known| known.row)),
         }
     }
 }
 
-fn row_of(condition: &Condition, episode: &Episode, observer: u64) -> EpisodeRow {
+pub(super) fn row_of(condition: &Condition, episode: &Episode, observer: u64) -> EpisodeRow {
     let (kind, severity) = match condition.kind() {
         Kind::Critical => (EpisodeKind::Finding, Some(Severity::Critical)),
         Kind::Warning => (EpisodeKind::Finding, Some(Severity::Warning)),
@@ -175,6 +205,7 @@ fn row_of(condition: &Condition, episode: &Episode, observer: u64) -> EpisodeRow
         message: episode.message.clone(),
         start_ms: episode.start_ms,
         end_ms: episode.end_ms,
+        times: None,
         seen_by: vec![observer],
     }
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 use super::examination::{Depth, examine};
+use super::timeline::learn_stop_requests;
 use crate::api::Api;
 use crate::replicated::KnownNode;
 
@@ -17,7 +18,11 @@ const START_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Examines the cluster again and again. Also moves failing connectors. Never returns.
 pub async fn watch(api: Api) {
-    tokio::join!(rounds(&api), super::reach::move_failing_connectors(&api));
+    tokio::join!(
+        rounds(&api),
+        learn_stop_requests(&api),
+        super::reach::move_failing_connectors(&api)
+    );
 }
 
 /// The facts that this node has without asking another. A change causes a round.

@@ -5,6 +5,7 @@
 //! it, and so does [`PeerNode`], the client of [`query_server`]: a handler cannot tell them apart.
 
 mod client_order;
+mod episode_role;
 mod feed;
 mod history;
 pub mod older;
@@ -43,6 +44,7 @@ use raftmq_proto::versions::{Speaker, Spoken};
 use raftmq_store::Dialer;
 
 pub use client_order::{ClientField, ClientOrder};
+pub(crate) use episode_role::{DRAINING, Role, STOP_REQUESTED};
 pub use history::{HistoryQuery, decode_samples, encode_next_sample, encode_samples};
 pub use order::{Direction, Order, OrderField};
 pub(crate) use page::merge;

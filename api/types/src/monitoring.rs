@@ -37,23 +37,28 @@ pub struct LatencyRow {
 pub struct ClusterHistory {
     /// The history reaches back to this time; `null`: no node has observed the cluster yet.
     pub from_ms: Option<u64>,
+    /// Before this time, a node has dropped old episodes of the most frequent codes.
+    pub complete_from_ms: Option<u64>,
     /// The latest observation.
     pub until_ms: Option<u64>,
-    /// The latest start comes first.
+    /// One row for each outage, absence of a node, unexplained election or other finding. The latest start comes first.
+    /// A node older than 0.6.0 has none.
+    pub incidents: Option<Vec<EpisodeRow>>,
+    /// The single observations from which the incidents are made. The latest start comes first.
     pub episodes: Vec<EpisodeRow>,
 }
 
 /// A time during which a finding held, a node led, or a node did not serve.
-#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(!default)]
 #[schemars(rename = "Episode")]
 pub struct EpisodeRow {
     pub kind: EpisodeKind,
-    /// Only of a finding.
+    /// Not of a leader or a state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub severity: Option<Severity>,
-    /// The code of the finding, the state of the node, or `leader`.
+    /// The code of the finding, the state of the node, `leader`, or `planned_stop`.
     pub code: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_id: Option<u64>,
@@ -62,15 +67,21 @@ pub struct EpisodeRow {
     pub start_ms: u64,
     /// `null`: it goes on.
     pub end_ms: Option<u64>,
+    /// How often the finding of an incident has begun between start and end, if more than once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub times: Option<u32>,
     /// The nodes that have observed it. The sides of a network partition observe different things.
     pub seen_by: Vec<u64>,
 }
 
+/// Only an incident is an `outage` of the cluster or an `absence` of a node, and only an episode is a `node_state`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum EpisodeKind {
     Leader,
     NodeState,
+    Outage,
+    Absence,
     #[default]
     #[serde(other)]
     Finding,

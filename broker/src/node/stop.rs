@@ -57,6 +57,11 @@ impl Node {
         }
     }
 
+    /// Tells the history that the stop which follows is intended.
+    pub fn record_stop_request(&self) {
+        self.api.record_stop_request();
+    }
+
     /// Stops the node. Takes at most about `node.stop_timeout`.
     pub async fn stop(self) {
         let deadline = Instant::now() + self.stop_timeout;

@@ -65,8 +65,41 @@ async fn the_death_of_the_leader_has_a_start_and_an_end_also_after_a_roll_out() 
         cluster.node(dead).http().json(PATH).await["from_ms"],
         from_ms
     );
-    let message = ended["message"].as_str().expect("a message");
-    prints(&cluster, "doctor --verbose", &["History since", message]).await;
+    let incidents = eventually("the planned stops", START, async || {
+        let mut history = cluster.node(dead).http().try_json(PATH).await?;
+        let mut rows = history["incidents"]
+            .take()
+            .as_array()
+            .cloned()
+            .unwrap_or_default();
+        rows.retain(|row| row["kind"] == "absence");
+        // On a busy machine, the stop of the dead node can begin before the others have seen its return.
+        let is_planned = |id: &u64| {
+            let latest = rows.iter().find(|row| row["node_id"] == *id);
+            latest.is_some_and(|row| row["code"] == "planned_stop" && row["severity"] == "notice")
+        };
+        match cluster.others(dead).iter().all(is_planned) {
+            true => Ok(rows),
+            false => Err(format!("{rows:?}")),
+        }
+    })
+    .await;
+    let mut deaths = incidents.iter().filter(|row| {
+        row["node_id"] == dead
+            && row["start_ms"].as_u64() <= start_ms.as_u64()
+            && row["end_ms"]
+                .as_u64()
+                .is_none_or(|end_ms| Some(end_ms) > start_ms.as_u64())
+    });
+    let death = deaths.next().expect("an incident");
+    assert_eq!(
+        (death["severity"].as_str(), deaths.next()),
+        (Some("critical"), None)
+    );
+    let is_copied = |row: &Value| row["seen_by"].as_array().map(Vec::len) > Some(1);
+    episode(&cluster, dead, "node_stop_requested", is_copied).await;
+    let expected = ["History since", "critical: Node ", "was stopped on purpose"];
+    prints(&cluster, "doctor --verbose", &expected).await;
     assert!(!printed(&cluster, "doctor").await.contains("History since"));
 }
 
