@@ -18,7 +18,6 @@ import { time, timeOfDay } from "./time.js";
  * @property {number} gapMs Between samples that are further apart there is no line.
  */
 
-const HEIGHT = 168;
 const EDGE = { left: 48, right: 8, top: 10, bottom: 22 };
 /** The width of a character on an axis, in pixels. */
 const DIGIT_WIDTH = 7;
@@ -44,9 +43,13 @@ export function swatch(line) {
 /** @typedef {{ bottom: number, top: number, left: number, start: number, x: (at: number) => number, y: (value: number) => number }} Scale */
 
 export class Chart {
-  /** @param {import("./samples.js").Series} series */
-  constructor(series) {
+  /**
+   * @param {import("./samples.js").Series} series
+   * @param {number} [height] Of the plot, in pixels.
+   */
+  constructor(series, height = 168) {
     this.series = series;
+    this.height = height;
     this.format = series.format ?? short;
     /** @type {Drawn} */
     this.drawn = { samples: [], lines: [], nodes: 0, spanMs: 60_000, gapMs: 0 };
@@ -86,7 +89,7 @@ export class Chart {
     const width = Math.max(this.plot.clientWidth, 160);
     const scale = this.scale(width);
     // The sum is on top. A dashed line over an equal one would mix their colours.
-    show(this.plot, s("svg", { width, height: HEIGHT, viewBox: `0 0 ${width} ${HEIGHT}`, "aria-hidden": "true" },
+    show(this.plot, s("svg", { width, height: this.height, viewBox: `0 0 ${width} ${this.height}`, "aria-hidden": "true" },
       this.lacking(scale), this.grid(scale, width), [...this.drawn.lines].reverse().map((line) => this.path(line, scale)), this.crosshair(scale)));
     this.describe(scale, width);
   }
@@ -109,7 +112,7 @@ export class Chart {
     const [bottom, top] = this.series.isFitted && values.length ? around(Math.min(...values), Math.max(...values)) : [0, roundUp(Math.max(0, ...values))];
     const left = Math.max(EDGE.left, ...[bottom, (bottom + top) / 2, top].map((value) => 8 + DIGIT_WIDTH * this.format(value).length));
     const start = endMs - spanMs;
-    const [spanX, spanY] = [width - left - EDGE.right, HEIGHT - EDGE.top - EDGE.bottom];
+    const [spanX, spanY] = [width - left - EDGE.right, this.height - EDGE.top - EDGE.bottom];
     return {
       bottom,
       top,
@@ -137,7 +140,7 @@ export class Chart {
     const bands = samples.map((sample, index) => {
       if (!this.lacksNode(sample)) return null;
       const from = Math.max(samples[index - 1]?.at ?? sample.at, sample.at - gapMs);
-      return s("rect", { class: "lacking", x: x(from), width: Math.max(1, x(sample.at) - x(from)), y: EDGE.top, height: HEIGHT - EDGE.top - EDGE.bottom });
+      return s("rect", { class: "lacking", x: x(from), width: Math.max(1, x(sample.at) - x(from)), y: EDGE.top, height: this.height - EDGE.top - EDGE.bottom });
     });
     return s("g", { "shape-rendering": "crispEdges" }, bands);
   }
@@ -155,8 +158,8 @@ export class Chart {
     const parts = Math.max(1, Math.floor((right - left) / (DIGIT_WIDTH * 1.7 * this.moment(start).length)));
     const moments = Array.from({ length: parts }, (_, part) => start + this.drawn.spanMs * part / parts);
     return s("g", { class: "axis" }, [bottom, (bottom + top) / 2, top].map(level),
-      moments.map((at, index) => s("text", { x: x(at), y: HEIGHT - 5, "text-anchor": index ? "middle" : "start" }, this.moment(at))),
-      s("text", { x: right, y: HEIGHT - 5, "text-anchor": "end" }, "now"));
+      moments.map((at, index) => s("text", { x: x(at), y: this.height - 5, "text-anchor": index ? "middle" : "start" }, this.moment(at))),
+      s("text", { x: right, y: this.height - 5, "text-anchor": "end" }, "now"));
   }
 
   /**
@@ -181,7 +184,7 @@ export class Chart {
   crosshair({ x }) {
     const sample = this.sample();
     if (!sample) return null;
-    return s("line", { class: "cursor", x1: x(sample.at), x2: x(sample.at), y1: EDGE.top, y2: HEIGHT - EDGE.bottom });
+    return s("line", { class: "cursor", x1: x(sample.at), x2: x(sample.at), y1: EDGE.top, y2: this.height - EDGE.bottom });
   }
 
   // --- the cursor -------------------------------------------------------------------------------------

@@ -1,18 +1,17 @@
 // @ts-check
-// The first view: current totals, and the state of each node.
+// The first view: current totals, rates, and the state of each node. It fits one screen; the details are in machines.js.
 
-import { adminButton, badge, h, heading, notice, show, update } from "./dom.js";
+import { adminButton, badge, button, h, heading, notice, show, update } from "./dom.js";
 import { query } from "./api.js";
 import { Chart } from "./chart.js";
 import { askToDrain, askToUndrain, progressOf } from "./drain.js";
 import { followFlows, stallNotice } from "./flows.js";
-import { bytes, count, microseconds, milliseconds, short, uptime } from "./format.js";
-import { followLatencies } from "./latencies.js";
+import { bytes, count, short, uptime } from "./format.js";
 import { follow, KEPT_MS, lacksQuorum } from "./live.js";
 import { lastLossAt, LOSSES_PAGE, lossNotice } from "./losses.js";
-import { askToJoin, askToRemove } from "./members.js";
-import { map } from "./map.js";
-import { addressOf, nodeLink, roleOf, stateOf } from "./nodes.js";
+import { askToJoin } from "./members.js";
+import { showNextSteps } from "./next_steps.js";
+import { addressOf, nodeLink, roleOf, stateOf, whenKnown } from "./nodes.js";
 import { newest, SERIES } from "./samples.js";
 import { table } from "./table.js";
 import { span, time } from "./time.js";
@@ -22,11 +21,12 @@ import { followIncidents } from "./timeline.js";
 /** @typedef {import("./live.js").LiveNode} LiveNode */
 /** @typedef {import("./table.js").Column<LiveNode>} NodeColumn */
 
-const NARROW = matchMedia("(max-width: 699px)");
 /** The series that have a chart here. */
 const CHARTED = ["in", "out", "dropped"];
 /** The shortest time that the charts show, and the longest that a line bridges. */
 const [SHORTEST_MS, GAP_MS] = [60_000, 15_000];
+/** The height of a chart in pixels, so that the page fits a window of 1280 × 720 while a node is down. */
+const CHART_HEIGHT = 96;
 
 /** @param {Element} view */
 export function open(view) {
@@ -34,32 +34,21 @@ export function open(view) {
   const lost = h("div", {});
   const said = h("div", { class: "said", "aria-live": "polite" });
   const say = (/** @type {string} */ text) => show(said, notice("idle", text));
-  const [past, flows, nodes, latency, machines, links] = ["History", "Flows", "Nodes", "Latency", "Machines", "Links"].map((label) => h("section", { "aria-label": label }));
-  const drawing = h("section", { class: "panel", "aria-label": "Map" });
-  const charts = SERIES.filter(({ key }) => CHARTED.includes(key)).map((series) => new Chart(series));
+  const [past, flows, nodes] = ["History", "Flows", "Nodes"].map((label) => h("section", { "aria-label": label }));
+  const charts = SERIES.filter(({ key }) => CHARTED.includes(key)).map((series) => new Chart(series, CHART_HEIGHT));
   const join = adminButton("Add a node…", () => askToJoin(say), { "data-action": "join" });
-  show(view, heading("Cluster", "All nodes, asked every two seconds.", join), lost, past, tiles, h("div", { class: "charts" }, charts.map((chart) => chart.element)),
-    nodes, said, flows, latency, drawing, machines, links);
+  show(view, heading("Cluster", null, join), lost, past, tiles, h("div", { class: "charts" }, charts.map((chart) => chart.element)), nodes, said,
+    h("div", { class: "further" }, flows, h("a", { href: "#/nodes" }, "Latency, machines and links")));
   followIncidents(past);
-  followLatencies(latency);
-  /** @type {Live | null} */
-  let latest = null;
-  const draw = (/** @type {Live} */ live) => {
-    latest = live;
+  const leave = follow((live) => {
     if (!live.nodes.length) return;
     update(tiles, sums(live));
     update(lost, stallNotice(live), lossNotice(live.nodes));
     for (const chart of charts) drawChart(chart, live);
-    update(nodes, h("h2", {}, "Nodes"), nodeTable(live, say));
-    drawing.hidden = live.nodes.length < 2;
-    update(drawing, drawing.hidden ? null : [map(live, NARROW.matches), legend(live)]);
-    update(machines, h("h2", {}, "Machines and logs"), machineTable(live));
-    update(links, linkTable(live));
-  };
-  const redraw = () => { if (latest) draw(latest); };
-  NARROW.addEventListener("change", redraw);
-  const [leave, leaveFlows] = [follow(draw), followFlows(flows)];
-  return () => { leave(); leaveFlows(); charts.forEach((chart) => chart.close()); NARROW.removeEventListener("change", redraw); };
+    update(nodes, nodeTable(live, say));
+  });
+  const leaveFlows = followFlows(flows);
+  return () => { leave(); leaveFlows(); charts.forEach((chart) => chart.close()); };
 }
 
 /**
@@ -83,12 +72,6 @@ function lossTile(live, now) {
   const title = h("dt", {}, h("a", { href: LOSSES_PAGE }, "Messages lost"));
   if (at === undefined || now.dropped) return h("div", { class: now.dropped ? "losing" : null }, title, h("dd", {}, short(now.dropped), h("small", {}, "/s")));
   return h("div", { class: "lost" }, title, h("dd", {}, span(Date.now() - at), h("small", {}, " ago")));
-}
-
-/** @param {Live} live */
-function legend({ isLost, leader, term }) {
-  const led = isLost ? "It is unknown which node leads." : leader ? `Node ${leader} leads in term ${term}.` : "No node leads.";
-  return h("p", { class: "caption" }, led, " A line is the link between two nodes, with the slower round trip.");
 }
 
 /** @param {Live} live */
@@ -138,63 +121,16 @@ function nodeTable(live, say) {
 }
 
 /**
- * A serving node can be drained, and a dead one removed. A draining one shows its progress.
+ * A serving node can be drained, and a dead one brought back. A draining one shows its progress.
  * @param {LiveNode} node
  * @param {Live} live
  * @param {(text: string) => void} say
  */
 function actionsOf(node, live, say) {
+  if (live.isLost || !live.service) return "–";
+  if (node.error) return button("Bring back…", () => showNextSteps(node.id, say), { "data-action": "next-steps", class: "primary" });
   // Without a majority, no change can be committed.
-  if (live.isLost || !live.service || lacksQuorum()) return "–";
-  if (node.error) return adminButton("Remove…", () => askToRemove(node.id, say), { "data-action": "remove" });
+  if (lacksQuorum()) return "–";
   if (!node.member?.drain) return adminButton("Drain…", () => askToDrain(node.id, say), { "data-action": "drain" });
   return h("div", { class: "row-actions" }, h("span", {}, progressOf(node.member.drain)), adminButton("Stop draining…", () => askToUndrain(node.id, say), { "data-action": "undrain" }));
-}
-
-/** @param {Live} live */
-function machineTable({ nodes }) {
-  /** @type {NodeColumn[]} */
-  const columns = [
-    { title: "Node", kind: "fixed", phone: "lead", cell: (node) => h("strong", {}, `Node ${node.id}`) },
-    { title: "Load (1, 5, 15 min)", kind: "fixed", phone: "side", cell: whenKnown("machine", (row) => [row.load1, row.load5, row.load15].map((load) => load.toFixed(2)).join("  ")) },
-    { title: "Machine memory", kind: "fixed", cell: whenKnown("machine", (row) => `${bytes(row.memory_used)} of ${bytes(row.memory_total)}`) },
-    { title: "Disk free", kind: "fixed", cell: whenKnown("machine", (row) => `${bytes(row.disk_free)} of ${bytes(row.disk_total)}`) },
-    { title: "Queues", kind: "fixed", phone: "hidden", only: "widest", cell: whenKnown("member", (row) => `${bytes(row.queues?.bytes)} of ${bytes(row.queues?.max_bytes)}`) },
-    { title: "Raft log", kind: "number", phone: "hidden", only: "wide", cell: whenKnown("member", (row) => bytes(row.disk?.log)) },
-    { title: "Applied", kind: "number", phone: "hidden", cell: whenKnown("member", (row) => count(row.applied_index)) },
-    { title: "Behind", kind: "number", phone: "hidden", cell: whenKnown("member", (row) => count(row.lag)) },
-    { title: "Disk flush", kind: "number", phone: "hidden", only: "wide", cell: whenKnown("member", (row) => (row.flush?.count ? microseconds(row.flush.average_us) : "–")) },
-    { title: "Last contact", kind: "fixed", phone: "hidden", only: "wide", cell: whenKnown("member", (row) => (Number.isFinite(row.last_contact_ms) ? `${milliseconds(row.last_contact_ms)} ago` : "–")) },
-  ];
-  return table({ label: "Machines and logs", columns, rows: nodes.filter((node) => node.machine && !node.error) });
-}
-
-/**
- * A cell of a node that answers; otherwise a dash.
- * @param {"machine" | "member"} part
- * @param {(row: any) => string} read
- * @returns {(node: LiveNode) => string}
- */
-function whenKnown(part, read) {
-  return (node) => (node[part] && !node.error ? read(node[part]) : "–");
-}
-
-/**
- * The links, as the sending nodes see them. A link that is down has no round trip, only an old one.
- * @param {Live} live
- */
-function linkTable({ isLost, nodes }) {
-  const links = nodes.flatMap((node) => (node.error ? [] : node.member?.links ?? []).map((/** @type {any} */ link) => ({ from: node.id, ...link })));
-  if (!links.length) return null;
-  /** @type {import("./table.js").Column<any>[]} */
-  const columns = [
-    { title: "Link", kind: "fixed", phone: "lead", cell: (link) => h("strong", {}, `${link.from} → ${link.peer}`) },
-    { title: "State", kind: "fixed", phone: "side", cell: (link) => (isLost ? badge("idle", "Unknown") : badge(link.up ? "ok" : "bad", link.up ? "Up" : "Down")) },
-    { title: "Round trip", kind: "number", cell: (link) => (link.up ? microseconds(link.round_trip_us) : "–") },
-    { title: "Queued", kind: "number", cell: (link) => bytes(link.queued_bytes) },
-    { title: "In flight", kind: "number", phone: "hidden", cell: (link) => bytes(link.in_flight_bytes) },
-    { title: "Window", kind: "number", phone: "hidden", only: "wide", cell: (link) => bytes(link.window_bytes) },
-    { title: "Lost messages", kind: "number", cell: (link) => count(link.dropped) },
-  ];
-  return [h("h2", {}, "Links"), table({ label: "Links", columns, rows: links })];
 }

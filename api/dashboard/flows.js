@@ -4,25 +4,15 @@
 import { badge, h, notice, update } from "./dom.js";
 import { ask, query } from "./api.js";
 import { stateOf } from "./connectors.js";
-import { count, plural, short } from "./format.js";
+import { count, plural, shortened } from "./format.js";
 import { lacksQuorum, live, streamOf } from "./live.js";
-import { table } from "./table.js";
 import { ofConnector, ofStream, record } from "./trend.js";
 
-/** @typedef {import("./trend.js").Reading & { rate: number | null, state: Element, isStuck: boolean }} Flow */
+/** @typedef {import("./trend.js").Reading & { trouble: Element | null, isStuck: boolean }} Flow `trouble`: its state, unless it runs. */
 
 const REFRESH_MS = 3_000;
-/** The most rows of the table, and the most consumers that are named. */
-const [ROWS_MAX, NAMED_MAX] = [10, 5];
-
-/** @type {import("./table.js").Column<Flow>[]} */
-const COLUMNS = [
-  { title: "Name", phone: "lead", cell: ({ kind, name }) => h("a", { href: `#/${kind}s${query({ name })}` }, name) },
-  { title: "Kind", kind: "fixed", phone: "bare", cell: ({ kind }) => (kind === "stream" ? "Stream" : "Connector") },
-  { title: "State", kind: "fixed", phone: "side", cell: (row) => row.state },
-  { title: "Rate", kind: "number", cell: ({ rate }) => (rate === null ? "–" : `${short(rate)}/s`) },
-  { title: "Lag", kind: "number", cell: (row) => count(row.lag) },
-];
+/** The most streams and connectors, and the most consumers, that are named. */
+const NAMED_MAX = 3;
 
 /** @param {import("./live.js").Live} state */
 export function stallNotice({ stalls }) {
@@ -38,8 +28,9 @@ export function stallNotice({ stalls }) {
  */
 function flowOf(reading, own) {
   const isStuck = live.stalls.some((stall) => reading.name === (reading.kind === "stream" ? streamOf(stall) : stall.kind === "connector" && stall.name));
-  const usual = isStuck ? badge("bad", reading.kind === "stream" ? "A reader is stuck" : "Stuck") : badge("ok", "Running");
-  return { ...reading, isStuck, rate: record(reading).at(-1)?.sum.rate ?? null, state: lacksQuorum() ? badge("idle", "No quorum") : own ?? usual };
+  // The chart on its own page begins with these readings.
+  record(reading);
+  return { ...reading, isStuck, trouble: own ?? (isStuck ? badge("bad", reading.kind === "stream" ? "A reader is stuck" : "Stuck") : null) };
 }
 
 async function read() {
@@ -53,24 +44,29 @@ async function read() {
   ].sort((one, other) => Number(other.isStuck) - Number(one.isStuck));
 }
 
-/** @param {Flow[]} flows */
+/**
+ * One line that names the flows in trouble, and counts the others.
+ * @param {Flow[]} flows
+ */
 function draw(flows) {
-  const attributes = (/** @type {Flow} */ { kind, name }) => ({ [`data-${kind}`]: name });
-  return flows.length > 0 && [
-    h("h2", {}, "Streams and connectors"),
-    table({ label: "Streams and connectors", columns: COLUMNS, rows: flows.slice(0, ROWS_MAX), attributes }),
-    flows.length > ROWS_MAX && h("p", { class: "caption" }, `${count(flows.length - ROWS_MAX)} more are on the pages Streams and Connectors.`),
-  ];
+  const troubled = flows.filter((flow) => flow.trouble);
+  const named = troubled.slice(0, NAMED_MAX).map(({ kind, name, trouble }) =>
+    h("span", { [`data-${kind}`]: name }, h("a", { href: `#/${kind}s${query({ name })}` }, shortened(name)), " ", trouble));
+  const running = ["stream", "connector"].map((kind) => {
+    const number = flows.filter((flow) => flow.kind === kind && !flow.trouble).length;
+    return number > 0 && h("span", { "data-running": kind }, h("a", { href: `#/${kind}s` }, plural(number, kind)), " ", lacksQuorum() ? badge("idle", "No quorum") : badge("ok", "Running"));
+  });
+  return [named, troubled.length > NAMED_MAX && h("span", {}, `${count(troubled.length - NAMED_MAX)} more do not run well`), running];
 }
 
 /**
- * Keeps the table in `place` fresh, until the returned function is called.
+ * Keeps the line in `place` fresh, until the returned function is called.
  * @param {Element} place
  */
 export function followFlows(place) {
   let isOpen = true;
   const refresh = async () => {
-    const content = await read().then(draw, () => place.hasChildNodes() && notice("warn", "The state of streams and connectors is unknown."));
+    const content = await read().then(draw, () => place.hasChildNodes() && badge("warn", "The state of streams and connectors is unknown."));
     if (!isOpen) return;
     update(place, content);
     setTimeout(() => isOpen && refresh(), REFRESH_MS);

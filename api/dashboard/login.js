@@ -1,9 +1,19 @@
 // @ts-check
 // Asks for the token of the HTTP API. Without it there is nothing to show.
 
-import { h, notice } from "./dom.js";
+import { facts, h, notice } from "./dom.js";
 import { token } from "./api.js";
 import { field } from "./search.js";
+
+/** The page cannot ask how the cluster was set up before it has the token, so it names all places. */
+function places() {
+  const code = (/** @type {string} */ text) => h("code", {}, text);
+  return facts([
+    ["Compose", [code("RAFTMQ_HTTP_BEARER_TOKEN"), " in the file ", code(".env"), " beside ", code("cluster.sh"), ", without the quotes"]],
+    ["Machines", [code("RAFTMQ_HTTP_BEARER_TOKEN"), " in ", code("/etc/raftmq/node.env"), ", or ", code("http.bearer_token"), " in ", code("raftmq.toml")]],
+    ["Kubernetes", code("kubectl get secret raftmq-api-token -o jsonpath='{.data.token}' | base64 -d")],
+  ]);
+}
 
 /**
  * Resolves when a token was typed. The next request tells whether it is right.
@@ -21,10 +31,12 @@ export function askForToken(refused) {
       resolve();
     };
     const form = h("form", { onsubmit: submit },
-      h("p", {}, "This cluster's API needs a bearer token: a named one, ", h("code", {}, "http.bearer_token"), " or ",
-        h("code", {}, "http.read_only_token"), ". Only this tab keeps it."),
+      h("p", {}, "This cluster's API needs a bearer token. Only this tab keeps it."),
       refused ? notice("bad", "That token was refused.") : null,
       field("Token", input),
+      h("h3", {}, "Where the token is"),
+      places(),
+      h("p", { class: "caption" }, "The read-only token and named tokens work, too."),
       h("div", { class: "actions" }, h("button", { type: "submit", class: "primary" }, "Log in")));
     const box = h("dialog", { id: "login", "aria-label": "Log in" }, h("h2", {}, "Log in"), form);
     box.addEventListener("cancel", (event) => event.preventDefault());

@@ -18,6 +18,7 @@ import * as delayed from "./delayed.js";
 import * as doctor from "./doctor.js";
 import * as events from "./events.js";
 import * as groups from "./groups.js";
+import * as machines from "./machines.js";
 import * as node from "./node.js";
 import * as plugins from "./plugins.js";
 import * as policy from "./policy.js";
@@ -38,6 +39,7 @@ import * as users from "./users.js";
 /** @type {Map<string, View>} By the first part of the URL after `#/`. */
 const VIEWS = new Map([
   ["cluster", { title: "Cluster", open: cluster.open }],
+  ["nodes", { title: "Nodes", open: machines.open }],
   ["doctor", { title: "Doctor", open: doctor.open }],
   ["history", { title: "History", open: timeline.open }],
   ["node", { title: "Node", open: node.open }],
@@ -64,7 +66,7 @@ const VIEWS = new Map([
 /** The headings of the menu, by the first view below each. */
 const HEADINGS = new Map([["cluster", "Operation"], ["clients", "Connections"], ["topics", "Messages"], ["retained", "Storage"], ["users", "Access"]]);
 /** These views ask the nodes themselves, so they are current without a quorum, too. */
-const LIVE_VIEWS = new Set(["cluster", "doctor", "history", "node", "rates", "plugins", "events"]);
+const LIVE_VIEWS = new Set(["cluster", "nodes", "doctor", "history", "node", "rates", "plugins", "events"]);
 /** The views of a token that reaches only the accounts. */
 const ACCOUNT_VIEWS = new Set(["users", "groups", "roles", "policy", "audit"]);
 
@@ -86,7 +88,7 @@ function route() {
   const { title, open } = /** @type {View} */ (VIEWS.get(id));
   leave?.();
   for (const link of nav.querySelectorAll("a")) {
-    if (link.dataset.view === (id === "node" ? "cluster" : id)) link.setAttribute("aria-current", "page");
+    if (link.dataset.view === (id === "node" ? "nodes" : id)) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
   menu.textContent = title;

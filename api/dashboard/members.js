@@ -12,9 +12,10 @@ import { field, input, valuesOf } from "./search.js";
 /**
  * Asks for the number and the address of a node that waits to join.
  * @param {(text: string) => void} done
+ * @param {number} [known] The number of the node that is replaced.
  */
-export function askToJoin(done) {
-  const number = h("input", { type: "number", name: "id", required: true, min: "1", max: "65535", placeholder: "4" });
+export function askToJoin(done, known) {
+  const number = h("input", { type: "number", name: "id", required: true, min: "1", max: "65535", placeholder: "4", value: known });
   const form = h("form", { class: "stack" },
     field("Number of the node (its --id)", number),
     field("Address for the other nodes", input("address", "", { required: true, placeholder: "mq4.example.org:5363" })));

@@ -4,7 +4,9 @@
 import { badge, facts, h, heading, notice, show, update } from "./dom.js";
 import { bytes, count, uptime } from "./format.js";
 import { followLatencies } from "./latencies.js";
-import { follow } from "./live.js";
+import { follow, lacksQuorum } from "./live.js";
+import { linkTable, machineTable } from "./machines.js";
+import { nextSteps } from "./next_steps.js";
 import { addressOf, roleOf, stateOf } from "./nodes.js";
 import { keepFresh } from "./polled.js";
 import { table } from "./table.js";
@@ -53,9 +55,12 @@ const SETTINGS = [
 export function open(view, parameters) {
   const id = Number(parameters.get("id"));
   const [state, past, latency, memory, certificates, settings] = ["State", "History", "Latency", "Memory", "Certificates", "Listeners and settings"].map((label) => h("section", { "aria-label": label }));
+  const [steps, machine] = ["Next steps", "Machine and links"].map((label) => h("section", { "aria-label": label }));
+  const said = h("div", { class: "said", "aria-live": "polite" });
+  let stepsAreFor = "";
   const defaults = h("div", {});
   const folded = h("details", { class: "folded", hidden: true }, h("summary", {}, "Settings with their default values"), defaults);
-  show(view, heading(`Node ${id}`, h("a", { href: "#/cluster" }, "All nodes")), state, past, h("div", { class: "halves" }, latency, memory), certificates, settings, folded);
+  show(view, heading(`Node ${id}`, h("a", { href: "#/nodes" }, "All nodes")), state, steps, said, past, h("div", { class: "halves" }, latency, memory), machine, certificates, settings, folded);
   followNodeHistory(past, id);
   followLatencies(latency, id);
   keepFresh(settings, `/nodes/${id}/settings`, ({ body }) => {
@@ -68,6 +73,11 @@ export function open(view, parameters) {
     if (!live.nodes.length) return;
     const node = live.nodes.find((one) => one.id === id);
     update(state, node ? summary(node, live) : notice("warn", "The cluster has no such node."));
+    // The steps ask the doctor, so they are drawn only when the situation changes.
+    const situation = node?.error ? `${node.state} ${lacksQuorum()}` : "";
+    if (situation !== stepsAreFor) show(steps, situation && [h("h2", {}, "Next steps"), h("div", { class: "panel" }, nextSteps(id, (text) => show(said, notice("idle", text))))]);
+    stepsAreFor = situation;
+    update(machine, node && [machineTable([node]), linkTable([node], live)]);
     update(memory, titled("Memory budget", MEMORY, node?.member?.memory?.parts));
     update(certificates, titled("Certificates", CERTIFICATES, node?.member?.certificates));
   });

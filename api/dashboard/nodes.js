@@ -69,6 +69,16 @@ export const silentNodes = (live) => live.nodes.filter((node) => node.error).map
 /** @param {number} id */
 export const nodeLink = (id) => h("a", { href: `#/node?id=${id}` }, h("strong", {}, `Node ${id}`));
 
+/**
+ * A cell of a node that answers; otherwise a dash.
+ * @param {"machine" | "member"} part
+ * @param {(row: any) => string} read
+ * @returns {(node: LiveNode) => string}
+ */
+export function whenKnown(part, read) {
+  return (node) => (node[part] && !node.error ? read(node[part]) : "–");
+}
+
 // --- the pages of the nodes ---------------------------------------------------------------------------
 
 const RENEWED_MS = 60_000;

@@ -26,6 +26,7 @@ use tokio::task::JoinHandle;
 
 const VIEWS: &[&str] = &[
     "cluster",
+    "nodes",
     "doctor",
     "history",
     "rates",
@@ -115,6 +116,7 @@ async fn the_map_has_all_nodes_rates_move_and_a_killed_node_is_shown_as_down() {
     let traffic = traffic(publisher, "house/kitchen");
 
     let page = dashboard(&browser, &cluster, 1).await;
+    view(&page, "nodes").await;
     page.wait_for(
         "document.querySelectorAll('.map [data-node]').length === 3",
         SOON,
@@ -145,8 +147,14 @@ async fn the_map_has_all_nodes_rates_move_and_a_killed_node_is_shown_as_down() {
     let still = "document.querySelector('[data-series=in] .now').textContent === '0/s'";
     page.wait_for(still, SOON).await;
 
-    view(&page, "cluster").await;
     cluster.node_mut(3).kill9();
+    view(&page, "cluster").await;
+    page.resize(1280, 720).await;
+    page.wait_for_text("tr[data-node='3']", "Bring back", POLLED)
+        .await;
+    let fits = "document.documentElement.scrollHeight <= innerHeight";
+    page.wait_for(fits, SOON).await;
+    view(&page, "nodes").await;
     page.wait_for_text(".map [data-node='3'][data-state=down]", "Down", POLLED)
         .await;
     page.wait_for_text("#alarm", "Node 3 does not answer", SOON)
@@ -320,6 +328,8 @@ async fn the_page_asks_for_the_token_keeps_it_in_the_tab_and_forgets_it_at_logou
         .await;
     let page = dashboard(&browser, &cluster, 1).await;
     page.wait_for_text("#login", "bearer token", SOON).await;
+    page.wait_for_text("#login", "RAFTMQ_HTTP_BEARER_TOKEN in the file .env", SOON)
+        .await;
     page.submit("#login [name=token]", "wrong", SOON).await;
     page.wait_for_text("#login", "refused", SOON).await;
     page.submit("#login [name=token]", "right", SOON).await;

@@ -41,18 +41,23 @@ async fn a_node_is_drained_after_a_preview_and_accepts_clients_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_node_is_removed_after_confirmation() {
+async fn a_dead_node_offers_its_start_first_and_is_removed_after_confirmation() {
     let Some(browser) = Browser::start() else {
         return;
     };
     let mut cluster = Cluster::start(3).await;
     let page = dashboard(&browser, &cluster, 1).await;
     cluster.node_mut(3).kill9();
-    page.click("[data-node='3'] [data-action=remove]", POLLED)
+    page.click("[data-node='3'] [data-action=next-steps]", POLLED)
         .await;
-    page.wait_for_text("dialog", "the next failure stops the service", SOON)
+    page.wait_for_text("dialog li", "systemctl start raftmq", POLLED)
         .await;
-    page.wait_for_text("dialog", "keep their queued messages", SOON)
+    page.click("body:not(.no-quorum) dialog [data-action=remove]", POLLED)
+        .await;
+    let question = "dialog[aria-label^=Remove]";
+    page.wait_for_text(question, "the next failure stops the service", SOON)
+        .await;
+    page.wait_for_text(question, "keep their queued messages", SOON)
         .await;
     page.click(CONFIRM, SOON).await;
     page.wait_for_text(".said", "Node 3 was removed.", SOON)

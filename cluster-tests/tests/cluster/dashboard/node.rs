@@ -31,6 +31,7 @@ async fn a_node_has_a_page_without_secrets_that_says_since_when_it_is_down() {
     for (part, text) in [
         (".facts", "Ready"),
         (".facts", " free of "),
+        ("[aria-label=Links]", "3 → 1"),
         ("[aria-label=Memory]", "queues"),
         ("[data-operation=connect] [data-label=p99]", "s"),
         (
@@ -57,7 +58,8 @@ async fn a_node_has_a_page_without_secrets_that_says_since_when_it_is_down() {
     for (part, text) in [
         (".alarm", "Node 3 has been down since 2"),
         (".facts", "Down"),
-        ("[data-code=unreachable]", "Ongoing"),
+        ("[aria-label='Next steps']", "systemctl start raftmq"),
+        ("[data-code=node_unreachable]", "Ongoing"),
         (".old", "http.bearer_token"),
     ] {
         page.wait_for_text(part, text, START).await;

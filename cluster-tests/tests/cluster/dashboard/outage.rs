@@ -57,7 +57,7 @@ async fn every_view_reports_an_outage_first_and_nothing_unknown_is_green() {
         .await;
     let is_grey = "getComputedStyle(document.querySelector('.view')).filter !== 'none'";
     page.wait_for(is_grey, SOON).await;
-    view(&page, "cluster").await;
+    view(&page, "nodes").await;
     let none_leads = "document.querySelector('[data-node]') !== null && document.querySelector('.node.leader') === null && !document.querySelector('.view').textContent.includes('Leader')";
     page.wait_for(none_leads, SOON).await;
     pictures(&page, "outage").await;

@@ -23,9 +23,8 @@ async fn the_first_page_shows_what_is_stuck_and_a_clients_page_what_is_denied() 
     add_connector(&cluster, definition).await;
     let publishing = traffic(cluster.connect(1, "thermometer").open().await, "house/a");
     let page = dashboard(&browser, &cluster, 1).await;
-    for row in ["[data-stream=house]", "[data-connector=hook]"] {
-        page.wait_for_text(row, "Running", START).await;
-        page.wait_for_text(row, "/s", START).await;
+    for kind in ["[data-running=stream]", "[data-running=connector]"] {
+        page.wait_for_text(kind, "Running", START).await;
     }
 
     server.be_silent();
