@@ -7,7 +7,8 @@
 //! # Modules
 //!
 //! Each module has one feature, and begins with a page on its job, its files and its invariants. It imports only from the
-//! rows below its own. The test `tidy` checks that, and lists the exceptions with their reasons.
+//! rows below its own. The test `tidy` checks that, and lists the exceptions with their reasons. An invariant that is
+//! *asserted* has a `debug_assert!`, which each test and each seed of the simulation runs.
 //!
 //! | module | feature |
 //! | --- | --- |

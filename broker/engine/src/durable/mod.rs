@@ -23,8 +23,8 @@
 //!
 //! - PUBACK, PUBREC, PUBREL and PUBCOMP wait until their record is applied, unless the session is only in memory.
 //! - Each record of the leader counts once, so two leaders do no harm.
-//! - A connection reads its queue only under the claim that the queue has, and only forwards. `Reading::resume` asserts that it
-//!   begins at the front.
+//! - A connection reads its queue only under the claim that the queue has, and never goes back. `Reading::resume` asserts
+//!   that it begins at the front.
 
 pub mod backlog;
 pub(crate) mod broadcast_acks;

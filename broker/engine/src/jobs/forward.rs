@@ -37,7 +37,7 @@ impl<'s> Publishing<'s> {
             .left_members
             .removed(client_id, epoch, self.clock.now)
         {
-            self.reassign(client_id, &message.publication());
+            self.pass_to_successor(client_id, &message.publication());
         }
     }
 
@@ -65,7 +65,7 @@ impl<'s> Publishing<'s> {
     }
 
     /// Passes a message for a member that has left to another member.
-    pub(crate) fn reassign(&mut self, client_id: &str, publication: &Publication<'_>) {
+    pub(crate) fn pass_to_successor(&mut self, client_id: &str, publication: &Publication<'_>) {
         let route = self.route(publication.topic);
         let name = publication.target.map_or("", |target| target.group);
         if self

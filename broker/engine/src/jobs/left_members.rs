@@ -86,7 +86,7 @@ impl Deliverer<'_> {
             me.enter(|shard| {
                 shard
                     .publishing()
-                    .reassign(&client_id, &message.publication())
+                    .pass_to_successor(&client_id, &message.publication())
             });
         });
     }

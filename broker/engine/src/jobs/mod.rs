@@ -1,5 +1,6 @@
-//! Moves *jobs*, the messages of a share group, from one member to another. [`reassign`] is the only place that decides
-//! whether a job moves. Each other file collects the facts for one occasion, and executes the decision.
+//! Moves *jobs*, the messages of a share group, from one member to another. The function `reassign` decides
+//! whether a job should move. Each other file collects the facts for one occasion, and moves as many jobs as the other
+//! members and the memory allow.
 //!
 //! | module | runs on | concern |
 //! | --- | --- | --- |

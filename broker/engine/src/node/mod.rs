@@ -20,9 +20,9 @@
 //!
 //! # Invariants
 //!
-//! - A mailbox counts the bytes of exactly the publications that it holds. `receive_mail` asserts it.
+//! - A mailbox counts the bytes of a mail until the shard opens it. `receive_mail` asserts that it never counts too few.
 //! - `router` never awaits, and reads only memory. `tidy` checks that.
-//! - Each counter has one writer, so counting needs no lock.
+//! - A shard has counters of its own, so the shards do not contend for them.
 
 pub(crate) mod account_news;
 pub(crate) mod agreement;

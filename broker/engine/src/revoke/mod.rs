@@ -13,8 +13,9 @@
 //! # Invariants
 //!
 //! - A node deletes nothing on its own rules alone: the grace time begins when a majority of the nodes confirms the denial.
-//! - The queue of an offline session is searched only if all members know the records for that. `withhold_denied` asserts it.
-//! - That search leaves the jobs of share groups to `jobs`, and keeps the QoS 2 messages that the client may have seen.
+//! - The messages of an offline session are withheld only if all members speak the protocol for that. `withhold_denied`
+//!   asserts it.
+//! - That function leaves the jobs of share groups to `jobs`, and keeps the QoS 2 messages that the client may have seen.
 
 pub(crate) mod connected;
 mod offline;

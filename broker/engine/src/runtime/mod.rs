@@ -1,5 +1,5 @@
 //! Starts and stops the threads and tasks of the engine, and passes their inputs to the other modules. Only this module
-//! works on a whole shard.
+//! adds methods to `Shard` that do more than lend a handler.
 //!
 //! | module | concern |
 //! | --- | --- |

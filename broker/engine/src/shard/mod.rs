@@ -13,7 +13,7 @@
 //!
 //! Each part keeps its state in types of its own. Their methods return the work that others must do. A handler passes
 //! it on: it borrows the state of its own part and the parts below that it changes, for one call. Only `runtime`
-//! works on the whole shard.
+//! adds methods to `Shard` that do more than lend a handler.
 //!
 //! The parts in this folder are the path of an ordinary message. Each imports only from those below it.
 //!
@@ -31,7 +31,8 @@
 //!
 //! # Invariants
 //!
-//! - Nothing is written to a client while the node has no lease (G10). `Writer::write` asserts it.
+//! - While the node has no lease, each established connection holds its output back (G10). `Writer::write` asserts that
+//!   none was missed.
 //! - Acknowledgements wait for a link in the order of its batches. `PendingAcks` asserts it.
 //! - The tasks of a shard come from `scheduler::spawn`, so no two run at once. `tidy` checks that.
 
