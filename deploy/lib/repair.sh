@@ -152,10 +152,11 @@ replace() { # <node> [host] [--yes]
 recover_on() { in_new_container "$1" recover --data-dir "$data_dir" "${@:2}"; }
 stop_node() { save_log "$1" && compose_node "$1" stop; }
 
-# Deletes nothing: data that cannot be read here may still be the best copy of something.
+# Deletes nothing: data that cannot be read here may still be the best copy of something. A node takes a volume with
+# only hidden folders for an empty one.
 set_data_aside() { # <node>
-    quietly shell_beside "$1" 'cd "$1"; aside=before-recovery-$(date +%Y%m%dT%H%M%S); mkdir "$aside"
-        find . -mindepth 1 -maxdepth 1 ! -name "before-recovery-*T*" ! -name lost+found -exec mv -t "$aside" {} +; rmdir "$aside" || true' "$data_dir"
+    quietly shell_beside "$1" 'cd "$1"; aside=.before-recovery-$(date +%Y%m%dT%H%M%S); mkdir "$aside"
+        find . -mindepth 1 -maxdepth 1 ! \( -type d -name "[.~#@]*" \) ! -name lost+found -exec mv -t "$aside" {} +; rmdir "$aside" || true' "$data_dir"
 }
 
 rebuild() { # <node with the data> <other nodes> [option of raftmq recover]
@@ -182,7 +183,7 @@ rebuild() { # <node with the data> <other nodes> [option of raftmq recover]
     for node in $1 $2; do await_haproxy "$node"; done
     if [ -z "$silent" ]; then mend_keepalived; fi
     for node in $silent; do say "Node $node is missing. Give it a machine: cluster.sh replace $node ADDRESS"; done
-    say "The cluster serves. The folders before-recovery-* in the volumes have the former files."
+    say "The cluster serves. The folders before-recovery-1 and .before-recovery-TIME in the volumes have the former files."
 }
 
 # Prints how recent the data of each node is. Sets $survivors to the nodes that have readable data.
