@@ -195,6 +195,17 @@ groups:
           summary: "{{ $value }} messages wait for sessions that will expire soon"
           description: They are lost unless their clients connect. raftmq ctl doctor names the next client.
 
+      - alert: RaftmqBacklogAtRisk
+        # Only a large backlog has this series, so a sleeping device wakes nobody. Neither does the restart of a consumer.
+        expr: min by (job, namespace, cluster) (raftmq_queues_first_loss_in_seconds) < 3600
+        for: 2m
+        labels:
+          severity: page
+        annotations:
+          runbook: docs/troubleshooting.md#raftmqbacklogatrisk
+          summary: "A large backlog has {{ $value | humanizeDuration }} left before its first loss"
+          description: A consumer is offline or too slow. raftmq ctl doctor names it, the limit, and how to gain time.
+
       - alert: RaftmqOldMessages
         # Raise the threshold if clients are offline for longer by design.
         expr: max by (job, namespace, cluster) (raftmq_queues_oldest_message_age_seconds) > 3600

@@ -478,6 +478,32 @@ tests:
         eval_time: 6m
         exp_alerts: []
 
+  - name: a large backlog pages once for its cluster in its last hour, but not for the restart of a consumer
+    interval: 1m
+    input_series:
+      - series: raftmq_queues_first_loss_in_seconds{instance="m1:6060"}
+        values: _ 400 340 stale 3780-60x6 stale
+      - series: raftmq_queues_first_loss_in_seconds{instance="m2:6060"}
+        values: _ 410 350 stale 3790-60x6 stale
+    alert_rule_test:
+      - alertname: RaftmqBacklogAtRisk
+        eval_time: 3m
+        exp_alerts: []
+      - alertname: RaftmqBacklogAtRisk
+        eval_time: 9m
+        exp_alerts: []
+      - alertname: RaftmqBacklogAtRisk
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations:
+              runbook: docs/troubleshooting.md#raftmqbacklogatrisk
+              summary: "A large backlog has 57m 0s left before its first loss"
+              description: A consumer is offline or too slow. raftmq ctl doctor names it, the limit, and how to gain time.
+      - alertname: RaftmqBacklogAtRisk
+        eval_time: 11m
+        exp_alerts: []
+
   - name: the queue of an absent client fills, ages and nears its expiry
     interval: 1m
     input_series:

@@ -71,4 +71,14 @@ pub(super) fn tell_backlog(exposition: &mut Exposition, node: &Labels, backlog: 
     ] {
         exposition.gauge(name, help, node.clone(), value);
     }
+    if let Some(first) = backlog.forecasts.iter().find(|forecast| forecast.is_large) {
+        let help = "Time until the first large backlog loses messages or has publishers refused, at the present rates.";
+        let seconds = first.in_seconds as f64;
+        exposition.gauge(
+            "raftmq_queues_first_loss_in_seconds",
+            help,
+            node.clone(),
+            seconds,
+        );
+    }
 }

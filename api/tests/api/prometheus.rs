@@ -23,7 +23,13 @@ fn node(id: u64) -> Arc<TestNode> {
         sockets_max: 100,
         queues: Some(crate::queues::replica(id)),
         memory: Some(crate::queues::memory()),
-        backlog: Some(Default::default()),
+        backlog: Some(raftmq_api::node::Backlog {
+            forecasts: vec![raftmq_proto::v1::LossForecast {
+                is_large: true,
+                ..Default::default()
+            }],
+            ..Default::default()
+        }),
         clock: Some(Default::default()),
         delays: vec![Default::default()],
         stalls: Some(raftmq_proto::v1::Stalls {
