@@ -137,6 +137,40 @@ async fn an_expiry_with_messages_is_one_warning_and_a_chosen_end_is_none() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_backlog_is_named_before_its_loss_and_the_unread_messages_of_an_expired_reader_count()
+ {
+    let setup = Setup::nodes(1).set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "4MiB");
+    let cluster = setup.start().await;
+    let http = cluster.node(1).http();
+    let stream = serde_json::json!({"name": "t", "topics": ["images"]});
+    let answer = http.post("/api/v1/streams", &stream).await;
+    assert!(answer.status < 300, "{}", answer.body);
+    leave_subscribed(&cluster, 1, "worker").await;
+    let reader = cluster.connect(1, "reader").persistent().open().await;
+    reader.subscribed("$stream/t", 1).await;
+    reader.disconnect().await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    // The reader's queue takes only a few of the images.
+    for (topic, count, bytes) in [("jobs", 100, 3_000), ("images", 6, 600_000)] {
+        for _ in 0..count {
+            assert_eq!(publisher.publish(topic, 1, vec![0; bytes]).await, Ok(0));
+        }
+    }
+    let_expire(&cluster, 1, "reader").await;
+
+    let found = finding(&cluster, "backlog_at_risk", Some("worker")).await;
+    assert_eq!(found["evidence"]["queued_messages"], 100, "{found}");
+    assert!(
+        found["evidence"]["first_loss_in_seconds"].is_u64(),
+        "{found}"
+    );
+    // The image that was sent counts, too, if the queue has given it back to the stream.
+    let lost = finding(&cluster, "messages_lost", Some("reader")).await;
+    let messages = lost["evidence"]["messages"].as_u64();
+    assert!(matches!(messages, Some(5 | 6)), "{lost}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn gauges_and_findings_warn_before_a_limit_is_reached() {
     let setup = Setup::nodes(1).set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "10");
     let cluster = setup
