@@ -24,6 +24,8 @@ const LOSSES = {
   unknown_alias: "the client resent the message with a topic alias of its previous connection",
   expired: "the message expired in the queue",
   evicted: "access rules withheld the message, and live messages needed its memory",
+  damaged: "the message waited on disk, and its file was damaged on every node",
+  no_disk: "the backlogs are short of disk space, and this one is among the largest",
   no_room: "the queues are short of memory, and this one is among the largest",
   node_down: "the node of a subscriber was down",
   not_bridged: "a bridge could not pass the message on",
@@ -43,7 +45,7 @@ const LOSSES = {
 export const causeOf = (reason) => LOSSES[reason] ?? reason.replaceAll("_", " ");
 
 /** The reasons for which a subscriber misses messages that it expects: `Gravity::Grave` in the broker. */
-const GRAVE = ["evicted", "no_room", "not_bridged", "not_stored", "queue_full", "session_expired", "set_aside", "too_large", "unknown_alias"];
+const GRAVE = ["damaged", "evicted", "no_disk", "no_room", "not_bridged", "not_stored", "queue_full", "session_expired", "set_aside", "too_large", "unknown_alias"];
 
 /**
  * The time of the last unwanted loss among the samples, or `undefined`.

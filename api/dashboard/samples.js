@@ -23,7 +23,7 @@
 
 /** The reasons for a loss that nobody has chosen: all but `Gravity::Chosen` in the broker. */
 export const UNWANTED = [
-  "evicted", "link_full", "no_room", "no_session", "node_down", "not_bridged", "not_stored", "publisher_moved", "queue_full", "session_expired", "set_aside", "shard_full", "slow_reader", "too_large", "unchecked", "unknown_alias",
+  "damaged", "evicted", "link_full", "no_disk", "no_room", "no_session", "node_down", "not_bridged", "not_stored", "publisher_moved", "queue_full", "session_expired", "set_aside", "shard_full", "slow_reader", "too_large", "unchecked", "unknown_alias",
 ];
 
 /** The reasons for a discard that a client or an operator has asked for. */

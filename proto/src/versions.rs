@@ -152,11 +152,13 @@ pub const VERSIONS: [Version; 18] = [
         number: 18,
         since: "0.6.0",
         changes: "a queue can cover the backlog behind a window that the node chooses; \
-                  a raised default extends sessions; nodes forecast the losses of backlogs; \
+                  large queues spill to disk; a raised default extends sessions; nodes forecast the losses of backlogs; \
                   the queues keep a fingerprint with each QoS 2 identifier; plugins warn of access that may be meant",
     },
 ];
 
+/// The version from which the end of a large queue waits in files.
+pub const WITH_SPILLS: u32 = 18;
 /// The version from which a raised default expiry interval extends the sessions that have a shorter one.
 pub const WITH_EXTENDED_SESSIONS: u32 = 18;
 /// The version from which the number that limits a queue leaves room for the backlog behind an adapting window.

@@ -149,6 +149,8 @@ pub struct Limits {
     pub packet_ids: IdSpace,
     /// The sizes of broadcasts and of their slices. Equal on all nodes.
     pub broadcasts: BroadcastSizes,
+    /// Lets queues spill as if they had this much memory, so that simulations need few messages. Default `None`.
+    pub spill_memory_bytes: Option<u64>,
     /// The node's memory. Default 4 GiB.
     pub budget: Budget,
 }
@@ -175,6 +177,7 @@ impl Default for Limits {
             copy_bytes_per_second: 64 << 20,
             packet_ids: IdSpace::default(),
             broadcasts: BroadcastSizes::default(),
+            spill_memory_bytes: None,
             budget: Budget::default(),
         }
     }

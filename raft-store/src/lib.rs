@@ -75,7 +75,7 @@ pub use network::peer_versions::PeerVersions;
 pub use node::lease::Lease;
 pub use operation_errors::{ConnectorError, StreamError};
 pub use queue_log::{
-    Proposer, QueueLog, QueueObserver, QueuesStatus, RecordsLost, RecordsProposal, Urgency,
+    Disk, Proposer, QueueLog, QueueObserver, QueuesStatus, RecordsLost, RecordsProposal, Urgency,
 };
 pub use raftmq_state::{Slice, health, queues, streams, table};
 pub use service::RaftService;
@@ -87,4 +87,4 @@ pub use storage::reserve::free_bytes;
 pub use storage::segments;
 pub use store::Store;
 pub use stream_copy::{StreamCopyProgress, StreamRepairs};
-pub use stream_files::{Batch, ReadLimits, StoredEntry, StreamFiles, StreamReadError};
+pub use stream_files::{Batch, ReadLimits, SpillPin, StoredEntry, StreamFiles, StreamReadError};

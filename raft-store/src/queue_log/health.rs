@@ -33,6 +33,18 @@ const COMPACTION_GAIN_BYTES_MIN: u64 = 4 << 20;
 /// After this time compaction is taken to be impossible. The node then goes on, because later entries may free space.
 const COMPACTION_WAIT_MAX: Duration = Duration::from_secs(10);
 
+/// Spills stop growing at this multiple of the margin at which streams are refused, and so well before they give way.
+const SPILL_MARGINS: i64 = 4;
+
+/// The disk of one voter, as the leader has heard of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Disk {
+    /// `None`: the file system has no size.
+    pub total_bytes: Option<u64>,
+    /// The free space that neither the logs nor the streams need soon; negative if some is missing.
+    pub usable_bytes: i64,
+}
+
 pub(crate) struct Health {
     group: Group,
     replica: Arc<Replica>,
@@ -49,6 +61,8 @@ pub(crate) struct Health {
     stream_margin_bytes: AtomicI64,
     /// See [`QueueLog::stream_shortfall_bytes`](super::QueueLog::stream_shortfall_bytes).
     stream_shortfall_bytes: AtomicI64,
+    /// See [`QueueLog::spill_shortfall_bytes`](super::QueueLog::spill_shortfall_bytes).
+    spill_shortfall_bytes: AtomicI64,
     reports: Mutex<Reports>,
     disk_warnings: LogLimit,
 }
@@ -59,6 +73,8 @@ struct Reports {
     applied: VecDeque<(Moment, u64)>,
     /// Only on the leader: the spare bytes of each node.
     spare_bytes: BTreeMap<u64, (Moment, i64)>,
+    /// Only on the leader: the size of each disk, if it is known.
+    disk_bytes: BTreeMap<u64, Option<u64>>,
     majority_spare_bytes: Option<i64>,
     /// When this node asked for that figure.
     asked_at: Option<Moment>,
@@ -92,6 +108,7 @@ impl Health {
             has_ample_space: AtomicBool::new(false),
             stream_margin_bytes: AtomicI64::new(0),
             stream_shortfall_bytes: AtomicI64::new(0),
+            spill_shortfall_bytes: AtomicI64::new(0),
             reports: Mutex::default(),
             disk_warnings: LogLimit::new(1),
         };
@@ -156,15 +173,27 @@ impl Health {
         let wanted = margin.saturating_add(space.margin_bytes() / 2);
         let reported_bytes = match voters {
             1 => Some(own_bytes),
-            _ => at_most_of_majority(self.spare_bytes_of_voters(reports), voters),
+            _ => {
+                let recent = self.spare_bytes_of_voters(reports).into_values();
+                at_most_of_majority(recent.collect(), voters)
+            }
         };
-        let shortfall = reported_bytes.map_or(0, |spare| wanted.saturating_sub(spare));
-        self.stream_shortfall_bytes
-            .store(shortfall, Ordering::Relaxed);
+        // Spills give way one reserve before the streams.
+        let of_spills = wanted.saturating_add(space.margin_bytes() / 2);
+        for (shortfall, wanted) in [
+            (&self.stream_shortfall_bytes, wanted),
+            (&self.spill_shortfall_bytes, of_spills),
+        ] {
+            let bytes = reported_bytes.map_or(0, |spare| wanted.saturating_sub(spare));
+            shortfall.store(bytes, Ordering::Relaxed);
+        }
+        if own_bytes < space.margin_bytes().saturating_mul(SPILL_MARGINS) {
+            streams.break_pins();
+        }
     }
 
     /// On the leader: the recent reports of the voters.
-    fn spare_bytes_of_voters(&self, reports: &Reports) -> Vec<i64> {
+    fn spare_bytes_of_voters(&self, reports: &Reports) -> BTreeMap<u64, i64> {
         let (membership, now) = (self.group.leader.membership(), Moment::now());
         let votes = |node_id: u64| {
             let mut members = membership.nodes();
@@ -173,7 +202,29 @@ impl Health {
         };
         let all = reports.spare_bytes.iter();
         let recent = all.filter(|(node, (at, _))| now.since(*at) <= self.age_max && votes(**node));
-        recent.map(|(_, (_, bytes))| *bytes).collect()
+        recent.map(|(node, (_, bytes))| (*node, *bytes)).collect()
+    }
+
+    /// See [`QueueLog::disks`](super::QueueLog::disks).
+    pub(super) fn disks(&self) -> Vec<Disk> {
+        let reports = self.reports.lock();
+        let recent = self.spare_bytes_of_voters(&reports);
+        let margin = self.replica.streams.space().margin_bytes();
+        let disks = recent.iter().map(|(node, spare_bytes)| Disk {
+            total_bytes: reports.disk_bytes.get(node).copied().flatten(),
+            usable_bytes: spare_bytes.saturating_sub(margin.saturating_mul(SPILL_MARGINS)),
+        });
+        disks.filter(|_| recent.len() > self.voters() / 2).collect()
+    }
+
+    /// The size of this node's disk, if it is known.
+    pub(crate) fn disk_bytes(&self) -> Option<u64> {
+        self.reserve.total_bytes()
+    }
+
+    pub(super) fn spill_shortfall_bytes(&self) -> u64 {
+        let bytes = self.spill_shortfall_bytes.load(Ordering::Relaxed);
+        bytes.try_into().unwrap_or(0)
     }
 
     pub(super) fn stream_shortfall_bytes(&self) -> u64 {
@@ -200,7 +251,7 @@ impl Health {
     pub(crate) fn report_to(
         &self,
         node_id: u64,
-        spare_bytes: i64,
+        (spare_bytes, disk_bytes): (i64, Option<u64>),
         shares: Option<MemoryShares>,
     ) -> QueuesReport {
         let (mut reports, now) = (self.reports.lock(), Moment::now());
@@ -214,6 +265,7 @@ impl Health {
             .shares
             .extend(shares.map(|shares| (node_id, (now, shares))));
         let smallest_shares = Some(self.memory_limits(&reports, now));
+        reports.disk_bytes.insert(node_id, disk_bytes);
         let nodes = &mut reports.spare_bytes;
         nodes.insert(node_id, (now, spare_bytes));
         nodes.retain(|_, (at, _)| now.since(*at) <= self.age_max);

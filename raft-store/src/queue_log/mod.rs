@@ -30,6 +30,7 @@ use std::time::Duration;
 
 pub use self::cadence::Urgency;
 pub(crate) use self::candidates::describe;
+pub use self::health::Disk;
 use self::health::Health;
 pub use self::proposals::{Proposer, RecordsLost, RecordsProposal};
 pub use self::replica::QueueObserver;
@@ -75,6 +76,8 @@ pub struct QueueLog {
     pub(crate) is_leader: Arc<AtomicBool>,
     /// The backlog of proposals at which this node counts as congested.
     pub(crate) waiting_bytes_max: u64,
+    /// See [`Limits::spill_memory_bytes`](crate::Limits::spill_memory_bytes).
+    pub spill_memory_bytes: Option<u64>,
 }
 
 impl QueueLog {
@@ -135,7 +138,22 @@ impl QueueLog {
         self.health.stream_shortfall_bytes()
     }
 
-    /// The messages of the streams on this node. They are never behind [`QueueLog::read`].
+    /// The bytes that spills should drop, so that the streams need not.
+    pub fn spill_shortfall_bytes(&self) -> u64 {
+        self.health.spill_shortfall_bytes()
+    }
+
+    /// On the leader: the disks of the voters that run. Empty until a majority has reported.
+    pub fn disks(&self) -> Vec<Disk> {
+        self.health.disks()
+    }
+
+    /// Waits until this node has applied the entry with this index.
+    pub async fn reached(&self, index: u64) {
+        self.replica.reached(index).await;
+    }
+
+    /// The messages of the streams and spills on this node. They are never behind [`QueueLog::read`].
     pub fn streams(&self) -> &StreamFiles {
         &self.replica.streams
     }

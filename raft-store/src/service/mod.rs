@@ -283,7 +283,11 @@ impl ServiceParts {
         self.leases.heard(request.node_id, request.applied_index);
         let health = &self.queue_health;
         let queues = match granted {
-            Ok(_) => Some(health.report_to(request.node_id, request.spare_bytes, request.shares)),
+            Ok(_) => Some(health.report_to(
+                request.node_id,
+                (request.spare_bytes, request.disk_bytes),
+                request.shares,
+            )),
             Err(_) => health.latest_report(),
         };
         let result = match granted {

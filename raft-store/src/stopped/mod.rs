@@ -211,6 +211,8 @@ impl StoppedNode {
     pub fn messages_without_session(&self) -> u64 {
         let last = Epoch::last_of(self.table_end().index);
         let later = self.queues().iter().filter(|(id, _)| id.0 > last.0);
-        later.map(|(_, queue)| queue.after(0).len() as u64).sum()
+        later
+            .map(|(_, queue)| self.queues().counts_of(queue).deliveries())
+            .sum()
     }
 }

@@ -156,7 +156,9 @@ pub(super) fn run(dir: &Path, identity: &Identity) -> Result<Replayed, StoppedEr
     replayed.map_err(|error| StoppedError::Unreadable(error.to_string()))?;
     let queues = state.into_queues();
     streams.finish(&queues);
-    let latest = queues.streams().filter_map(|(_, it)| it.segments().back());
+    let latest = queues
+        .segment_lists()
+        .filter_map(|list| list.segments.back());
     latest.for_each(|segment| in_queues.note_time(segment.last_ms));
     let deliveries = queues.iter().flat_map(|(_, queue)| queue.after(0));
     deliveries.for_each(|delivery| in_queues.note_time(queues.message(delivery).at_ms));

@@ -33,6 +33,11 @@ impl Reserve {
         self.bytes
     }
 
+    /// `None`: the file system has no size.
+    pub(crate) fn total_bytes(&self) -> Option<u64> {
+        Some(raftmq_platform::disk::total_bytes(&self.data_dir)).filter(|bytes| *bytes != u64::MAX)
+    }
+
     fn free_bytes(&self) -> u64 {
         free_bytes(&self.data_dir)
     }

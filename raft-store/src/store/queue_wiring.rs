@@ -70,6 +70,7 @@ pub(super) async fn start(
         replica,
         health: Arc::new(health),
         is_leader: Arc::default(),
+        spill_memory_bytes: config.limits.spill_memory_bytes,
         waiting_bytes_max: config.limits.budget.stage_bytes(WAITING_BYTES_MAX),
     };
     let copier = Copier::new(

@@ -44,12 +44,12 @@ impl Plan {
 }
 
 fn segments(snapshot: &Queues) -> impl Iterator<Item = (SegmentKey, u64)> {
-    snapshot.streams().flat_map(|(stream, state)| {
-        let key = move |first| SegmentKey { stream, first };
-        state
-            .segments()
-            .iter()
-            .map(move |it| (key(it.first), it.bytes))
+    snapshot.segment_lists().flat_map(|list| {
+        let key = move |first| SegmentKey {
+            stream: list.id,
+            first,
+        };
+        (list.segments.iter()).map(move |segment| (key(segment.first), segment.bytes))
     })
 }
 

@@ -102,7 +102,7 @@ impl SnapshotSegments for StreamCopy {
         let streams = blocking(move || snapshot::read_start(&path, read_streams)).await;
         let streams = streams
             .map_err(|error| Status::internal(format!("the snapshot cannot be read: {error}")))?;
-        if streams.streams().all(|(_, it)| it.segments().is_empty()) {
+        if streams.segment_lists().all(|list| list.segments.is_empty()) {
             return Ok(());
         }
         let (done, is_done) = oneshot::channel();

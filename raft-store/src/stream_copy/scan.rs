@@ -44,9 +44,9 @@ pub(crate) async fn run<Guard: Deref<Target = Queues>>(
 }
 
 fn next_segment(queues: &Queues, previous: Option<SegmentKey>) -> Option<SegmentKey> {
-    queues.streams().find_map(|(stream, state)| {
+    queues.segment_lists().find_map(|list| {
+        let (stream, segments) = (list.id, list.segments);
         let key = |first| Some(SegmentKey { stream, first });
-        let segments = state.segments();
         let done = segments.partition_point(|it| key(it.first) <= previous);
         key(segments.get(done)?.first)
     })

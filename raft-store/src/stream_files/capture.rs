@@ -61,6 +61,14 @@ impl Effects for Capture<'_> {
         self.next.queued(queue, message, options);
     }
 
+    fn spilled(&mut self, queue: &Queue, message: &Message, options: Options<'_>) {
+        self.next.spilled(queue, message, options);
+    }
+
+    fn lost_spilled(&mut self, queue: &Queue, count: u64, loss: Loss) {
+        self.next.lost_spilled(queue, count, loss);
+    }
+
     fn sendable(&mut self, session: SessionId, queue: &Queue) {
         self.next.sendable(session, queue);
     }

@@ -4,7 +4,7 @@
 //! Readers find it in all three. So a message that is not in memory is in its file, unless that is damaged.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use tokio::sync::Notify;
@@ -14,18 +14,22 @@ use super::damage::Damages;
 use super::folder::Sizes;
 use super::writer::Job;
 use super::{ReadLimits, SegmentKey, StreamReadError};
-use crate::queues::{Message, Queues};
+use crate::queues::{KnownIds, Message, Queues};
 use crate::streams::{Entry, Segment, StreamId};
 
 /// A backlog of this size is written at once. A smaller one waits for the writer's timer.
 const WRITE_BYTES: u64 = 512 << 10;
 
 pub(super) struct Memory {
-    /// The version of the definitions. An unknown stream with a higher id is still to come; any other has ended.
-    version: u64,
+    /// Tells whether an unknown stream is still to come, or has ended.
+    known: KnownIds,
     streams: BTreeMap<StreamId, Stream>,
-    /// The streams that the entry which is being applied has ended. `version` follows only after that entry.
+    /// The streams that the entry which is being applied has ended. `known` follows only after that entry.
     ended: Vec<StreamId>,
+    /// While an export reads the spills, their segments stay. These are the drops that wait for its end.
+    postponed: Option<BTreeMap<StreamId, u64>>,
+    /// The exports that rely on `postponed`.
+    pub(super) pins: Weak<()>,
     /// The streams whose readers have not been woken for the latest messages.
     grown: Vec<Arc<Notify>>,
     /// Sealed chunks that are not written, the oldest first.
@@ -160,9 +164,11 @@ impl Stream {
 impl Memory {
     pub(super) fn new(backlog_bytes_max: u64, written_bytes_max: u64) -> Self {
         Self {
-            version: 0,
+            known: KnownIds::default(),
             streams: BTreeMap::new(),
             ended: Vec::new(),
+            postponed: None,
+            pins: Weak::new(),
             grown: Vec::new(),
             backlog: VecDeque::new(),
             backlog_bytes: 0,
@@ -178,7 +184,7 @@ impl Memory {
     }
 
     pub(super) fn is_used(&self) -> bool {
-        self.version != 0 || !self.streams.is_empty()
+        self.known.version() != 0 || !self.streams.is_empty()
     }
 
     /// Forgets all messages, and takes the segments of a snapshot. Returns their sizes.
@@ -188,12 +194,13 @@ impl Memory {
         }
         (self.backlog, self.backlog_bytes) = Default::default();
         (self.written, self.written_bytes) = Default::default();
-        self.version = queues.streams_version();
+        self.known = queues.known_ids();
         let mut sizes = Sizes::new();
-        for (stream, state) in queues.streams() {
-            let known = self.streams.entry(stream).or_default();
-            (known.next, known.segments) = (state.next(), state.segments().clone());
-            for &Segment { first, bytes, .. } in state.segments() {
+        (self.postponed, self.pins) = Default::default();
+        for list in queues.segment_lists() {
+            let (stream, known) = (list.id, self.streams.entry(list.id).or_default());
+            (known.next, known.segments) = (list.next, list.segments.clone());
+            for &Segment { first, bytes, .. } in list.segments {
                 sizes.insert(SegmentKey { stream, first }, bytes);
             }
         }
@@ -203,14 +210,14 @@ impl Memory {
 
     /// Takes a new version of the definitions.
     pub(super) fn define(&mut self, queues: &Queues) {
-        self.version = queues.streams_version();
+        self.known = queues.known_ids();
         for (id, _) in queues.streams() {
             self.streams.entry(id).or_default();
         }
-        let known = self.streams.range(..=StreamId(self.version));
-        let ended = known
-            .map(|(id, _)| *id)
-            .filter(|id| queues.stream(*id).is_none());
+        // The end of a spill always has an effect.
+        let defined = self.streams.keys().copied();
+        let defined = defined.filter(|id| !id.is_spill() && !self.known.may_come(*id));
+        let ended = defined.filter(|id| queues.stream(*id).is_none());
         for id in ended.collect::<Vec<_>>() {
             self.drop_before(id, u64::MAX);
         }
@@ -226,7 +233,7 @@ impl Memory {
     }
 
     fn may_come(&self, id: StreamId) -> bool {
-        id.0 > self.version && !self.ended.contains(&id)
+        self.known.may_come(id) && !self.ended.contains(&id)
     }
 
     pub(super) fn segment(&self, key: SegmentKey) -> Option<&Segment> {
@@ -324,6 +331,10 @@ impl Memory {
 
     /// See [`Effects::stream_dropped`](crate::queues::Effects::stream_dropped).
     pub(super) fn drop_before(&mut self, id: StreamId, before: u64) {
+        if let Some(postponed) = self.postponed.as_mut().filter(|_| id.is_spill()) {
+            postponed.insert(id, before);
+            return;
+        }
         let stream = self.streams.entry(id).or_default();
         let count = stream.segments.partition_point(|it| it.first < before);
         for Segment { first, bytes, .. } in stream.segments.drain(..count) {
@@ -343,6 +354,22 @@ impl Memory {
         if before == u64::MAX {
             self.streams.remove(&id);
             self.ended.push(id);
+        }
+    }
+
+    /// Keeps the segments of all spills until [`Memory::unpin`]. Returns the share of one export.
+    pub(super) fn pin(&mut self) -> Arc<()> {
+        self.postponed.get_or_insert_default();
+        let share = self.pins.upgrade().unwrap_or_default();
+        self.pins = Arc::downgrade(&share);
+        share
+    }
+
+    /// Drops the segments that were kept.
+    pub(super) fn unpin(&mut self) {
+        self.pins = Weak::new();
+        for (id, before) in self.postponed.take().unwrap_or_default() {
+            self.drop_before(id, before);
         }
     }
 

@@ -1,5 +1,7 @@
 //! The messages of the streams on this node: one file for each segment, and the latest messages in memory.
 //!
+//! The [spills](crate::queues::Spill) of large queues have the same files, and count as streams here.
+//!
 //! The log of group 1 is the write-ahead log. So the files need a flush only before a snapshot, and a start cuts them
 //! back to the snapshot.
 //!
@@ -12,6 +14,7 @@
 //! | `reading`, `blocks`, `cache` | serving readers; verified reads of a file; their results and the sparse index |
 //! | `damage`, `repair` | the segments that this node lacks; the interface for copying between nodes |
 //! | `resync` | the first intact message behind damage |
+//! | `pin` | keeps the files of spills for an export |
 //! | `offline` | the streams of a stopped node |
 
 mod blocks;
@@ -22,6 +25,7 @@ mod damage;
 mod folder;
 mod memory;
 mod offline;
+mod pin;
 mod reading;
 mod repair;
 mod resync;
@@ -52,6 +56,7 @@ pub use self::folder::STREAM_SEGMENT_FORMAT;
 pub(crate) use self::folder::{SegmentKey, if_found};
 use self::memory::Memory;
 pub use self::offline::OfflineStreams;
+pub use self::pin::SpillPin;
 pub use self::reading::{Batch, ReadLimits, StreamReadError};
 pub(crate) use self::repair::Held;
 pub use self::space::DiskSpace;
@@ -166,7 +171,7 @@ impl StreamFiles {
 
     /// Follows each applied entry: new definitions have no effect of their own.
     pub(crate) fn follow(&self, queues: &Queues) {
-        let version = queues.streams_version();
+        let version = queues.known_ids().version();
         if self.shared.version.load(Ordering::Relaxed) != version {
             self.shared.version.store(version, Ordering::Relaxed);
             self.shared.memory.lock().define(queues);
@@ -274,7 +279,7 @@ impl StreamFiles {
 
 impl Shared {
     fn reset(&self, queues: &Queues) -> folder::Sizes {
-        let version = queues.streams_version();
+        let version = queues.known_ids().version();
         self.version.store(version, Ordering::Relaxed);
         self.memory.lock().reset(queues)
     }

@@ -275,6 +275,12 @@ impl StreamFiles {
         if is_damage(&error) {
             memory.note_damage(key, bytes, &error.to_string());
         }
+        // An operator can move the reader of a stream past a missing file, but not the position of a spill.
+        let whole = memory
+            .segment(key)
+            .map(|segment| segment.first..segment.end());
+        let damaged = damaged
+            .or(whole.filter(|_| key.stream.is_spill() && error.kind() == io::ErrorKind::NotFound));
         let lost = damaged.filter(|_| memory.damages.is_lost(key));
         lost.map(Loaded::Lost)
             .ok_or_else(|| unavailable(key, &error))

@@ -1,5 +1,6 @@
 //! The access to whole files that copying between nodes needs. The methods that return a result block.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -7,7 +8,7 @@ use std::path::{Path, PathBuf};
 use super::blocks::{is_damage, verify};
 use super::folder::{Sizes, if_found};
 use super::{DamagedSegment, SegmentKey, Shared, StreamFiles};
-use crate::queues::Queues;
+use crate::queues::{Queues, SegmentList};
 
 /// This node's copy of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,11 +71,18 @@ impl StreamFiles {
     /// Removes the files of the segments that a later state has dropped.
     pub(crate) fn remove_dropped_by(&self, later: &Queues) -> io::Result<()> {
         let _changing = self.shared.changing_files.lock();
+        let first_of = |list: SegmentList<'_>| {
+            list.segments
+                .front()
+                .map_or(list.next, |oldest| oldest.first)
+        };
+        let firsts =
+            BTreeMap::from_iter(later.segment_lists().map(|list| (list.id, first_of(list))));
         self.shared
             .folder
-            .remove_strays(|key| match later.stream(key.stream) {
-                Some(stream) => key.first >= stream.first(),
-                None => key.stream.0 > later.streams_version(),
+            .remove_strays(|key| match firsts.get(&key.stream) {
+                Some(first) => key.first >= *first,
+                None => later.known_ids().may_come(key.stream),
             })
             .map(drop)
     }

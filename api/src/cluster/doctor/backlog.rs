@@ -90,6 +90,7 @@ fn loss_in_words(forecast: &LossForecast) -> String {
         LossCause::Length => "its queue is at mqtt.max_queued_messages".to_owned(),
         LossCause::Quota => "the queues of its user are at their limit".to_owned(),
         LossCause::Memory => "the queues lack memory".to_owned(),
+        LossCause::Disk => "the backlogs lack disk space".to_owned(),
         LossCause::Stream => format!("the stream {:?} is at its limit", forecast.stream),
         LossCause::Unspecified => "it reaches a limit".to_owned(),
     };
@@ -149,6 +150,10 @@ fn at_risk(forecast: &LossForecast) -> Option<Finding> {
         LossCause::Memory => (
             "memory",
             gain_time("raise mqtt.max_queued_bytes on all nodes, if they have spare memory"),
+        ),
+        LossCause::Disk => (
+            "disk",
+            gain_time("free or add disk space on all nodes, or raise mqtt.max_queued_disk"),
         ),
         LossCause::Stream => (
             "stream_limit",

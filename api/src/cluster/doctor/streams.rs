@@ -27,7 +27,10 @@ impl Streams {
     pub(crate) fn of(api: &Api) -> Option<Streams> {
         let view = api.replicated().streams();
         let (all, storage) = (view.all(), view.storage());
-        let is_used = !all.is_empty() || !storage.latest_times_ms.is_empty();
+        // Backlogs on disk have the same files.
+        let is_used = !of_files(&storage).is_empty()
+            || !all.is_empty()
+            || !storage.latest_times_ms.is_empty();
         is_used.then(|| Streams {
             all,
             storage,
@@ -166,9 +169,9 @@ fn of_space(evidence: &Evidence, streams: &Streams) -> Option<Finding> {
 fn of_files(storage: &StreamStorage) -> Vec<Finding> {
     let lost = storage.repairs.lost_segments;
     if lost > 0 {
-        let message = "No member has an intact copy of a part of a stream. Readers pass its damaged messages as a gap.";
+        let message = "No member has an intact copy of a part of a stream or of a backlog on disk. Its damaged messages are skipped.";
         let fix = "The log of this node names the files. Check the disk. If a whole file is missing or unreadable, put it \
-                   back, or move the readers past it with 'raftmq ctl stream seek'.";
+                   back, or move a stream's readers past it with 'raftmq ctl stream seek'.";
         let finding = Finding::new(Severity::Critical, "stream_segments_lost", message);
         return vec![finding.shown_by("segments", lost).fixed_by(fix)];
     }

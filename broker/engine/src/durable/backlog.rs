@@ -261,7 +261,7 @@ impl Page {
         (queues, table): (&Queues, &Table),
         now_ms: u64,
     ) -> bool {
-        let is_empty = queue.after(0).len() == 0;
+        let is_empty = queue.after(0).len() == 0 && !queue.has_spill();
         let may_have_unread = !queue.is_connected() && queues.streams().len() > 0;
         if is_empty && !may_have_unread {
             return false;
@@ -284,14 +284,23 @@ impl Page {
             }
             now_ms >= at_ms
         };
+        // A spill grows without giving the page a new version.
+        if queue.has_spill() {
+            has_come(now_ms + 1);
+        }
         if let Some(session) = session {
-            let size = Size::of(queue, || match is_reader {
+            let size = Size::of(queue, queues, || match is_reader {
                 true => Unread::of_session(queues, table, id),
                 false => Unread::default(),
             });
             let found = self.found.get_or_insert_default();
             found.visit_queue(session, (queue, queues), &mut has_come);
-            found.visit_expiry(session, queue.counts().waiting, size.unread, &mut has_come);
+            found.visit_expiry(
+                session,
+                queues.counts_of(queue).waiting,
+                size.unread,
+                &mut has_come,
+            );
             if size.is_large(&session.client_id, queues) {
                 found.visit_large(session, size);
             }
@@ -401,7 +410,7 @@ impl Findings {
         let Some(first) = queue.after(0).next() else {
             return;
         };
-        let (counts, found) = (queue.counts(), &mut self.so_far);
+        let (counts, found) = (queues.counts_of(queue), &mut self.so_far);
         let client_id = &*session.client_id;
         let arrival_ms = queues.message(first).at_ms;
         keep_best(&mut self.oldest_ms, Less, client_id, arrival_ms);
@@ -419,7 +428,7 @@ impl Findings {
         };
         for (highest, value) in [
             (&mut found.longest_messages, counts.deliveries()),
-            (&mut found.largest_bytes, queue.bytes()),
+            (&mut found.largest_bytes, queues.bytes_of(queue)),
             (&mut found.fullest_percent, percent),
         ] {
             keep_best(highest, Greater, client_id, value);

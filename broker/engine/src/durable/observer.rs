@@ -67,6 +67,20 @@ impl Observer {
         self.news[shard_of(client_id, self.inboxes.len()).index()].get_or_insert_default()
     }
 
+    fn reason_of(&self, loss: Loss, queue: &Queue) -> LossReason {
+        match loss {
+            Loss::QueueFull => LossReason::QueueFull,
+            Loss::NoRoom => LossReason::NoRoom,
+            Loss::NoDisk => LossReason::NoDisk,
+            Loss::Damaged => LossReason::Damaged,
+            Loss::Evicted => LossReason::Evicted,
+            Loss::Expired => LossReason::Expired,
+            Loss::Purged => LossReason::Purged,
+            Loss::Overtaken => LossReason::Offline,
+            Loss::SessionEnded => self.duties.chosen_ends.reason(queue),
+        }
+    }
+
     /// Every node applies a record, but only one reports it: the session's node, or the lowest that is up.
     fn reports(&mut self, queue: &Queue) -> bool {
         let up = self.up.get_or_insert_with(|| {
@@ -125,6 +139,24 @@ impl Effects for Observer {
         }
     }
 
+    fn spilled(&mut self, queue: &Queue, message: &Message, options: Options<'_>) {
+        if !queue.is_connected() {
+            self.queued(queue, message, options);
+        }
+    }
+
+    fn lost_spilled(&mut self, queue: &Queue, count: u64, loss: Loss) {
+        if self.reports(queue) {
+            let lost = Lost {
+                client_id: queue.client_id().clone(),
+                reason: self.reason_of(loss, queue),
+                count,
+                message: None,
+            };
+            self.news_for(queue.client_id()).lost.push(lost);
+        }
+    }
+
     fn sendable(&mut self, session: SessionId, queue: &Queue) {
         if queue.node() == self.node_id
             && self.last_listed.replace(session) != Some(session)
@@ -139,15 +171,7 @@ impl Effects for Observer {
         if !self.reports(queue) {
             return;
         }
-        let reason = match loss {
-            Loss::QueueFull => LossReason::QueueFull,
-            Loss::NoRoom => LossReason::NoRoom,
-            Loss::Evicted => LossReason::Evicted,
-            Loss::Expired => LossReason::Expired,
-            Loss::Purged => LossReason::Purged,
-            Loss::Overtaken => LossReason::Offline,
-            Loss::SessionEnded => self.duties.chosen_ends.reason(queue),
-        };
+        let reason = self.reason_of(loss, queue);
         let mut lost = Lost {
             client_id: queue.client_id().clone(),
             reason,
@@ -222,12 +246,15 @@ impl Effects for Observer {
         _: &str,
         message: &Message,
     ) {
-        self.interests
-            .appended(stream, segment, sequence, &message.frame);
+        if !stream.is_spill() {
+            (self.interests).appended(stream, segment, sequence, &message.frame);
+        }
     }
 
     fn stream_dropped(&mut self, stream: StreamId, before: u64) {
-        self.interests.dropped(stream, before);
+        if !stream.is_spill() {
+            self.interests.dropped(stream, before);
+        }
     }
 
     fn reader_changed(&mut self, stream: StreamId, reader: ReaderKey<'_>) {

@@ -67,7 +67,7 @@ impl Lost {
     pub fn is_reported_by_topic(&self) -> bool {
         matches!(
             self.reason,
-            LossReason::QueueFull | LossReason::NoRoom | LossReason::Evicted
+            LossReason::QueueFull | LossReason::NoRoom | LossReason::NoDisk | LossReason::Evicted
         )
     }
 }

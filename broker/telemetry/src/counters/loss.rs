@@ -49,6 +49,9 @@ macro_rules! reasons {
 }
 
 reasons! {
+    Damaged, MessagesDroppedDamaged, Grave,
+        "they waited on disk, and their part of the file was damaged on every node",
+        "Check the disks of all nodes.";
     Evicted, MessagesDroppedEvicted, Grave,
         "access rules withheld them, and live messages needed their memory",
         "If the denial is a mistake, restore the permission. Otherwise delete the rest: raftmq ctl purge queue CLIENTID";
@@ -58,6 +61,10 @@ reasons! {
     LinkFull, MessagesDroppedLinkFull, Passing,
         "it published them with QoS 0, and the link to the node of a subscriber was full",
         "Publish with QoS 1, or raise cluster.link_window; raftmq ctl doctor names slow links.";
+    NoDisk, MessagesDroppedNoDisk, Grave,
+        "the backlogs were short of disk space, and its backlog was among the largest",
+        "Let the client connect, or end its session: raftmq ctl kick CLIENTID. Free disk space on all nodes, or raise \
+         mqtt.max_queued_disk.";
     NoRoom, MessagesDroppedNoRoom, Grave,
         "the queues were short of memory, and its queue was among the largest",
         "Let the client connect, or end its session: raftmq ctl kick CLIENTID. If all nodes have spare memory, raise \

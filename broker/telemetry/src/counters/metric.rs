@@ -93,12 +93,16 @@ named_indices! {
         MessagesDeliveredSystem = "messages.delivered.system",
         /// Messages dropped, for any reason.
         MessagesDropped = "messages.dropped",
+        /// Messages of backlogs on disk that no node had intact.
+        MessagesDroppedDamaged = "messages.dropped.damaged",
         /// Withheld messages that were dropped, because live messages needed their memory.
         MessagesDroppedEvicted = "messages.dropped.evicted",
         /// Messages dropped because their Message Expiry Interval had passed.
         MessagesDroppedExpired = "messages.dropped.expired",
         /// Messages with QoS 0 dropped because the link to another node was full.
         MessagesDroppedLinkFull = "messages.dropped.link_full",
+        /// Messages dropped from the largest backlogs because their disk space was used up.
+        MessagesDroppedNoDisk = "messages.dropped.no_disk",
         /// Messages dropped from the largest queues because all queues together were short of memory.
         MessagesDroppedNoRoom = "messages.dropped.no_room",
         /// Messages dropped because their session had ended or moved when they arrived.

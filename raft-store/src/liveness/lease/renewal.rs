@@ -112,7 +112,11 @@ impl Renewal {
                 let granted = self.leases.grant((node_id, incarnation), applied);
                 granted.inspect(|_| {
                     health.heard(
-                        health.report_to(node_id, spare_bytes, Some(health.shares())),
+                        health.report_to(
+                            node_id,
+                            (spare_bytes, health.disk_bytes()),
+                            Some(health.shares()),
+                        ),
                         sent,
                     )
                 })
@@ -186,6 +190,7 @@ impl Renewal {
             incarnation,
             applied_index,
             spare_bytes,
+            disk_bytes: self.queue_health.disk_bytes(),
             shares: Some(self.queue_health.shares()),
             copy: self.stream_copy.own_progress(),
             is_stalled: self.queue_health.is_stalled(),

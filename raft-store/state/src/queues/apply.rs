@@ -6,8 +6,9 @@
 
 use rustc_hash::FxHashSet;
 
+use super::backup::restored;
 use super::counts::Sums;
-use super::enqueue::Overflow;
+use super::enqueue::{Audience, Overflow};
 use super::fields::{Fields, Malformed};
 use super::messages::Proposal;
 use super::packet_ids::IdCounter;
@@ -89,7 +90,8 @@ impl Queues {
                     } else if Target::is_broadcast(targets) || self.broadcasts.holds(source) {
                         self.distribute_later(slot, source, targets, effects)?;
                     } else {
-                        self.distribute(slot, targets, Overflow::Orphan, effects)?;
+                        let audience = restored(source).unwrap_or_else(|| Audience::of(targets));
+                        self.distribute(slot, targets, Overflow::Orphan, audience, effects)?;
                     }
                     self.messages.release(slot);
                     // If memory is short, the largest queues drop messages. An import makes none drop.
@@ -129,7 +131,7 @@ impl Queues {
             Record::Reassigned { number, targets } => {
                 let at = self.orphans.position_of(number, |d| d.number);
                 if let Some(orphan) = at.and_then(|at| self.orphans.remove(at)) {
-                    self.distribute(orphan.slot, targets, Overflow::Stay, effects)?;
+                    self.distribute(orphan.slot, targets, Overflow::Stay, Audience::Few, effects)?;
                     self.messages.finish(orphan);
                 }
             }
@@ -158,6 +160,7 @@ impl Queues {
             Record::LiveFirst => self.streams.put_live_first(),
             Record::Quota { session, quota } => self.set_quota(session, quota, effects),
             Record::Stream(record) => self.apply_to_streams(record, effects)?,
+            Record::Spill(record) => self.apply_to_spills(record, effects)?,
             Record::Moved {
                 claim,
                 at_ms,
@@ -275,6 +278,7 @@ impl Queues {
             }
         }
         self.streams.end_session(session);
+        self.end_spill(session, effects);
         self.orphan_withheld_jobs(session, effects);
         self.shrink_withheld(session, u64::MAX, Loss::Purged, effects);
         let Some(mut queue) = self.sessions.remove(&session) else {
@@ -354,6 +358,9 @@ impl Queues {
         }
         queue.assign_ids(self.id_space);
         self.sums.add(queue);
+        if owner.claim.epoch != 0 {
+            self.spill_later_messages(owner.claim.session, effects);
+        }
         Ok(())
     }
 
@@ -383,6 +390,7 @@ impl Queues {
                         options,
                     },
                     Overflow::Stay,
+                    Audience::Few,
                     effects,
                 );
                 self.messages.release(slot);

@@ -1,8 +1,12 @@
 //! One queue as parts of a backup, and the records that restore those parts. Each record counts once.
 
+use std::ops::Range;
+
 use raftmq_proto::v1::BackupQueue;
 
+use super::enqueue::Audience;
 use super::fields::{Fields, Malformed};
+use super::streams::{Entry, StreamId};
 use super::{
     ImportedDelivery, Owner, Path, Queue, Queues, Record, Records, SessionId, Source, Stage, Target,
 };
@@ -12,8 +16,73 @@ const PART_BYTES: usize = 256 << 10;
 /// Added to a session's id, this is the `log` of [`Source::Carried`] for the parts behind the front.
 const BACKUP_LOGS: u64 = 0xBA << 56;
 
+/// The messages of a spill have the places from this one on. No head is that long.
+const SPILLED_PLACES: u64 = 1 << 40;
+
+/// `None` for a message that comes from no backup.
+#[inline(always)]
+pub(super) fn restored(source: Source) -> Option<Audience> {
+    match source {
+        Source::Carried { log, place } if log >> 56 == BACKUP_LOGS >> 56 => Some(match place {
+            ..SPILLED_PLACES => Audience::RestoredHead,
+            _ => Audience::RestoredSpill,
+        }),
+        _ => None,
+    }
+}
+
+/// Makes the parts for the [`Spill`](super::Spill) of a queue. They belong before its front, and behind its other parts.
+#[derive(Debug)]
+pub struct SpilledParts<'q> {
+    /// The files to read.
+    pub id: StreamId,
+    /// The sequence numbers that no part has yet.
+    pub numbers: Range<u64>,
+    client_id: &'q str,
+    place: u64,
+    /// The import sorts by time.
+    at_ms: u64,
+}
+
+impl SpilledParts<'_> {
+    /// The part with the next entries.
+    ///
+    /// # Errors
+    /// An entry is not of a spill.
+    pub fn part<'e>(
+        &mut self,
+        entries: impl Iterator<Item = Entry<'e>>,
+    ) -> Result<BackupQueue, Malformed> {
+        let (place, mut deliveries) = (self.place, Vec::new());
+        for entry in entries.take_while(|entry| entry.sequence < self.numbers.end) {
+            (self.place, self.at_ms) = (self.place + 1, self.at_ms.max(entry.at_ms));
+            ImportedDelivery::append_spilled(entry.user, self.at_ms, entry.frame, &mut deliveries)?;
+        }
+        Ok(BackupQueue {
+            client_id: self.client_id.to_owned(),
+            place,
+            deliveries: deliveries.into(),
+            ..Default::default()
+        })
+    }
+}
+
 impl Queues {
-    /// The parts of a queue, with the front last.
+    /// `None` if the session's queue has no spill.
+    pub fn spilled_parts(&self, session: SessionId) -> Option<SpilledParts<'_>> {
+        let queue = self.queue(session)?;
+        let spill = self.spill_of(queue)?;
+        let last = self.as_if_offline(queue).last();
+        Some(SpilledParts {
+            id: spill.id(),
+            numbers: spill.numbers(),
+            client_id: queue.client_id(),
+            place: SPILLED_PLACES,
+            at_ms: last.map_or(0, |delivery| delivery.at_ms),
+        })
+    }
+
+    /// The parts of the head of a queue, with the front last.
     pub(crate) fn backup(
         &self,
         session: SessionId,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
-use super::enqueue::Overflow;
+use super::enqueue::{Audience, Overflow};
 use super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::messages::Slot;
 use super::{Delivery, Effects, Message, Options, Path, Queues, Source, Target};
@@ -206,7 +206,7 @@ impl Queues {
         if !later.is_empty() {
             self.keep(slot, publisher, Receivers::Named(later.into()));
         }
-        self.distribute(slot, &now, Overflow::Orphan, effects)
+        self.distribute(slot, &now, Overflow::Orphan, Audience::of(&now), effects)
     }
 
     fn keep(&mut self, slot: Slot, publisher: u64, receivers: Receivers) {
@@ -233,7 +233,7 @@ impl Queues {
         let (slot, at_ms) = (oldest.delivery.slot, self.message(&oldest.delivery).at_ms);
         self.note_freed_memory();
         self.without_overshoot(|queues| {
-            queues.distribute(slot, targets, Overflow::Orphan, effects)
+            queues.distribute(slot, targets, Overflow::Orphan, Audience::Many, effects)
         })?;
         match upto {
             "" => self.finish_oldest(effects)?,
@@ -249,7 +249,8 @@ impl Queues {
         while let Some(oldest) = self.broadcasts.pop() {
             bytes += oldest.named().len();
             let slot = oldest.delivery.slot;
-            self.distribute(slot, oldest.named(), Overflow::Orphan, effects)?;
+            let audience = Audience::of(oldest.named());
+            self.distribute(slot, oldest.named(), Overflow::Orphan, audience, effects)?;
             self.messages.finish(oldest.delivery);
             let next = self.broadcasts.waiting.front();
             if bytes >= RELEASED_BYTES_MAX || next.is_some_and(|next| next.routed_at().is_some()) {

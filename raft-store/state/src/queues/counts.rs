@@ -39,7 +39,7 @@ impl Counts {
 }
 
 impl Queue {
-    /// The counts of this session. A connected client is assumed to have been sent a whole window.
+    /// The counts of the head: see [`Queues::counts_of`]. A connected client is assumed to have been sent a whole window.
     pub fn counts(&self) -> Counts {
         let all = self.delivery_count();
         let in_flight = self.in_flight().min(all);
@@ -54,21 +54,43 @@ impl Queue {
 }
 
 impl Queues {
-    /// The counts of offline sessions for each [`Queue::node`], in an order that differs between nodes.
+    /// The counts of a queue of this state, with its spill.
+    pub fn counts_of(&self, queue: &Queue) -> Counts {
+        queue
+            .counts()
+            .combined(self.counts_of_spill(queue), u64::saturating_add)
+    }
+
+    fn counts_of_spill(&self, queue: &Queue) -> Counts {
+        Counts {
+            sessions_with_messages: u64::from(queue.has_spill() && queue.delivery_count() == 0),
+            waiting: self.spilled(queue),
+            ..Counts::default()
+        }
+    }
+
+    /// The counts of the heads of offline sessions for each [`Queue::node`], in an order that differs between nodes.
     pub fn offline_by_node(&self) -> &[(u64, Counts)] {
         &self.sums.offline
     }
 
-    /// The sum of [`Queues::offline_by_node`] over the selected nodes.
+    /// The sum of [`Queues::offline_by_node`] over the selected nodes, with the spills.
     pub fn offline_on(&self, is_selected: impl Fn(u64) -> bool) -> Counts {
         let selected = self
             .sums
             .offline
             .iter()
             .filter(|(node, _)| is_selected(*node));
-        selected.fold(Counts::default(), |sum, (_, counts)| {
-            sum.combined(*counts, u64::saturating_add)
-        })
+        let spilled = self
+            .spills()
+            .iter()
+            .filter_map(|spill| self.queue(spill.session()));
+        let spilled = spilled.filter(|queue| !queue.is_connected() && is_selected(queue.node()));
+        let all = selected.map(|(_, counts)| *counts);
+        all.chain(spilled.map(|queue| self.counts_of_spill(queue)))
+            .fold(Counts::default(), |sum, counts| {
+                sum.combined(counts, u64::saturating_add)
+            })
     }
 }
 

@@ -6,7 +6,7 @@ use super::messages::Slot;
 use super::quota::weight_of;
 use super::room::STEPS_MAX;
 use super::streams::StreamId;
-use super::{Delivery, DropPolicy, Effects, Loss, Path, Queue, Queues, Target};
+use super::{Delivery, DropPolicy, Effects, Loss, Path, Queue, Queues, SPILLS_MAX, Target};
 use crate::collections::Handle;
 
 /// The fate of a share group's job whose member is full.
@@ -18,18 +18,54 @@ pub(super) enum Overflow {
     Stay,
 }
 
+/// How many queues get a message. That decides whether it can begin a [`Spill`](super::Spill).
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Audience {
+    Few,
+    /// A queue counts a shared message in full, so one large message to a fleet would give all spills to devices.
+    Many,
+    /// One queue that is being restored from a backup. The message was in memory, or on disk.
+    RestoredHead,
+    RestoredSpill,
+}
+
+impl Audience {
+    /// That of a message for these encoded targets.
+    #[inline(always)]
+    pub fn of(mut targets: &[u8]) -> Audience {
+        /// The least that an encoded target takes.
+        const TARGET_BYTES_MIN: usize = 10;
+        let is_few = targets.len() <= SPILLS_MAX * TARGET_BYTES_MIN
+            || (0..=SPILLS_MAX).any(|_| Target::take(&mut targets).is_err());
+        if is_few {
+            Audience::Few
+        } else {
+            Audience::Many
+        }
+    }
+}
+
 impl Queues {
     /// The number of messages that a queue of this state takes at `now_ms` before it is full, if they are small.
     pub fn places_in(&self, queue: &Queue, now_ms: u64) -> usize {
         match self.is_at_limit(queue, now_ms) {
             true => 0,
-            false => queue.places(now_ms, &self.messages),
+            false => self.places_by_length(queue, now_ms),
         }
     }
 
-    /// Whether a queue of this state is full at `now_ms`, by its own limit, its user's, or for lack of memory.
+    /// The number of further messages that keep head and spill within the queue's own limit.
+    pub(super) fn places_by_length(&self, queue: &Queue, now_ms: u64) -> usize {
+        match queue.places(now_ms, &self.messages) {
+            usize::MAX => usize::MAX,
+            places => places.saturating_sub(self.spilled(queue) as usize),
+        }
+    }
+
+    /// Whether a queue of this state is full at `now_ms`, by its own limit, its user's, or for lack of space.
     pub fn is_at_limit(&self, queue: &Queue, now_ms: u64) -> bool {
-        self.excess(queue, 1, 1, now_ms).is_some()
+        self.excess(queue, 1, 1, now_ms, queue.has_spill())
+            .is_some()
     }
 
     /// Whether a queue of this state is so far from all limits that its acknowledged deliveries may stay for a while.
@@ -39,13 +75,16 @@ impl Queues {
         queue.limits().growth == super::Growth::Auto
             && queue.bytes() < SHORT_BYTES
             && queue.quota().is_none()
+            && !queue.has_spill()
             && !self.is_near_mark()
     }
 
     /// Whether the publisher of a message of `bytes` for this queue must be refused.
     pub fn refuses(&self, queue: &Queue, bytes: u64, now_ms: u64) -> bool {
         queue.limits().policy == DropPolicy::Refuse
-            && self.excess(queue, bytes, 1, now_ms).is_some()
+            && self
+                .excess(queue, bytes, 1, now_ms, queue.has_spill())
+                .is_some()
     }
 
     /// Whether the client of a queue of this state would be sent a new message at once, and is likely to take it.
@@ -53,12 +92,32 @@ impl Queues {
         queue.delivery_count() < queue.in_flight() && queue.is_up_to_date(now_ms, &self.messages)
     }
 
+    /// The limit that a further message exceeds. `spills` tells whether the message would go into a file.
     #[inline]
-    fn excess(&self, queue: &Queue, bytes: u64, qos: u8, now_ms: u64) -> Option<Loss> {
+    fn excess(
+        &self,
+        queue: &Queue,
+        bytes: u64,
+        qos: u8,
+        now_ms: u64,
+        spills: bool,
+    ) -> Option<Loss> {
+        if spills {
+            return self.excess_on_disk(queue, bytes, now_ms);
+        }
         if queue.is_full(now_ms, &self.messages) || self.exceeds_quota(queue, bytes, now_ms) {
             return Some(Loss::QueueFull);
         }
         (self.lacks_room(queue, bytes, qos, now_ms) && !self.can_evict()).then_some(Loss::NoRoom)
+    }
+
+    #[inline(never)]
+    fn excess_on_disk(&self, queue: &Queue, bytes: u64, now_ms: u64) -> Option<Loss> {
+        if self.places_by_length(queue, now_ms) == 0 || self.exceeds_quota(queue, bytes, now_ms) {
+            return Some(Loss::QueueFull);
+        }
+        // An import checks the limit itself.
+        (queue.epoch() != 0 && self.free_disk_for(queue) == 0).then_some(Loss::NoDisk)
     }
 
     /// Whether memory is so short that the queue is too large for `bytes` more with this QoS.
@@ -73,12 +132,13 @@ impl Queues {
         slot: Slot,
         mut targets: &[u8],
         overflow: Overflow,
+        audience: Audience,
         effects: &mut dyn Effects,
     ) -> Result<(), Malformed> {
         while !targets.is_empty() {
             let target = Target::take(&mut targets)?;
             match target.path {
-                Path::Queue => self.enqueue(slot, target, overflow, effects),
+                Path::Queue => self.enqueue(slot, target, overflow, audience, effects),
                 Path::InheritedQueue(client_id) => {
                     created(
                         &mut self.sessions,
@@ -87,7 +147,7 @@ impl Queues {
                         client_id,
                         effects,
                     );
-                    self.enqueue(slot, target, overflow, effects);
+                    self.enqueue(slot, target, overflow, audience, effects);
                 }
                 Path::Direct(_) => effects.passed(target, self.messages.get(slot)),
                 Path::Stream(user) => self.capture(StreamId(target.session.0), user, slot, effects),
@@ -112,7 +172,7 @@ impl Queues {
                 Some(queue) if queue.epoch() > epoch_max => {
                     effects.lost(queue, self.messages.get(slot), Loss::Overtaken);
                 }
-                _ => self.enqueue(slot, target, Overflow::Orphan, effects),
+                _ => self.enqueue(slot, target, Overflow::Orphan, Audience::Few, effects),
             }
         }
         Ok(())
@@ -123,6 +183,7 @@ impl Queues {
         slot: Slot,
         target: Target<'_>,
         overflow: Overflow,
+        audience: Audience,
         effects: &mut dyn Effects,
     ) {
         if self.can_evict() {
@@ -137,12 +198,16 @@ impl Queues {
             }
             return;
         };
+        let queue = self.sessions.at(handle);
+        let spills = self.spills_next(queue, slot, audience);
         match self.excess(
-            self.sessions.at(handle),
+            queue,
             message.frame.len() as u64,
             options.qos,
             message.at_ms,
+            spills,
         ) {
+            None if spills => self.append_to_spill(slot, target, effects),
             None => self.append(handle, slot, target, effects),
             // Orphans belong to no queue, so nothing could make them give way.
             Some(_)
@@ -154,9 +219,10 @@ impl Queues {
                 let delivery = self.messages.delivery(slot, options);
                 self.orphan(delivery, effects);
             }
-            Some(loss) if self.make_place(slot, target, loss, effects) => {
-                self.append(handle, slot, target, effects)
-            }
+            Some(loss) if self.make_place(slot, target, loss, effects) => match spills {
+                true => self.append_to_spill(slot, target, effects),
+                false => self.append(handle, slot, target, effects),
+            },
             Some(loss) => {
                 if let Some(queue) = self.queue(target.session) {
                     effects.lost(queue, self.messages.get(slot), loss);
@@ -174,6 +240,9 @@ impl Queues {
         loss: Loss,
         effects: &mut dyn Effects,
     ) -> bool {
+        if loss == Loss::NoDisk {
+            return self.make_place_on_disk(target, effects);
+        }
         let (session, qos, message) = (target.session, target.options.qos, self.messages.get(slot));
         let frame_bytes = message.frame.len() as u64;
         // If bytes are short: those that must be freed, and those that a search for QoS 0 messages frees.
@@ -219,7 +288,7 @@ impl Queues {
         })
     }
 
-    /// Adds a delivery to the target's queue at `handle`, whatever the limits say.
+    /// Adds a delivery to the head of the target's queue at `handle`, whatever the limits say.
     #[inline]
     pub(super) fn append(
         &mut self,

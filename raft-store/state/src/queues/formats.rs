@@ -41,7 +41,7 @@ impl Queues {
             queue.limits().growth == Growth::CoversWindow
                 || queue.held.unreleased.values().any(Option::is_some)
         };
-        if self.iter().any(needs_18) {
+        if self.spills.is_used() || self.iter().any(needs_18) {
             QUEUES_FORMAT
         } else if self.is_live_first() || streams.has_bookmarks() {
             WITHOUT_FINGERPRINTS

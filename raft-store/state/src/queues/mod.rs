@@ -10,6 +10,8 @@
 //! | `enqueue` | whether a new message enters a queue |
 //! | `broadcasts` | messages that enter their queues in slices |
 //! | `room` | the memory of all queues together |
+//! | `spill` | the end of a large backlog, which waits in files |
+//! | `files` | the segments of streams and spills, for the store |
 //! | `quota` | the memory of the queues of one user |
 //! | `space` | the space that a queue has left under each limit |
 //! | `removal` | records that take waiting deliveries out of a queue |
@@ -36,6 +38,7 @@ mod fed;
 mod fed_frames;
 mod fed_room;
 mod fields;
+mod files;
 mod formats;
 mod frame;
 mod held;
@@ -55,6 +58,7 @@ mod session_map;
 mod snapshot;
 mod source;
 mod space;
+mod spill;
 pub mod streams;
 mod target;
 #[cfg(test)]
@@ -63,6 +67,7 @@ mod withheld;
 
 use std::collections::BTreeMap;
 
+pub use self::backup::SpilledParts;
 pub use self::batches::{BatchId, Batches};
 use self::broadcasts::Broadcasts;
 pub use self::broadcasts::NextSlice;
@@ -72,6 +77,7 @@ use self::eviction::WithheldIndex;
 pub use self::fed::Fed;
 pub use self::fed_room::QUEUES_PER_READERS;
 pub use self::fields::Malformed;
+pub use self::files::{KnownIds, SegmentList};
 pub use self::formats::QUEUES_FORMAT;
 pub use self::frame::Frame;
 pub use self::limits::{DropPolicy, Growth, QueueLimits};
@@ -88,6 +94,8 @@ pub use self::room::{Room, WAITING_MAX_BEFORE_AUTO};
 use self::session_map::SessionMap;
 pub use self::source::Source;
 pub use self::space::{Limit, Space};
+use self::spill::Spills;
+pub use self::spill::{Rights, SPILLS_MAX, Spill, SpillLimits, SpillRecord};
 pub use self::streams::StreamRecord;
 use self::streams::{StreamId, Streams};
 pub use self::target::{Options, Path, Target};
@@ -119,6 +127,7 @@ pub struct Queues {
     has_refusing: bool,
     streams: Streams,
     broadcasts: Broadcasts,
+    spills: Spills,
 }
 
 /// Why a queue lost a message.
@@ -134,6 +143,10 @@ pub enum Loss {
     Expired,
     /// All queues together were short of memory, and this one was among the largest.
     NoRoom,
+    /// The spills were at their limit and this one was among the largest, or the disks were nearly full.
+    NoDisk,
+    /// The message was in a [`Spill`], and no member had that part of the file intact.
+    Damaged,
     /// The message was [`Withheld`], and live messages needed its memory.
     Evicted,
     /// A later claim of the session reached the queue before this message of a [`Source::Holder`].
@@ -152,6 +165,10 @@ pub trait Effects {
     fn sendable(&mut self, _session: SessionId, _queue: &Queue) {}
     /// A message will never reach this queue's client.
     fn lost(&mut self, _queue: &Queue, _message: &Message, _loss: Loss) {}
+    /// A message was added to the [`Spill`] of a queue. `stream_appended` has told its place.
+    fn spilled(&mut self, _queue: &Queue, _message: &Message, _options: Options<'_>) {}
+    /// So many messages of this queue's [`Spill`] will never reach its client.
+    fn lost_spilled(&mut self, _queue: &Queue, _count: u64, _loss: Loss) {}
     /// The session of this queue has ended, and with it this reader's position in a stream.
     fn reader_ended(
         &mut self,
@@ -168,7 +185,7 @@ pub trait Effects {
     fn struck(&mut self, _pair: u64, _at_ms: u64) {}
     /// A broadcast waits for the leader: see [`Queues::next_slice`].
     fn broadcast_begun(&mut self) {}
-    /// A stream has a new [`Entry`](streams::Entry). It belongs at `offset` in the segment that begins with the number
+    /// A stream or a spill has a new [`Entry`](streams::Entry). It belongs at `offset` in the segment that begins with the number
     /// `segment_first`, and has the time of `message`.
     fn stream_appended(
         &mut self,
@@ -180,7 +197,7 @@ pub trait Effects {
         _message: &Message,
     ) {
     }
-    /// A stream has no messages below `before` any more. `u64::MAX`: the stream has ended.
+    /// A stream or a spill has no messages below `before` any more. `u64::MAX`: it has ended.
     fn stream_dropped(&mut self, _stream: StreamId, _before: u64) {}
     /// No message of the stream counts as later than `latest_ms`, whatever time its entry has.
     fn stream_retimed(&mut self, _stream: StreamId, _latest_ms: u64) {}

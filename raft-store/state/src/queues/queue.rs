@@ -48,6 +48,8 @@ pub struct Queue {
     pub(super) limits: QueueLimits,
     pub(super) quota: Option<Box<StoredQuota>>,
     pub(super) presence: Presence,
+    /// The key of its [`Spill`](super::Spill); 0: none.
+    pub(super) spill: u8,
     pub(super) held: Held,
     pub(super) last_number: u64,
     pub(super) ids: IdCounter,
@@ -68,6 +70,7 @@ impl Queue {
             },
             quota: None,
             presence: Presence::Offline,
+            spill: 0,
             held: Held::default(),
             last_number: 0,
             ids: IdCounter::default(),
@@ -249,6 +252,7 @@ impl Queue {
         let is_recent = |d: &Delivery| now_ms.saturating_sub(messages.get(d.slot).at_ms) < BURST_MS;
         // A message from a stream is old when it enters the queue.
         self.is_connected()
+            && !self.has_spill()
             && self
                 .held
                 .deliveries
@@ -476,26 +480,4 @@ fn is_droppable_qos_0(delivery: &Delivery) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::queues::Options;
-
-    #[test]
-    fn deliveries_are_found_by_number_with_any_gaps() {
-        for present in 0..64_u64 {
-            let (mut queue, mut messages) = (Queue::unclaimed("c"), Messages::default());
-            let slot = messages.insert(b"m", 0);
-            let is_present = |number: &u64| present >> (number - 1) & 1 == 1;
-            for number in 1..=6 {
-                queue.push(messages.delivery(slot, Options::default()), &messages);
-                if !is_present(&number) {
-                    queue.done(number, number, &mut messages);
-                }
-            }
-            for number in (0..=7).chain([u64::MAX]) {
-                let later = (1..=6).filter(is_present).filter(|it| *it > number);
-                assert!(queue.after(number).map(|d| d.number).eq(later));
-            }
-        }
-    }
-}
+mod tests;

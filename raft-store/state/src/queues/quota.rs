@@ -80,9 +80,9 @@ pub(super) fn weight_of(frame_bytes: u64) -> u64 {
 }
 
 impl Queues {
-    /// The sum of [`Queue::bytes`] over the queues that have a quota of this user.
+    /// The sum of [`Queue::bytes`] over the queues that have a quota of this user, with their spills.
     pub fn bytes_of_user(&self, user: &str) -> u64 {
-        self.sums.users.0.get(user)
+        self.sums.users.0.get(user) + self.spilled_bytes_of_user(user)
     }
 
     /// A lower quota drops nothing that the queue holds already.

@@ -1,7 +1,9 @@
 //! The changes of the queues. Each is a tag byte and its fields in order, and is applied from its encoding in place.
 
 use super::fields::{Fields, Malformed, put_bytes, put_u16, put_u64};
-use super::{Options, QueueLimits, Quota, Room, SessionId, Source, Stage, StreamRecord};
+use super::{
+    Options, QueueLimits, Quota, Room, SessionId, Source, SpillRecord, Stage, StreamRecord,
+};
 
 /// One connection's right to a session. A later claim invalidates it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -122,6 +124,8 @@ pub enum Record<'a> {
     },
     /// A change of the streams. Protocol version 10.
     Stream(StreamRecord<'a>),
+    /// A change of the spills. Protocol version 18.
+    Spill(SpillRecord<'a>),
     /// The waiting message with this number goes to the encoded targets: its subscribers with client identifiers above
     /// `after`, and up to `upto`. An empty `upto` ends the message's wait. Counts if `number` and `after` are those of
     /// the [next slice](super::Queues::next_slice), so each subscriber gets the message once. Protocol version 12.
@@ -171,6 +175,7 @@ const WITHHELD: u8 = 20;
 const REINSTATED: u8 = 21;
 const LAPSED: u8 = 22;
 const LIVE_FIRST: u8 = 23;
+const SPILL: u8 = 24;
 const HANDED_ON: u8 = 40;
 
 /// The encoding of an unknown `sent_upto`.
@@ -307,6 +312,10 @@ impl<'a> Record<'a> {
                 out.push(STREAM);
                 record.append_to(out);
             }
+            Record::Spill(record) => {
+                out.push(SPILL);
+                record.append_to(out);
+            }
             Record::Distributed {
                 number,
                 after,
@@ -411,6 +420,7 @@ impl<'a> Record<'a> {
                 quota: Quota::read(from)?,
             },
             STREAM => Record::Stream(StreamRecord::read(from)?),
+            SPILL => Record::Spill(SpillRecord::read(from)?),
             DISTRIBUTED => Record::Distributed {
                 number: from.u64()?,
                 after: from.text()?,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::enqueue::Audience;
 use super::fields::{Fields, Malformed};
 use super::messages::Slot;
 use super::{Claim, Delivery, Effects, Loss, Path, Queue, Queues, SessionId, Stage, Target};
@@ -142,7 +143,8 @@ impl Queues {
         }
     }
 
-    /// Gives a copy of a job of the session `from` to another member. Returns `false` if that has ended or is full.
+    /// Gives a copy of a job of the session `from` to another member. Returns `false` if that has ended, is full, or
+    /// has a spill.
     fn give(
         &mut self,
         from: SessionId,
@@ -154,11 +156,16 @@ impl Queues {
         let heir = self.sessions.find(&target.session).filter(|heir| {
             let heir = self.sessions.at(*heir);
             target.session != from
+                && !heir.has_spill()
                 && self.may_take_over(heir, from, slot, now_ms)
                 && !heir.is_full(now_ms, &self.messages)
         });
         match (target.path, heir) {
             (Path::Direct(_), _) => effects.passed(target, self.messages.get(slot)),
+            // Jobs that come from a spill would otherwise fill the memory.
+            (_, Some(heir)) if self.spills_next(self.sessions.at(heir), slot, Audience::Few) => {
+                self.append_to_spill(slot, target, effects);
+            }
             (_, Some(heir)) => self.append(heir, slot, target, effects),
             _ => return false,
         }

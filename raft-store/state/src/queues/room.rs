@@ -193,6 +193,14 @@ impl Queues {
             + most.min(QUEUE_BYTES * self.sessions.len() as u64 + self.streams.readers_bytes)
     }
 
+    /// Whether the client is connected, takes its messages promptly, and has few of them.
+    pub(super) fn keeps_up(&self, queue: &Queue, now_ms: u64) -> bool {
+        let shortage = self
+            .pressure
+            .map(|pressure| pressure.shortage_at(self.bytes()));
+        shortage.is_none_or(|shortage| shortage.spares(queue, now_ms, &self.messages))
+    }
+
     /// Whether the queues are beyond the mark. Another [`Record::Room`](super::Record::Room) then drops what has become
     /// droppable since the last message.
     pub fn is_beyond_mark(&self) -> bool {
@@ -336,13 +344,22 @@ impl Queues {
             && (shrinks < SHRINKS_MAX || !self.broadcasts.is_used())
             && let Some(((bytes, session), next_bytes)) = largest.pop(&self.sessions, |queue| {
                 !shortage.spares(queue, now_ms, &self.messages)
+                    && self
+                        .kept_head_bytes(queue)
+                        .is_none_or(|kept| queue.bytes() > kept)
             })
         {
             shrinks += 1;
             let lead = bytes - next_bytes;
+            let kept = self
+                .queue(session)
+                .and_then(|queue| self.kept_head_bytes(queue));
             let step = lead.max(bytes / STEPS_MAX).min(self.bytes() - goal);
+            let step = step.min(bytes - kept.unwrap_or(0));
             if let Some(left) = self.shrink(session, step, Loss::NoRoom, effects) {
-                largest.push((left, session));
+                if kept.is_none_or(|kept| left > kept) {
+                    largest.push((left, session));
+                }
                 ceiling = left.max(bytes - lead);
             }
         }

@@ -1,13 +1,16 @@
 //! The queues as a stream of items, each a 32-bit length, a tag byte and fields.
 //!
 //! Equal states give equal bytes, so a hash of the stream compares replicas. A message stands once, before its first
-//! delivery. The order is: publishers, streams, broadcasts, orphans, queues.
+//! delivery. The order is: publishers, streams, spills, broadcasts, orphans, queues, copies of spilled deliveries.
+
+mod loader;
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
+use self::loader::Loader;
 use super::broadcasts::Waiting;
 use super::fed::FedPart;
 use super::fed_frames::SHARED_FRAME_BYTES_MIN;
@@ -19,6 +22,7 @@ use super::packet_ids::IdCounter;
 use super::queue::Presence;
 use super::recent::GENERATION_MAX;
 use super::room::Pressure;
+use super::streams::StreamId;
 use super::{
     Claim, Delivery, DropPolicy, IdSpace, Options, Owner, Queue, Queues, Quota, SessionId, Stage,
     Withheld,
@@ -44,6 +48,9 @@ const WITHHELD: u8 = 16;
 const LIVE_FIRST: u8 = 17;
 /// Those of the unreleased identifiers of the latest queue.
 const FINGERPRINTS: u8 = 18;
+const SPILLS: u8 = 19;
+const SPILL: u8 = 20;
+const SPILLED_COPY: u8 = 21;
 
 impl Queues {
     /// Whether this program reads the format that the first item names.
@@ -98,6 +105,12 @@ impl Queues {
             self.streams
                 .write_items(|item| writer.item(STREAMS, |out| out.extend_from_slice(item)))?;
         }
+        if self.spills.is_used() {
+            writer.item(SPILLS, |out| self.spills.append_header_to(out))?;
+        }
+        for spill in self.spills() {
+            writer.item(SPILL, |out| spill.append_to(out))?;
+        }
         writer.broadcasts(self)?;
         self.orphans()
             .try_for_each(|orphan| writer.delivery(self, orphan))?;
@@ -128,15 +141,19 @@ impl Queues {
                 })?;
             }
         }
+        writer.spilled_copies(self)?;
         writer.item(END, |_| {})
     }
 
     /// Reads a state, and nothing behind it.
     pub fn read_from(input: &mut impl Read) -> io::Result<Queues> {
-        Self::read_until(input, |item| item == [END])
+        let mut state = Self::read_until(input, |item| item == [END])?;
+        let linked = state.link_spills();
+        linked.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        Ok(state)
     }
 
-    /// Reads the streams of a state, and stops before its messages and queues.
+    /// Reads the streams and spills of a state, and stops before its messages and queues.
     pub fn read_streams_from(input: &mut impl Read) -> io::Result<Queues> {
         Self::read_until(input, |item| matches!(item, [MESSAGE | QUEUE | END, ..]))
     }
@@ -212,6 +229,20 @@ impl<W: Write> Writer<'_, W> {
         })
     }
 
+    fn spilled_copies(&mut self, queues: &Queues) -> io::Result<()> {
+        for spill in queues.spills() {
+            for copy in spill.copies() {
+                let position = self.message(queues, copy)?;
+                self.item(SPILLED_COPY, |out| {
+                    out.extend_from_slice(&position.to_le_bytes());
+                    copy.options().append_to(out);
+                    put_u64(out, spill.id().0);
+                })?;
+            }
+        }
+        Ok(())
+    }
+
     /// Writes the message of a delivery, unless it is written already. Returns its position.
     fn message(&mut self, queues: &Queues, delivery: &Delivery) -> io::Result<u32> {
         let next = self.written.len() as u32;
@@ -270,200 +301,4 @@ fn put_queue(out: &mut Vec<u8>, session: SessionId, queue: &Queue) {
     queue
         .unreleased()
         .for_each(|packet_id| put_u16(out, packet_id));
-}
-
-fn read_queue(from: &mut Fields<'_>) -> Result<(SessionId, Queue), Malformed> {
-    let owner = Owner::read(from)?;
-    let mut queue = Queue::unclaimed(owner.client_id);
-    queue.set_owner(&owner);
-    let all = [
-        Presence::Offline,
-        Presence::Connected,
-        Presence::Acknowledging,
-    ];
-    queue.presence = *all.get(usize::from(from.u8()?)).ok_or(Malformed)?;
-    queue.last_number = read_counter(from)?;
-    queue.ids = IdCounter::after(from.u16()?);
-    while !from.is_empty() {
-        queue.hold_id(from.u16()?, None);
-    }
-    Ok((owner.claim.session, queue))
-}
-
-/// Refuses a value so high that the counter could overflow.
-fn read_counter(from: &mut Fields<'_>) -> Result<u64, Malformed> {
-    Some(from.u64()?)
-        .filter(|value| *value <= u64::MAX / 2)
-        .ok_or(Malformed)
-}
-
-#[derive(Default)]
-struct Loader {
-    has_header: bool,
-    /// The number of the previous delivery of the current queue, or of the previous orphan.
-    previous_number: u64,
-    state: Queues,
-    slots: Vec<Slot>,
-    /// The queue that the next items belong to. The earlier ones are in the state.
-    last: Option<(SessionId, Queue)>,
-}
-
-impl Loader {
-    fn item(&mut self, from: &mut Fields<'_>) -> Result<(), Malformed> {
-        match from.u8()? {
-            HEADER if !self.has_header => self.header(from)?,
-            _ if !self.has_header => return Err(Malformed),
-            PUBLISHERS => self.publishers(from)?,
-            PRESSURE => self.state.pressure = Some(Pressure::read(from)?),
-            LIVE_FIRST => self.state.streams.is_live_first = true,
-            QUEUE => self.queue(from)?,
-            FINGERPRINTS => {
-                let (_, queue) = self.last.as_mut().ok_or(Malformed)?;
-                while !from.is_empty() {
-                    let stored = queue.unreleased_mut().get_mut(&from.u16()?);
-                    *stored.ok_or(Malformed)? = Some(from.non_zero()?);
-                }
-            }
-            QUOTA => {
-                let (_, queue) = self.last.as_mut().ok_or(Malformed)?;
-                queue.set_quota(Quota::read(from)?);
-            }
-            STREAMS => self.state.streams.read_item(from)?,
-            LAST_FED => {
-                let (_, queue) = self
-                    .last
-                    .as_mut()
-                    .filter(|(_, queue)| queue.held.fed.is_none())
-                    .ok_or(Malformed)?;
-                queue.held.change().fed = Some(Box::new(FedPart::none_after(from.u64()?)));
-            }
-            LOANS => {
-                let (_, queue) = self.last.as_mut().ok_or(Malformed)?;
-                queue.held.change().fed.as_mut().ok_or(Malformed)?.loans = Loans::read(from)?;
-            }
-            MESSAGE_AGAIN => {
-                let at_ms = from.u64()?;
-                let first = *self.slots.get(from.u32()? as usize).ok_or(Malformed)?;
-                self.slots
-                    .push(self.state.messages.insert_again(first, at_ms));
-            }
-            MESSAGE => {
-                let at_ms = from.u64()?;
-                self.slots
-                    .push(self.state.messages.insert(from.bytes()?, at_ms));
-            }
-            BROADCASTS => {
-                self.state.broadcasts.finished = read_counter(from)?;
-                self.state.broadcasts.after = from.text()?.into();
-            }
-            WAITING => {
-                let slot = *self.slots.get(from.u32()? as usize).ok_or(Malformed)?;
-                let delivery = self.state.messages.delivery(slot, Options::default());
-                self.state.broadcasts.push(Waiting::read(delivery, from)?);
-            }
-            WITHHELD => self.withheld(from)?,
-            DELIVERY => self.delivery(DELIVERY, from)?,
-            FED_DELIVERY if self.last.is_some() => self.delivery(FED_DELIVERY, from)?,
-            _ => return Err(Malformed),
-        }
-        if from.is_empty() {
-            Ok(())
-        } else {
-            Err(Malformed)
-        }
-    }
-
-    fn publishers(&mut self, from: &mut Fields<'_>) -> Result<(), Malformed> {
-        let mut generations = self.state.publishers.generations.iter_mut();
-        let generation = Arc::make_mut(generations.find(|all| all.is_empty()).ok_or(Malformed)?);
-        while !from.is_empty() && generation.len() < GENERATION_MAX {
-            generation.insert(from.u64()?, from.u64()?);
-        }
-        Ok(())
-    }
-
-    fn queue(&mut self, from: &mut Fields<'_>) -> Result<(), Malformed> {
-        let (session, queue) = read_queue(from)?;
-        if self
-            .last
-            .as_ref()
-            .is_some_and(|(previous, _)| *previous >= session)
-        {
-            return Err(Malformed);
-        }
-        self.finish_queue();
-        self.last = Some((session, queue));
-        self.previous_number = 0;
-        Ok(())
-    }
-
-    fn finish_queue(&mut self) {
-        if let Some((session, mut queue)) = self.last.take() {
-            queue.held.trim();
-            self.state.sums.add(&queue);
-            self.state.withheld.add(session, &queue);
-            self.state.has_refusing |= queue.limits().policy == DropPolicy::Refuse;
-            self.state.sessions.get_or_insert_with(session, || queue);
-        }
-    }
-
-    fn delivery(&mut self, tag: u8, from: &mut Fields<'_>) -> Result<(), Malformed> {
-        let slot = *self.slots.get(from.u32()? as usize).ok_or(Malformed)?;
-        let mut delivery = self.state.messages.delivery(slot, Options::read(from)?);
-        if tag == FED_DELIVERY {
-            self.state.messages.mark_as_fed(&mut delivery);
-        }
-        delivery.number = from.u64()?;
-        delivery.packet_id = from.u16()?;
-        delivery.stage = Stage::read(from)?;
-        let highest = self
-            .last
-            .as_ref()
-            .map_or(self.state.last_orphan, |(_, queue)| queue.last_number);
-        if delivery.number <= self.previous_number || delivery.number > highest {
-            return Err(Malformed);
-        }
-        self.previous_number = delivery.number;
-        match self.last.as_mut() {
-            Some((_, queue)) => queue.restore(delivery, &self.state.messages),
-            None => self.state.orphans.push_back(delivery),
-        }
-        Ok(())
-    }
-
-    fn withheld(&mut self, from: &mut Fields<'_>) -> Result<(), Malformed> {
-        let (_, queue) = self.last.as_mut().ok_or(Malformed)?;
-        let slot = *self.slots.get(from.u32()? as usize).ok_or(Malformed)?;
-        let mut delivery = self.state.messages.delivery(slot, Options::read(from)?);
-        delivery.number = from.u64()?;
-        let until_ms = from.u64()?;
-        queue.push_withheld(Withheld { delivery, until_ms }, &self.state.messages);
-        Ok(())
-    }
-
-    fn header(&mut self, from: &mut Fields<'_>) -> Result<(), Malformed> {
-        let (format, highest, front) = (from.u16()?, from.u16()?, from.u16()?);
-        if !is_known(format) || front >= highest {
-            return Err(Malformed);
-        }
-        self.has_header = true;
-        self.state.streams.is_live_first = format == WITHOUT_FINGERPRINTS;
-        self.state.id_space = IdSpace {
-            highest,
-            front: front.into(),
-        };
-        self.state.last_orphan = read_counter(from)?;
-        while !from.is_empty() {
-            self.state.carried.insert(from.u64()?, from.u64()?);
-        }
-        Ok(())
-    }
-
-    fn finish(mut self) -> Queues {
-        self.finish_queue();
-        for slot in self.slots {
-            self.state.messages.release(slot);
-        }
-        self.state
-    }
 }

@@ -12,6 +12,8 @@ pub enum Limit {
     Quota,
     /// The [`Room`](super::Room) that all queues share, in bytes. The largest queue drops first.
     Memory,
+    /// The [limit](super::SpillLimits) that all spills share, in bytes. It takes the place of `Memory`.
+    Disk,
 }
 
 /// The distance of a queue from one limit.
@@ -26,16 +28,21 @@ pub struct Space {
 impl Queues {
     /// The space of a queue of this state under each limit that applies to it at `now_ms`.
     pub fn space_of(&self, queue: &Queue, now_ms: u64) -> impl Iterator<Item = Space> + use<> {
-        let places = Some(queue.places(now_ms, &self.messages)).filter(|free| *free < usize::MAX);
+        let places = Some(self.places_by_length(queue, now_ms)).filter(|free| *free < usize::MAX);
         // A full queue lacks the space for one more message, or has just dropped a step of itself.
         let margin = queue.bytes() / (queue.delivery_count() as u64).clamp(1, STEPS_MAX);
         let of_user = queue.quota().zip(self.quota_bytes(queue, now_ms));
         let of_user = of_user
             .map(|(quota, most)| most.saturating_sub(self.live_bytes_of_user(quota.user) + margin));
+        let on_disk = self
+            .free_disk_ahead(queue)
+            .filter(|_| !self.keeps_up(queue, now_ms));
+        let in_memory = self.free_memory_for(queue, margin, now_ms);
         [
             (Limit::Length, places.map(|free| free as u64)),
             (Limit::Quota, of_user),
-            (Limit::Memory, self.free_memory_for(queue, margin, now_ms)),
+            (Limit::Memory, in_memory.filter(|_| on_disk.is_none())),
+            (Limit::Disk, on_disk),
         ]
         .into_iter()
         .filter_map(|(limit, free)| Some(Space { limit, free: free? }))

@@ -37,8 +37,13 @@ impl Frozen {
         !self.accounts.is_empty()
     }
 
+    /// Whether the session exists. This visits all sessions.
+    pub fn has_session(&self, id: super::SessionId) -> bool {
+        self.sessions_in_order().any(|session| session.id == id)
+    }
+
     /// The items of a backup, made on demand. Connected clients count as disconnected at `now_ms`. Of the streams, they
-    /// have only the positions of the readers.
+    /// have only the positions of the readers, and of the queues only the heads.
     pub fn backup(&self, queues: &Queues, now_ms: u64) -> impl Iterator<Item = Kind> {
         let has_accounts = self.has_accounts();
         let saved = move |mut message: Message| {

@@ -34,14 +34,14 @@ pub(super) struct Size {
 
 impl Size {
     /// The streams of a connected client are left out, because the findings on streams and consumers cover them.
-    pub fn of(queue: &Queue, unread: impl FnOnce() -> Unread) -> Size {
+    pub fn of(queue: &Queue, queues: &Queues, unread: impl FnOnce() -> Unread) -> Size {
         let (fed, unread) = match queue.is_connected() {
             true => (queue.fed(), Unread::default()),
             false => (Default::default(), unread()),
         };
         Size {
-            queued_messages: queue.counts().deliveries() - fed.count as u64,
-            queued_bytes: queue.bytes() - fed.bytes,
+            queued_messages: queues.counts_of(queue).deliveries() - fed.count as u64,
+            queued_bytes: queues.bytes_of(queue) - fed.bytes,
             unread,
         }
     }
@@ -105,7 +105,9 @@ impl Forecaster {
             } else if !is_behind(queue, queues, now_ms) {
                 continue;
             }
-            let size = Size::of(queue, || Unread::of_session(queues, table, session.id));
+            let size = Size::of(queue, queues, || {
+                Unread::of_session(queues, table, session.id)
+            });
             let first = threats.into_iter().min_by_key(|threat| threat.in_ms);
             let first = first.filter(|_| size.messages() + size.unread.possible > 0);
             forecasts.extend(first.map(|threat| LossForecast {
@@ -136,7 +138,7 @@ impl Forecaster {
         now_ms: u64,
     ) -> Vec<Threat<'static>> {
         // No limit drops the deliveries that a reader has taken from a stream.
-        if queue.counts().deliveries() == queue.fed().count as u64 {
+        if queues.counts_of(queue).deliveries() == queue.fed().count as u64 {
             return Vec::new();
         }
         let threats = queues.space_of(queue, now_ms).filter_map(|space| {
@@ -152,6 +154,7 @@ impl Forecaster {
                     Limit::Length => LossCause::Length,
                     Limit::Quota => LossCause::Quota,
                     Limit::Memory => LossCause::Memory,
+                    Limit::Disk => LossCause::Disk,
                 },
                 refuses: queue.limits().policy == DropPolicy::Refuse,
                 stream: "",

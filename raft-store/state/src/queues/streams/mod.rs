@@ -64,6 +64,17 @@ pub const SEQUENCE_MAX: u64 = u64::MAX / 4;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub u64);
 
+impl StreamId {
+    /// The files of [spills](super::Spill) have the ids above this one, which no epoch reaches.
+    pub(super) const SPILLS: StreamId = StreamId(1 << 63);
+
+    /// Whether it names the files of a spill, and no stream.
+    #[inline]
+    pub fn is_spill(self) -> bool {
+        self > StreamId::SPILLS
+    }
+}
+
 impl fmt::Display for StreamId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

@@ -15,6 +15,7 @@ mod removal;
 mod room;
 mod sessions;
 mod space;
+mod spills;
 mod standing;
 mod streams;
 
