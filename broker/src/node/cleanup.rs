@@ -48,8 +48,8 @@ pub(super) fn queue_after(
         }
     }
     let mut piece = QueuePiece {
-        count: all as u64,
-        bytes: queue.bytes(),
+        count: queues.counts_of(queue).deliveries(),
+        bytes: queues.bytes_of(queue),
         withheld: queue.withheld_count() as u64,
         withheld_until_ms: queue.withheld_until_ms().map(on_calendar),
         found: Vec::with_capacity(taken.len()),

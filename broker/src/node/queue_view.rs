@@ -39,14 +39,19 @@ pub(super) fn state(engine: &Engine) -> QueuesState {
 }
 
 /// Fills in the counts of a persistent session, and the suspended parts of any session.
-pub(super) fn complete_row(row: &mut ClientRow, table: &Table, queue: Option<&Queue>) {
+pub(super) fn complete_row(
+    row: &mut ClientRow,
+    table: &Table,
+    queues: &Queues,
+    queue: Option<&Queue>,
+) {
     row.suspended = suspended_parts(table, &row.client_id, queue);
     if let Some(queue) = queue {
-        let counts = queue.counts();
+        let counts = queues.counts_of(queue);
         (row.inflight, row.queue) = (counts.in_flight, counts.waiting);
         if is_complete(queue) {
             row.queue_is_replicated = true;
-            row.queue_bytes = queue.bytes();
+            row.queue_bytes = queues.bytes_of(queue);
             row.queue_max = queue.limits().waiting_max.into();
             row.queue_grows = queue.limits().growth == Growth::Auto;
         }
@@ -65,7 +70,7 @@ pub(super) fn complete_subscribers(engine: &Engine, subscribers: &mut [LiveSubsc
             };
             live.queue_is_full = Some(queues.is_at_limit(queue, now_ms));
             if !live.connected {
-                let counts = queue.counts();
+                let counts = queues.counts_of(queue);
                 (live.inflight, live.queue) = (counts.in_flight, counts.waiting);
             }
             if is_complete(queue) {

@@ -105,7 +105,7 @@ impl ReplicatedView for TableView {
         let session = table.session(client_id)?;
         let now_ms = raftmq_telemetry::clock::steady_ms();
         let mut row = client_row::from_table(session, &self.engine, now_ms);
-        queue_view::complete_row(&mut row, &table, queues.queue(session.id));
+        queue_view::complete_row(&mut row, &table, &queues, queues.queue(session.id));
         Some(KnownSession {
             row,
             local_address: session.attributes().local_address,

@@ -57,7 +57,7 @@ impl Sessions for TableSessions {
             let queue = || queues.queue(session.id);
             let row = || {
                 let mut row = client_row::from_table(session, engine, now_ms);
-                queue_view::complete_row(&mut row, &table, queue());
+                queue_view::complete_row(&mut row, &table, &queues, queue());
                 row
             };
             let queue = needs_queues.then(queue).flatten();

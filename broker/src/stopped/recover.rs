@@ -77,6 +77,9 @@ impl Recover {
         let table = node.table().freeze();
         let items = table.backup(node.queues(), steady_ms());
         items.for_each(|item| contents.add(&item));
+        let spills = node.queues().spills().iter();
+        let spills = spills.filter(|spill| table.has_session(spill.session()));
+        contents.queued_messages += spills.map(|spill| spill.count()).sum::<u64>();
         contents.connectors = table.connectors().len() as u64;
         for (stream, definition) in table.streams() {
             let state = node.queues().stream(stream);

@@ -165,6 +165,11 @@ impl Newcomer<'_> {
             };
             let has_denied = has_denied(&self.engine, session, is_denied).await;
             gets_all = !has_denied.map_err(|_| unknown_session())?;
+            // Nobody searches the messages on disk, so any of them can have a denied topic.
+            let is_restricted = own.is_some() || self.identity.is_restricted(&self.extensions);
+            let queues = self.engine.store.queues().read();
+            gets_all &=
+                !(is_restricted && queues.queue(session).is_some_and(|queue| queue.has_spill()));
         }
         let why = "another user has the session of this client identifier, and access rules deny some of its topics";
         gets_all.then_some(guard).ok_or_else(|| refused(why))

@@ -187,6 +187,7 @@ fn is_at_rest(engine: &Engine, client_id: &str, won: &WonClaim, settings: &Engin
     let queues = engine.store.queues().read();
     queues.queue(claim.session).is_some_and(|queue| {
         queue.after(0).len() + queue.withheld_count() + queue.unreleased().len() == 0
+            && !queue.has_spill()
     })
 }
 

@@ -3,7 +3,7 @@
 use super::walk::Walk;
 use raftmq_store::{
     Slice,
-    queues::{Claim, Queue, Queues, Record, Records, SessionId},
+    queues::{Claim, Queue, Queues, Record, Records, SessionId, Spill},
     table::{Epoch, Session, Table},
 };
 use std::{
@@ -114,6 +114,20 @@ fn judge(queues: &Queues, table: &Table, session: SessionId, waited: Duration) -
     };
     if queue.is_connected() && table.is_node_up(queue.node().into()) && waited < GRACE {
         return Verdict::Undecided;
+    }
+    // The jobs in a spill pass through the head, from where they go to the other members.
+    if record == Record::Ended(session) && queues.spill_of(queue).is_some_and(Spill::has_jobs) {
+        if queue.is_connected() {
+            let (claim, sent_upto) = (Claim { session, epoch }, None);
+            return Verdict::NeedsFirst(Record::Disconnected { claim, sent_upto });
+        }
+        return match queue.unsent(0..=u64::MAX).take(PART_DELIVERIES).last() {
+            Some((_, last)) => Verdict::NeedsFirst(Record::Ending {
+                session,
+                upto: last.number,
+            }),
+            None => Verdict::Undecided,
+        };
     }
     let is_divisible = record == Record::Ended(session) && queues.room().is_some();
     let mut unsent = queue.unsent(0..=u64::MAX).take_while(|_| is_divisible);

@@ -146,10 +146,7 @@ impl Deliverer<'_> {
             has_account_news,
             strikes: is_wary.then(|| (&*self.engine.strikes, &*entry.client_id)),
         });
-        cursor.unread = match cursor.has_more {
-            true => queue.after(cursor.read_upto).len(),
-            false => 0,
-        };
+        cursor.follow(queue, &queues);
         cursor.done_urgency = match !cursor.has_more && queues.has_ample_room(queue) {
             true => Urgency::Idle,
             false => Urgency::Lazy,
@@ -171,7 +168,7 @@ impl Reading<'_> {
         let queue = self.queue;
         self.session.inbound.restore_qos2(queue.fingerprints());
         self.cursor.has_more = true;
-        self.cursor.qos_0_upto = queue.last_qos_0().unwrap_or(0);
+        self.cursor.find_qos_0(queue, self.queues);
         for delivery in queue.after(0).take(queue.begun()) {
             self.cursor.read_upto = delivery.number;
             let state = match delivery.stage {

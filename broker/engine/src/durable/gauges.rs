@@ -3,7 +3,7 @@
 //! Every node has every queue, but only one counts it: the session's node, or the lowest node that is up.
 
 use crate::node::engine::Engine;
-use raftmq_store::queues::{Counts, Queues};
+use raftmq_store::queues::{Counts, Queues, Spill};
 use raftmq_telemetry::counters::Stat;
 use std::sync::{Arc, Weak};
 
@@ -12,6 +12,7 @@ pub(super) struct OfflineWatch {
     /// The engine's store owns this value.
     engine: Weak<Engine>,
     counted: Vec<(u64, Counts)>,
+    spilled: u64,
 }
 
 impl OfflineWatch {
@@ -19,6 +20,7 @@ impl OfflineWatch {
         OfflineWatch {
             engine: Arc::downgrade(engine),
             counted: Vec::new(),
+            spilled: 0,
         }
     }
 
@@ -27,7 +29,10 @@ impl OfflineWatch {
             return;
         };
         let queues = engine.store.queues().read();
-        if self.counted != queues.offline_by_node() {
+        let spilled = queues.spills().iter().map(Spill::count).sum();
+        if std::mem::replace(&mut self.spilled, spilled) != spilled
+            || self.counted != queues.offline_by_node()
+        {
             queues.offline_by_node().clone_into(&mut self.counted);
             count_offline(&engine, &queues);
         }

@@ -3,8 +3,8 @@
 use crate::node::engine::Engine;
 use raftmq_proto::versions::WITH_BUDGETS;
 use raftmq_store::{
-    Urgency,
-    queues::{LAPSED_MAX, Record, Records},
+    QueueLog, Urgency,
+    queues::{LAPSED_MAX, Queue, Record, Records, SessionId, SpillRecord},
 };
 
 /// The most deliveries that one record removes, so that applying it takes a few milliseconds.
@@ -38,11 +38,14 @@ pub async fn purge(engine: &Engine, client_id: &str) -> Result<u64, PurgeError> 
         .map(|session| session.id);
     let session = session.ok_or(PurgeError::NoQueue)?;
     let log = engine.store.queues();
-    let last = log.read().queue(session).map(|queue| queue.last_number());
-    let last = last.ok_or(PurgeError::NoQueue)?;
+    let last_number = || log.read().queue(session).map(Queue::last_number);
+    last_number().ok_or(PurgeError::NoQueue)?;
     if !engine.store.uses_protocol(WITH_BUDGETS) {
         return Err(PurgeError::NotUpgraded);
     }
+    // The spill goes first, or the leader would fill the head from it.
+    let spilled = purge_spill(log, session).await?;
+    let last = last_number().ok_or(PurgeError::NoQueue)?;
     let (mut removed, mut upto) = (0, 0);
     loop {
         let before = removed;
@@ -67,9 +70,34 @@ pub async fn purge(engine: &Engine, client_id: &str) -> Result<u64, PurgeError> 
             });
         }
         if records.is_empty() {
-            return Ok(removed);
+            return Ok(removed + spilled);
         }
         let applied = log.proposer().propose(records, Urgency::Awaited).await;
         applied.map_err(|_| PurgeError::Unavailable)?;
     }
+}
+
+/// Returns the number of the messages that were on disk, without those that have reached the head meanwhile.
+async fn purge_spill(log: &QueueLog, session: SessionId) -> Result<u64, PurgeError> {
+    let mut records = Records::default();
+    let (count, last_number) = {
+        let queues = log.read();
+        let queue = queues.queue(session);
+        let Some((queue, spill)) = queue.and_then(|queue| Some((queue, queues.spill_of(queue)?)))
+        else {
+            return Ok(0);
+        };
+        records.push(&Record::Spill(SpillRecord::Purged {
+            spill: spill.id(),
+            before: spill.numbers().end,
+        }));
+        (spill.count(), queue.last_number())
+    };
+    let applied = log.proposer().propose(records, Urgency::Awaited).await;
+    applied.map_err(|_| PurgeError::Unavailable)?;
+    let now = log
+        .read()
+        .queue(session)
+        .map_or(last_number, Queue::last_number);
+    Ok(count.saturating_sub(now - last_number))
 }

@@ -71,7 +71,7 @@ impl Balancer<'_> {
             return (Load::Free, 0);
         };
         let (mut deliveries, limits) = (queue.after(0), queue.limits());
-        let count = deliveries.len();
+        let count = deliveries.len() + queues.spilled(queue) as usize;
         let waiting = count.saturating_sub(limits.window.into());
         let oldest_at_ms = deliveries
             .next()
@@ -86,10 +86,11 @@ impl Balancer<'_> {
             oldest.until_ms == Withheld::INDEFINITELY && !oldest.delivery.options().group.is_empty()
         });
         // The queue lacks the jobs whose records are on their way, so it counts as stalled well before it is full.
-        let least = match is_denied || waiting > limits.waiting_max as usize / 4 {
-            true => Load::Stalled,
-            false => Load::Free,
-        };
+        let least =
+            match is_denied || queue.has_spill() || waiting > limits.waiting_max as usize / 4 {
+                true => Load::Stalled,
+                false => Load::Free,
+            };
         (backlog.load().max(least), count)
     }
 }

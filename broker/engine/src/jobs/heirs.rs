@@ -192,7 +192,9 @@ impl<'s> Heirs<'s> {
                     true => Fitness::Busy,
                     false => Fitness::Absent,
                 };
-                (fitness, self.queues.places_in(queue, self.now_ms))
+                // A member with a backlog on disk takes no job over.
+                let places = self.queues.places_in(queue, self.now_ms);
+                (fitness, if queue.has_spill() { 0 } else { places })
             }
             None if member.is_queued() && member.recipient.is_inherited => {
                 (Fitness::Absent, usize::MAX)

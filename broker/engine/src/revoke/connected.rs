@@ -83,7 +83,9 @@ impl Subscriptions<'_> {
         let has_messages = cursor.is_some_and(|cursor| {
             let queues = self.engine.store.queues().read();
             let queue = queues.queue(cursor.claim.session);
-            queue.is_some_and(|queue| queue.after(0).len() + queue.withheld_count() > 0)
+            queue.is_some_and(|queue| {
+                queue.after(0).len() + queue.withheld_count() > 0 || queue.has_spill()
+            })
         });
         if has_messages {
             self.review_anew(key);

@@ -14,6 +14,7 @@ use crate::{
 };
 use raftmq_mqtt::session::Waiting;
 use raftmq_plugin_api::Extensions;
+use raftmq_store::queues::Queue;
 
 impl SessionEntry {
     /// The rights by which the session's messages are judged, if it is under review.
@@ -174,7 +175,7 @@ impl SessionEntry {
             may_reinstate || !verdict.is_empty(),
         );
         let is_changing = was_changing || review.is_changing;
-        if is_changing {
+        if is_changing || review.upto == u64::MAX {
             review.upto = self.last_queued(engine);
         }
         let goes_on = is_changing || self.has_unjudged(engine, review.upto);
@@ -205,9 +206,12 @@ impl SessionEntry {
     fn last_queued(&self, engine: &Engine) -> u64 {
         self.cursor.as_ref().map_or(0, |cursor| {
             let queues = engine.store.queues().read();
-            queues
-                .queue(cursor.claim.session)
-                .map_or(0, |queue| queue.last_number())
+            // The deliveries of a spill get their numbers later.
+            let last = |queue: &Queue| match queue.has_spill() {
+                true => u64::MAX,
+                false => queue.last_number(),
+            };
+            queues.queue(cursor.claim.session).map_or(0, last)
         })
     }
 
@@ -220,6 +224,7 @@ impl SessionEntry {
             next.is_some_and(|delivery| delivery.number <= upto)
         });
         is_queued
+            || upto == u64::MAX
             || self.replay.is_some()
             || self.connection.as_ref().is_some_and(|it| it.requests > 0)
     }

@@ -18,7 +18,7 @@ fn topic_of<'q>(queues: &'q Queues, delivery: &Delivery) -> Option<&'q str> {
     Some(publication_in(message)?.topic)
 }
 
-/// Whether the queue has a message, waiting or in flight, on a denied topic. Sees every record that was applied on any
+/// Whether the head of the queue has a message, waiting or in flight, on a denied topic. Sees every record that was applied on any
 /// node before the call.
 pub(crate) async fn has_denied(
     engine: &Engine,

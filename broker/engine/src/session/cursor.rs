@@ -20,7 +20,7 @@ use raftmq_mqtt::{
 };
 use raftmq_store::{
     Urgency,
-    queues::{Claim, Record},
+    queues::{Claim, Queue, Queues, Record, Spill},
 };
 use std::cell::Cell;
 
@@ -65,6 +65,27 @@ impl Cursor {
             reserved: None,
             pending_claim: None,
         })
+    }
+
+    /// Notes how far the QoS 0 deliveries reach. Those in a spill have no numbers yet.
+    pub(crate) fn find_qos_0(&mut self, queue: &Queue, queues: &Queues) {
+        self.qos_0_upto = match queues.spill_of(queue).is_some_and(Spill::has_qos_0) {
+            true => u64::MAX,
+            false => queue.last_qos_0().unwrap_or(0),
+        };
+    }
+
+    /// Notes what is left after a reading of the queue.
+    #[inline(always)]
+    pub(crate) fn follow(&mut self, queue: &Queue, queues: &Queues) {
+        self.has_more |= queue.has_spill();
+        self.unread = match self.has_more {
+            true => queue.after(self.read_upto).len() + queues.spilled(queue) as usize,
+            false => 0,
+        };
+        if self.qos_0_upto == u64::MAX {
+            self.find_qos_0(queue, queues);
+        }
     }
 
     /// Whether a new QoS 0 message would overtake one in the queue [MQTT-4.6.0-5].

@@ -114,7 +114,7 @@ impl Host for NodeHost {
             .map(|session| session.id);
         let queues = engine.store.queues().read();
         let queue = session.and_then(|session| queues.queue(session));
-        queue.map_or(0, |queue| queue.after(0).len())
+        queue.map_or(0, |queue| queues.counts_of(queue).deliveries() as usize)
     }
 
     fn stream(&self, name: &str, client_id: &str) -> Option<KnownStream> {

@@ -94,7 +94,7 @@ fn of_queue(engine: &Engine, client_id: &str, interval: Duration) -> Option<Read
         name: ("session", client_id.to_owned(), String::new()),
         front: first.number,
         done: first.number,
-        waiting: queue.counts().deliveries(),
+        waiting: queues.counts_of(queue).deliveries(),
         is_present: session.connected || is_recent(session.disconnected_at_ms),
         is_own: u64::from(session.node) == engine.node_id,
         oldest: Oldest::Known(OldestMessage {

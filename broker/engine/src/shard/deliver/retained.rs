@@ -26,8 +26,12 @@ impl Deliverer<'_> {
         };
         let queued = entry.cursor.as_ref().and_then(|cursor| {
             let queues = self.engine.store.queues().read();
-            let last = queues.queue(cursor.claim.session)?.after(0).last()?;
-            Some(last.number)
+            let queue = queues.queue(cursor.claim.session)?;
+            match queue.has_spill() {
+                // Older messages will get higher numbers, so no number shows that a message is newer.
+                true => Some(u64::MAX),
+                false => Some(queue.after(0).last()?.number),
+            }
         });
         LiveMark {
             noted: entry.replay.as_ref().map_or(0, |replay| replay.noted),
