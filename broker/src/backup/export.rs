@@ -3,7 +3,7 @@
 use raftmq_api::{BackupExtent, BackupStream, ReplicationError};
 use raftmq_engine::Engine;
 use raftmq_store::{
-    Urgency,
+    StreamReadError, Urgency,
     queues::{Queues, Records},
 };
 use raftmq_telemetry::clock::steady_ms;
@@ -40,6 +40,7 @@ pub async fn export(
     raftmq_engine::await_broadcasts(&store).await;
     let (out, chunks) = mpsc::channel(4);
     tokio::task::spawn_blocking(move || {
+        let pin = store.queues().streams().pin_spills();
         let queues = Queues::clone(&store.queues().read());
         let table = store.table().freeze();
         let send = |bytes: Vec<u8>| {
@@ -47,8 +48,16 @@ pub async fn export(
                 .map_err(|_| io::Error::other("the client has disconnected"))
         };
         let (files, runtime) = (store.queues().streams(), tokio::runtime::Handle::current());
-        let read: ReadStream<'_> =
-            &|id, from, limits| runtime.block_on(files.read(id, from, limits));
+        let read: ReadStream<'_> = &|id, from, limits| {
+            let read = runtime.block_on(files.read(id, from, limits));
+            let is_whole = read.as_ref().is_ok_and(|batch| batch.gap == 0);
+            match id.is_spill() && !is_whole && !pin.has_held() {
+                true => Err(StreamReadError::Unavailable(
+                    "its disk is nearly full, or it fell behind the others".into(),
+                )),
+                false => read,
+            }
+        };
         let source = Source {
             table: &table,
             queues: &queues,

@@ -156,6 +156,14 @@ async fn add_to_queues(engine: &Engine, items: &[Kind]) -> Result<(), ImportErro
     {
         return Err(refused("the limit for all queues together is reached"));
     }
+    if !log
+        .read()
+        .has_disk_to_restore(records.as_bytes().len() as u64)
+    {
+        return Err(refused(
+            "the limit for backlogs on disk, mqtt.max_queued_disk, is reached",
+        ));
+    }
     let proposer = log.proposer();
     proposer
         .propose(records, Urgency::Awaited)

@@ -9,13 +9,13 @@ use raftmq_api::BackupExtent;
 use raftmq_connector_api::exported_url;
 use raftmq_proto::v1::{self, backup_item::Kind, backup_stream::Part};
 use raftmq_store::{
-    Batch, ReadLimits, StreamReadError,
-    queues::Queues,
+    Batch, ReadLimits, StoredEntry, StreamReadError,
+    queues::{Queues, Spill, SpilledParts},
     streams::{Entry, StreamId, connector_of},
     table::Frozen,
 };
 use raftmq_telemetry::clock::calendar_offset_ms;
-use std::{io, ops::Range};
+use std::{collections::HashMap, fmt::Display, io, ops::Range};
 
 /// [`Source::write`] passes on its output at this size.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -65,10 +65,52 @@ impl Source<'_> {
         for stored in self.table.connectors() {
             self.push_connector(stored, &mut push)?;
         }
-        let mut items = self.table.backup(self.queues, self.now_ms);
-        items.try_for_each(&mut push)?;
+        let mut spills = self.spills();
+        for item in self.table.backup(self.queues, self.now_ms) {
+            if let Kind::Queue(front @ v1::BackupQueue { place: 0, .. }) = &item
+                && let Some(parts) = spills.remove(&*front.client_id)
+            {
+                self.push_spill(&front.client_id, parts, &mut push)?;
+            }
+            push(item)?;
+        }
         out(writer.finish())?;
         Ok(contents)
+    }
+
+    /// The backlogs on disk, by client identifier. A queue can outlast its session.
+    fn spills(&self) -> HashMap<&str, SpilledParts<'_>> {
+        let sessions = self.queues.spills().iter().map(Spill::session);
+        let sessions = sessions.filter(|session| self.table.has_session(*session));
+        let parts = sessions.filter_map(|session| {
+            let client_id = &**self.queues.queue(session)?.client_id();
+            Some((client_id, self.queues.spilled_parts(session)?))
+        });
+        parts.collect()
+    }
+
+    /// Leaves out only the messages that no node has intact, which the client would not get either.
+    fn push_spill(
+        &self,
+        client_id: &str,
+        mut parts: SpilledParts<'_>,
+        push: &mut dyn FnMut(Kind) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let failed = |error: &dyn Display| {
+            io::Error::other(format!("the backlog of {client_id:?}: {error}"))
+        };
+        while !parts.numbers.is_empty() {
+            let from = parts.numbers.start;
+            let batch =
+                (self.read_stream)(parts.id, from, ITEM_LIMITS).map_err(|error| failed(&error))?;
+            if batch.next <= from {
+                return Err(failed(&format_args!("this node lacks message {from}")));
+            }
+            let part = parts.part(batch.entries.iter().map(entry_of));
+            push(Kind::Queue(part.map_err(|error| failed(&error))?))?;
+            parts.numbers.start = batch.next;
+        }
+        Ok(())
     }
 
     /// The own streams of a connector, or those of none.
@@ -138,6 +180,15 @@ impl Source<'_> {
     }
 }
 
+fn entry_of(stored: &StoredEntry) -> Entry<'_> {
+    Entry {
+        sequence: stored.sequence,
+        at_ms: stored.at_ms,
+        user: &stored.user,
+        frame: &stored.frame,
+    }
+}
+
 /// Skips the messages that the stream drops meanwhile.
 fn push_messages(
     read: ReadStream<'_>,
@@ -163,13 +214,7 @@ fn push_messages(
         }
         let mut entries = Vec::new();
         for stored in batch.entries.iter().filter(|it| it.sequence < numbers.end) {
-            let entry = Entry {
-                sequence: stored.sequence,
-                at_ms: stored.at_ms,
-                user: &stored.user,
-                frame: &stored.frame,
-            };
-            entry.append_to(ENTRIES_ID, &mut entries);
+            entry_of(stored).append_to(ENTRIES_ID, &mut entries);
         }
         if !entries.is_empty() {
             push(Part::Entries(entries.into()))?;
