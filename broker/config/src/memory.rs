@@ -15,14 +15,15 @@ const SPARE_PARTS: u64 = 4;
 /// A size, or `"auto"`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemoryLimit {
-    /// Follows the memory of the machine or of the control group, whichever is less.
+    /// Follows the machine: its disk, or its memory or that of the control group, whichever is less.
     Auto,
     /// This size.
     Fixed(ByteCount),
 }
 
 impl MemoryLimit {
-    fn fixed_bytes(self) -> Option<u64> {
+    /// `None` stands for `auto`.
+    pub fn fixed_bytes(self) -> Option<u64> {
         match self {
             MemoryLimit::Auto => None,
             MemoryLimit::Fixed(size) => Some(size.get() as u64),

@@ -8,7 +8,7 @@ use super::listener::{LISTENER_SETTINGS, ListenerConfig};
 use super::settings::{Config, Setting};
 
 /// Excludes secrets and machine-specific settings (addresses, directories, buffer sizes).
-const KEYS: [&str; 48] = [
+const KEYS: [&str; 49] = [
     "node.compatibility",
     "mqtt.max_packet_size",
     "mqtt.max_payload_size",
@@ -20,6 +20,7 @@ const KEYS: [&str; 48] = [
     "mqtt.min_inflight",
     "mqtt.max_queued_messages",
     "mqtt.max_queued_bytes",
+    "mqtt.max_queued_disk",
     "mqtt.queue_drop",
     "mqtt.queue_qos0",
     "mqtt.max_queue_time",

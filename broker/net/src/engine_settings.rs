@@ -34,6 +34,8 @@ pub struct EngineSettings {
     pub min_inflight: Option<u16>,
     /// Whether `queue_drop` has its default. Any other value asks for a queue that is full at its number.
     has_default_queue_drop: bool,
+    /// See `mqtt.max_queued_disk`; `None` stands for `auto`.
+    pub max_queued_disk_bytes: Option<u64>,
     /// Whether `mqtt.queue_drop` is `refuse`.
     pub refuses_when_full: bool,
     /// See `mqtt.max_queued_messages`.
@@ -122,6 +124,7 @@ impl EngineSettings {
             min_inflight: mqtt.min_inflight,
             outbound_limits: outbound_limits(mqtt),
             has_default_queue_drop: mqtt.queue_drop == config.node.compatibility.queue_drop(),
+            max_queued_disk_bytes: mqtt.max_queued_disk.fixed_bytes(),
             refuses_when_full: mqtt.queue_drop == QueueDrop::Refuse,
             max_queue_time: mqtt.max_queue_time,
             durability: mqtt.sessions,

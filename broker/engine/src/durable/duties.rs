@@ -27,6 +27,8 @@ pub(crate) struct Hints {
     pub(crate) quota_sessions: Vec<SessionId>,
     pub(crate) quota_users: Vec<Arc<str>>,
     pub(crate) all_quotas: bool,
+    /// Whether jobs have come from a spill, so that the search for other members should not pause.
+    pub has_loaded_jobs: bool,
 }
 
 impl Duties {
@@ -50,6 +52,11 @@ impl Duties {
             TableEvent::Outgoing | TableEvent::StreamsChanged => {}
             _ => return,
         }
+        self.wake();
+    }
+
+    pub(super) fn note_loaded_jobs(&self) {
+        self.hints.lock().has_loaded_jobs = true;
         self.wake();
     }
 

@@ -14,6 +14,7 @@
 //! | `limits`, `quotas` | the limits that records carry; the limit of each queue's user |
 //! | `duties` | hints for the leader's task, `runtime/leader_duties` |
 //! | `ends`, `chosen_ends` | finds queues whose session has ended, and tells an expiry from a wanted end |
+//! | `spill_loader`, `spill_limits` | large backlogs on disk: the leader loads them, and gives them their part of the disks |
 //! | `inherited` | sessions whose queues are still being imported |
 //! | `purge` | empties a queue for an operator |
 //! | `backlog`, `gauges` | the longest and fullest queues, and their first losses; the messages of offline sessions |
@@ -45,4 +46,6 @@ mod passed;
 pub(crate) mod purge;
 pub(crate) mod quotas;
 mod replicate;
+pub(crate) mod spill_limits;
+pub(crate) mod spill_loader;
 pub(crate) mod walk;

@@ -53,6 +53,10 @@ pub(crate) struct StaleSearch {
     /// The queues that the walk has passed, and that wait for their visit. The next is last.
     pending: Vec<SessionId>,
     next_pass_ms: u64,
+    /// Whether the next pass begins without a pause, because a spill has refilled a queue with jobs.
+    pub is_hurried: bool,
+    /// When `given` was last cleared. Hurried passes share it, so an ordinary member gets no more jobs through them.
+    given_since_ms: u64,
     rest: Rest,
     /// The jobs and bytes that each ordinary member has got in this pass.
     given: FxHashMap<SessionId, (usize, usize)>,
@@ -100,13 +104,17 @@ impl StaleSearch {
         let pause_ms = PAUSE_MS.max(queues.iter().len() as u64 / QUEUES_PER_MS);
         if !self.walk.is_running() {
             // The clock may have been set back.
-            if (now_ms..=now_ms + pause_ms).contains(&self.next_pass_ms)
+            let is_paused = (now_ms..=now_ms + pause_ms).contains(&self.next_pass_ms);
+            if (is_paused && !std::mem::take(&mut self.is_hurried))
                 || self.rest.lasts(revision, now_ms)
             {
                 return false;
             }
             self.rest = Rest::after_scan_of(revision, now_ms);
-            self.given.clear();
+            if !is_paused || now_ms.abs_diff(self.given_since_ms) >= PAUSE_MS {
+                self.given.clear();
+                self.given_since_ms = now_ms;
+            }
             self.walk.begin();
         }
         let mut round = Round {

@@ -4,8 +4,15 @@
 use crate::{
     access::members::MemberRules,
     durable::{
-        broadcasts, ends::Suspects, forwarding, idle::Revision, limits::room, observer::Observer,
+        broadcasts,
+        ends::Suspects,
+        forwarding,
+        idle::Revision,
+        limits::room,
+        observer::Observer,
         quotas::QuotaReview,
+        spill_limits::{self, Eviction, Offer, Shortage},
+        spill_loader,
     },
     jobs::{
         heirs::ordinary_places,
@@ -20,7 +27,10 @@ use crate::{
     },
 };
 use raftmq_platform::clock::until_tick;
-use raftmq_proto::{v1, versions::WITH_LIVE_FIRST};
+use raftmq_proto::{
+    v1,
+    versions::{WITH_LIVE_FIRST, WITH_SPILLS},
+};
 use raftmq_store::{
     RecordsLost, Urgency,
     queues::{Queues, Record, Records, Room},
@@ -53,6 +63,9 @@ struct Work {
     quotas: QuotaReview,
     room_set_at: Option<Instant>,
     freeing: Freeing,
+    eviction: Eviction,
+    /// Ends by itself when no spill is left, or this node no longer leads.
+    loader: Option<JoinHandle<()>>,
     holders: Holders,
     readers: ReaderReview,
     /// Whether this leader has proposed its own salt. Its data directory may be a copy.
@@ -77,9 +90,37 @@ impl Work {
         crate::streams::budget_readers(queues, table, records);
         self.has_salted = self.has_salted || crate::streams::renew_salt(table, records);
         limits::enforce(queues, table, steady_ms(), records);
+        // Spills give way first.
+        let missing_bytes = missing_bytes.saturating_sub(spill_limits::evictable_bytes(queues));
         self.freeing.step(queues, missing_bytes, now, records);
         self.holders.check(queues, table, now, records);
         self.readers.advance(queues, table, now, records);
+    }
+
+    fn tend_spills(
+        &mut self,
+        engine: &Arc<Engine>,
+        queues: &Queues,
+        offer: &Offer<'_>,
+        records: &mut Records,
+    ) {
+        spill_limits::follow_disks(queues, offer, records);
+        if queues.spills().is_empty() {
+            return;
+        }
+        if self.loader.as_ref().is_none_or(JoinHandle::is_finished) {
+            self.loader = Some(tokio::spawn(spill_loader::run(engine.clone())));
+        }
+        let log = engine.store.queues();
+        if let of_spills @ 1.. = log.spill_shortfall_bytes() {
+            let shortage = Shortage {
+                of_spills,
+                of_streams: log.stream_shortfall_bytes(),
+                droppable_bytes: limits::droppable_bytes(queues),
+            };
+            self.eviction
+                .step(queues, shortage, Instant::now(), records);
+        }
     }
 
     fn set_room(&mut self, room: Room, queues: &Queues, records: &mut Records) {
@@ -135,6 +176,7 @@ pub(super) async fn run(engine: Arc<Engine>) {
         work.quotas.sessions.append(&mut hints.quota_sessions);
         work.quotas.users.append(&mut hints.quota_users);
         work.quotas.needs_pass |= hints.all_quotas || examines_all;
+        work.search.is_hurried |= hints.has_loaded_jobs;
         work.suspects.add(hints.sessions, Instant::now());
         on_duty = round(&engine, &mut work).await.is_ok().then_some(work);
     }
@@ -144,6 +186,7 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
     let (mut records, mut ends) = (Records::default(), Records::default());
     let room = room(engine);
     let revision = Revision::of(engine);
+    let disks = engine.store.queues().disks();
     let (unwanted, uncaptured) = {
         let queues = engine.store.queues().read();
         let table = engine.store.table().read();
@@ -159,6 +202,19 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
         }
         if let Some(room) = room {
             work.set_room(room, &queues, &mut records);
+        }
+        if let Some(room) = room.filter(|_| table.protocol_in_use() >= WITH_SPILLS) {
+            let offer = Offer {
+                setting: engine.settings.max_queued_disk_bytes,
+                disks: &disks,
+                room_bytes: room.bytes,
+                memory_bytes: engine
+                    .store
+                    .queues()
+                    .spill_memory_bytes
+                    .unwrap_or(room.bytes),
+            };
+            work.tend_spills(engine, &queues, &offer, &mut records);
         }
         if work.quotas.advance(&queues, &table, &mut records) {
             engine.queue_duties.wake();

@@ -83,6 +83,14 @@ impl<'q> Droppable<'q> {
     }
 }
 
+/// The space that the streams can free.
+pub(crate) fn droppable_bytes(queues: &Queues) -> u64 {
+    queues
+        .streams()
+        .map(|stream| Droppable::new(stream).bytes)
+        .sum()
+}
+
 impl Freeing {
     /// Drops the oldest segments of the largest streams. If all that may go is less than `missing_bytes`, something
     /// else has filled the disks: the streams then keep their history, and the nodes refuse new messages.
@@ -98,7 +106,7 @@ impl Freeing {
         }
         self.last_step_at = Some(now);
         let mut all: Vec<_> = queues.streams().map(Droppable::new).collect();
-        if all.iter().map(|it| it.bytes).sum::<u64>() < missing_bytes {
+        if droppable_bytes(queues) < missing_bytes {
             return;
         }
         let mut freed_bytes = 0;

@@ -1,0 +1,125 @@
+//! Moves the deliveries of spills from this node's files into the heads of their queues. Only the leader does this, but
+//! each record counts once, so two leaders do no harm.
+
+use crate::node::engine::Engine;
+use futures::future::join_all;
+use raftmq_mqtt::publication::Publication;
+use raftmq_store::{
+    Batch, ReadLimits, StoredEntry, StreamReadError, Urgency,
+    queues::{ImportedDelivery, Queues, Record, Records, Rights, Spill, SpillRecord},
+    streams::StreamId,
+    table::Table,
+};
+use raftmq_telemetry::{clock::steady_ms, log_limit::LogLimit};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// The loads of one round together. The messages of clients pass between two rounds.
+const ROUND_BYTES: u64 = 1 << 20;
+/// The longest wait for a commit. A file can also become readable without one, by its repair.
+const PAUSE: Duration = Duration::from_millis(200);
+
+static UNREADABLE: LogLimit = LogLimit::new(1);
+
+/// The next part of one spill.
+struct Load {
+    spill: StreamId,
+    from: u64,
+    bytes: u64,
+    has_jobs: bool,
+}
+
+/// Runs while this node leads and there is a spill.
+pub(crate) async fn run(engine: Arc<Engine>) {
+    let log = engine.store.queues();
+    while log.leads() && engine.lease.is_held() && !log.read().spills().is_empty() {
+        let applied = log.applied_index();
+        let loads = wanted(&log.read(), &engine.store.table().read());
+        let mut records = Records::default();
+        let reads = loads.iter().map(|load| {
+            let limits = ReadLimits {
+                messages: usize::MAX,
+                bytes: load.bytes as usize,
+            };
+            log.streams().read(load.spill, load.from, limits)
+        });
+        for (load, read) in loads.iter().zip(join_all(reads).await) {
+            match read {
+                Ok(batch) => push_loaded(load, &batch, steady_ms(), &mut records),
+                Err(StreamReadError::Ended) => {}
+                Err(error) if UNREADABLE.admit(Instant::now()).is_some() => {
+                    tracing::warn!(%error, "a backlog on disk waits for the repair of its file");
+                }
+                Err(_) => {}
+            }
+        }
+        if records.is_empty() {
+            let _ = tokio::time::timeout(PAUSE, log.reached(applied + 1)).await;
+        } else if (log.proposer().propose(records, Urgency::Awaited).await).is_err() {
+            return;
+        } else if loads.iter().any(|load| load.has_jobs) {
+            engine.queue_duties.note_loaded_jobs();
+        }
+    }
+}
+
+fn wanted(queues: &Queues, table: &Table) -> Vec<Load> {
+    let load = |spill: &Spill| {
+        let client_id = queues.queue(spill.session())?.client_id();
+        let is_suspended = table.suspension_of(client_id).is_some()
+            && table.subscriptions_of(client_id).next().is_none();
+        let rights = if is_suspended {
+            Rights::Suspended
+        } else {
+            Rights::Some
+        };
+        Some(Load {
+            spill: spill.id(),
+            from: spill.numbers().start,
+            bytes: queues.wanted_load(spill, rights)?,
+            has_jobs: spill.has_jobs(),
+        })
+    };
+    let mut loads = Vec::from_iter(queues.spills().iter().filter_map(load));
+    let part_bytes = ROUND_BYTES / loads.len().max(1) as u64;
+    for load in &mut loads {
+        load.bytes = load.bytes.min(part_bytes);
+    }
+    loads
+}
+
+/// A gap is a part that no member has intact. If the spill has dropped it instead, the record does not count.
+fn push_loaded(load: &Load, batch: &Batch, now_ms: u64, records: &mut Records) {
+    if batch.next == load.from {
+        return;
+    }
+    let (mut deliveries, mut expired) = (Vec::new(), 0);
+    for entry in &batch.entries {
+        if has_expired(entry, now_ms) {
+            expired += 1;
+        } else {
+            // An entry with another label counts as damaged.
+            let _ = ImportedDelivery::append_spilled(
+                &entry.user,
+                entry.at_ms,
+                &entry.frame,
+                &mut deliveries,
+            );
+        }
+    }
+    records.push(&Record::Spill(SpillRecord::Loaded {
+        spill: load.spill,
+        from: load.from,
+        next: batch.next,
+        expired,
+        deliveries: &deliveries,
+    }));
+}
+
+fn has_expired(entry: &StoredEntry, now_ms: u64) -> bool {
+    let parsed = Publication::parse(&entry.frame).ok();
+    let expiry = parsed.and_then(|(publication, _)| publication.expiry);
+    expiry.is_some_and(|expiry| expiry.remaining_seconds(now_ms).is_none())
+}
