@@ -253,6 +253,18 @@ impl Fleet {
         }
     }
 
+    /// Adds a reader that is mostly away, and sends one member of the share group away as often. Both get backlogs.
+    pub fn add_absent_reader(&mut self, dice: &mut StdRng) {
+        let qos = [AtLeastOnce, ExactlyOnce][dice.random_range(0..2)];
+        self.add(
+            role("warehouse", Session::Persistent, qos, Work::Read),
+            dice,
+        );
+        for client in &mut self.clients {
+            client.is_often_away = ["warehouse", "worker-a"].contains(&client.role.name);
+        }
+    }
+
     pub fn add_users(&mut self, dice: &mut StdRng) {
         self.add(
             role(

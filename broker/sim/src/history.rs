@@ -287,6 +287,8 @@ pub struct History {
     pub has_lacked_space: bool,
     /// Any queue may have dropped messages.
     pub has_little_room: bool,
+    /// The queues that have begun a spill, at the end of the run.
+    pub spills: u64,
     /// The publisher whose messages were withheld while live ones needed their memory.
     pub evicted_publisher: Option<ClientIndex>,
     /// The time of the latest delivery.

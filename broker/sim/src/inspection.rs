@@ -82,6 +82,42 @@ pub fn compare_nodes(run: &mut Run) -> Result<(), Stuck> {
             .violation(format!("the nodes differ in table or queues: {hashes:x?}"));
     }
     compare_clients(run);
+    check_spills(run)
+}
+
+/// The most messages that one queue has on disk.
+pub fn longest_spill(run: &Run) -> u64 {
+    let longest = |engine: &Arc<Engine>| {
+        let queues = engine.store.queues().read();
+        queues.spills().iter().map(|spill| spill.count()).max()
+    };
+    let process = run.cluster.process(1);
+    process
+        .and_then(|process| process.ask(longest)?)
+        .unwrap_or(0)
+}
+
+/// A client that has come to rest has read its whole backlog.
+fn check_spills(run: &mut Run) -> Result<(), Stuck> {
+    let (begun, unread) = on_node(run, 1, |engine| async move {
+        let queues = engine.store.queues().read();
+        let spilled = queues
+            .spills()
+            .iter()
+            .filter_map(|spill| queues.queue(spill.session()));
+        let waiting = spilled.filter(|queue| queue.is_connected() && queue.withheld_count() == 0);
+        (
+            queues.known_ids().version() - queues.streams_version(),
+            waiting.count(),
+        )
+    })?;
+    let history = &mut run.cluster.history;
+    history.spills = begun;
+    if unread > 0 {
+        history.violation(format!(
+            "G3: the backlogs of {unread} connected clients are still on disk"
+        ));
+    }
     Ok(())
 }
 

@@ -46,6 +46,8 @@ pub struct Setup {
     batch_bytes: usize,
     packet_ids: IdSpace,
     pub broadcasts: BroadcastSizes,
+    /// Queues spill as if they had this much memory, while their real memory and the disks have space for all messages.
+    pub spill_memory_bytes: Option<u64>,
 }
 
 impl Setup {
@@ -67,6 +69,7 @@ impl Setup {
                 front: usize::from(highest / 2),
             },
             broadcasts: BroadcastSizes::default(),
+            spill_memory_bytes: None,
         };
         // With 2, the messages of a topic can become broadcasts during the run. With 100, none does. Slices are
         // committed one by one, so with slices of 1 the clients' wills come faster than a slow network takes them.
@@ -135,6 +138,7 @@ impl Setup {
             batch_bytes: self.batch_bytes,
             packet_ids: self.packet_ids,
             broadcasts: self.broadcasts,
+            spill_memory_bytes: self.spill_memory_bytes,
             // From 256 KiB a second, so that faults meet a copy of the streams.
             copy_bytes_per_second: 256 * self.batch_bytes as u64,
             ..usual

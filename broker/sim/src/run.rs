@@ -31,6 +31,10 @@ const SILENCE_MS: u64 = 2500;
 /// The workers of a stream can still have all its messages before them. With the narrowest window, the two book at most six
 /// jobs at a time, and wait up to five round trips between the nodes for them.
 const ROUND_TRIPS_PER_JOB: u64 = 1;
+/// With the smallest memory, the head of a queue has one message of its spill at a time. The next is loaded when the
+/// client's acknowledgement is committed, which is in no hurry.
+const LOAD_MS: u64 = 50;
+const ROUND_TRIPS_PER_LOAD: u64 = 4;
 /// After this wait for an acknowledgement the clients stay, and choose a ready node. By chance they could otherwise leave
 /// before each answer, or keep a refusing queue full.
 const RESTLESS_MS: u64 = 5000;
@@ -99,6 +103,10 @@ pub fn run(seed: u64) -> Report {
         setup.nodes = if seed % 2 == 1 { 1 } else { 3 };
         setup.has_little_room = false;
     }
+    // The outages take the seeds in turn, and three is prime to their number.
+    if seed.is_multiple_of(3) && !has_limping {
+        setup.spill_memory_bytes = Some(1024 << (seed / 3 % 5));
+    }
     let mut cluster = Cluster::new(setup, dice);
     match counts_flushes {
         true => cluster.network.make_local(),
@@ -145,7 +153,7 @@ pub fn run(seed: u64) -> Report {
     let cluster = &run.cluster;
     let records = || cluster.history.clients.values();
     let summary = format!(
-        "seed {seed}: {} nodes, {} ms simulated, {} faults, {} messages, {} deliveries, {} captured, {} rows, trace {:08x}",
+        "seed {seed}: {} nodes, {} ms simulated, {} faults, {} messages, {} deliveries, {} captured, {} rows, {} spills, trace {:08x}",
         cluster.setup.nodes,
         now_ms(),
         cluster.history.faults,
@@ -159,6 +167,7 @@ pub fn run(seed: u64) -> Report {
             .as_ref()
             .map_or(0, |it| it.next() - 1),
         cluster.database.0.lock().rows.len(),
+        cluster.history.spills,
         cluster.network.trace(),
     );
     run.into_report(summary)
@@ -178,6 +187,9 @@ impl Run {
 
     fn phases(&mut self) -> Result<(), Stuck> {
         self.fleet.make_forgetful();
+        if self.cluster.setup.spill_memory_bytes.is_some() {
+            self.fleet.add_absent_reader(&mut self.cluster.dice);
+        }
         let has_accounts =
             self.cluster.dice.random_ratio(1, 3) || outages::needs_accounts(self.seed);
         self.is_fleet_held = has_accounts;
@@ -375,8 +387,10 @@ impl Run {
         let mut since_ms = now_ms();
         let stream = self.cluster.history.stream.as_ref();
         let round_trips = ROUND_TRIPS_PER_JOB * stream.map_or(0, |it| it.next() - 1);
-        let limit_ms =
-            RECOVERY_MS / 3 + round_trips * self.cluster.network.distance().round_trip_ms;
+        let round_trip_ms = self.cluster.network.distance().round_trip_ms;
+        let loads_ms =
+            inspection::longest_spill(self) * (LOAD_MS + ROUND_TRIPS_PER_LOAD * round_trip_ms);
+        let limit_ms = RECOVERY_MS / 3 + round_trips * round_trip_ms + loads_ms;
         self.until("the last answers and deliveries", limit_ms, |run| {
             let accounts = &run.cluster.history.accounts;
             let is_expected = |client: &&Client| {

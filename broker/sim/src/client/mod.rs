@@ -31,6 +31,7 @@ use std::collections::{BTreeSet, VecDeque};
 /// a fault find the most.
 pub const STIR_MS: u64 = 15;
 const STAY_MS: u64 = 100;
+const AWAY_MS_MAX: u64 = 15_000;
 /// No client waits longer for an answer.
 const PATIENCE_MS_MAX: u64 = 5000;
 const IN_FLIGHT_MAX: usize = 4;
@@ -71,6 +72,9 @@ pub struct Client {
     pub is_calm: bool,
     /// Now and then the client restarts without its messages in flight.
     pub is_forgetful: bool,
+    /// After each connection the client stays away for long, until the run comes to rest.
+    pub is_often_away: bool,
+    away_until_ms: u64,
     index: ClientIndex,
     nodes: usize,
     dice: StdRng,
@@ -102,6 +106,8 @@ impl Client {
             role,
             is_calm: false,
             is_forgetful: false,
+            is_often_away: false,
+            away_until_ms: 0,
             index,
             nodes,
             link: None,
@@ -174,7 +180,7 @@ impl Client {
     pub fn step(&mut self, network: &Network, history: &mut History) {
         self.watch_ghost(history);
         let Some(mut link) = self.link.take() else {
-            if now_ms() >= self.connect_at_ms {
+            if now_ms() >= self.connect_at_ms && (self.is_calm || now_ms() >= self.away_until_ms) {
                 self.connect(network, history);
             }
             return;
@@ -183,6 +189,10 @@ impl Client {
             Err(Closed) => self.forget(&link, history),
             Ok(()) if self.is_leaving(&link) => self.leave(link, history),
             Ok(()) => self.link = Some(link),
+        }
+        if self.is_often_away && self.is_subscribed && self.link.is_none() {
+            self.away_until_ms = now_ms() + self.dice.random_range(0..AWAY_MS_MAX);
+            self.stay_ms = STAY_MS * 5;
         }
     }
 

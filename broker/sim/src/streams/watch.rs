@@ -201,7 +201,7 @@ fn equal_files(run: &mut Run) -> Result<Files, String> {
         let files = process.machine.disk.lock().stream_files();
         let segments = process.ask(|engine| {
             let queues = engine.store.queues().read();
-            let segments = queues.streams().flat_map(|(_, stream)| stream.segments());
+            let segments = queues.segment_lists().flat_map(|list| list.segments);
             segments.map(|it| it.bytes as usize).collect::<Vec<_>>()
         });
         let sizes: BTreeMap<_, _> = files.iter().map(|(name, it)| (name, it.len())).collect();
