@@ -3,7 +3,7 @@
 //!
 //! A round adds up the findings for all pages of queues, and reads only those that have changed, a bounded number in each
 //! second. So the message path keeps no index for these figures, and a million busy sessions make them older, not more
-//! expensive. During a [`Rest`] no round runs, and only the times advance.
+//! expensive. While its [`Validity`] lasts, no round runs, and only the times advance.
 
 mod forecast;
 mod trend;
@@ -14,7 +14,7 @@ use self::{
     forecast::{Forecaster, Size},
     unread::reads_stream,
 };
-use super::idle::{PageRest, Rest, Revision};
+use super::idle::{PageValidity, Revision, Validity};
 use crate::revoke::suspended::suspended_parts;
 use raftmq_mqtt::budget::WARNING_PERCENT;
 use raftmq_net::connect_request::is_reserved;
@@ -60,7 +60,7 @@ pub struct BacklogScan {
     next: Option<Step>,
     found: Findings,
     pages: Vec<Page>,
-    rest: Rest,
+    validity: Validity,
     forecaster: Forecaster,
 }
 
@@ -73,7 +73,7 @@ enum Step {
 /// The last reading of a page of queues.
 #[derive(Default)]
 struct Page {
-    rest: PageRest,
+    validity: PageValidity,
     /// `None`: its queues are empty, and none belongs to an offline reader of a stream.
     found: Option<Box<Findings>>,
     table_index: u64,
@@ -111,11 +111,11 @@ impl BacklogScan {
     ) -> Option<Backlog> {
         let step = match self.next.take() {
             Some(step) => step,
-            None if self.rest.lasts(revision, now_ms) => {
+            None if self.validity.lasts(revision, now_ms) => {
                 return Some(self.result((queues, table), now_ms));
             }
             None => {
-                self.rest = Rest::after_scan_of(revision, now_ms);
+                self.validity = Validity::after_scan_of(revision, now_ms);
                 self.found = Findings::default();
                 match table.suspension_count() + queues.withheld_count() {
                     0 => Step::Page(0),
@@ -205,10 +205,11 @@ impl BacklogScan {
             }
             let page = &mut self.pages[number];
             let version = queues.page_version(number);
-            if !page.rest.lasts(version, now_ms) || page.refresh_ms(table, streams_extent) <= now_ms
+            if !page.validity.lasts(version, now_ms)
+                || page.refresh_ms(table, streams_extent) <= now_ms
             {
                 *page = Page {
-                    rest: PageRest(Rest::after_scan_of(version, now_ms)),
+                    validity: PageValidity(Validity::after_scan_of(version, now_ms)),
                     found: None,
                     table_index: table.applied_index(),
                     streams_extent: None,
@@ -221,8 +222,8 @@ impl BacklogScan {
                     }
                 }
             }
-            self.rest.end_by(page.rest.0.deadline_ms());
-            self.rest.end_by(page.refresh_ms(table, streams_extent));
+            self.validity.end_by(page.validity.0.deadline_ms());
+            self.validity.end_by(page.refresh_ms(table, streams_extent));
             page.found.iter().for_each(|found| self.found.add(found));
             steps += 1;
             number += 1;
@@ -272,15 +273,15 @@ impl Page {
         if is_empty && !is_reader {
             return false;
         }
-        let PageRest(rest) = &mut self.rest;
+        let PageValidity(validity) = &mut self.validity;
         // One state is ahead of the other, and the table's part of the change gives the page no new version.
         if session.is_none_or(|session| session.connected != queue.is_connected()) {
-            rest.end_by(now_ms);
+            validity.end_by(now_ms);
         }
-        // Each comparison with the time goes through here, so that the rest ends when its answer changes.
+        // Each comparison with the time goes through here, so that the validity ends when its answer changes.
         let mut has_come = |at_ms: u64| {
             if now_ms < at_ms {
-                rest.end_by(at_ms);
+                validity.end_by(at_ms);
             }
             now_ms >= at_ms
         };

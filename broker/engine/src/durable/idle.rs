@@ -1,4 +1,4 @@
-//! Lets a periodic scan of all sessions rest while it could find nothing new.
+//! Skips a periodic scan of all sessions while it could find nothing new.
 //!
 //! The result of a scan depends on the table, the queues and the time. So it holds until either log has a new entry, or
 //! until the first deadline that the scan has seen. After that, the scan reads only the pages of queues that have changed,
@@ -25,25 +25,25 @@ impl Revision {
 
 /// The conditions under which the result of a scan holds. The default never lasts.
 #[derive(Default)]
-pub(crate) struct Rest<R = Revision> {
+pub(crate) struct Validity<R = Revision> {
     revision: R,
     valid_ms: Range<u64>,
 }
 
 /// The same for one page of queues, by its [version](raftmq_store::queues::Queues::page_version).
 #[derive(Default)]
-pub(crate) struct PageRest(pub Rest<Option<u64>>);
+pub(crate) struct PageValidity(pub Validity<Option<u64>>);
 
-impl PageRest {
+impl PageValidity {
     pub fn lasts(&self, version: Option<u64>, now_ms: u64) -> bool {
         version.is_some() && self.0.lasts(version, now_ms)
     }
 }
 
-impl<R: PartialEq> Rest<R> {
+impl<R: PartialEq> Validity<R> {
     /// For a scan that begins now. A change during the scan causes another one.
     pub fn after_scan_of(revision: R, now_ms: u64) -> Self {
-        Rest {
+        Validity {
             revision,
             valid_ms: now_ms..u64::MAX,
         }
@@ -68,17 +68,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rest_ends_with_an_entry_in_either_log_the_first_deadline_or_a_clock_that_is_set_back() {
+    fn the_validity_ends_with_an_entry_in_either_log_the_first_deadline_or_a_clock_that_is_set_back()
+     {
         let same = Revision::default();
-        assert!(!Rest::<Revision>::default().lasts(same, 0));
-        let mut rest = Rest::after_scan_of(same, 10);
-        rest.end_by(20);
-        rest.end_by(30);
+        assert!(!Validity::<Revision>::default().lasts(same, 0));
+        let mut validity = Validity::after_scan_of(same, 10);
+        validity.end_by(20);
+        validity.end_by(30);
         assert_eq!(
-            [9, 10, 19, 20].map(|ms| rest.lasts(same, ms)),
+            [9, 10, 19, 20].map(|ms| validity.lasts(same, ms)),
             [false, true, true, false]
         );
-        assert!(!rest.lasts(Revision { table: 1, ..same }, 10));
-        assert!(!rest.lasts(Revision { queues: 1, ..same }, 10));
+        assert!(!validity.lasts(Revision { table: 1, ..same }, 10));
+        assert!(!validity.lasts(Revision { queues: 1, ..same }, 10));
     }
 }

@@ -2,7 +2,8 @@
 //! group can do.
 //!
 //! A *pass* visits each such queue once, in rounds of one slice. It reads a delivery of a long queue again only if
-//! the notes of an earlier pass say that there is work. No pass begins during a [`Rest`].
+//! the notes of an earlier pass say that there is work. No pass begins
+//! while the [`Validity`] of the last one lasts.
 
 use super::{
     heirs::{Heirs, ORDINARY_PASS_BYTES},
@@ -11,7 +12,7 @@ use super::{
 use crate::{
     access::members::MemberRules,
     durable::{
-        idle::{PageRest, Rest, Revision},
+        idle::{PageValidity, Revision, Validity},
         walk::Walk,
     },
     node::stored::publication_in,
@@ -57,7 +58,7 @@ pub(crate) struct StaleSearch {
     pub is_hurried: bool,
     /// When `given` was last cleared. Hurried passes share it, so an ordinary member gets no more jobs through them.
     given_since_ms: u64,
-    rest: Rest,
+    validity: Validity,
     /// The jobs and bytes that each ordinary member has got in this pass.
     given: FxHashMap<SessionId, (usize, usize)>,
 }
@@ -65,7 +66,7 @@ pub(crate) struct StaleSearch {
 /// The findings of the last visit of a page of queues.
 #[derive(Default)]
 struct Page {
-    rest: PageRest,
+    validity: PageValidity,
     notes: BTreeMap<SessionId, Notes>,
 }
 
@@ -106,11 +107,11 @@ impl StaleSearch {
             // The clock may have been set back.
             let is_paused = (now_ms..=now_ms + pause_ms).contains(&self.next_pass_ms);
             if (is_paused && !std::mem::take(&mut self.is_hurried))
-                || self.rest.lasts(revision, now_ms)
+                || self.validity.lasts(revision, now_ms)
             {
                 return false;
             }
-            self.rest = Rest::after_scan_of(revision, now_ms);
+            self.validity = Validity::after_scan_of(revision, now_ms);
             if !is_paused || now_ms.abs_diff(self.given_since_ms) >= PAUSE_MS {
                 self.given.clear();
                 self.given_since_ms = now_ms;
@@ -153,17 +154,17 @@ impl StaleSearch {
                 }
                 let page = &mut self.pages[next_page];
                 let version = queues.page_version(next_page);
-                if queues.page(next_page).is_some() && page.rest.lasts(version, now_ms) {
+                if queues.page(next_page).is_some() && page.validity.lasts(version, now_ms) {
                     self.walk.skip(&mut round.slice);
                 } else {
-                    page.rest = PageRest(Rest::after_scan_of(version, now_ms));
+                    page.validity = PageValidity(Validity::after_scan_of(version, now_ms));
                     self.earlier_notes = std::mem::take(&mut page.notes);
                     round.read_page(&mut self.walk, &mut self.pending);
                 }
             }
-            let PageRest(rest) = &mut self.pages[self.page].rest;
-            rest.end_by(std::mem::replace(&mut round.deadline_ms, u64::MAX));
-            self.rest.end_by(rest.deadline_ms());
+            let PageValidity(validity) = &mut self.pages[self.page].validity;
+            validity.end_by(std::mem::replace(&mut round.deadline_ms, u64::MAX));
+            self.validity.end_by(validity.deadline_ms());
         }
         self.next_pass_ms = now_ms + pause_ms;
         self.walk.is_running()
@@ -287,7 +288,7 @@ impl<'s> Round<'s, '_> {
             notes,
             worst,
         );
-        // The places of the other members change with each pass, so a waiting job allows no rest.
+        // The places of the other members change with each pass, so a waiting job needs the next one.
         self.end_by(match notes.groups.is_empty() {
             true => notes.expiry_ms.unwrap_or(u64::MAX),
             false => self.now_ms,
@@ -311,12 +312,12 @@ impl<'s> Round<'s, '_> {
 
     /// Whether a delivery that was read before needs a record now.
     fn has_work(&mut self, queue: &Queue, notes: &Notes, worst: Option<Fitness>) -> bool {
-        let rested_ms = notes.started_ms + queue.counts().waiting / DELIVERIES_PER_MS;
+        let due_ms = notes.started_ms + queue.counts().waiting / DELIVERIES_PER_MS;
         self.slice.spend(notes.groups.len());
         let mut groups = notes.groups.iter();
         notes
             .expiry_ms
-            .is_some_and(|expiry_ms| expiry_ms.max(rested_ms) <= self.now_ms)
+            .is_some_and(|expiry_ms| expiry_ms.max(due_ms) <= self.now_ms)
             || worst.is_some_and(|worst| {
                 groups.any(|(group, topic)| self.heirs.has_any(group, topic, worst))
             })

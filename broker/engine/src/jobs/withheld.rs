@@ -1,6 +1,7 @@
 //! Gives the withheld jobs of share groups to members that may read them. A job without such a member stays withheld.
 //!
-//! A *pass* reads all withheld deliveries, in rounds of one slice. No pass begins during a [`Rest`].
+//! A *pass* reads all withheld deliveries, in rounds of one slice. No pass begins
+//! while the [`Validity`] of the last one lasts.
 
 use super::{
     heirs::Heirs,
@@ -9,7 +10,7 @@ use super::{
 use crate::{
     access::members::{Admission, MemberRules},
     durable::{
-        idle::{Rest, Revision},
+        idle::{Revision, Validity},
         walk::Walk,
     },
 };
@@ -33,7 +34,7 @@ pub(crate) struct WithheldJobs {
     /// See [`Heirs::places`]. They count for a whole pass.
     places: FxHashMap<SessionId, usize>,
     next_pass_ms: u64,
-    rest: Rest,
+    validity: Validity,
 }
 
 impl WithheldJobs {
@@ -55,11 +56,11 @@ impl WithheldJobs {
             if queues.withheld_count() == 0
                 || !queues.is_live_first()
                 || is_paused
-                || self.rest.lasts(revision, now_ms)
+                || self.validity.lasts(revision, now_ms)
             {
                 return false;
             }
-            self.rest = Rest::after_scan_of(revision, now_ms);
+            self.validity = Validity::after_scan_of(revision, now_ms);
             self.places.clear();
             self.walk.begin();
         }
