@@ -129,7 +129,7 @@ impl Shard {
         // Receivers of web hooks compare the reason, so these keep the words of earlier versions.
         let reason = match lost.reason {
             LossReason::SessionExpired => LossReason::SessionEnded,
-            LossReason::NoRoom | LossReason::Evicted => LossReason::QueueFull,
+            LossReason::NoRoom | LossReason::NoDisk | LossReason::Evicted => LossReason::QueueFull,
             reason => reason,
         };
         if let Some(publication) = publication {
