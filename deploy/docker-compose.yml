@@ -14,8 +14,8 @@
 # does not resolve yet is tried again.
 x-node: &node
   image: ${RAFTMQ_IMAGE:-raftmq:local}
-  # cluster.sh copies all other settings of .env into this file.
-  env_file: ${NODE_SETTINGS:-/dev/null}
+  # cluster.sh copies all other settings of .env into a file, and names it there.
+  env_file: ${NODE_SETTINGS:-config/no-settings.env}
   environment:
     RAFTMQ_CONFIG: /config/raftmq.toml
     # The doctor then names the commands of cluster.sh.

@@ -49,7 +49,7 @@ warn_of_idle_settings() {
         if ! grep -qiE "$setting_pattern" <<<"$name"; then
             say "warning: $name in .env is no setting, so the nodes do not get it."
         elif [[ $text != *NODE_SETTINGS* ]]; then
-            say "warning: $name in .env has no effect, because docker-compose.yml lacks the line: env_file: \${NODE_SETTINGS:-/dev/null}"
+            say "warning: $name in .env has no effect, because docker-compose.yml lacks the line: env_file: \$NODE_SETTINGS"
         elif grep -qE "(^|[^A-Za-z0-9_])$name\"? *(: *[^ ]|=)" <<<"$text"; then
             say "warning: $name in .env has no effect where a compose file sets it, too."
         fi

@@ -21,6 +21,9 @@ const SCRIPT_MODE: u32 = 0o755;
 
 const PROMETHEUS: &str = include_str!("deploy/monitoring/https.yml");
 
+/// The nodes' `env_file` while `.env` has no setting for it. docker-compose 1.29 refuses `/dev/null`.
+const NO_SETTINGS: &str = "lib/no-settings.env";
+
 /// The files that `cluster.sh` loads.
 const SCRIPT_PARTS: [(&str, &str); 10] = [
     ("addresses", include_str!("deploy/lib/addresses.sh")),
@@ -55,6 +58,7 @@ pub(super) fn of(plan: &Plan) -> Files {
         Layout::ComposeOnOneMachine => {
             add("docker-compose.yml", &compose_on_one_machine(plan));
             add("monitoring/https.yml", PROMETHEUS);
+            add(NO_SETTINGS, "# Stays empty. An env_file must exist.\n");
         }
         Layout::ComposeOnEachMachine => {
             add("docker-compose.yml", include_str!("machine-compose.yml"));
@@ -92,7 +96,7 @@ fn compose_on_one_machine(plan: &Plan) -> String {
             text += line;
         }
     }
-    text
+    text.replace("config/no-settings.env", NO_SETTINGS)
 }
 
 fn prometheus_on_each_machine(plan: &Plan) -> String {
