@@ -122,6 +122,10 @@ impl<'a> Checker<'a> {
         if role.work == Work::ReadLossy || self.history.has_little_room {
             return;
         }
+        // Exception: backlogs on disk give way to streams and logs.
+        if self.history.may_have_evicted_spills {
+            return;
+        }
         let received: BTreeSet<_> = deliveries.iter().map(|delivery| delivery.item).collect();
         for from in self
             .publishers()

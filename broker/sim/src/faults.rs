@@ -271,6 +271,10 @@ impl Faults {
                     None => TIGHT_BYTES,
                 };
                 let is_alone = cluster.history.stream.is_some() && roll >= 75;
+                let levels = [Some(free_bytes), self.cramped.map(|(_, bytes)| bytes)];
+                cluster.history.may_have_evicted_spills |=
+                    cluster.setup.spill_memory_bytes.is_some()
+                        && levels.contains(&Some(TIGHT_FOR_STREAMS_BYTES[3]));
                 let is_tight =
                     |any: &usize| *any == id || (!is_alone && (*any != other || roll < 50));
                 for id in ids.filter(is_tight) {

@@ -287,6 +287,8 @@ pub struct History {
     pub has_lacked_space: bool,
     /// Any queue may have dropped messages.
     pub has_little_room: bool,
+    /// A majority of the disks may have lacked so little space that the spills could free it.
+    pub may_have_evicted_spills: bool,
     /// The queues that have begun a spill, at the end of the run.
     pub spills: u64,
     /// The publisher whose messages were withheld while live ones needed their memory.

@@ -7,6 +7,7 @@ use crate::{
     run::{RECOVERY_MS, Run, Stuck},
 };
 use raftmq_engine::Engine;
+use raftmq_store::queues::Queue;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Follows the retained messages on each node. A wrong one lasts only until the publisher's next message.
@@ -82,7 +83,7 @@ pub fn compare_nodes(run: &mut Run) -> Result<(), Stuck> {
             .violation(format!("the nodes differ in table or queues: {hashes:x?}"));
     }
     compare_clients(run);
-    check_spills(run)
+    Ok(())
 }
 
 /// The most messages that one queue has on disk.
@@ -97,28 +98,21 @@ pub fn longest_spill(run: &Run) -> u64 {
         .unwrap_or(0)
 }
 
-/// A client that has come to rest has read its whole backlog.
-fn check_spills(run: &mut Run) -> Result<(), Stuck> {
-    let (begun, unread) = on_node(run, 1, |engine| async move {
-        let queues = engine.store.queues().read();
-        let spilled = queues
-            .spills()
-            .iter()
-            .filter_map(|spill| queues.queue(spill.session()));
-        let waiting = spilled.filter(|queue| queue.is_connected() && queue.withheld_count() == 0);
-        (
-            queues.known_ids().version() - queues.streams_version(),
-            waiting.count(),
-        )
-    })?;
-    let history = &mut run.cluster.history;
-    history.spills = begun;
-    if unread > 0 {
-        history.violation(format!(
-            "G3: the backlogs of {unread} connected clients are still on disk"
-        ));
-    }
-    Ok(())
+/// Waits until each connected client has read its backlog on disk. It gets no delivery for the messages that it is denied.
+pub fn await_spills(run: &mut Run) -> Result<(), Stuck> {
+    run.until("the end of the backlogs on disk", RECOVERY_MS, |run| {
+        let look = |engine: &Arc<Engine>| {
+            let queues = engine.store.queues().read();
+            let spills = queues.spills().iter();
+            let mut spilled = spills.filter_map(|spill| queues.queue(spill.session()));
+            let is_read = |queue: &Queue| !queue.is_connected() || queue.withheld_count() > 0;
+            let begun = queues.known_ids().version() - queues.streams_version();
+            spilled.all(is_read).then_some(begun)
+        };
+        let begun = (run.cluster.process(1)).and_then(|process| process.ask(look)?);
+        run.cluster.history.spills = begun.unwrap_or(0);
+        begun.is_some()
+    })
 }
 
 fn compare_clients(run: &mut Run) {

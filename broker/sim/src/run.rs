@@ -377,6 +377,7 @@ impl Run {
         // A reader waits while its node repairs a file.
         streams::await_equal_files(self)?;
         self.await_silence(SILENCE_MS)?;
+        inspection::await_spills(self)?;
         self.fleet.add_late_readers(&mut self.cluster.dice);
         self.await_silence(500)?;
         connectors::await_rest(self)?;
