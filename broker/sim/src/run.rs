@@ -31,7 +31,7 @@ const SILENCE_MS: u64 = 2500;
 /// The workers of a stream can still have all its messages before them. With the narrowest window, the two book at most six
 /// jobs at a time, and wait up to five round trips between the nodes for them.
 const ROUND_TRIPS_PER_JOB: u64 = 1;
-/// With the smallest memory, the head of a queue has one message of its spill at a time. The next is loaded when the
+/// The head of a queue can have as little as one message of its spill at a time. The next is loaded when the
 /// client's acknowledgement is committed, which is in no hurry.
 const LOAD_MS: u64 = 50;
 const ROUND_TRIPS_PER_LOAD: u64 = 4;
@@ -105,7 +105,8 @@ pub fn run(seed: u64) -> Report {
     }
     // The outages take the seeds in turn, and three is prime to their number.
     if seed.is_multiple_of(3) && !has_limping {
-        setup.spill_memory_bytes = Some(1024 << (seed / 3 % 5));
+        // With less, each message would have a file of its own, and a new node would copy those slower than they come.
+        setup.spill_memory_bytes = Some(8192 << (seed / 3 % 3));
     }
     let mut cluster = Cluster::new(setup, dice);
     match counts_flushes {
