@@ -64,6 +64,13 @@ impl Setup {
         self
     }
 
+    /// Keeps all queues in memory, for a test of the rules for memory. By default a large backlog goes to disk if the
+    /// machine has free space.
+    #[must_use]
+    pub fn queues_in_memory(self) -> Self {
+        self.set("RAFTMQ_MQTT_MAX_QUEUED_DISK", "0")
+    }
+
     /// Loads the plugins in `startups` at startup on all nodes, and writes their configuration files to `folder`.
     ///
     /// # Panics

@@ -140,7 +140,7 @@ async fn an_expiry_with_messages_is_one_warning_and_a_chosen_end_is_none() {
 async fn a_large_backlog_is_named_before_its_loss_and_the_unread_messages_of_an_expired_reader_count()
  {
     let setup = Setup::nodes(1).set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "4MiB");
-    let cluster = setup.start().await;
+    let cluster = setup.queues_in_memory().start().await;
     let http = cluster.node(1).http();
     let stream = serde_json::json!({"name": "t", "topics": ["images"]});
     let answer = http.post("/api/v1/streams", &stream).await;
@@ -199,7 +199,7 @@ async fn gauges_and_findings_warn_before_a_limit_is_reached() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_part_of_the_budget_that_is_nearly_full_is_in_the_log_and_the_metrics() {
     let setup = Setup::nodes(1).set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "1MiB");
-    let cluster = setup.start().await;
+    let cluster = setup.queues_in_memory().start().await;
     leave_subscribed(&cluster, 1, "worker").await;
     let publisher = cluster.connect(1, "publisher").open().await;
     assert_eq!(publisher.publish("jobs", 1, vec![0; 850_000]).await, Ok(0));
@@ -224,7 +224,7 @@ async fn a_part_of_the_budget_that_is_nearly_full_is_in_the_log_and_the_metrics(
 async fn each_message_beyond_the_room_of_the_queues_is_reported() {
     const MESSAGES: u64 = 30;
     let setup = Setup::nodes(1).set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "1MiB");
-    let cluster = setup.start().await;
+    let cluster = setup.queues_in_memory().start().await;
     leave_subscribed(&cluster, 1, "worker").await;
     let publisher = cluster.connect(1, "publisher").open().await;
     for _ in 0..MESSAGES {

@@ -39,6 +39,7 @@ async fn receive_accepted(client: &mut Client) {
 fn limited(nodes: u64) -> Setup {
     Setup::nodes(nodes)
         .production_timing()
+        .queues_in_memory()
         .set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "1MiB")
         .set("RAFTMQ_MQTT_QUEUE_DROP", "refuse")
 }

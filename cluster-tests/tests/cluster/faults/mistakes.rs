@@ -387,7 +387,8 @@ async fn a_right_that_returns_after_the_grace_time_brings_nothing_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_doctor_names_a_small_node_and_its_limit_ends_with_it() {
-    let mut cluster = Setup::nodes(3).production_timing().build();
+    let setup = Setup::nodes(3).production_timing();
+    let mut cluster = setup.queues_in_memory().build();
     cluster
         .node_mut(3)
         .set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "1500KiB");

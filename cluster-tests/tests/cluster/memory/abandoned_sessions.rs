@@ -24,7 +24,7 @@ async fn abandon(cluster: &Cluster, id: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn abandoned_sessions_leave_room_for_others_also_after_a_restart() {
-    let Some(mut cluster) = capped(Setup::nodes(1)).await else {
+    let Some(mut cluster) = capped(Setup::nodes(1).queues_in_memory()).await else {
         return;
     };
     subscribe_and_leave(&cluster, "returns").await;

@@ -64,7 +64,7 @@ async fn serves(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_that_nearly_fills_both_shares_is_imported_whole() {
-    let Some(mut cluster) = capped(Setup::nodes(1)).await else {
+    let Some(mut cluster) = capped(Setup::nodes(1).queues_in_memory()).await else {
         return;
     };
     let imported = ctl(&cluster, "import", &backup(84, 124).await).await;
@@ -90,7 +90,7 @@ async fn an_import_stops_at_the_share_of_the_table() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_import_stops_at_the_share_of_the_queues_and_continues_with_a_larger_one() {
-    let Some(mut cluster) = capped(Setup::nodes(1)).await else {
+    let Some(mut cluster) = capped(Setup::nodes(1).queues_in_memory()).await else {
         return;
     };
     let file = backup(0, 150).await;

@@ -205,7 +205,7 @@ mod timed {
             const MESSAGE_BYTES: usize = 32 << 10;
             let count = (1 << 30) / MESSAGE_BYTES;
             let setup = Setup::nodes(3).set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "1536MiB");
-            let cluster = setup.start().await;
+            let cluster = setup.queues_in_memory().start().await;
             let worker = cluster.connect(2, "worker").persistent().open().await;
             worker.subscribed("jobs", 1).await;
             worker.disconnect().await;

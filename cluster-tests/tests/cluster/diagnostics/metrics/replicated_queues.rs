@@ -79,6 +79,7 @@ async fn a_queue_is_counted_once_while_connected_offline_and_without_its_node() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_queues_are_explained_until_the_session_is_ended() {
     let cluster = Setup::nodes(1)
+        .queues_in_memory()
         .set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "4KiB")
         .set("RAFTMQ_MQTT_QUEUE_DROP", "refuse")
         .start()
