@@ -4,6 +4,7 @@
 //! The tests with random faults print their seed. For a long run:
 //! `RAFTMQ_KILLS=300 cargo nextest run --cargo-profile ci --workspace -P long -E 'test(/durability::(kills|partition)/)'`
 
+mod backlogs;
 mod broadcasts;
 mod dead_node;
 mod disk_use;

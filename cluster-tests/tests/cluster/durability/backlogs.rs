@@ -1,0 +1,294 @@
+//! A backlog that exceeds the memory of the queues waits on disk, and all promises hold for it.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use raftmq_cluster_tests::{Client, Cluster, Node, START, Setup, eventually, number_of, within};
+use serde_json::json;
+use tempfile::NamedTempFile;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use super::{replicas_agree, subscribe_and_leave};
+use crate::accounts::ctl::Ctl;
+use crate::accounts::{add_role, add_user, change};
+use crate::membership::changes::{join, members_become};
+
+const MEMORY_BYTES: u64 = 1 << 20;
+const PAYLOAD_BYTES: usize = 8 << 10;
+/// So many payloads fill the memory of the queues.
+const IN_MEMORY: u64 = MEMORY_BYTES / PAYLOAD_BYTES as u64;
+/// The unacknowledged messages of a publisher. They are a small part of the memory.
+const WINDOW: usize = 16;
+
+/// Starts a cluster, and waits until its leader has given disk space to backlogs. Only a first file shows that.
+async fn start(nodes: u64) -> Cluster {
+    let cluster = Setup::nodes(nodes)
+        .set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", &MEMORY_BYTES.to_string())
+        .set("RAFTMQ_MQTT_MAX_QUEUED_DISK", "64MiB")
+        .start()
+        .await;
+    subscribe_and_leave(cluster.connect(1, "probe"), "probe").await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    eventually("a first backlog on disk", START, async || {
+        publish(&publisher, "probe", 0..WINDOW as u64).await;
+        let has_files = file_bytes(cluster.node(1)) > 0;
+        has_files.then_some(()).ok_or("no file".to_owned())
+    })
+    .await;
+    kick(&cluster, "probe").await;
+    files_are_gone(&cluster).await;
+    cluster
+}
+
+/// Publishes these numbers with QoS 1, and waits until all are acknowledged.
+async fn publish(publisher: &Client, topic: &str, numbers: Range<u64>) {
+    for window in Vec::from_iter(numbers).chunks(WINDOW) {
+        let mut waiting = Vec::new();
+        for number in window {
+            let payload = format!("{number:0PAYLOAD_BYTES$}");
+            let sent = publisher.submit(topic, 1, false, payload).await;
+            waiting.push(sent.expect("connected"));
+        }
+        for acknowledged in waiting {
+            assert_eq!(within("PUBACK", START, acknowledged.wait()).await, Ok(0));
+        }
+    }
+}
+
+/// Expects these numbers, each once and in order.
+async fn receive(client: &mut Client, numbers: Range<u64>) {
+    for number in numbers {
+        assert_eq!(number_of(&client.next_message(START).await), number);
+    }
+}
+
+async fn kick(cluster: &Cluster, id: &str) {
+    let path = format!("/api/v1/clients/{id}");
+    assert_eq!(cluster.node(1).http().delete(&path).await.status, 200);
+}
+
+/// The size of a node's segment files. These clusters have no stream, so all belong to backlogs.
+fn file_bytes(node: &Node) -> u64 {
+    let folder = node.data_dir().join("streams").read_dir();
+    let files = folder.into_iter().flatten().flatten();
+    let sizes = files.filter_map(|file| Some(file.metadata().ok()?.len()));
+    sizes.sum()
+}
+
+/// Waits until each node has files for `count` messages, less those that fit into memory.
+async fn is_on_disk(cluster: &Cluster, count: u64) {
+    for node in cluster.nodes() {
+        eventually(&format!("files on node {}", node.id()), START, async || {
+            let bytes = file_bytes(node);
+            let is_whole = bytes >= (count - IN_MEMORY) * PAYLOAD_BYTES as u64;
+            is_whole.then_some(()).ok_or(format!("{bytes} bytes"))
+        })
+        .await;
+    }
+}
+
+async fn files_are_gone(cluster: &Cluster) {
+    for node in cluster.nodes() {
+        let what = format!("no files on node {}", node.id());
+        eventually(&what, START, async || match file_bytes(node) {
+            0 => Ok(()),
+            bytes => Err(format!("{bytes} bytes")),
+        })
+        .await;
+    }
+}
+
+/// Waits until each node reports this length of the client's queue.
+async fn has_queued(cluster: &Cluster, id: &str, count: u64) {
+    let path = format!("/api/v1/clients/{id}");
+    for node in cluster.nodes() {
+        eventually(&format!("{count} messages for {id}"), START, async || {
+            let row = node.http().try_json(&path).await?;
+            let is_counted = row["mqueue_len"] == count;
+            is_counted.then_some(()).ok_or(row.to_string())
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ten_times_the_memory_outlasts_a_kill_of_all_nodes_and_a_replaced_disk() {
+    const BACKLOG: u64 = 10 * IN_MEMORY;
+    const ALL: u64 = BACKLOG + 2 * IN_MEMORY;
+    let mut cluster = start(3).await;
+    subscribe_and_leave(cluster.connect(2, "worker").v4(), "jobs").await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    publish(&publisher, "jobs", 0..BACKLOG).await;
+    has_queued(&cluster, "worker", BACKLOG).await;
+    is_on_disk(&cluster, BACKLOG).await;
+
+    cluster.kill_all();
+    cluster.node_mut(3).wipe();
+    cluster.start_all();
+    cluster.ready(&[1, 2]).await;
+    join(&cluster, 1, 3).await;
+    members_become(&cluster, &[1, 2, 3], &[1, 2, 3]).await;
+    cluster.all_ready().await;
+    has_queued(&cluster, "worker", BACKLOG).await;
+    is_on_disk(&cluster, BACKLOG).await;
+
+    let publisher = cluster.connect(1, "publisher").open().await;
+    let mut worker = cluster.connect(3, "worker").v4().persistent().open().await;
+    tokio::join!(
+        publish(&publisher, "jobs", BACKLOG..ALL),
+        receive(&mut worker, 0..ALL)
+    );
+    worker.expect_no_more(&publisher, "jobs").await;
+    files_are_gone(&cluster).await;
+    replicas_agree(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backlog_that_drains_during_its_export_is_restored_whole() {
+    // More than the sockets of an unread export hold.
+    const BACKLOG: u64 = 16 * IN_MEMORY;
+    let (old, new) = tokio::join!(start(1), start(1));
+    subscribe_and_leave(old.connect(1, "worker"), "jobs").await;
+    let publisher = old.connect(1, "publisher").open().await;
+    publish(&publisher, "jobs", 0..BACKLOG).await;
+
+    let api = old.node(1).http_address();
+    // With HTTP/1.0 the answer has no chunks, and ends with the connection.
+    let request = format!("GET /api/v1/backup HTTP/1.0\r\nHost: {api}\r\n\r\n");
+    let mut export = TcpStream::connect(api).await.expect("the API listens");
+    export
+        .write_all(request.as_bytes())
+        .await
+        .expect("a request");
+    // The node has chosen the state to export once it sends a part of the backlog.
+    let mut answer = vec![0; 2 * PAYLOAD_BYTES];
+    within("an export", START, export.read_exact(&mut answer))
+        .await
+        .expect("its first part");
+    let mut worker = old.connect(1, "worker").persistent().open().await;
+    receive(&mut worker, 0..BACKLOG).await;
+    has_queued(&old, "worker", 0).await;
+    within("the export's end", START, export.read_to_end(&mut answer))
+        .await
+        .expect("its rest");
+    files_are_gone(&old).await;
+
+    let head = answer.windows(4).position(|bytes| bytes == b"\r\n\r\n");
+    let file = NamedTempFile::new().expect("a file");
+    std::fs::write(&file, &answer[head.expect("an HTTP answer") + 4..]).expect("a backup");
+    let import = format!("import {}", file.path().display());
+    Ctl::of(&new).await.ok(&import).await;
+    has_queued(&new, "worker", BACKLOG).await;
+    is_on_disk(&new, BACKLOG).await;
+    let publisher = new.connect(1, "publisher").open().await;
+    publish(&publisher, "jobs", BACKLOG..BACKLOG + 1).await;
+    let mut worker = new.connect(1, "worker").persistent().open().await;
+    receive(&mut worker, 0..BACKLOG + 1).await;
+    files_are_gone(&new).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_counts_the_messages_on_disk_and_removes_their_files() {
+    const BACKLOG: u64 = 3 * IN_MEMORY;
+    let cluster = start(1).await;
+    subscribe_and_leave(cluster.connect(1, "worker"), "jobs").await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    publish(&publisher, "jobs", 0..BACKLOG).await;
+    is_on_disk(&cluster, BACKLOG).await;
+    let ctl = Ctl::of(&cluster).await;
+    for line in ["purge queue worker --dry-run", "purge queue worker --yes"] {
+        assert_eq!(ctl.json(line).await["count"], BACKLOG, "{line}");
+    }
+    files_are_gone(&cluster).await;
+    let mut worker = cluster.connect(1, "worker").persistent().open().await;
+    worker.expect_no_more(&publisher, "jobs").await;
+}
+
+/// Expects each number below `count` once, in any order.
+async fn receive_jobs(member: &mut Client, count: u64) {
+    let mut missing = BTreeSet::from_iter(0..count);
+    while !missing.is_empty() {
+        let Some(job) = member.message_within(START).await else {
+            panic!("these jobs are missing: {missing:?}");
+        };
+        let number = number_of(&job);
+        assert!(missing.remove(&number), "job {number} came twice");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_jobs_on_disk_of_an_absent_member_reach_another() {
+    const JOBS: u64 = 3 * IN_MEMORY;
+    let cluster = start(1).await;
+    subscribe_and_leave(cluster.connect(1, "absent"), "$share/g/jobs").await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    publish(&publisher, "jobs", 0..JOBS).await;
+    is_on_disk(&cluster, JOBS).await;
+    let mut heir = cluster.connect(1, "heir").persistent().open().await;
+    heir.subscribed("$share/g/jobs", 1).await;
+    receive_jobs(&mut heir, JOBS).await;
+    files_are_gone(&cluster).await;
+}
+
+/// The heir is offline at the kick, so no job moves before it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_jobs_on_disk_of_a_kicked_member_reach_another() {
+    const JOBS: u64 = 2 * IN_MEMORY;
+    let cluster = start(1).await;
+    subscribe_and_leave(cluster.connect(1, "kicked"), "$share/g/jobs").await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    publish(&publisher, "jobs", 0..JOBS).await;
+    is_on_disk(&cluster, JOBS).await;
+    subscribe_and_leave(cluster.connect(1, "heir"), "$share/g/jobs").await;
+    kick(&cluster, "kicked").await;
+    // The jobs move one by one, so each part has a deadline of its own.
+    for count in (0..=JOBS).step_by(WINDOW) {
+        eventually(&format!("{count} jobs for the heir"), START, async || {
+            let http = cluster.node(1).http();
+            let row = http.try_json("/api/v1/clients/heir").await?;
+            let has_moved = row["mqueue_len"].as_u64() >= Some(count);
+            has_moved.then_some(()).ok_or(row.to_string())
+        })
+        .await;
+    }
+    let mut heir = cluster.connect(1, "heir").persistent().open().await;
+    receive_jobs(&mut heir, JOBS).await;
+    files_are_gone(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_corrected_revocation_loses_nothing_and_a_denied_topic_is_never_delivered() {
+    const BACKLOG: u64 = 4 * IN_MEMORY;
+    const STEP: u64 = IN_MEMORY / 2;
+    let cluster = start(1).await;
+    add_role(&cluster, "all", "#").await;
+    add_role(&cluster, "app", "m/#").await;
+    let writer = add_user(&cluster, "writer", &["all"]).await;
+    let ann = add_user(&cluster, "ann", &["app"]).await;
+    let connect = || ann.connect(&cluster, 1, "worker").persistent();
+    subscribe_and_leave(connect(), "m/#").await;
+    let publisher = writer.connect(&cluster, 1, "publisher").open().await;
+    for first in (0..BACKLOG).step_by(STEP as usize) {
+        publish(&publisher, "m/open", first..first + STEP).await;
+        publish(&publisher, "m/secret", BACKLOG..BACKLOG + 2).await;
+    }
+    is_on_disk(&cluster, BACKLOG).await;
+
+    change(&cluster, "/users/ann", json!({"roles": []})).await;
+    let mut worker = connect().open().await;
+    eventually("a suspended session", START, async || {
+        let http = cluster.node(1).http();
+        let row = http.try_json("/api/v1/clients/worker").await?;
+        let is_suspended = !row["suspended"].is_null();
+        is_suspended.then_some(()).ok_or(row.to_string())
+    })
+    .await;
+    let secret = json!({"add_rules": [{"action": "receive", "topic": "m/secret", "allow": false}]});
+    change(&cluster, "/roles/app", secret).await;
+    assert_eq!(worker.arrived().len(), 0);
+    change(&cluster, "/users/ann", json!({"roles": ["app"]})).await;
+    receive(&mut worker, 0..BACKLOG).await;
+    worker.expect_no_more(&publisher, "m/fence").await;
+    files_are_gone(&cluster).await;
+}
