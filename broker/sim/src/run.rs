@@ -105,8 +105,9 @@ pub fn run(seed: u64) -> Report {
     }
     // The outages take the seeds in turn, and three is prime to their number.
     if seed.is_multiple_of(3) && !has_limping {
-        // With less, each message would have a file of its own, and a new node would copy those slower than they come.
-        setup.spill_memory_bytes = Some(8192 << (seed / 3 % 3));
+        // A file then holds several messages, which are larger in the odd seeds. A new node copies the files one by one,
+        // and would never catch up if each message had its own.
+        setup.spill_memory_bytes = Some([16 << 10, 64 << 10][seed as usize % 2]);
     }
     let mut cluster = Cluster::new(setup, dice);
     match counts_flushes {
