@@ -4,6 +4,7 @@
 //! [`run`] returns, also when it is dropped.
 
 mod address;
+mod backlog;
 mod broker;
 mod client;
 mod distance;
@@ -85,6 +86,7 @@ async fn measure(options: &Options) -> Result<Report, Failure> {
             Part::Everyday => Box::pin(everyday::measure(&mut bench)).await?,
             Part::Distance => Box::pin(distance::measure(&mut bench)).await?,
             Part::Replicated => Box::pin(replicated::measure(&mut bench)).await?,
+            Part::Backlog => Box::pin(backlog::measure(&mut bench)).await?,
             Part::Growth => growth::measure(&mut bench).await?,
         }
     }

@@ -207,8 +207,13 @@ impl Running {
 
     /// Restarts a killed node with its data, and waits until all nodes serve.
     pub(super) async fn restart(&mut self, node: usize) -> Result<(), Failure> {
-        self.nodes[node].restart()?;
+        self.restart_without_waiting(node)?;
         self.serves().await
+    }
+
+    /// Restarts a killed node of any broker with its data.
+    pub(super) fn restart_without_waiting(&mut self, node: usize) -> Result<(), Failure> {
+        self.nodes[node].restart()
     }
 
     /// The zero-based index of the leader on which all nodes agree.

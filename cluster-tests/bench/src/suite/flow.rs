@@ -1,6 +1,6 @@
 //! One publisher with a window of unacknowledged messages, and one reader that checks each message.
 //!
-//! A payload begins with its number, from 0. The publisher speaks MQTT or NATS, so both brokers get the same load.
+//! A payload begins with its number, from 0. Both speak MQTT or NATS, so both brokers get the same load.
 
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
@@ -168,6 +168,13 @@ impl Publisher {
         }
     }
 
+    /// Continues after the `count` messages of an earlier publisher.
+    pub(super) fn starting_at(mut self, count: u64) -> Self {
+        self.sent = count;
+        self.acknowledged = count;
+        self
+    }
+
     /// Returns when `count` messages are acknowledged.
     pub(super) async fn publish(&mut self, count: u64) -> Result<(), Failure> {
         while self.acknowledged < count {
@@ -231,6 +238,7 @@ impl Publisher {
 /// Subscribes with QoS 1, and fails at a gap or a repeat.
 pub(super) struct Reader {
     wire: Wire,
+    protocol: Protocol,
     is_subscribed: bool,
     /// The number of the next message.
     next: u64,
@@ -247,6 +255,23 @@ impl Reader {
         Self::subscribe(Wire::connect(node, connect).await?, filter, 0).await
     }
 
+    /// Resumes a persistent session that has its subscription, and has received nothing yet.
+    pub(super) async fn resume(node: SocketAddr, id: &str) -> Result<Self, Failure> {
+        let mut wire = Wire::open(node).await?;
+        wire.output = packet::connect(Version::V5, id, true);
+        Self::await_subscription(wire, 0).await
+    }
+
+    /// Reads a consumer of JetStream from its first message.
+    pub(super) async fn of_consumer(server: SocketAddr, name: &str) -> Result<Self, Failure> {
+        Ok(Self {
+            wire: nats::connect(server, name).await?,
+            protocol: Protocol::Nats,
+            is_subscribed: true,
+            next: 0,
+        })
+    }
+
     /// Reads from the message with the number `first`. The stream's own numbers begin at 1.
     pub(super) async fn of_stream(
         node: SocketAddr,
@@ -260,9 +285,14 @@ impl Reader {
 
     async fn subscribe(mut wire: Wire, filter: &str, next: u64) -> Result<Self, Failure> {
         wire.output = packet::subscribe(Version::V5, 1, &[filter.into()], 1);
+        Self::await_subscription(wire, next).await
+    }
+
+    async fn await_subscription(mut wire: Wire, next: u64) -> Result<Self, Failure> {
         wire.flush().await?;
         let mut reader = Self {
             wire,
+            protocol: Protocol::Mqtt,
             is_subscribed: false,
             next,
         };
@@ -283,9 +313,27 @@ impl Reader {
     }
 
     async fn take_messages(&mut self) -> Result<(), Failure> {
+        match self.protocol {
+            Protocol::Mqtt => self.take_packets()?,
+            Protocol::Nats => nats::deliveries(&mut self.wire, |payload| {
+                if !payload.starts_with(&self.next.to_be_bytes()) {
+                    return Err(format!("JetStream did not deliver message {}", self.next).into());
+                }
+                self.next += 1;
+                Ok(())
+            })?,
+        }
+        self.wire.flush().await
+    }
+
+    fn take_packets(&mut self) -> Result<(), Failure> {
+        /// The start of a CONNACK with Session Present and the reason code 0.
+        const RESUMED: [u8; 2] = [1, 0];
         let (next, is_subscribed) = (&mut self.next, &mut self.is_subscribed);
         self.wire.packets(|packet, output| {
-            if packet.kind() == kind::SUBACK && packet.granted(Version::V5) == Some(&[1][..]) {
+            let is_granted =
+                packet.kind() == kind::SUBACK && packet.granted(Version::V5) == Some(&[1][..]);
+            if is_granted || (packet.kind() == kind::CONNACK && packet.body.starts_with(&RESUMED)) {
                 *is_subscribed = true;
                 return Ok(());
             }
@@ -296,7 +344,6 @@ impl Reader {
             packet::acknowledge(kind::PUBACK, message.id.to_be_bytes(), output);
             *next += 1;
             Ok(())
-        })?;
-        self.wire.flush().await
+        })
     }
 }

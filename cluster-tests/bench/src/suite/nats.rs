@@ -1,4 +1,4 @@
-//! Stores messages in JetStream. It speaks as much of the text protocol of NATS as a publisher needs.
+//! Stores messages in JetStream. It speaks as much of the text protocol of NATS as a publisher and a consumer need.
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -24,6 +24,22 @@ pub(super) async fn add_stream(running: &mut Running) -> Result<SocketAddr, Fail
         .until(async || request(servers[0], "CREATE", &stream).await)
         .await?;
     await_stored(running, 0).await
+}
+
+/// Adds a durable consumer of the stream. It pushes its messages to the subject `name`, once a client subscribes to that.
+pub(super) async fn add_consumer(running: &mut Running, name: &str) -> Result<(), Failure> {
+    /// A repeat would fail the measurement.
+    const REPEAT_AFTER_NS: u64 = 3_600_000_000_000;
+    let server = running.mqtt()[0];
+    let settings = json!({
+        "durable_name": name, "deliver_subject": name, "ack_policy": "explicit", "ack_wait": REPEAT_AFTER_NS,
+    });
+    let consumer = json!({"stream_name": NAME, "config": settings}).to_string();
+    let subject = format!("$JS.API.CONSUMER.DURABLE.CREATE.{NAME}.{name}");
+    running
+        .until(async || call(server, &subject, &consumer).await)
+        .await?;
+    Ok(())
 }
 
 /// Waits until each replica has exactly `count` messages. Returns the address of the stream's leader.
@@ -52,9 +68,12 @@ async fn leader_with(server: SocketAddr, count: u64) -> Result<usize, Failure> {
 
 /// Calls the API of JetStream for the stream.
 async fn request(server: SocketAddr, verb: &str, body: &str) -> Result<Value, Failure> {
+    call(server, &format!("$JS.API.STREAM.{verb}.{NAME}"), body).await
+}
+
+async fn call(server: SocketAddr, subject: &str, body: &str) -> Result<Value, Failure> {
     let mut wire = connect(server, INBOX).await?;
-    let subject = format!("$JS.API.STREAM.{verb}.{NAME}");
-    publish(&subject, INBOX, body.as_bytes(), &mut wire.output);
+    publish(subject, INBOX, body.as_bytes(), &mut wire.output);
     let mut answer = Value::Null;
     while answer.is_null() {
         wire.flush().await?;
@@ -100,6 +119,35 @@ pub(super) fn replies(
         }
     }
     wire.input.drain(..end);
+    Ok(())
+}
+
+/// Passes the payload of each complete message of a consumer to `handle`, and acknowledges it.
+pub(super) fn deliveries(
+    wire: &mut Wire,
+    mut handle: impl FnMut(&[u8]) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let mut used = 0;
+    while let Some(length) = wire.input[used..].iter().position(|byte| *byte == b'\n') {
+        let line = std::str::from_utf8(&wire.input[used..used + length])?;
+        let mut end = used + length + 1;
+        match line.split_ascii_whitespace().collect::<Vec<_>>()[..] {
+            ["MSG", _subject, _subscription, reply, bytes] => {
+                let with_line_end = bytes.parse::<usize>()? + 2;
+                let Some(payload) = wire.input.get(end..end + with_line_end) else {
+                    break;
+                };
+                handle(&payload[..with_line_end - 2])?;
+                let _ = write!(wire.output, "PUB {reply} 0\r\n\r\n");
+                end += with_line_end;
+            }
+            ["PING"] => wire.output.extend_from_slice(b"PONG\r\n"),
+            ["INFO", ..] => {}
+            _ => return Err(format!("nats-server: {line}").into()),
+        }
+        used = end;
+    }
+    wire.input.drain(..used);
     Ok(())
 }
 

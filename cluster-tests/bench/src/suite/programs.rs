@@ -29,7 +29,7 @@ pub(super) struct Programs {
     /// Another RaftMQ, for the parts `fleet` and `everyday`.
     pub(super) baseline: Option<PathBuf>,
     pub(super) mosquitto: Vec<OtherBroker>,
-    /// Only the parts `streams` and `everyday` look for it.
+    /// Only the parts `streams`, `everyday` and `backlog` look for it.
     pub(super) nats: Option<OtherBroker>,
 }
 
@@ -53,7 +53,7 @@ pub(super) async fn find(options: &Options) -> Result<Programs, Failure> {
     if let Some(program) = &baseline {
         version(program, "--version", "raftmq ")?;
     }
-    let needs_nats = |part: &Part| matches!(part, Part::Streams | Part::Everyday);
+    let needs_nats = |part: &Part| matches!(part, Part::Streams | Part::Everyday | Part::Backlog);
     let nats = match options.parts.iter().any(needs_nats) {
         true => nats()?,
         false => None,

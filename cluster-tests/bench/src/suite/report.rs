@@ -39,6 +39,8 @@ pub enum Part {
     Distance,
     /// Replicated messages beside their floor, and beside RabbitMQ.
     Replicated,
+    /// A backlog on disk for an absent consumer, beside JetStream.
+    Backlog,
 }
 
 impl Part {
@@ -68,6 +70,7 @@ impl Part {
             Self::Everyday => "everyday",
             Self::Distance => "distance",
             Self::Replicated => "replicated",
+            Self::Backlog => "backlog",
         }
     }
 
@@ -83,6 +86,7 @@ impl Part {
             Self::Everyday,
             Self::Distance,
             Self::Replicated,
+            Self::Backlog,
         ]);
         let found = all.clone().find(|part| part.name() == name);
         found.ok_or_else(|| {

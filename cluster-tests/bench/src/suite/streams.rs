@@ -46,28 +46,30 @@ const LARGE: Load = Load {
 /// Small messages for each second of `--seconds`. Three nodes on two cores store about this many in a second.
 const MESSAGES_PER_SECOND: f64 = 100_000.0;
 /// The space that a node needs beside its stream, for log and snapshots.
-const SPARE_BYTES: u64 = 1 << 30;
+pub(super) const SPARE_BYTES: u64 = 1 << 30;
 /// The pause before memory is read. A node frees its idle buffers once a second.
 pub(super) const REST: Duration = Duration::from_secs(2);
 
 pub(super) async fn measure(bench: &mut Bench<'_>) -> Result<(), Failure> {
-    check_space(bench.options)?;
+    check_space(Part::Streams, bench.options.stream_bytes, "--stream-mb")?;
     small_messages(bench).await?;
     large_stream(bench).await
 }
 
-fn check_space(options: &Options) -> Result<(), Failure> {
+/// An error unless each node has space for `bytes`. `flag` is the option that lowers them.
+pub(super) fn check_space(part: Part, bytes: u64, flag: &str) -> Result<(), Failure> {
     let folder = std::env::temp_dir();
     let disk = rustix::fs::statvfs(&folder)?;
     let free = disk.f_bavail * disk.f_frsize;
-    let needed = u64::from(CLUSTER_NODES) * (options.stream_bytes + SPARE_BYTES);
+    let needed = u64::from(CLUSTER_NODES) * (bytes + SPARE_BYTES);
     if free >= needed {
         return Ok(());
     }
     let (needed, free) = (needed / 1_000_000, free / 1_000_000);
     let folder = folder.display();
+    let part = part.name();
     Err(format!(
-        "streams needs {needed} MB in {folder}, which has {free} MB: lower --stream-mb, or set TMPDIR"
+        "{part} needs {needed} MB in {folder}, which has {free} MB: lower {flag}, or set TMPDIR"
     )
     .into())
 }
