@@ -3,17 +3,24 @@
 use raftmq_api::{BackupExtent, BackupStream, ReplicationError};
 use raftmq_engine::Engine;
 use raftmq_store::{
-    StreamReadError, Urgency,
+    Store, StreamReadError, Urgency,
     queues::{Queues, Records},
 };
 use raftmq_telemetry::clock::steady_ms;
 use raftmq_tools::backup::{ReadStream, Source};
-use std::io;
+use std::{
+    io,
+    time::{Duration, Instant},
+};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
 /// Each export holds a thread, and keeps delivered messages in memory.
 static EXPORTS: Semaphore = Semaphore::const_new(2);
+
+/// Below the time for which clients and load balancers wait for an answer.
+const JOBS_WAIT_MAX: Duration = Duration::from_secs(8);
+const JOBS_POLL: Duration = Duration::from_millis(50);
 
 fn failed(error: impl std::fmt::Display) -> ReplicationError {
     ReplicationError(format!("The export failed: {error}."))
@@ -38,6 +45,7 @@ pub async fn export(
         .map_err(failed)?;
     // A backup has a message only in the queues that it has entered.
     raftmq_engine::await_broadcasts(&store).await;
+    await_jobs(&store).await?;
     let (out, chunks) = mpsc::channel(4);
     tokio::task::spawn_blocking(move || {
         let pin = store.queues().streams().pin_spills();
@@ -72,4 +80,29 @@ pub async fn export(
         drop(turn);
     });
     Ok(Box::pin(ReceiverStream::new(chunks)))
+}
+
+/// A backup has no place for the jobs of a session that has ended, so it waits until other members have them.
+async fn await_jobs(store: &Store) -> Result<(), ReplicationError> {
+    let deadline = Instant::now() + JOBS_WAIT_MAX;
+    loop {
+        let count = {
+            let (queues, table) = (store.queues().read(), store.table().read());
+            queues.spilled_without_session(|id, client_id| {
+                table
+                    .session(client_id)
+                    .is_some_and(|session| session.id == id)
+            })
+        };
+        if count == 0 {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            return Err(failed(format!(
+                "{count} messages of an ended session are on their way to other members of its share group. Try again \
+                 in a few minutes"
+            )));
+        }
+        tokio::time::sleep(JOBS_POLL).await;
+    }
 }

@@ -118,6 +118,17 @@ impl Export {
 
 fn summary(node: &StoppedNode, contents: &Contents) -> String {
     let (mut sentences, now_ms) = (report::gaps(node), steady_ms());
+    let exists = |id, client_id: &str| {
+        node.table()
+            .session(client_id)
+            .is_some_and(|session| session.id == id)
+    };
+    if let count @ 1.. = node.queues().spilled_without_session(exists) {
+        sentences.push(format!(
+            "The backup lacks {count} messages of an ended session that were on their way to other members of its share \
+             group. 'raftmq recover' keeps them."
+        ));
+    }
     let sessions = node.table().sessions_from(None);
     let ends = sessions.filter_map(|session| session.expires_at_ms());
     if let expired @ 1.. = ends.filter(|at_ms| *at_ms <= now_ms).count() {

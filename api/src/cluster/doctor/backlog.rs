@@ -149,7 +149,9 @@ fn at_risk(forecast: &LossForecast) -> Option<Finding> {
         ),
         LossCause::Memory => (
             "memory",
-            gain_time("raise mqtt.max_queued_bytes on all nodes, if they have spare memory"),
+            gain_time(
+                "raise mqtt.max_queued_bytes on all nodes, if they have spare memory, or set mqtt.max_queued_disk above it",
+            ),
         ),
         LossCause::Disk => (
             "disk",

@@ -5,7 +5,7 @@ use crate::node::engine::Engine;
 use futures::future::join_all;
 use raftmq_mqtt::publication::Publication;
 use raftmq_store::{
-    Batch, ReadLimits, StoredEntry, StreamReadError, Urgency,
+    Batch, ReadLimits, StoredEntry, StreamFiles, StreamReadError, Urgency,
     queues::{ImportedDelivery, Queues, Record, Records, Rights, Spill, SpillRecord},
     streams::StreamId,
     table::Table,
@@ -38,13 +38,7 @@ pub(crate) async fn run(engine: Arc<Engine>) {
         let applied = log.applied_index();
         let loads = wanted(&log.read(), &engine.store.table().read());
         let mut records = Records::default();
-        let reads = loads.iter().map(|load| {
-            let limits = ReadLimits {
-                messages: usize::MAX,
-                bytes: load.bytes as usize,
-            };
-            log.streams().read(load.spill, load.from, limits)
-        });
+        let reads = loads.iter().map(|load| read(log.streams(), load));
         for (load, read) in loads.iter().zip(join_all(reads).await) {
             match read {
                 Ok(batch) => push_loaded(load, &batch, steady_ms(), &mut records),
@@ -63,6 +57,29 @@ pub(crate) async fn run(engine: Arc<Engine>) {
             engine.queue_duties.note_loaded_jobs();
         }
     }
+}
+
+/// Expired messages take no place in the head, so many of them pass in one load.
+async fn read(files: &StreamFiles, load: &Load) -> Result<Batch, StreamReadError> {
+    let limits = |bytes: u64| ReadLimits {
+        messages: usize::MAX,
+        bytes: bytes as usize,
+    };
+    let batch = files
+        .read(load.spill, load.from, limits(load.bytes))
+        .await?;
+    let now_ms = steady_ms();
+    if batch.entries.is_empty() || !batch.entries.iter().all(|entry| has_expired(entry, now_ms)) {
+        return Ok(batch);
+    }
+    let mut batch = files
+        .read(load.spill, load.from, limits(ROUND_BYTES))
+        .await?;
+    if let Some(live) = (batch.entries.iter()).position(|entry| !has_expired(entry, now_ms)) {
+        batch.next = batch.entries[live].sequence;
+        batch.entries.truncate(live);
+    }
+    Ok(batch)
 }
 
 fn wanted(queues: &Queues, table: &Table) -> Vec<Load> {

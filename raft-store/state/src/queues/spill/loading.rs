@@ -29,7 +29,9 @@ impl Queues {
     pub(super) fn head_bytes_for(&self, queue: &Queue) -> u64 {
         // Some clients acknowledge only whole batches, so they need a full window.
         let lacks_window = queue.delivery_count() < 2 * usize::from(queue.limits().window);
-        match queue.is_connected() && !self.is_near_mark() {
+        // The jobs of an absent member leave its head for the other members.
+        let is_read = queue.is_connected() || self.spill_of(queue).is_some_and(Spill::has_jobs);
+        match is_read && !self.is_near_mark() {
             true if lacks_window => self.head_bytes_max(),
             true => self.head_bytes_max().min(STREAMING_BYTES),
             false => self.load_bytes_min(),

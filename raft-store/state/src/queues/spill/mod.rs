@@ -233,6 +233,19 @@ impl Queues {
             || !self.spills().iter().any(is_restored)
     }
 
+    /// The deliveries in spills with jobs whose session `exists` no longer. The jobs are on their way to other members.
+    pub fn spilled_without_session(&self, exists: impl Fn(SessionId, &str) -> bool) -> u64 {
+        let has_ended = |spill: &&Spill| {
+            let queue = self.queue(spill.session).filter(|_| spill.has_jobs());
+            queue.is_some_and(|queue| !exists(spill.session, queue.client_id()))
+        };
+        self.spills()
+            .iter()
+            .filter(has_ended)
+            .map(Spill::count)
+            .sum()
+    }
+
     /// Those of the latest [`SpillRecord::Limits`].
     pub fn spill_limits(&self) -> Option<SpillLimits> {
         self.spills.limits

@@ -456,6 +456,22 @@ fn withheld_messages_stop_the_loading_only_while_all_subscriptions_are_suspended
 }
 
 #[test]
+fn the_jobs_of_an_absent_member_are_loaded_in_large_parts_and_other_messages_in_small_ones() {
+    let wanted = |one| {
+        let mut node = Node::new(DropPolicy::Newest);
+        node.publish_to(&[one], 1_000);
+        node.apply(Record::Purged {
+            session: FIRST.session,
+            upto: u64::MAX,
+        });
+        node.queues
+            .wanted_load(&node.queues.spills()[0], Rights::Some)
+    };
+    assert_eq!(wanted(job(FIRST)), Some(MEMORY_BYTES / 4));
+    assert_eq!(wanted(target(FIRST, 1)), Some(MEMORY_BYTES / 512));
+}
+
+#[test]
 fn the_jobs_in_flight_to_a_dead_member_do_not_hold_up_its_spill() {
     let mut node = Node::with_disk(DISK_BYTES);
     let wide = QueueLimits {
