@@ -36,7 +36,7 @@ export function askForToken(refused) {
       field("Token", input),
       h("h3", {}, "Where the token is"),
       places(),
-      h("p", { class: "caption" }, "The read-only token and named tokens work, too."),
+      h("p", { class: "caption" }, "Named tokens and ", h("code", {}, "http.read_only_token"), " work, too."),
       h("div", { class: "actions" }, h("button", { type: "submit", class: "primary" }, "Log in")));
     const box = h("dialog", { id: "login", "aria-label": "Log in" }, h("h2", {}, "Log in"), form);
     box.addEventListener("cancel", (event) => event.preventDefault());
