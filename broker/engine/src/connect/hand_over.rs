@@ -15,7 +15,7 @@ pub(crate) fn arrival(
     arrive: impl FnOnce() -> std::io::Result<AcceptedSocket> + Send + 'static,
 ) -> Mail {
     Mail::Run(Box::new(|shard| match arrive() {
-        Ok(socket) => drop(scheduler::spawn(handshake(shard.clone(), socket))),
+        Ok(socket) => scheduler::spawn(handshake(shard.clone(), socket)),
         Err(error) => tracing::debug!(%error, "connection lost on its way to a shard"),
     }))
 }

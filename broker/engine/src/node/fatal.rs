@@ -178,7 +178,11 @@ mod tests {
     fn a_permanent_task_that_returns_ends_the_process_unless_the_node_stops() -> std::io::Result<()>
     {
         let mut child = std::process::Command::new(std::env::current_exe()?);
-        child.args(["--exact", "fatal::tests::three_tasks_return", "--ignored"]);
+        child.args([
+            "--exact",
+            "node::fatal::tests::three_tasks_return",
+            "--ignored",
+        ]);
         let ended = child.env("RAFTMQ_TEST_CHILD", "1").output()?;
         let said = String::from_utf8_lossy(&ended.stderr);
         assert_eq!(said, "raftmq: the task for a running node has ended\n");

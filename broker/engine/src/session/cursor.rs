@@ -343,6 +343,7 @@ mod tests {
     fn a_skipped_qos_2_delivery_stops_the_reading_until_the_queue_knows() {
         let (mut records, [key]) = (RecordBuffer::default(), keys());
         let mut cursor = Cursor::new(CLAIM, Durability::Disk);
+        cursor.read_upto = 3;
         cursor.skip(key, 1, QoS::AtLeastOnce, &mut records);
         assert!(!cursor.is_stalled(&records));
         cursor.skip(key, 2, QoS::ExactlyOnce, &mut records);
