@@ -1,9 +1,12 @@
 //! A backlog that exceeds the memory of the queues waits on disk, and all promises hold for it.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::ops::Range;
 
-use raftmq_cluster_tests::{Client, Cluster, Node, START, Setup, eventually, number_of, within};
+use raftmq_cluster_tests::{
+    Client, Cluster, Node, START, Setup, eventually, number_of, run_program, within,
+};
 use serde_json::json;
 use tempfile::NamedTempFile;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -21,11 +24,15 @@ const IN_MEMORY: u64 = MEMORY_BYTES / PAYLOAD_BYTES as u64;
 /// The unacknowledged messages of a publisher. They are a small part of the memory.
 const WINDOW: usize = 16;
 
-/// Starts a cluster, and waits until its leader has given disk space to backlogs. Only a first file shows that.
 async fn start(nodes: u64) -> Cluster {
+    start_with_disk(nodes, "64MiB").await
+}
+
+/// Starts a cluster, and waits until its leader has given disk space to backlogs. Only a first file shows that.
+async fn start_with_disk(nodes: u64, disk: &str) -> Cluster {
     let cluster = Setup::nodes(nodes)
         .set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", &MEMORY_BYTES.to_string())
-        .set("RAFTMQ_MQTT_MAX_QUEUED_DISK", "64MiB")
+        .set("RAFTMQ_MQTT_MAX_QUEUED_DISK", disk)
         .start()
         .await;
     subscribe_and_leave(cluster.connect(1, "probe"), "probe").await;
@@ -176,7 +183,7 @@ async fn a_backlog_that_drains_during_its_export_is_restored_whole() {
 
     let head = answer.windows(4).position(|bytes| bytes == b"\r\n\r\n");
     let file = NamedTempFile::new().expect("a file");
-    std::fs::write(&file, &answer[head.expect("an HTTP answer") + 4..]).expect("a backup");
+    fs::write(&file, &answer[head.expect("an HTTP answer") + 4..]).expect("a backup");
     let import = format!("import {}", file.path().display());
     Ctl::of(&new).await.ok(&import).await;
     has_queued(&new, "worker", BACKLOG).await;
@@ -203,6 +210,66 @@ async fn a_purge_counts_the_messages_on_disk_and_removes_their_files() {
     files_are_gone(&cluster).await;
     let mut worker = cluster.connect(1, "worker").persistent().open().await;
     worker.expect_no_more(&publisher, "jobs").await;
+}
+
+/// Expects `count` messages with rising numbers.
+async fn receive_with_gaps(client: &mut Client, count: u64) {
+    let mut numbers = Vec::new();
+    for _ in 0..count {
+        numbers.push(number_of(&client.next_message(START).await));
+    }
+    assert!(numbers.is_sorted_by(|a, b| a < b), "{numbers:?}");
+}
+
+async fn is_reported(cluster: &Cluster, counter: &str, lost: u64) {
+    eventually(&format!("{lost} in {counter}"), START, async || {
+        let reported = cluster.reported_loss(counter, "worker").await;
+        (reported == lost).then_some(()).ok_or(reported.to_string())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_message_beyond_the_disk_space_of_backlogs_is_reported() {
+    const SENT: u64 = 8 * IN_MEMORY;
+    let cluster = start_with_disk(1, "4MiB").await;
+    subscribe_and_leave(cluster.connect(1, "worker"), "jobs").await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    publish(&publisher, "jobs", 0..SENT).await;
+    let row = cluster.node(1).http().json("/api/v1/clients/worker").await;
+    let queued = row["mqueue_len"].as_u64().expect("a length");
+    assert!(queued > 2 * IN_MEMORY, "{row}");
+    is_reported(&cluster, "messages.dropped.no_disk", SENT - queued).await;
+    let mut worker = cluster.connect(1, "worker").persistent().open().await;
+    receive_with_gaps(&mut worker, queued).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bad_bit_in_the_only_copy_costs_one_message_which_is_reported() {
+    const BACKLOG: u64 = 3 * IN_MEMORY;
+    let mut cluster = start(1).await;
+    subscribe_and_leave(cluster.connect(1, "worker"), "jobs").await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    publish(&publisher, "jobs", 0..BACKLOG).await;
+    let node = cluster.node_mut(1);
+    node.sigterm_and_wait(START).await;
+    // `recover` replaces the log with a snapshot, so only the files have the backlog.
+    let dir = node.data_dir().to_owned();
+    fs::remove_file(dir.join("raft/state/db")).expect("a file");
+    let path = dir.display().to_string();
+    let ran = run_program(&["recover", "--yes", "--data-dir", &path], &[]).await;
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    let files = dir.join("streams").read_dir().expect("a folder").flatten();
+    let segment = files.map(|file| file.path()).min().expect("a segment");
+    let mut bytes = fs::read(&segment).expect("a file");
+    bytes[PAYLOAD_BYTES / 2] ^= 1;
+    fs::write(&segment, bytes).expect("a file");
+
+    cluster.start_all();
+    cluster.all_ready().await;
+    let mut worker = cluster.connect(1, "worker").persistent().open().await;
+    receive_with_gaps(&mut worker, BACKLOG - 1).await;
+    is_reported(&cluster, "messages.dropped.damaged", 1).await;
 }
 
 /// Expects each number below `count` once, in any order.
