@@ -13,6 +13,8 @@ use super::{add_stream, add_stream_with};
 use crate::membership::changes::join;
 
 const DISK_BYTES: u64 = 160 << 20;
+/// Few enough for the log of the tight node. With more it would fall behind, and fill its disk when it has to catch up.
+const MESSAGES_IN_GAPS: u64 = 16;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_tight_disk_and_a_stopped_node_drop_nothing() {
@@ -66,18 +68,14 @@ async fn a_node_keeps_its_log_until_both_others_have_its_gaps_so_any_disk_may_be
     let local = cluster.connect(3, "local").open().await;
     let mut last = fill(&local, 0).await;
     let publisher = cluster.connect(1, "publisher").open().await;
-    let leaves_gaps = || {
-        cluster
-            .node(3)
-            .log_text()
-            .contains("the disk had no space for it")
-    };
-    eventually("gaps on node 3", START, async || {
+    for _ in 0..MESSAGES_IN_GAPS {
         last += 1;
         accepts(&publisher, last).await;
-        leaves_gaps()
-            .then_some(())
-            .ok_or(format!("{last} messages"))
+    }
+    eventually("gaps on node 3", START, async || {
+        let log = cluster.node(3).log_text();
+        let has_gaps = log.contains("the disk had no space for it");
+        has_gaps.then_some(()).ok_or(format!("{last} messages"))
     })
     .await;
 
