@@ -76,7 +76,8 @@ async fn many_proposals_at_once_from_all_nodes_are_all_carried_out() -> TestResu
     cluster.tables_agree().await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// On one thread, the store cannot empty its queue while the test fills it.
+#[tokio::test(flavor = "current_thread")]
 async fn proposals_beyond_the_queue_limit_are_refused_at_once() -> TestResult {
     let limits = Limits {
         proposals_waiting: 10,
