@@ -8,6 +8,7 @@ use raftmq_api::ApiConfig;
 use raftmq_api::client::Client;
 use raftmq_tls::{Tls, TlsFiles};
 use rcgen::{CertificateParams, KeyPair};
+use rustls::HandshakeKind::{Full, Resumed};
 use rustls::pki_types::ServerName;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, ProtocolVersion, RootCertStore, SupportedProtocolVersion};
@@ -70,12 +71,8 @@ async fn world(tls: Arc<Tls>) -> World {
     .await
 }
 
-/// A connection that trusts only this certificate.
-async fn connect(
-    world: &World,
-    believed: &Path,
-    version: &'static SupportedProtocolVersion,
-) -> std::io::Result<TlsStream<TcpStream>> {
+/// A client that trusts only this certificate.
+fn connector(believed: &Path, version: &'static SupportedProtocolVersion) -> TlsConnector {
     let mut roots = RootCertStore::empty();
     let certificate = rustls::pki_types::CertificateDer::from_pem_file(believed).unwrap();
     roots.add(certificate).unwrap();
@@ -85,11 +82,25 @@ async fn connect(
         .unwrap()
         .with_root_certificates(roots)
         .with_no_client_auth();
+    TlsConnector::from(Arc::new(config))
+}
+
+async fn connect_with(
+    world: &World,
+    client: &TlsConnector,
+) -> std::io::Result<TlsStream<TcpStream>> {
     let stream = TcpStream::connect(world.address).await?;
     let name = ServerName::try_from("localhost").unwrap();
-    TlsConnector::from(Arc::new(config))
-        .connect(name, stream)
-        .await
+    client.connect(name, stream).await
+}
+
+/// The first connection of a new client.
+async fn connect(
+    world: &World,
+    believed: &Path,
+    version: &'static SupportedProtocolVersion,
+) -> std::io::Result<TlsStream<TcpStream>> {
+    connect_with(world, &connector(believed, version)).await
 }
 
 /// Asks for `/live` and leaves the connection open.
@@ -128,6 +139,19 @@ async fn tls_1_2_and_1_3_are_supported() {
             .await
             .unwrap();
         assert_eq!(stream.get_ref().1.protocol_version(), Some(expected));
+        assert!(live(&mut stream).await.starts_with("HTTP/1.1 200"));
+    }
+}
+
+/// The checks of `deploy/haproxy.cfg` are cheap only if they resume.
+#[tokio::test]
+async fn a_session_of_tls_1_2_is_resumed_again_and_again() {
+    let files = Files::new("localhost");
+    let world = world(files.open()).await;
+    let client = connector(&files.certificate(), &rustls::version::TLS12);
+    for expected in [Full, Resumed, Resumed] {
+        let mut stream = connect_with(&world, &client).await.unwrap();
+        assert_eq!(stream.get_ref().1.handshake_kind(), Some(expected));
         assert!(live(&mut stream).await.starts_with("HTTP/1.1 200"));
     }
 }
