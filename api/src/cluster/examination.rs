@@ -90,7 +90,7 @@ fn record(api: &Api, nodes: &[NodeEvidence], findings: &[Finding], began: Instan
     }
     *latest = Some(began);
     let term = evidence::leadership(nodes).term;
-    let conditions = timeline::conditions(&view::of(nodes), term, findings);
+    let conditions = timeline::conditions(api.own_id(), &view::of(nodes), term, findings);
     let silent = nodes.iter().filter(|node| node.answer.is_err());
     let silent = Vec::from_iter(silent.map(|node| node.id));
     api.timeline().observe(conditions, &silent, began_ms);

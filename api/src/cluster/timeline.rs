@@ -12,7 +12,7 @@ use raftmq_proto::v1::{Condition, Episode, Timeline, condition::Kind};
 use raftmq_store::health::{ClusterView, NodeState};
 
 use super::doctor::Finding;
-use super::incidents::{Observation, extend, incidents};
+use super::incidents::{Observation, incidents};
 use crate::api::Api;
 use crate::node::state_condition;
 
@@ -53,6 +53,7 @@ fn condition_of(finding: &Finding) -> Condition {
 
 /// The leader, the nodes that do not serve, and the findings, each with its message.
 pub(super) fn conditions(
+    own_id: u64,
     view: &ClusterView,
     term: u64,
     findings: &[Finding],
@@ -69,6 +70,8 @@ pub(super) fn conditions(
     let states = view.nodes.iter().filter_map(|(id, node)| {
         let message = match node.state {
             NodeState::Serving | NodeState::Unknown => return None,
+            // This node was only slow to answer itself. In its own timeline, the state means that it did not run.
+            NodeState::Unreachable if *id == own_id => return None,
             NodeState::NoQuorum => format!("Node {id} has no quorum."),
             NodeState::NotJoined => format!("Node {id} has not joined."),
             NodeState::Failed => format!("Node {id} has failed."),
@@ -147,15 +150,16 @@ impl Timelines {
             let Some(condition) = &episode.condition else {
                 continue;
             };
-            let row = row_of(condition, episode, observer);
+            let seen = Observation::new(condition, row_of(condition, episode, observer));
+            let start_ms = episode.start_ms;
             match merged
                 .iter_mut()
                 .rfind(|known| known.condition == condition)
             {
-                Some(known) if known.row.end_ms.is_none_or(|end_ms| end_ms >= row.start_ms) => {
-                    extend(&mut known.row, &row);
+                Some(known) if known.row.end_ms.is_none_or(|end_ms| end_ms >= start_ms) => {
+                    known.join(seen);
                 }
-                _ => merged.push(Observation { condition, row }),
+                _ => merged.push(seen),
             }
         }
         merged
@@ -212,6 +216,8 @@ pub(super) fn row_of(condition: &Condition, episode: &Episode, observer: u64) ->
 
 #[cfg(test)]
 mod tests {
+    use raftmq_store::health::NodeView;
+
     use super::*;
 
     fn full(stream: &str) -> Finding {
@@ -230,6 +236,23 @@ mod tests {
             until_ms: 100,
             episodes: episodes.collect(),
         }
+    }
+
+    #[test]
+    fn a_stalled_node_records_no_downtime_of_its_own() {
+        let silent = NodeView {
+            state: NodeState::Unreachable,
+            answers: false,
+        };
+        let view = ClusterView {
+            nodes: BTreeMap::from([(1, silent), (2, silent)]),
+            voters: vec![1, 2],
+            joint_voters: Vec::new(),
+            leader: None,
+        };
+        let recorded = conditions(1, &view, 0, &[]);
+        let nodes = recorded.iter().map(|(condition, _)| condition.node_id);
+        assert_eq!(Vec::from_iter(nodes), [Some(2)]);
     }
 
     #[test]

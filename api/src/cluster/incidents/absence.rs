@@ -69,12 +69,12 @@ fn add<'a>(absences: &mut Vec<Absence<'a>>, node_id: u64, part: &'a Observation<
     }
 }
 
-fn state_of(part: &Observation<'_>) -> Option<NodeState> {
-    (part.row.kind == EpisodeKind::NodeState).then(|| NodeState::from_word(&part.row.code))
+fn state_of(row: &EpisodeRow) -> Option<NodeState> {
+    (row.kind == EpisodeKind::NodeState).then(|| NodeState::from_word(&row.code))
 }
 
-fn is_silence(part: &Observation<'_>) -> bool {
-    state_of(part) == Some(NodeState::Unreachable)
+pub(super) fn is_silence(row: &EpisodeRow) -> bool {
+    state_of(row) == Some(NodeState::Unreachable)
 }
 
 impl<'a> Absence<'a> {
@@ -82,23 +82,40 @@ impl<'a> Absence<'a> {
     pub fn silences(&self) -> impl Iterator<Item = Span> {
         self.parts
             .iter()
-            .filter(|part| is_silence(part))
+            .filter(|part| is_silence(&part.row))
             .map(|part| part.span())
     }
 
-    /// A node that has answered again, and then falls silent, begins another absence.
+    /// The times from each request to stop until the end of the process.
+    fn stop_requests(&self) -> impl Iterator<Item = Span> {
+        self.parts
+            .iter()
+            .filter(|part| part.row.code == STOP_REQUESTED)
+            .map(|part| part.span())
+    }
+
+    /// A node that has answered again, and then falls silent, begins another absence. A silence stays with the request
+    /// that has caused it.
     fn goes_on_with(&self, part: &Observation<'_>) -> bool {
         let earlier = self
             .silences()
             .reduce(Span::joined)
-            .filter(|_| is_silence(part));
-        earlier.unwrap_or(self.span).touches(part.span())
+            .filter(|_| is_silence(&part.row));
+        let is_requested = self.stop_requests().any(|it| it.overlaps(part.span()));
+        is_requested || earlier.unwrap_or(self.span).touches(part.span())
+    }
+
+    /// Whether the process has ended without a request, also just before or after a planned stop.
+    fn has_crash(&self) -> bool {
+        let is_requested = |downtime: &Span| self.stop_requests().any(|it| it.overlaps(*downtime));
+        let mut downtimes = self.parts.iter().flat_map(|part| &part.downtimes);
+        !downtimes.all(is_requested)
     }
 
     /// Only an intent at the start counts. A node that is restarted because it hangs has still failed.
     fn intent_among(&self, drains: &[Absence<'_>]) -> Option<Intent> {
         use NodeState::{Failed, Incompatible, NotJoined, Starting, Stopping, Unreachable};
-        let mut states = self.parts.iter().filter_map(|part| state_of(part));
+        let mut states = self.parts.iter().filter_map(|part| state_of(&part.row));
         if states.any(|state| matches!(state, Failed | Incompatible)) {
             return None;
         }
@@ -111,12 +128,12 @@ impl<'a> Absence<'a> {
                 .iter()
                 .filter(move |part| start.touches(part.span()))
         };
-        if first().any(|part| part.row.code == STOP_REQUESTED) {
+        if first().any(|part| part.row.code == STOP_REQUESTED) && !self.has_crash() {
             return Some(Intent::StopRequested);
         }
         let is_restart = first().any(|part| {
             matches!(
-                state_of(part),
+                state_of(&part.row),
                 Some(Stopping | Unreachable | NotJoined | Starting)
             )
         });
@@ -144,7 +161,7 @@ impl<'a> Absence<'a> {
     /// Whether the node has only lacked the others, as each node does in an outage or an election.
     pub fn is_passive(&self) -> bool {
         use NodeState::{NoQuorum, Stalled, Starting};
-        let mut states = self.parts.iter().map(|part| state_of(part));
+        let mut states = self.parts.iter().map(|part| state_of(&part.row));
         states.all(|state| matches!(state, Some(NoQuorum | Stalled | Starting)))
     }
 
@@ -158,7 +175,7 @@ impl<'a> Absence<'a> {
 
     /// The part that says most: the worst finding, or else the worst state. An outage has no findings about single nodes.
     fn worst(&self) -> (Severity, &'a Observation<'a>) {
-        let severity = |part: &Observation<'_>| match state_of(part) {
+        let severity = |part: &Observation<'_>| match state_of(&part.row) {
             Some(NodeState::Unreachable | NodeState::Failed) => Severity::Critical,
             Some(NodeState::Drained | NodeState::Stopping) => Severity::Notice,
             Some(_) => Severity::Warning,

@@ -12,7 +12,7 @@ mod tests;
 use raftmq_api_types::{EpisodeKind, EpisodeRow};
 use raftmq_proto::v1::Condition;
 
-use self::absence::{Absence, PLANNED_MS_MAX, absences};
+use self::absence::{Absence, PLANNED_MS_MAX, absences, is_silence};
 use self::span::Span;
 use crate::node::Role;
 
@@ -51,9 +51,29 @@ const OF_ROLL_OUT: [&str; 8] = [
 pub(super) struct Observation<'a> {
     pub condition: &'a Condition,
     pub row: EpisodeRow,
+    /// The times in which the node did not run, by its own record. The others can see several of them as one silence.
+    downtimes: Vec<Span>,
 }
 
-impl Observation<'_> {
+impl<'a> Observation<'a> {
+    /// The episode of one observer.
+    pub fn new(condition: &'a Condition, row: EpisodeRow) -> Self {
+        let is_own = row.node_id.is_some_and(|id| row.seen_by == [id]);
+        let is_downtime = is_own && is_silence(&row);
+        let downtimes = Vec::from_iter(is_downtime.then(|| Span::of(&row)));
+        Observation {
+            condition,
+            row,
+            downtimes,
+        }
+    }
+
+    /// Adds an overlapping episode of the same condition.
+    pub fn join(&mut self, other: Observation<'_>) {
+        extend(&mut self.row, &other.row);
+        self.downtimes.extend(other.downtimes);
+    }
+
     fn span(&self) -> Span {
         Span::of(&self.row)
     }
@@ -66,7 +86,7 @@ impl Observation<'_> {
 }
 
 /// Lets a row also cover the time and the observers of another.
-pub(super) fn extend(row: &mut EpisodeRow, other: &EpisodeRow) {
+fn extend(row: &mut EpisodeRow, other: &EpisodeRow) {
     row.start_ms = row.start_ms.min(other.start_ms);
     row.end_ms = row
         .end_ms
@@ -133,7 +153,8 @@ fn is_within(effect: Span, cause: Span) -> bool {
     cause.has(effect.start_ms) && cause.has(effect.end_ms)
 }
 
-/// The absence that explains a short outage. If two nodes are silent, the outage is more than an election.
+/// The absence that explains a short outage. If two nodes are silent, the outage is more than an election, unless its
+/// observer has seen a majority run: in a quick roll-out, the end of one silence is recorded after the start of the next.
 fn cause_of_election(
     outage: &Observation<'_>,
     absences: &[Absence<'_>],
@@ -143,10 +164,9 @@ fn cause_of_election(
     let is_short = outage.row.end_ms.is_some() && span.length_ms(now_ms) <= SETTLING_MS;
     let is_silent =
         |absence: &&Absence<'_>| absence.silences().any(|silence| silence.overlaps(span));
-    if !is_short
-        || outage.row.code == "all_drained"
-        || absences.iter().filter(is_silent).count() > 1
-    {
+    let has_majority =
+        outage.row.code == "no_leader" || absences.iter().filter(is_silent).count() <= 1;
+    if !is_short || outage.row.code == "all_drained" || !has_majority {
         return None;
     }
     let silent = absences.iter().position(|absence| is_silent(&absence));

@@ -31,8 +31,7 @@ fn incidents_at(now_s: u64, seen: &[Seen]) -> Vec<EpisodeRow> {
     episodes.sort_by_key(|episode| episode.start_ms);
     let all = Vec::from_iter(episodes.iter().filter_map(|episode| {
         let condition = episode.condition.as_ref()?;
-        let row = row_of(condition, episode, 1);
-        Some(Observation { condition, row })
+        Some(Observation::new(condition, row_of(condition, episode, 1)))
     }));
     let mut rows = incidents(&all, now_s * 1_000);
     rows.reverse();
@@ -107,6 +106,33 @@ fn a_stop_without_a_drain_is_planned_unless_the_node_had_failed_before() {
     assert_rows(200, &seen, &[(Critical, "node_not_ready")]);
 }
 
+/// Node 1 is the observer, so these are its records about itself. The finding is that of the other nodes.
+fn restarts_of_node_1(requests: &[(u64, u64)], downtimes: &[(u64, u64)]) -> Vec<Seen> {
+    let mut seen = vec![(Kind::Critical, "node_unreachable", 1, 101, 108)];
+    for &(start_s, end_s) in requests {
+        seen.push((Kind::Notice, "node_stop_requested", 1, start_s, end_s));
+    }
+    for &(start_s, end_s) in downtimes {
+        seen.push((Kind::NodeState, "unreachable", 1, start_s, end_s));
+    }
+    seen
+}
+
+#[test]
+fn a_planned_stop_hides_no_crash_just_before_or_after_it() {
+    let crash = [(Critical, "node_unreachable")];
+    let before = restarts_of_node_1(&[(102, 103)], &[(100, 101), (103, 108)]);
+    assert_rows(200, &before, &crash);
+    let after = restarts_of_node_1(&[(99, 100)], &[(100, 104), (106, 108)]);
+    assert_rows(200, &after, &crash);
+}
+
+#[test]
+fn a_slow_stop_just_after_a_restart_is_planned_too() {
+    let seen = restarts_of_node_1(&[(99, 100), (109, 115)], &[(100, 108), (115, 120)]);
+    assert_rows(200, &seen, &[(Notice, "planned_stop")]);
+}
+
 #[test]
 fn a_drained_node_that_stays_away_becomes_critical() {
     let mut seen = silence(2, 100, ONGOING);
@@ -150,6 +176,17 @@ fn the_death_of_the_leader_is_one_row_with_its_election() {
         &[(Critical, "node_unreachable"), (Notice, "leader")],
     );
     assert!(incidents_at(600, &seen)[0].message.ends_with(PAUSED));
+}
+
+#[test]
+fn an_election_in_a_quick_roll_out_is_no_outage() {
+    let mut seen = [silence(1, 100, 103), silence(2, 102, 104)].concat();
+    seen.extend([
+        (Kind::Notice, "node_stop_requested", 1, 99, 100),
+        (Kind::Notice, "node_stop_requested", 2, 101, 102),
+        (Kind::Critical, "no_leader", 0, 101, 103),
+    ]);
+    assert_rows(200, &seen, &[(Notice, "planned_stop"); 2]);
 }
 
 #[test]
