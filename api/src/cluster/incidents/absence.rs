@@ -86,12 +86,12 @@ impl<'a> Absence<'a> {
             .map(|part| part.span())
     }
 
-    /// The times from each request to stop until the end of the process.
-    fn stop_requests(&self) -> impl Iterator<Item = Span> {
+    /// Whether a request to stop explains this time. The episode of a request lasts until the process ends.
+    fn is_requested(&self, time: Span) -> bool {
         self.parts
             .iter()
             .filter(|part| part.row.code == STOP_REQUESTED)
-            .map(|part| part.span())
+            .any(|request| request.span().overlaps(time))
     }
 
     /// A node that has answered again, and then falls silent, begins another absence. A silence stays with the request
@@ -101,15 +101,13 @@ impl<'a> Absence<'a> {
             .silences()
             .reduce(Span::joined)
             .filter(|_| is_silence(&part.row));
-        let is_requested = self.stop_requests().any(|it| it.overlaps(part.span()));
-        is_requested || earlier.unwrap_or(self.span).touches(part.span())
+        self.is_requested(part.span()) || earlier.unwrap_or(self.span).touches(part.span())
     }
 
     /// Whether the process has ended without a request, also just before or after a planned stop.
     fn has_crash(&self) -> bool {
-        let is_requested = |downtime: &Span| self.stop_requests().any(|it| it.overlaps(*downtime));
         let mut downtimes = self.parts.iter().flat_map(|part| &part.downtimes);
-        !downtimes.all(is_requested)
+        downtimes.any(|downtime| !self.is_requested(*downtime))
     }
 
     /// Only an intent at the start counts. A node that is restarted because it hangs has still failed.
