@@ -21,7 +21,12 @@ build() {
     mkdir -p "$sources"
     # With the dates of the commit, cargo would take another release's crates for newer than these sources.
     git -C "$root" archive "$commit" | tar -C "$sources" -x --touch
-    (cd "$sources" && cargo build --locked --quiet --package raftmq --bin raftmq --profile unoptimized --target-dir "$releases/target")
+    # Releases up to 0.6.0 deny a lint that has gained cases since.
+    (
+        cd "$sources"
+        RUSTFLAGS=--cap-lints=allow CARGO_BUILD_WARNINGS=allow \
+            cargo build --locked --quiet --package raftmq --bin raftmq --profile unoptimized --target-dir "$releases/target"
+    )
     mv "$releases/target/unoptimized/raftmq" "$program"
 }
 

@@ -18,6 +18,9 @@ use tokio::signal::unix::{SignalKind, signal};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+const STARTS_WITH_CRITICAL_MISTAKE: &str =
+    "the node would start, but its access control has a critical mistake\n";
+
 fn main() -> ExitCode {
     // Before the first allocation: with huge pages, each touched part of the heap takes 2 MiB. If a sandbox refuses the
     // call, the program only needs more memory.
@@ -62,8 +65,12 @@ fn main() -> ExitCode {
                     return cli::show("the configuration is good\n");
                 }
                 // By default the status says whether the node starts, because scripts make its start depend on that.
-                cli::show("the node would start, but its access control has a critical mistake\n");
-                if_critical
+                let shown = cli::show(STARTS_WITH_CRITICAL_MISTAKE);
+                if shown == ExitCode::SUCCESS {
+                    if_critical
+                } else {
+                    shown
+                }
             }
         },
     }

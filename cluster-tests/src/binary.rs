@@ -38,22 +38,25 @@ pub fn release_binary() -> PathBuf {
     folder.join("raftmq")
 }
 
-/// The folder of the running program: `target/<profile>`, or its `deps` for a test.
-fn own_folder() -> PathBuf {
-    let own = std::env::current_exe().expect("the path of this program");
-    own.parent().expect("a folder around this program").into()
-}
+/// Cargo and nextest tell an integration test where the programs of its package are. The place of the test itself is
+/// cargo's own affair.
+const LENDER_VARIABLE: &str = "CARGO_BIN_EXE_lender";
 
 fn is_test() -> bool {
-    own_folder().ends_with("deps")
+    std::env::var_os(LENDER_VARIABLE).is_some()
 }
 
-pub(crate) fn profile_folder() -> PathBuf {
-    let folder = own_folder();
-    match is_test() {
-        true => folder.parent().expect("the profile's folder").into(),
-        false => folder,
-    }
+/// The folder with the programs of this build, `target/<profile>`.
+///
+/// # Panics
+/// When the system does not tell the path of the running program.
+#[must_use]
+pub fn profile_folder() -> PathBuf {
+    let program = match std::env::var_os(LENDER_VARIABLE) {
+        Some(lender) => PathBuf::from(lender),
+        None => std::env::current_exe().expect("the path of this program"),
+    };
+    program.parent().expect("a folder around it").into()
 }
 
 fn build_once_per_run(profile_folder: &Path) -> PathBuf {

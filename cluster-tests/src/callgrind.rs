@@ -44,12 +44,12 @@ pub const COUNTED_CALLS: [(&str, &[&str]); 5] = [
     ("writes to peers", &["writev"]),
     (
         "HTTP/2 frames read",
-        &["h2::codec::framed_read::FrameDecoder::decode"],
+        &["<h2::codec::framed_read::FrameDecoder>::decode"],
     ),
     ("task polls", &["tokio::runtime::task::raw::poll"]),
     (
         "timers",
-        &["tokio::runtime::time::<impl tokio::runtime::time::handle::Handle>::reregister"],
+        &["<tokio::runtime::time::handle::Handle>::reregister"],
     ),
     (
         "allocations",

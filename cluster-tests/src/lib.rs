@@ -55,7 +55,7 @@ mod transports;
 mod wait;
 
 pub use address::Loopback;
-pub use binary::{raftmq_binary, release_binary};
+pub use binary::{profile_folder, raftmq_binary, release_binary};
 pub use browser::{Browser, Page};
 pub use bulk_sessions::Crowd;
 pub use callgrind::{COUNTED_CALLS, Cost, CountedNodes};

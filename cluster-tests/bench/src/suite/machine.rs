@@ -67,12 +67,12 @@ impl Machine {
     }
 }
 
-/// Cargo names the folder of a program after its profile, and keeps its fingerprints there.
+/// Cargo names the folder of a program after its profile, and keeps its lock file there.
 fn profile_of(program: &Path) -> Option<String> {
     let program = program.canonicalize().ok()?;
     let folder = program.parent()?;
     let name = folder.file_name()?.to_string_lossy();
-    folder.join(".fingerprint").is_dir().then(|| name.into())
+    folder.join(".cargo-lock").is_file().then(|| name.into())
 }
 
 /// The memory of the kernel's own objects, which include sockets.
@@ -105,7 +105,7 @@ mod tests {
         std::fs::create_dir(&folder).expect("a folder");
         std::fs::write(&program, "").expect("a file");
         assert_eq!(profile_of(&program), None);
-        std::fs::create_dir(folder.join(".fingerprint")).expect("a folder");
+        std::fs::write(folder.join(".cargo-lock"), "").expect("a file");
         assert_eq!(profile_of(&program).as_deref(), Some("release"));
     }
 

@@ -216,6 +216,24 @@ fn check_calls_each_opening_critical_and_accepts_the_configuration() {
     }
 }
 
+#[test]
+fn check_fails_if_it_cannot_write_its_verdict() {
+    for (settings, files, _) in CASES {
+        let folder = tempfile::tempdir().expect("a folder");
+        write(folder.path(), "raftmq.toml", settings);
+        for (name, text) in *files {
+            write(folder.path(), name, text);
+        }
+        let full_disk = fs::File::create("/dev/full").expect("the device");
+        let checked = program(&["check", "-f", "raftmq.toml"], &[])
+            .current_dir(folder.path())
+            .stdout(full_disk)
+            .output()
+            .expect("raftmq starts");
+        assert_eq!(checked.status.code(), Some(1), "{settings} {files:?}");
+    }
+}
+
 /// The messages of the doctor's findings of this severity.
 pub(super) async fn found(http: &Http, severity: &str) -> String {
     let doctor = http.json("/api/v1/cluster/doctor").await;

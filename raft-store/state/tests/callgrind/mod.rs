@@ -6,7 +6,7 @@ use std::process::Command;
 pub fn missing_prerequisite() -> Option<&'static str> {
     // Only the folder tells a test its profile. Without optimisation, the counts are several times as high.
     let program = std::env::current_exe().expect("a path");
-    if !program.parent().expect("a folder").ends_with("ci/deps") {
+    if !program.ancestors().any(|path| path.ends_with("ci/build")) {
         return Some("the limits of instructions are for the profile ci");
     }
     let valgrind = Command::new("valgrind").arg("--version").output();

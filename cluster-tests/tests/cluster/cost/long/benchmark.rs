@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use raftmq_cluster_tests::{SOON, eventually, needed_program, raftmq_binary, within};
+use raftmq_cluster_tests::{
+    SOON, eventually, needed_program, profile_folder, raftmq_binary, within,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::process::{Child, Command};
@@ -257,11 +259,9 @@ async fn page_of(arguments: &str) -> String {
 /// Starts the command with the programs of this build.
 fn bench(output: &Path, arguments: &[&str]) -> Child {
     let raftmq = raftmq_binary();
-    let own = std::env::current_exe().expect("the path of this test");
-    let programs = own.ancestors().nth(2).expect("the folder of all programs");
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/bench");
     Command::new(script)
-        .env("RAFTMQ_BENCH_PROGRAMS", programs)
+        .env("RAFTMQ_BENCH_PROGRAMS", profile_folder())
         .args(["--quick", "--rounds", "1", "--seconds", SECONDS])
         .args(arguments)
         .arg("--raftmq")
