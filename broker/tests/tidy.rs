@@ -16,6 +16,8 @@ mod floors;
 mod formats;
 #[path = "tidy/links.rs"]
 mod links;
+#[path = "tidy/lints.rs"]
+mod lints;
 #[path = "tidy/tree.rs"]
 mod tree;
 
@@ -174,14 +176,6 @@ fn a_crate_is_named_by_a_path_only() {
     }
     for other in ["// rand::rng()", "use operand::Side;", "let rand = 1;"] {
         assert!(!names_crate(other, "rand"), "{other}");
-    }
-}
-
-#[test]
-fn every_crate_has_the_lints_of_the_workspace() {
-    for folder in &members() {
-        let inherited = manifest(folder)["lints"]["workspace"].as_bool();
-        assert_eq!(inherited, Some(true), "{folder}");
     }
 }
 
