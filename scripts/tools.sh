@@ -78,8 +78,6 @@ has() { # <tool>
         base-images) [ ! -e "${scratch:-}/no-base-images" ] ;;
         # rustup has a program of this name even when the component is missing.
         cargo-fmt | cargo-clippy) "$1" --version ;;
-        # Cargo 1.90 is the first that packs crates that need each other.
-        cargo-1.90) printf 'cargo 1.90.0\n%s\n' "$(cargo --version)" | sort -V -C ;;
         ca-certificates) [ -r /etc/ssl/certs/ca-certificates.crt ] ;;
         cgroup-v1) [ -d /sys/fs/cgroup/memory ] ;;
         chromium) command -v chromium || command -v chromium-browser || command -v google-chrome ;;
@@ -109,7 +107,6 @@ missing() { # <tool>...
 why_missing() { # <tool>
     case "$1" in
         base-images) printf 'no image registry is reachable, and making the base images needs root and debootstrap' ;;
-        cargo-1.90) printf 'cargo is older than 1.90' ;;
         cgroup-v1) printf 'the control groups are not of version 1' ;;
         conda) printf 'neither micromamba, mamba nor conda is installed' ;;
         kafka-jars) printf 'the jars of Apache Kafka are missing, and installing them needs Maven Central' ;;
