@@ -3,7 +3,7 @@
 #   docker build -f deploy/Dockerfile -t raftmq .
 
 # The compiler and the system of a release. The hosted tests run in this image, too (.ci/in-container).
-FROM rust:1.95-bookworm AS rust
+FROM rust:1.100-bookworm AS rust
 WORKDIR /src
 
 # What the dependencies need to be compiled, and nothing else: manifests, the lock file, and an empty
@@ -33,6 +33,7 @@ RUN find . -path ./target -prune -o -type f -exec touch {} + \
  && install -D target/*/raftmq /out/raftmq \
  && strip --strip-debug /out/raftmq
 
+# Debian 12 stays: its C library is the oldest on which the released packages run.
 FROM debian:bookworm-slim
 RUN groupadd --system --gid 1883 raftmq \
  && useradd --system --uid 1883 --gid raftmq --home-dir /var/lib/raftmq --no-create-home --shell /usr/sbin/nologin raftmq \

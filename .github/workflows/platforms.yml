@@ -1,4 +1,5 @@
-# Builds and tests as a new user does, with the Rust of each runner. A release does not wait for it. See docs/reference/platforms.md.
+# Builds and tests as a new user does, with the Rust of each runner, or with the rust-version of Cargo.toml if that is newer.
+# A release does not wait for it. See docs/reference/platforms.md.
 name: platforms
 
 on:
