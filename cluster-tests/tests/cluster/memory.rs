@@ -1,6 +1,7 @@
 //! Nodes in a control group of 256 MB survive each kind of careless client, serve others meanwhile, and start again.
 
 mod abandoned_sessions;
+mod allocator;
 mod backup;
 mod borrowing;
 mod connections;
