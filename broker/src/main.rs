@@ -22,9 +22,6 @@ const STARTS_WITH_CRITICAL_MISTAKE: &str =
     "the node would start, but its access control has a critical mistake\n";
 
 fn main() -> ExitCode {
-    // Before the first allocation: with huge pages, each touched part of the heap takes 2 MiB. If a sandbox refuses the
-    // call, the program only needs more memory.
-    let _ = raftmq_platform::os::disable_huge_pages();
     match cli::parse(std::env::args_os(), std::env::vars_os().collect()) {
         Err(refusal) => refusal.report(),
         Ok(Job::Print(text)) => cli::show(&text),

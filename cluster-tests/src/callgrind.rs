@@ -54,9 +54,11 @@ pub const COUNTED_CALLS: [(&str, &[&str]); 5] = [
     (
         "allocations",
         &[
-            "mi_malloc_aligned",
-            "mi_zalloc_aligned",
-            "mi_realloc_aligned",
+            "mi_wmalloc_small",
+            "mi_wzalloc_small",
+            "mi_malloc",
+            "mi_zalloc",
+            "mi_realloc",
         ],
     ),
 ];

@@ -82,11 +82,6 @@ pub fn open_files_max(hard_limit: Option<u64>) -> Option<u64> {
     hard_limit
 }
 
-/// Turns transparent huge pages off for this process, and for the programs that it starts.
-pub fn disable_huge_pages() -> io::Result<()> {
-    Ok(rustix::thread::disable_transparent_huge_pages(true)?)
-}
-
 /// Whether `path` is known to be on btrfs.
 pub fn is_on_btrfs(path: &Path) -> bool {
     /// `BTRFS_SUPER_MAGIC` of statfs(2). It has 32 bits, although the field's type differs by platform.

@@ -69,11 +69,6 @@ pub fn open_files_max(hard_limit: Option<u64>) -> Option<u64> {
     hard_limit.or(Some(OPEN_MAX))
 }
 
-/// Does nothing: POSIX has no transparent huge pages.
-pub fn disable_huge_pages() -> io::Result<()> {
-    Ok(())
-}
-
 /// Always `false`: only Linux has btrfs.
 pub fn is_on_btrfs(_path: &Path) -> bool {
     false

@@ -105,7 +105,6 @@ macro_rules! rules_of_both_forms {
         }
 
         /// A call would change the process of all tests, so a test with a real node checks the effect.
-        const _: fn() -> io::Result<()> = os::disable_huge_pages;
 
         #[test]
         fn all_files_of_a_finite_hard_limit_can_be_used() {
