@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use prost::Message;
 use raftmq_proto::v1::QueueEntry;
 use tokio::sync::watch;
@@ -159,7 +159,8 @@ impl Replicated for Replica {
         }
         self.measure(&state.queues);
         self.streams.follow(&state.queues);
-        drop(state);
+        // Otherwise the next entry takes the lock before a waiting reader has woken, for as long as entries follow.
+        RwLockWriteGuard::unlock_fair(state);
         if is_checkpoint && is_up {
             let frozen = self.state.read().clone();
             self.checkpoints.compute(index, move || frozen.hash());

@@ -51,11 +51,12 @@ impl SharedTable {
     /// # Errors
     /// [`TableFull`].
     pub fn admit(&self, op: &Op) -> Result<Option<Holding>, TableFull> {
+        self.debug_assert_not_held();
         let account = self.account();
         let mut bytes = added_bytes(op);
         // Far from the limit, the lock is not needed.
         if bytes > 0 && !fits(account, bytes, BULK_PERCENT) {
-            let table = self.read_nested();
+            let table = self.read();
             let growth;
             (bytes, growth) = table.growth(op, bytes);
             if bytes > 0 && !table.has_room(account, bytes, growth) {
@@ -80,13 +81,14 @@ impl SharedTable {
         topic: Option<&str>,
         content_bytes: usize,
     ) -> Result<(), TableFull> {
+        self.debug_assert_not_held();
         let account = self.account();
         let copied_bytes = topic.map_or(0, str::len);
         let bytes = bytes::of_item(content_bytes + copied_bytes);
         if fits(account, bytes, BULK_PERCENT) {
             return Ok(());
         }
-        let table = self.read_nested();
+        let table = self.read();
         if let Some(known) = topic.and_then(|topic| table.retained.get(topic)) {
             let bytes = bytes.saturating_sub(bytes::of_retained(known));
             if bytes == 0 || table.has_room(account, bytes, Growth::of_retaining(bytes)) {

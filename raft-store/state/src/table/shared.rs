@@ -7,9 +7,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use raftmq_proto::v1::Entry;
 
+use super::guard::{self, TableGuard};
 use super::outcome::Changed;
 use super::{Applied, Drain, Frozen, NodeId, Table};
 use raftmq_mqtt::budget::{Account, Budget, Holding, Part};
@@ -18,9 +19,6 @@ use raftmq_mqtt::budget::{Account, Budget, Holding, Part};
 const CHANGES_MAX: usize = 16 * 1024;
 /// The length of these filters together. They can outlive their subscriptions.
 const CHANGES_BYTES_MAX: usize = 2 << 20;
-
-/// A read lock on the table.
-pub type TableGuard<'a> = RwLockReadGuard<'a, Table>;
 
 /// The newest generation of the table's routes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -117,9 +115,9 @@ impl SharedTable {
         &self.account
     }
 
-    /// Takes the read lock for a thread that may hold it already.
-    pub(super) fn read_nested(&self) -> TableGuard<'_> {
-        self.table.read_recursive()
+    /// For a method that takes the read lock only in a rare case, so that the usual case checks its callers, too.
+    pub(super) fn debug_assert_not_held(&self) {
+        guard::debug_assert_not_held(&self.table);
     }
 
     /// The memory of the table now, and its peak. A restart replays the log, and so needs the peak again.
@@ -140,9 +138,10 @@ impl SharedTable {
         self.peak_bytes.fetch_max(held.bytes(), Ordering::Relaxed);
     }
 
-    /// Takes the read lock. Hold it briefly, because it blocks applying.
+    /// Takes the read lock. Hold it briefly, because it blocks applying. Its thread must not take it again, and so
+    /// must not propose a command meanwhile.
     pub fn read(&self) -> TableGuard<'_> {
-        self.table.read()
+        TableGuard::new(&self.table)
     }
 
     /// Number of changes of routes so far.
@@ -183,6 +182,8 @@ impl SharedTable {
         let mut applied = table.apply(index, entry);
         self.count_bytes(&table);
         self.note(index, std::mem::take(&mut applied.changed));
+        // Otherwise the next entry takes the lock before a waiting reader has woken, for as long as entries follow.
+        RwLockWriteGuard::unlock_fair(table);
         applied
     }
 
@@ -193,7 +194,7 @@ impl SharedTable {
             return;
         }
         // The read lock blocks applying, so the applied index stays consistent with the change history.
-        let table = self.table.read();
+        let table = self.read();
         let changed = Changed {
             filters: filters.to_vec(),
             everything: false,
@@ -218,12 +219,12 @@ impl SharedTable {
 
     /// A point-in-time view, for a snapshot.
     pub fn freeze(&self) -> Frozen {
-        self.table.read().freeze()
+        self.read().freeze()
     }
 
     /// The nodes with their lives.
     pub fn nodes(&self) -> Vec<NodeLife> {
-        let table = self.table.read();
+        let table = self.read();
         let life = |(NodeId(node_id), entry): (NodeId, &super::NodeEntry)| NodeLife {
             node_id,
             raft_id: entry.raft_id,
@@ -236,7 +237,7 @@ impl SharedTable {
 
     /// When the next session, will, retained or delayed message or ban is due, Unix milliseconds.
     pub fn next_due_ms(&self) -> Option<u64> {
-        self.table.read().next_due_ms()
+        self.read().next_due_ms()
     }
 
     fn note(&self, index: u64, changed: Changed) {
@@ -260,5 +261,106 @@ impl SharedTable {
         changes.index = index;
         self.generation
             .store(changes.newest().generation, Ordering::Release);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicBool;
+    use std::thread;
+    use std::time::{Duration, Instant};
+
+    use super::*;
+
+    /// Only guards against a hang.
+    const DEADLINE: Duration = Duration::from_secs(60);
+
+    #[test]
+    fn readers_that_overlap_do_not_starve_applying() {
+        let table = SharedTable::default();
+        let is_done = AtomicBool::new(false);
+        let started = Instant::now();
+        let read_on = || {
+            while !is_done.load(Ordering::Relaxed) && started.elapsed() < DEADLINE {
+                let _guard = table.read();
+                thread::sleep(Duration::from_millis(2));
+            }
+        };
+        thread::scope(|scope| {
+            for _ in 0..8 {
+                scope.spawn(read_on);
+            }
+            for index in 1..=50 {
+                // Lets the readers return.
+                thread::sleep(Duration::from_millis(1));
+                table.apply(index, &Entry::default());
+            }
+            is_done.store(true, Ordering::Relaxed);
+        });
+        assert!(started.elapsed() < DEADLINE, "the readers gave up first");
+    }
+
+    /// Starts a reader while the first of two entries is applied, and returns the index that it sees.
+    fn index_seen_by_reader(head_start: Duration) -> u64 {
+        let table = SharedTable::default();
+        thread::scope(|scope| {
+            // The first entry stops at this lock, while it has that of the table.
+            let held = table.held.lock();
+            scope.spawn(|| {
+                table.apply(1, &Entry::default());
+                table.apply(2, &Entry::default());
+            });
+            while !table.table.is_locked_exclusive() {
+                thread::yield_now();
+            }
+            let reader = scope.spawn(|| table.read().applied_index());
+            thread::sleep(head_start);
+            drop(held);
+            reader.join().expect("no panic")
+        })
+    }
+
+    #[test]
+    fn a_waiting_reader_gets_in_between_two_entries() {
+        // On a busy machine, the reader needs longer to reach the lock.
+        let head_starts = [10, 100, 1_000, 5_000].map(Duration::from_millis);
+        let always_gets_in = |head_start| (0..10).all(|_| index_seen_by_reader(head_start) == 1);
+        assert!(head_starts.into_iter().any(always_gets_in));
+    }
+
+    #[test]
+    fn a_thread_may_read_several_tables_and_each_again_later() {
+        let tables = [SharedTable::default(), SharedTable::default()];
+        let first = tables[0].read();
+        let second = tables[1].read();
+        drop(first);
+        assert_eq!(tables[0].read().hash(), second.hash());
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic = "reads the table already"]
+    fn a_second_read_on_one_thread_is_found() {
+        let table = SharedTable::default();
+        let _guard = table.read();
+        table.next_due_ms();
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic = "reads the table already"]
+    fn a_proposal_under_the_lock_is_found_although_the_table_has_room() {
+        let table = SharedTable::default();
+        let _guard = table.read();
+        _ = table.admit(&raftmq_proto::v1::Op::default());
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic = "reads the table already"]
+    fn a_check_of_a_message_under_the_lock_is_found_although_the_table_has_room() {
+        let table = SharedTable::default();
+        let _guard = table.read();
+        _ = table.check_room_for_message(None, 1);
     }
 }
