@@ -4,6 +4,7 @@
 //!
 //! `cargo build --profile dist --workspace --bins && target/dist/large_answers [clients] [filters of each]`
 
+use std::mem::DropGuard;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -153,7 +154,8 @@ fn ask_elsewhere(
     ends: Arc<AtomicBool>,
 ) -> JoinHandle<Questions> {
     std::thread::spawn(move || {
-        let _ends = Ends(ends);
+        // Stops the timing of messages when the queries end, also after a panic.
+        let _ends = DropGuard::new(ends, |ends| ends.store(true, Ordering::Relaxed));
         let _ = rustix::process::setpriority_process(None, 10);
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -177,14 +179,5 @@ async fn ask(http: Http, questions: &mut Questions) {
             answers.worst = answers.worst.max(took);
             answers.bytes = answer.body.len();
         }
-    }
-}
-
-/// Stops the timing of messages when the queries end, also after a panic.
-struct Ends(Arc<AtomicBool>);
-
-impl Drop for Ends {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
     }
 }

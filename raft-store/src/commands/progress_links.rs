@@ -1,6 +1,7 @@
 //! Following the applied indexes of the peers: one stream from each member of the cluster.
 
 use std::collections::BTreeMap;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -121,7 +122,8 @@ impl ProgressLinks {
             self.search(id, member).await;
         }
         let mut reports = opened?.into_inner();
-        let _reporting = Reporting(&self.settled, member.node_id);
+        // The node's large pledges end with its stream, also if this task is aborted.
+        let _reporting = DropGuard::new(member.node_id, |node| self.settled.forget_large(node));
         while let Some(report) = reports.message().await? {
             let reach = Reach {
                 applied: report.applied_index,
@@ -138,15 +140,6 @@ impl ProgressLinks {
             }
         }
         Ok(())
-    }
-}
-
-/// Forgets the large pledges of a node when its stream ends, also if the task is aborted.
-struct Reporting<'s>(&'s Settled, u64);
-
-impl Drop for Reporting<'_> {
-    fn drop(&mut self) {
-        self.0.forget_large(self.1);
     }
 }
 

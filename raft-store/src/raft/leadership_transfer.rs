@@ -4,6 +4,7 @@
 //! leader stops accepting commands, sends no heartbeats for that long, and then asks the most up-to-date follower to
 //! stand for election. Leases outlast the pause (`Timing::lease`), so all nodes keep serving.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -46,7 +47,7 @@ impl LeadershipTransfer {
         if self.local.is_leaving() {
             return false;
         }
-        let _back = ResumeService(self);
+        let _back = DropGuard::new(self, Self::resume_service);
         let end = Instant::now() + limit;
         let _ = tokio::time::timeout(limit, self.pause_heartbeats_for(successor, end)).await;
         !self.leads()
@@ -72,7 +73,7 @@ impl LeadershipTransfer {
         let Some(successor) = self.best_successor(is_preferred) else {
             return;
         };
-        let _back = ResumeService(self);
+        let _back = DropGuard::new(self, Self::resume_service);
         let limit = self.timing.answer() * 2;
         let deposed = async {
             self.pause_heartbeats_for(successor, Instant::now() + limit)
@@ -157,16 +158,11 @@ impl LeadershipTransfer {
         let mut nodes = table.nodes();
         nodes.any(|(id, node)| u64::from(id) == member.node_id && node.takes_clients())
     }
-}
 
-/// Resumes heartbeats and commands when dropped, whether the transfer succeeded, failed or was cancelled.
-struct ResumeService<'h>(&'h LeadershipTransfer);
-
-impl Drop for ResumeService<'_> {
-    fn drop(&mut self) {
-        let leader = &self.0.leader;
-        if !self.0.local.is_leaving() {
-            leader.merger.open();
+    /// Resumes heartbeats and commands. A guard calls it, whether the transfer succeeded, failed or was cancelled.
+    fn resume_service(&self) {
+        if !self.local.is_leaving() {
+            self.leader.merger.open();
         }
     }
 }

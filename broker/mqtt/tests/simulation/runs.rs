@@ -1,6 +1,7 @@
 //! Runs a test with many seeds, and reports the seed that failed.
 
 use super::dice::Dice;
+use std::mem::DropGuard;
 use std::{
     env,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
@@ -9,21 +10,14 @@ use std::{
 /// Interval between the progress reports of a long run.
 const REPORT_EVERY: Duration = Duration::from_secs(30);
 
-/// Prints the seed when the test fails.
-struct Seed<'a>(&'a str, u64);
-
-impl Drop for Seed<'_> {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            println!("{} failed: RAFTMQ_SEED={}", self.0, self.1);
-        }
-    }
-}
-
 /// Runs `one` with the seed in `RAFTMQ_SEED`, for `RAFTMQ_FUZZ_SECONDS`, or by default with `seeds` seeds.
 pub fn run(what: &str, seeds: u64, mut one: impl FnMut(&mut Dice)) {
     let mut with = |seed| {
-        let _told = Seed(what, seed);
+        let _told = DropGuard::new(seed, |seed| {
+            if std::thread::panicking() {
+                println!("{what} failed: RAFTMQ_SEED={seed}");
+            }
+        });
         one(&mut Dice::new(seed));
     };
     if let Some(seed) = number("RAFTMQ_SEED") {

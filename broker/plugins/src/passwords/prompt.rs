@@ -2,6 +2,7 @@
 
 use rustix::termios::{LocalModes, OptionalActions, Termios, isatty, tcgetattr, tcsetattr};
 use std::io::{self, BufRead, Write};
+use std::mem::DropGuard;
 
 /// Maximum length of the input line.
 const LINE_BYTES_MAX: u64 = 64 * 1024;
@@ -25,7 +26,11 @@ pub fn password() -> Result<String, PromptError> {
     if !isatty(io::stdin()) {
         return read_line();
     }
-    let _hidden = Hidden::begin();
+    let _hidden = DropGuard::new(hide_input(), |before| {
+        if let Ok(before) = before {
+            let _ = tcsetattr(io::stdin(), OptionalActions::Flush, &before);
+        }
+    });
     let first = asked("Password: ")?;
     match asked("The same again: ")? == first {
         true => Ok(first),
@@ -53,28 +58,13 @@ fn first_line(input: impl BufRead) -> Result<String, PromptError> {
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// A guard that turns off terminal echo until it is dropped.
-struct Hidden(Option<Termios>);
-
-impl Hidden {
-    fn begin() -> Hidden {
-        let hide = || {
-            let before = tcgetattr(io::stdin()).ok()?;
-            let mut mode = before.clone();
-            mode.local_modes.remove(LocalModes::ECHO);
-            tcsetattr(io::stdin(), OptionalActions::Flush, &mode).ok()?;
-            Some(before)
-        };
-        Hidden(hide())
-    }
-}
-
-impl Drop for Hidden {
-    fn drop(&mut self) {
-        if let Some(before) = &self.0 {
-            let _ = tcsetattr(io::stdin(), OptionalActions::Flush, before);
-        }
-    }
+/// Turns off the echo of the terminal, and returns its mode before that.
+fn hide_input() -> io::Result<Termios> {
+    let before = tcgetattr(io::stdin())?;
+    let mut mode = before.clone();
+    mode.local_modes.remove(LocalModes::ECHO);
+    tcsetattr(io::stdin(), OptionalActions::Flush, &mode)?;
+    Ok(before)
 }
 
 #[cfg(test)]

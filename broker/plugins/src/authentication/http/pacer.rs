@@ -5,6 +5,7 @@ use super::{
     window::{Sent, Window, Work},
 };
 use parking_lot::Mutex;
+use std::mem::DropGuard;
 use std::{
     collections::BTreeMap,
     sync::Arc,
@@ -42,9 +43,6 @@ struct Permit {
     pacer: Arc<Pacer>,
     sent: Sent,
 }
-
-/// A place among the waiting requests.
-struct Waiting<'a>(&'a Pacer, u64);
 
 impl Pacer {
     pub fn new(timeout: Duration, purpose: Purpose) -> Arc<Pacer> {
@@ -92,7 +90,9 @@ impl Pacer {
             state.arrivals += 1;
             let number = state.arrivals;
             state.waiting.insert(number, sender);
-            Waiting(self, number)
+            DropGuard::new(number, |number| {
+                self.state.lock().waiting.remove(&number);
+            })
         };
         self.dispatch();
         if let Ok(permit) = timeout(self.timeout / 2, &mut permit).await {
@@ -190,12 +190,6 @@ impl Drop for Permit {
     fn drop(&mut self) {
         self.pacer.state.lock().window.ended();
         self.pacer.dispatch();
-    }
-}
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.0.state.lock().waiting.remove(&self.1);
     }
 }
 
