@@ -33,7 +33,8 @@ pub fn parse(text: &str) -> Result<&RawValue, Mistake> {
 
 /// The position of a part in the text from which it was parsed.
 pub fn offset_of(part: &RawValue, text: &str) -> usize {
-    (part.get().as_ptr().addr()).saturating_sub(text.as_ptr().addr())
+    let range = text.substr_range(part.get());
+    range.expect("the part is of this text").start
 }
 
 /// A member of an object.

@@ -56,11 +56,8 @@ fn log_survived(panic: &PanicHookInfo<'_>) {
 }
 
 fn end_after_panic(panic: &PanicHookInfo<'_>) -> ! {
-    let payload = panic.payload();
-    let message = payload
-        .downcast_ref::<&str>()
-        .copied()
-        .or_else(|| payload.downcast_ref::<String>().map(String::as_str))
+    let message = panic
+        .payload_as_str()
         .unwrap_or("a panic without a message");
     let backtrace = Backtrace::capture();
     let backtrace = match backtrace.status() {

@@ -22,10 +22,10 @@ impl Frame {
 
     /// `block` is a copy of `records`, and `bytes` is a part of `records`.
     pub(super) fn part_of(block: &Arc<[u8]>, records: &[u8], bytes: &[u8]) -> Frame {
-        let start = (bytes.as_ptr().addr() - records.as_ptr().addr()) as u32;
+        let part = records.subslice_range(bytes).expect("a part of them");
         Frame {
             block: Arc::clone(block),
-            range: start..start + bytes.len() as u32,
+            range: part.start as u32..part.end as u32,
         }
     }
 

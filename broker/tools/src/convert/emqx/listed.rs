@@ -96,13 +96,13 @@ fn page(file: &Path, text: &str) -> Result<Page, (Place, String)> {
         owners: 0,
         rules: Vec::new(),
     };
-    let line_ends = Vec::from_iter(text.matches('\n').map(str::as_ptr));
+    let line_ends = Vec::from_iter(text.match_indices('\n').map(|(offset, _)| offset));
     let mut add = |who: Term, whose: &str, rules: Vec<&RawValue>| {
         page.rules
             .extend((1..).zip(rules).map(|(number, rule)| Listed {
                 place: Place::line(
                     file,
-                    line_ends.partition_point(|end| *end < rule.get().as_ptr()) + 1,
+                    line_ends.partition_point(|end| *end < json_text::offset_of(rule, text)) + 1,
                 ),
                 label: format!("rule {number} of {whose}: "),
                 term: term(who.clone(), rule),
