@@ -16,12 +16,13 @@ need() { # <tool>...
     exit 2
 }
 
-# Prints the folder of a Python environment with what <folder>/requirements.txt names. It is made once for each list,
-# with PYTHON (python3). PyPI may have a bad minute.
+# Prints the folder of a Python environment with what <folder>/requirements.txt names. It is made once for each list
+# and each interpreter, which is PYTHON (python3). PyPI may have a bad minute.
 python_environment() { # <folder>
-    local wanted=$1/requirements.txt environment attempt
+    local wanted=$1/requirements.txt environment attempt recipe
     environment=$source_tree/target/$(basename "$1")-environment
-    if ! cmp -s "$wanted" "$environment/requirements.txt"; then
+    recipe=$("${PYTHON:-python3}" -c 'import sys; print(sys.base_prefix, sys.version)' && cat "$wanted") || return 2
+    if [ "$recipe" != "$(cat "$environment/recipe" 2>/dev/null)" ]; then
         rm -rf "$environment"
         "${PYTHON:-python3}" -m venv "$environment" >&2 || return 2
         for attempt in 1 2 3 4 failed; do
@@ -31,7 +32,7 @@ python_environment() { # <folder>
             printf 'attempt %d to install from PyPI failed\n' "$attempt" >&2
             sleep $((attempt * 5))
         done
-        cp "$wanted" "$environment/requirements.txt"
+        printf '%s\n' "$recipe" >"$environment/recipe"
     fi
     printf '%s' "$environment"
 }

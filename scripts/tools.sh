@@ -4,6 +4,8 @@
 # The only list of packages. Each line has a tool, the way to install it, and its packages.
 #   apt: Debian packages    rustup: components of the Rust toolchain    cargo: crates with programs    conda: conda-forge
 # A crate has a version, because its newest release may need a newer compiler than ours.
+# The version of java, node and python3-venv is the oldest that the tests accept. .python-version and ruff.toml repeat Python's.
+# eslint and tsc are the newest of conda-forge. npm has ESLint 10.17 and TypeScript 7, but CI cannot reach it.
 tool_list='
 ca-certificates apt   ca-certificates
 cc             apt     gcc libc6-dev
@@ -13,13 +15,11 @@ debootstrap    apt     debootstrap
 docker         apt     docker.io
 docker-compose apt     docker-compose
 dpkg-deb       apt     dpkg
-eslint         apt     eslint
 faketime       apt     faketime
 git            apt     git
 haproxy        apt     haproxy
 ip             apt     iproute2
 iptables       apt     iptables
-java           apt     default-jre-headless
 jq             apt     jq
 kcat           apt     kcat
 keepalived     apt     keepalived
@@ -34,12 +34,10 @@ paho_c_sub     apt     paho.mqtt.c-examples
 pgbouncer      apt     pgbouncer
 postgres       apt     postgresql
 promtool       apt     prometheus
-python3-venv   apt     python3 python3-venv
 readelf        apt     binutils
 rpmbuild       apt     rpm
 shellcheck     apt     shellcheck
 ss             apt     iproute2
-tsc            apt     node-typescript
 unshare        apt     util-linux
 valgrind       apt     valgrind
 cargo-clippy   rustup  clippy
@@ -48,14 +46,15 @@ cargo-deny     cargo   cargo-deny@0.19.0
 cargo-nextest  cargo   cargo-nextest@0.9.143
 actionlint     conda   actionlint
 compose-2      conda   docker-compose=2
+eslint         conda   eslint=10.1
 helm           conda   kubernetes-helm
+java           conda   openjdk=25
+node           conda   nodejs=26
+python3-venv   conda   python=3.15
 sshd           conda   openssh
+tsc            conda   typescript=5.9
 '
 readonly tool_list
-
-# Debian's own builds. A newer eslint in the PATH reads another kind of configuration.
-readonly eslint_program=/usr/share/nodejs/eslint/bin/eslint.js
-readonly tsc_program=/usr/share/nodejs/typescript/bin/tsc
 
 scripts_folder=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 readonly scripts_folder prebuilt=${scripts_folder%/*}/target/tools
@@ -64,12 +63,45 @@ readonly kafka_jars=$prebuilt/kafka-$kafka_version
 # shellcheck source=scripts/testing/progress.sh
 . "$scripts_folder/testing/progress.sh"
 
+# Prints the version that the list names for a tool of conda-forge.
+listed_version() { packages conda "$1" | cut -d = -f 2; }
+
+# Whether a program has the listed version of its tool, or a newer one.
+is_current() { # <tool> <program>
+    [[ "$("$2" --version)" =~ [0-9]+(\.[0-9]+)* ]] && printf '%s\n' "$(listed_version "$1")" "${BASH_REMATCH[0]}" | sort -V -C
+}
+
+# Prints the script of eslint or tsc, for node. The machine's own would have other findings, so it never counts.
+linter_script() { # <tool>
+    local modules
+    modules=$prebuilt/$(packages conda "$1")/lib/node_modules
+    case "$1" in
+        eslint) printf '%s' "$modules/eslint/bin/eslint.js" ;;
+        tsc) printf '%s' "$modules/typescript/bin/tsc" ;;
+    esac
+}
+
+# Puts conda-forge's program before the machine's, if that is too old. The link has a folder of its own, because bin
+# also has the programs of the package's dependencies, such as openssl.
+replace_outdated() { # <tool> <program>
+    local prefix
+    prefix=$prebuilt/$(packages conda "$1")
+    if [ ! -x "$prefix/bin/$2" ] || has "$1"; then return; fi
+    mkdir -p "$prefix/alone"
+    # Another script may make the link at the same time.
+    ln -s "../bin/$2" "$prefix/alone/" 2>/dev/null || true
+    PATH=$prefix/alone:$PATH
+}
+
 # Extends PATH with the folders of newly installed programs, and the sbin folders that ordinary users lack.
 find_new_programs() {
     local folder
     for folder in "${CARGO_HOME:-$HOME/.cargo}/bin" "$prebuilt"/*/bin /usr/sbin /sbin; do
         if [ -d "$folder" ] && [[ ":$PATH:" != *":$folder:"* ]]; then PATH=$PATH:$folder; fi
     done
+    replace_outdated java java
+    replace_outdated node node
+    replace_outdated python3-venv python3
 }
 
 has() { # <tool>
@@ -85,15 +117,15 @@ has() { # <tool>
         conda) conda_client ;;
         docker) docker version ;;
         docker-compose) docker compose version || command -v docker-compose ;;
-        eslint) command -v node && [ -e "$eslint_program" ] ;;
+        eslint | tsc) [ -e "$(linter_script "$1")" ] ;;
         # A program that was linked with a newer C library does not start in the containers, which have Debian 12.
         glibc-2.36) printf '%s\nglibc 2.36\n' "$(getconf GNU_LIBC_VERSION)" | sort -V -C ;;
+        java | node) is_current "$1" "$1" ;;
         kafka-jars) [ -d "$kafka_jars" ] ;;
         # Debian keeps the server out of the PATH.
         postgres) compgen -G '/usr/lib/postgresql/*/bin/initdb' || command -v initdb ;;
-        python3-venv) python3 -c 'import ensurepip, venv' ;;
+        python3-venv) is_current "$1" python3 && python3 -c 'import ensurepip, venv' ;;
         root) [ "$(id -u)" = 0 ] ;;
-        tsc) command -v node && [ -e "$tsc_program" ] ;;
         *) command -v "$1" ;;
     esac </dev/null >/dev/null 2>&1
 }
@@ -109,6 +141,9 @@ why_missing() { # <tool>
         base-images) printf 'no image registry is reachable, and making the base images needs root and debootstrap' ;;
         cgroup-v1) printf 'the control groups are not of version 1' ;;
         conda) printf 'neither micromamba, mamba nor conda is installed' ;;
+        eslint | java | node | python3-venv | tsc)
+            printf '%s is missing, and installing it needs micromamba, mamba or conda' "$(packages conda "$1" | tr '=' ' ')"
+            ;;
         kafka-jars) printf 'the jars of Apache Kafka are missing, and installing them needs Maven Central' ;;
         root) printf 'this user is not root' ;;
         docker) if command -v docker >/dev/null; then printf 'the docker daemon does not answer this user'; else printf 'docker is not installed'; fi ;;

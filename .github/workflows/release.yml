@@ -41,6 +41,9 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v7
+        with:
+          python-version-file: .python-version
       - run: .ci/release tools
       - run: .ci/release image
         env:

@@ -137,8 +137,7 @@ async function send(path, request, sent, patience) {
   /** @type {Record<string, string>} */
   const headers = request.body ? { "Content-Type": "application/json" } : {};
   if (sent !== null) headers.Authorization = `Bearer ${octets(sent)}`;
-  // TypeScript 4.8 does not know this method.
-  const signal = request.signal ?? /** @type {any} */ (AbortSignal).timeout(patience);
+  const signal = request.signal ?? AbortSignal.timeout(patience);
   try {
     return await fetch(path.startsWith(OWN) ? path : BASE + path, { ...request, headers, signal, cache: "no-store" });
   } catch (error) {

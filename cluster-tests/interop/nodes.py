@@ -35,7 +35,7 @@ class Certificates:
     client_key: str
 
     @classmethod
-    def make(cls, folder: Path) -> "Certificates":
+    def make(cls, folder: Path) -> Certificates:
         authority = trustme.CA()
         files = {name: str(folder / f"{name}.pem") for name in ("ca", "server", "server_key", "client", "client_key")}
         authority.cert_pem.write_to_path(files["ca"])

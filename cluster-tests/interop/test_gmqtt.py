@@ -36,7 +36,7 @@ class Client:
         self.messages.put_nowait((topic, bytes(payload), qos, properties))
         return 0
 
-    async def open(self, cluster, node: int, way: str = "tcp", version: str = "5") -> "Client":
+    async def open(self, cluster, node: int, way: str = "tcp", version: str = "5") -> Client:
         secured = ssl.create_default_context(cafile=cluster.certificates.ca) if way == "tls" else False
         port = cluster[node].ports["tls" if way == "tls" else "mqtt"]
         await self.inner.connect("localhost", port, ssl=secured, version=VERSIONS[version], keepalive=30)

@@ -18,17 +18,16 @@ sources() { # <extension>
 }
 
 javascript() {
-    need eslint tsc
+    need eslint node tsc
     local files
     mapfile -t files < <(sources js)
-    # Only Debian's build of node searches this folder by default.
-    export NODE_PATH=/usr/share/nodejs
-    node "$eslint_program" --format unix --no-eslintrc --config "$here/eslint.json" "${files[@]}"
+    node "$(linter_script eslint)" --max-warnings 0 --config "$here/eslint.config.mjs" "${files[@]}"
     # Without --checkJs, only files with @ts-check are checked.
-    node "$tsc_program" --noEmit --allowJs --target es2022 --module es2022 --lib es2022,dom,dom.iterable "${files[@]}"
+    node "$(linter_script tsc)" --noEmit --allowJs --target es2022 --module es2022 --lib es2022,dom,dom.iterable "${files[@]}"
 }
 
 python() {
+    need python3-venv
     local environment files
     environment=$(python_environment "$here")
     "$environment/bin/ruff" check --no-cache .

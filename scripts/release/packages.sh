@@ -30,6 +30,8 @@ out=$(realpath "$2")
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+# contents.py gets the Python of the tests, if that is installed.
+. scripts/tools.sh
 
 readonly machine program version out scratch
 readonly name=raftmq-$version-linux-$machine

@@ -2,6 +2,7 @@
 
 import os
 import pty
+import shutil
 import signal
 import subprocess
 import tempfile
@@ -83,13 +84,13 @@ class Consent(Machine):
         return shown
 
     def test_without_a_terminal_only_the_option_allows_sudo(self) -> None:
-        self.stand_in("python3", "false")
+        without_kcat = 'command() { [ "$2" != kcat ] && builtin command "$@"; }; export -f command; '
         # The script names the machine's policy file, so this sudo runs nothing.
         self.stand_in("sudo", "true")
-        self.assertIn("--sudo", self.succeeds("scripts/test --quick mqtt --install"))
+        self.assertIn("--sudo", self.succeeds(without_kcat + "scripts/test --quick mqtt --install"))
         self.assertEqual(self.calls("sudo") + self.calls("apt-get"), [])
-        self.succeeds("scripts/test --quick mqtt --install --sudo")
-        self.assertRegex("\n".join(self.calls("sudo -n")), "apt-get install .*python3-venv")
+        self.succeeds(without_kcat + "scripts/test --quick mqtt --install --sudo")
+        self.assertRegex("\n".join(self.calls("sudo -n")), "apt-get install .*kcat")
 
     def test_on_a_terminal_only_a_yes_allows_sudo(self) -> None:
         for typed in (b"n\n", b"what?\n", b"\n", b"\x04"):
@@ -116,6 +117,64 @@ class Packages(Machine):
         self.succeeds(". scripts/tools.sh; install_tools cargo-deny")
         self.assertRegex(self.calls("micromamba")[0], " cargo-deny$")
         self.assertRegex(self.calls("cargo install")[0], r"--locked cargo-deny@\d")
+
+
+class Interpreters(Machine):
+    """Each test has a copy of the scripts, and so an empty target/tools."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        shutil.copytree(ROOT / "scripts", self.folder / "tree/scripts")
+        (self.folder / "tree/cluster-tests").mkdir()
+        shutil.copy(ROOT / "cluster-tests/prepare.sh", self.folder / "tree/cluster-tests")
+        self.stand_in("openssl", "echo own")
+        self.stand_in("packaged", "echo packaged 99.0")
+        # The fifth argument is the prefix.
+        self.stand_in("micromamba", 'mkdir -p "$5/bin"; for it in java node openssl python3; do cp "$FOLDER/packaged" "$5/bin/$it"; done')
+
+    def machine_has(self, *versions: str) -> None:
+        for name, version in zip(("java", "node", "python3"), versions, strict=True):
+            self.stand_in(name, f"echo '{version}'")
+
+    def in_copy(self, script: str) -> str:
+        return self.succeeds(f'cd "$FOLDER/tree"; . cluster-tests/prepare.sh; {script}')
+
+    def install(self) -> list[str]:
+        self.in_copy("install_tools $(missing java node python3-venv)")
+        return [call.split()[-1] for call in self.calls("micromamba")]
+
+    def test_current_and_newer_ones_of_the_machine_are_enough(self) -> None:
+        self.machine_has("openjdk 25 2025-09-16", "v100.0.0", "Python 3.15.0")
+        self.assertEqual(self.install(), [])
+
+    def test_older_ones_are_replaced_but_no_other_program(self) -> None:
+        self.machine_has("openjdk 24.0.2 2025-07-15", "v8.17.0", "Python 3.9.18")
+        self.assertEqual(self.install(), ["nodejs=26", "openjdk=25", "python=3.15"])
+        self.assertEqual(self.in_copy("env java; env node; env python3; env openssl"), "packaged 99.0\n" * 3 + "own\n")
+
+    def test_the_own_one_wins_again_after_its_upgrade(self) -> None:
+        self.machine_has("openjdk 25", "v20.0.0", "Python 3.15.0")
+        self.assertEqual(self.install(), ["nodejs=26"])
+        self.stand_in("node", "echo v26.0.0")
+        self.assertEqual(self.in_copy("node"), "v26.0.0\n")
+
+    def test_a_script_refuses_an_older_one(self) -> None:
+        self.stand_in("python3", "echo Python 3.14.8")
+        status, output = self.run_script('"$FOLDER/tree/scripts/lint/run.sh" python')
+        self.assertEqual(status, 2, output)
+        self.assertIn("python 3.15 is missing", output)
+
+    def test_an_environment_is_made_anew_only_for_another_interpreter_or_list(self) -> None:
+        for version, requirement, count in (("3.15.0", "a", 1), ("3.15.0", "a", 1), ("3.15.1", "a", 2), ("3.15.1", "b", 3)):
+            self.stand_in("python3", f'[ "$1" = -m ] || exec echo {version}; mkdir -p "$3/bin"; cp "$FOLDER/packaged" "$3/bin/pip"')
+            (self.folder / "requirements.txt").write_text(requirement)
+            self.in_copy('python_environment "$FOLDER"')
+            self.assertEqual(len(self.calls("python3 -m venv")), count)
+
+    def test_all_files_name_the_same_python(self) -> None:
+        version = (ROOT / ".python-version").read_text().strip()
+        self.assertEqual(self.in_copy("listed_version python3-venv").strip(), version)
+        self.assertIn(f'\ntarget-version = "py{version.replace(".", "")}"', (ROOT / "ruff.toml").read_text())
 
 
 class Policy(Machine):
