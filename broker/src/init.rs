@@ -89,7 +89,7 @@ fn print_archive(request: &Request, plan: &Plan) -> Outcome<()> {
     let name = request
         .out
         .file_name()
-        .filter(|name| Path::new(name) == request.out.strip_prefix(".").unwrap_or(&request.out));
+        .filter(|name| Path::new(name) == request.out.trim_prefix("."));
     let name = name.ok_or(
         "with --tar, --out takes a name without a path. tar's option -C chooses the place",
     )?;

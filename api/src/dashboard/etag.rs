@@ -19,7 +19,7 @@ pub(super) fn is_known(request: &HeaderMap, tag: &str) -> bool {
         .filter_map(|value| value.to_str().ok())
         .flat_map(|value| value.split(','))
         .map(str::trim);
-    tags.any(|named| named == "*" || named.strip_prefix("W/").unwrap_or(named) == tag)
+    tags.any(|named| named == "*" || named.trim_prefix("W/") == tag)
 }
 
 #[cfg(test)]

@@ -60,10 +60,9 @@ impl Parameter {
 
 /// The variable segments of a path. An unknown segment gets no description, which fails a test.
 pub(super) fn of_path(path: &str) -> Vec<Parameter> {
-    let names = path.split('/').filter_map(|segment| {
-        let inner = segment.strip_prefix('{')?;
-        inner.strip_suffix('}')
-    });
+    let names = path
+        .split('/')
+        .filter_map(|segment| segment.strip_circumfix('{', '}'));
     names.filter_map(segment).collect()
 }
 

@@ -86,7 +86,7 @@ fn sample(line: &str) -> Result<(String, Labels, f64), String> {
     let mut read = Vec::new();
     for pair in labels.split(',') {
         let (label, quoted) = pair.split_once('=').ok_or_else(wrong)?;
-        let text = quoted.strip_prefix('"').and_then(|q| q.strip_suffix('"'));
+        let text = quoted.strip_circumfix('"', '"');
         let text = text.ok_or_else(wrong)?;
         if text.contains(['"', '\\']) || !is_identifier(label) || label.contains(':') {
             return Err(wrong());

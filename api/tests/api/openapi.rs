@@ -163,9 +163,7 @@ fn check_parameters(path: &str, operation: &Value) {
             p["name"].as_str().unwrap()
         })
         .collect();
-    let segments = path
-        .split('/')
-        .filter_map(|s| s.strip_prefix('{')?.strip_suffix('}'));
+    let segments = path.split('/').filter_map(|s| s.strip_circumfix('{', '}'));
     assert_eq!(described, segments.collect::<Vec<_>>(), "{path}");
 }
 
@@ -199,8 +197,7 @@ async fn every_schema_is_valid_uniquely_named_and_used() {
     let mut used = BTreeSet::new();
     walk(&contract.document, &mut |value| {
         if let Some(Value::String(target)) = value.get("$ref") {
-            let name = target.strip_prefix("#/components/schemas/");
-            used.insert(name.unwrap_or(target).to_owned());
+            used.insert(target.trim_prefix("#/components/schemas/").to_owned());
         }
     });
     assert_eq!(used, schemas.keys().cloned().collect());

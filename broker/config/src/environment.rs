@@ -78,7 +78,7 @@ fn read_variable(name: &str, value: &OsStr, layers: &mut Layers) {
 
 /// The hint for an unknown variable: a similar known name, or the reason for the refusal.
 fn advice(name: &str) -> String {
-    let name = name.strip_prefix(PREFIX).unwrap_or(name);
+    let name = name.trim_prefix(PREFIX);
     let of_listener = name.split_once('_').and_then(|(group, rest)| {
         let is_meant = nearly_equal(group, [listener::GROUP]).is_some();
         is_meant.then(|| format!("{LISTENER_PREFIX}{rest}"))

@@ -113,7 +113,7 @@ fn assignment(line: &str) -> Option<(&str, &str)> {
     let (name, value) = (name.trim(), value.trim());
     let unquoted = ['"', '\'']
         .iter()
-        .find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote));
+        .find_map(|quote| value.strip_circumfix(*quote, *quote));
     (!name.starts_with(['#', ';'])).then_some((name, unquoted.unwrap_or(value)))
 }
 

@@ -33,9 +33,7 @@ pub fn behind_proxies<'v>(
 
 fn address(entry: &[u8]) -> Option<SocketAddr> {
     let text = std::str::from_utf8(entry).ok()?.trim();
-    let in_brackets = text
-        .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'));
+    let in_brackets = text.strip_circumfix('[', ']');
     let without_port = in_brackets
         .unwrap_or(text)
         .parse()

@@ -291,11 +291,7 @@ impl Disk {
         while let Some(folder) = folders.pop() {
             for entry in fs::read_dir(folder).into_iter().flatten() {
                 let path = entry.expect("a readable folder").path();
-                let name = path
-                    .strip_prefix(&root)
-                    .unwrap_or(&path)
-                    .display()
-                    .to_string();
+                let name = path.trim_prefix(&root).display().to_string();
                 match path.is_dir() {
                     true => folders.push(path),
                     false => _ = files.insert(name, fs::read(path).expect("a readable file")),

@@ -43,7 +43,7 @@ impl Line<'_> {
         if !std::mem::replace(&mut self.is_empty, false) {
             self.writer.write_char(' ')?;
         }
-        let name = name.strip_prefix("r#").unwrap_or(name);
+        let name = name.trim_prefix("r#");
         match (name, self.writer.has_ansi_escapes()) {
             ("message", _) => {}
             (_, true) => write!(self.writer, "\x1b[3m{name}\x1b[0m\x1b[2m=\x1b[0m")?,

@@ -80,7 +80,7 @@ fn origin(input: &Input) -> Result<String, Vec<Problem>> {
     }
     let lower = text.to_ascii_lowercase();
     let (scheme, rest) = lower.split_once("://").ok_or_else(|| complain(""))?;
-    let host = rest.strip_suffix('/').unwrap_or(rest);
+    let host = rest.trim_suffix('/');
     let own_port = match scheme {
         "https" => ":443",
         "http" => ":80",
@@ -89,10 +89,7 @@ fn origin(input: &Input) -> Result<String, Vec<Problem>> {
     let is_host =
         !host.is_empty() && host.is_ascii() && !host.contains(['/', '?', '#', '@', '*', ' ', ',']);
     match is_host {
-        true => Ok(format!(
-            "{scheme}://{}",
-            host.strip_suffix(own_port).unwrap_or(host)
-        )),
+        true => Ok(format!("{scheme}://{}", host.trim_suffix(own_port))),
         false => Err(complain("")),
     }
 }

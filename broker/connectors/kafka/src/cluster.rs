@@ -168,10 +168,7 @@ fn server(written: &str) -> Result<String, String> {
         Some((host, port)) => (host, port.parse::<u16>().ok().filter(|port| *port > 0)),
         None => (written, Some(DEFAULT_PORT)),
     };
-    let is_host = match host
-        .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'))
-    {
+    let is_host = match host.strip_circumfix('[', ']') {
         Some(address) => address.parse::<std::net::Ipv6Addr>().is_ok(),
         None => !host.is_empty() && host.chars().all(settings::fits_topic),
     };

@@ -225,7 +225,7 @@ impl Entry {
                 .find(leads_there);
         }
         let source = match self.topic.split_once(self.placeholder()) {
-            Some((before, behind)) => topic.strip_prefix(before)?.strip_suffix(behind)?,
+            Some((before, behind)) => topic.strip_circumfix(before, behind)?,
             None => self.filter.as_str(),
         };
         let source = topic::matches(&self.filter, source).then(|| source.to_owned());

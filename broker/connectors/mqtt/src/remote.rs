@@ -346,9 +346,7 @@ pub(super) fn within(name: &str, text: &str, min: &str, max: &str) -> Result<Dur
 
 /// Resolves `${ENV:NAME}` to the value of that environment variable.
 fn of_environment(text: &str) -> Result<String, String> {
-    let name = text
-        .strip_prefix("${ENV:")
-        .and_then(|rest| rest.strip_suffix('}'));
+    let name = text.strip_circumfix("${ENV:", '}');
     match name {
         None => Ok(text.to_owned()),
         Some(name) => std::env::var(name).map_err(|_| format!("the environment has no {name:?}")),

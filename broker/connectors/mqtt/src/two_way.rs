@@ -94,9 +94,7 @@ impl Prefixed {
     /// The topic at the target, if the subscription matches.
     pub fn topic_of(&self, received: &str) -> Option<String> {
         let filter = SharedFilter::parse(&self.filter).ok()?.filter;
-        let rest = received
-            .strip_prefix(self.removed.as_str())
-            .unwrap_or(received);
+        let rest = received.trim_prefix(self.removed.as_str());
         topic::matches(filter, received).then(|| format!("{}{rest}", self.added))
     }
 
@@ -108,8 +106,8 @@ impl Prefixed {
 
     /// The filter that matches the topics at the target.
     pub fn target_filter(&self) -> String {
-        let rest = self.filter.strip_prefix(self.removed.as_str());
-        format!("{}{}", self.added, rest.unwrap_or(&self.filter))
+        let rest = self.filter.trim_prefix(self.removed.as_str());
+        format!("{}{rest}", self.added)
     }
 }
 

@@ -19,9 +19,7 @@ pub(crate) fn value_of<'a>(
     payload: &'a [u8],
     mended: &'a OnceCell<Option<Vec<u8>>>,
 ) -> Result<&'a str, serde_json::Error> {
-    let payload = payload
-        .strip_prefix("\u{feff}".as_bytes())
-        .unwrap_or(payload);
+    let payload = payload.trim_prefix("\u{feff}".as_bytes());
     let end = payload.iter().rposition(|byte| *byte != 0);
     let payload = &payload[..end.map_or(0, |last| last + 1)];
     let parse = |bytes| serde_json::from_slice::<&RawValue>(bytes).map(RawValue::get);

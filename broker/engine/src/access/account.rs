@@ -251,7 +251,7 @@ impl Account {
             client_id: &self.client_id,
             user_name: &self.user_name,
         };
-        let own = filter.strip_prefix(&*self.mount_point).unwrap_or(filter);
+        let own = filter.trim_prefix(&*self.mount_point);
         self.is_superuser || self.permissions.may_subscribe_within(names, own)
     }
 

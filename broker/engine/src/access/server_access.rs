@@ -218,7 +218,7 @@ impl ServerAccess {
         request: AccessRequest<'_>,
     ) -> BoxFuture<'static, Result<ServerAnswer, Outage>> {
         let full = request.access.topic();
-        let own = full.strip_prefix(&self.client.mount_point).unwrap_or(full);
+        let own = full.trim_prefix(&self.client.mount_point);
         let access = match request.access {
             Access::Publish(_) => Access::Publish(own),
             Access::Subscribe(_) => Access::Subscribe(own),

@@ -137,7 +137,7 @@ impl Deployment {
 
 /// Suggests the closest plugin name. The common prefix is not compared.
 fn likely_plugin(name: &str, plugins: &[&'static str]) -> String {
-    let rest = name.strip_prefix(PREFIX).unwrap_or(name);
+    let rest = name.trim_prefix(PREFIX);
     let known = plugins.iter().filter_map(|name| name.strip_prefix(PREFIX));
     let hint = raftmq_config::hint(rest, known);
     hint.replace("mean \"", &format!("mean \"{PREFIX}"))

@@ -32,7 +32,7 @@ pub fn reason(error: &str) -> &str {
         Some((node, cause)) if node.starts_with("node ") && node.contains(" at ") => cause,
         _ => error,
     };
-    cause.strip_prefix("Unavailable: ").unwrap_or(cause)
+    cause.trim_prefix("Unavailable: ")
 }
 
 /// The warning for the header `X-Unreachable-Nodes`, such as `2,3`.

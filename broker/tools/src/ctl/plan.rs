@@ -88,7 +88,7 @@ impl Listing {
 /// Parses a node id. Also accepts `node 3` and a node name such as `3@host:5363`.
 pub fn node(text: &str) -> Result<u64, String> {
     let typed = text.trim().to_ascii_lowercase();
-    let number = typed.strip_prefix("node").unwrap_or(&typed).trim();
+    let number = typed.trim_prefix("node").trim();
     let number = number.split_once('@').map_or(number, |(number, _)| number);
     match number.parse() {
         Ok(number) if number > 0 => Ok(number),

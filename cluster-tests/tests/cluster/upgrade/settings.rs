@@ -45,7 +45,7 @@ async fn every_setting_is_there_with_its_default() {
     assert_eq!(printed.code, Some(0), "{printed:?}");
     // A default is a comment without a space; examples have one.
     let lines = printed.stdout.lines();
-    let lines = lines.map(|line| line.strip_prefix('#').unwrap_or(line));
+    let lines = lines.map(|line| line.trim_prefix('#'));
     let mut present = BTreeSet::new();
     for (key, value) in values(lines) {
         let (group, name) = key.split_once('.').expect("a group");

@@ -60,7 +60,7 @@ pub(super) fn search_down<'a>(
 ) -> Matching<'a> {
     let fixed = filter.split(['+', '#']).next().unwrap_or_default();
     // `a/#` also matches `a`.
-    let fixed = fixed.strip_suffix('/').unwrap_or(fixed);
+    let fixed = fixed.trim_suffix('/');
     let beyond = (!fixed.is_empty()).then(|| behind(fixed));
     let end = after.into_iter().chain(beyond.as_deref()).min();
     let below = topics.range::<str, _>((

@@ -117,7 +117,7 @@ impl Index {
         // `a/#` matches `a`, too.
         let literal = filter.split(['+', '#']).next().unwrap_or_default();
         let lowest = match filter.ends_with('#') {
-            true => literal.strip_suffix('/').unwrap_or(literal),
+            true => literal.trim_suffix('/'),
             false => literal,
         };
         let is_near = |topic: &str| match literal == filter {

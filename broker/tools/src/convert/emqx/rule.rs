@@ -174,11 +174,7 @@ impl Rule {
 
     /// EMQX matches the requested filter as if it were a topic name. So a last `+` also matches a requested `#`.
     fn deny_subscriptions(&mut self, filter: &str) {
-        match filter
-            .strip_suffix("/#")
-            .unwrap_or(filter)
-            .strip_suffix('+')
-        {
+        match filter.trim_suffix("/#").strip_suffix('+') {
             // No pattern has exactly this meaning, so every overlapping filter is denied.
             Some(prefix) if prefix.contains('+') => return self.topics.push(quoted(filter)),
             Some(prefix) => self.add_topic("eq", &format!("{prefix}#")),

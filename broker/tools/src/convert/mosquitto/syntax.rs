@@ -149,7 +149,7 @@ impl Line {
     }
 
     fn number(&self, word: &str, max: u64, report: &mut Report) -> Result<String, String> {
-        let unsigned = word.strip_prefix(['-', '+']).unwrap_or(word);
+        let unsigned = word.trim_prefix(['-', '+']);
         let digits: String = unsigned.chars().take_while(char::is_ascii_digit).collect();
         if digits.is_empty() {
             return Err(format!("{word:?} is not a number"));

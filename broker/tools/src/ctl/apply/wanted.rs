@@ -104,7 +104,7 @@ impl Pattern {
     }
 
     pub fn prefix(&self) -> &str {
-        self.0.strip_suffix('*').unwrap_or(&self.0)
+        self.0.trim_suffix('*')
     }
 
     pub fn is_prefix(&self) -> bool {

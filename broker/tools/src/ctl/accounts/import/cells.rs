@@ -22,7 +22,7 @@ const BASE64_DIGEST_CHARS_MIN: usize = 43;
 /// Whether a text names the method of a hash, as `$2b$`, `{SSHA}` and `pbkdf2_sha256$` do. The hash may stand behind the
 /// `b'` of Python, or behind the `!` or `*` that locks an account.
 pub fn is_marked_hash(text: &str) -> bool {
-    let inner = text.strip_prefix("b'").unwrap_or(text);
+    let inner = text.trim_prefix("b'");
     begins_with_method(text) || begins_with_method(inner.trim_start_matches(['!', '*', '\'', '"']))
 }
 
@@ -123,9 +123,7 @@ fn is_destroyed(cell: &str) -> bool {
     };
     let is_rounded = (cell.split_once("E+").or(cell.split_once("e+")))
         .is_some_and(|(digits, power)| is_number(digits) && is_number(power));
-    let word = cell
-        .strip_prefix('#')
-        .and_then(|rest| rest.strip_suffix(['!', '?', '#']));
+    let word = cell.strip_circumfix('#', ['!', '?', '#']);
     let is_error = word.is_some_and(|word| {
         word.chars()
             .all(|it| it.is_uppercase() || "#/0¡¿_".contains(it))
@@ -175,6 +173,6 @@ pub fn is_of_other_format(line: &str) -> bool {
 
 /// Whether a line is the heading of a section, as in an INI file.
 pub fn is_section(line: &str) -> bool {
-    let name = line.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    let name = line.strip_circumfix('[', ']');
     name.is_some_and(|it| it.starts_with(char::is_alphabetic))
 }

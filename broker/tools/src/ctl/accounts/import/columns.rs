@@ -267,7 +267,7 @@ impl Layout {
         } else {
             written
         };
-        let text = cell.strip_prefix("=\"").and_then(|it| it.strip_suffix('"'));
+        let text = cell.strip_circumfix("=\"", '"');
         intact_secret(text.unwrap_or(cell))
     }
 
