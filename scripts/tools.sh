@@ -5,6 +5,7 @@
 #   apt: Debian packages    rustup: components of the Rust toolchain    cargo: crates with programs    conda: conda-forge
 # A crate has a version, because its newest release may need a newer compiler than ours.
 # The version of java, node and python3-venv is the oldest that the tests accept. .python-version and ruff.toml repeat Python's.
+# compose-2 is for the tests of that major version.
 # eslint and tsc are the newest of conda-forge. npm has ESLint 10.17 and TypeScript 7, but CI cannot reach it.
 tool_list='
 ca-certificates apt   ca-certificates
@@ -42,8 +43,8 @@ unshare        apt     util-linux
 valgrind       apt     valgrind
 cargo-clippy   rustup  clippy
 cargo-fmt      rustup  rustfmt
-cargo-deny     cargo   cargo-deny@0.19.0
-cargo-nextest  cargo   cargo-nextest@0.9.143
+cargo-deny     cargo   cargo-deny@0.22.3
+cargo-nextest  cargo   cargo-nextest@0.9.155
 actionlint     conda   actionlint
 compose-2      conda   docker-compose=2
 eslint         conda   eslint=10.1
@@ -225,7 +226,8 @@ install_prebuilt() { # <package of conda-forge>
     client=$(conda_client) && with_progress "$1" "$client" create -q -y -p "$prebuilt/$1" --override-channels -c conda-forge "$1"
 }
 
-# conda-forge has these programs ready to run. Without a client for it, cargo compiles them, which takes minutes.
+# conda-forge has these programs ready to run. Its builds are older than the listed versions, but compiling takes minutes
+# in each run of CI. So cargo compiles them only without a client for conda-forge.
 install_crates() { # <crate@version>...
     local crate
     for crate; do install_prebuilt "${crate%@*}" || cargo install --locked "$crate" || true; done

@@ -39,6 +39,7 @@ await() {
 
 prepare() {
     . "$repository/scripts/tools.sh"
+    # 1.34 is the newest server that CI gets from conda-forge.
     [ -x "$work/programs/bin/kubelet" ] || "$(conda_client)" create -q -y -p "$work/programs" --override-channels \
         -c conda-forge kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 kubernetes-helm etcd coredns
     "$repository/cluster-tests/compose/base-images.sh" debian

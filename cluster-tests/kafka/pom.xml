@@ -1,4 +1,4 @@
-<!-- Names Kafka's jars for scripts/tools.sh. slf4j-simple gives the servers a log. -->
+<!-- Names Kafka's jars for scripts/tools.sh. slf4j-simple gives the servers a log, and stays at 1.7 to fit Kafka's slf4j-api. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>raftmq</groupId>
