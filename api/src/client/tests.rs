@@ -1,5 +1,7 @@
 //! Addresses and tokens that the client refuses, and the cause that it names when a port speaks another protocol.
 
+use std::assert_matches;
+
 use super::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -78,6 +80,6 @@ async fn a_server_that_does_not_run_is_not_connected() {
     let address = socket.local_addr().unwrap();
     let client = Client::new(&format!("http://{address}"), None, None).unwrap();
     let error = client.get("/").await.unwrap_err();
-    assert!(matches!(error, ClientError::NotConnected { .. }), "{error}");
+    assert_matches!(error, ClientError::NotConnected { .. }, "{error}");
     assert!(error.to_string().contains("refused"), "{error}");
 }

@@ -1,5 +1,7 @@
 //! The limits together, by a clock that the test moves.
 
+use std::assert_matches;
+
 use axum::http::StatusCode;
 
 use crate::rate::*;
@@ -40,10 +42,7 @@ fn all_addresses_share_the_overall_rate() {
     let begin = Instant::now();
     assert_eq!(admitted(&limits, HERE, begin, 15), 15);
     assert_eq!(admitted(&limits, THERE, begin, 15), 5);
-    assert!(matches!(
-        limits.admit(HERE, begin),
-        Err(Refusal::Overall(_))
-    ));
+    assert_matches!(limits.admit(HERE, begin), Err(Refusal::Overall(_)));
     assert_eq!(admitted(&limits, THERE, begin + SECOND, 100), 10);
 }
 
@@ -62,10 +61,7 @@ fn an_address_refused_by_the_overall_limit_keeps_its_own_tokens() {
     assert_eq!(admitted(&limits, HERE, begin, 50), 2);
     let later = begin + SECOND;
     assert_eq!(admitted(&limits, THERE, later, 1), 1);
-    assert!(matches!(
-        limits.admit(HERE, later),
-        Err(Refusal::Overall(_))
-    ));
+    assert_matches!(limits.admit(HERE, later), Err(Refusal::Overall(_)));
 }
 
 #[test]

@@ -69,6 +69,8 @@ pub(crate) fn known_fields<'de, D: Deserializer<'de>, T: DeserializeOwned>(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use crate::*;
     use serde::Deserialize;
     use serde_json::json;
@@ -91,6 +93,6 @@ mod tests {
     fn a_row_with_an_error_is_no_answer() {
         let rows = json!([{"node_id": 1}, {"node_id": 2, "error": "gone"}]);
         let rows = Vec::<Row<LogFilter>>::deserialize(&rows).unwrap();
-        assert!(matches!(rows[..], [Row::Answer(_), Row::Missing(_)]));
+        assert_matches!(rows[..], [Row::Answer(_), Row::Missing(_)]);
     }
 }

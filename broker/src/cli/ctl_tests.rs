@@ -1,5 +1,6 @@
 //! Tests of the argument parsing of `raftmq ctl`.
 
+use std::assert_matches;
 use std::ffi::OsString;
 
 use super::{Job, Refusal, parse};
@@ -109,10 +110,7 @@ fn wrong_usage_is_refused() {
         "stream forget s --group g --client c",
     ] {
         let refused = plan(arguments, &[]);
-        assert!(
-            matches!(refused, Err(Refusal::CommandLine(_))),
-            "{arguments}"
-        );
+        assert_matches!(refused, Err(Refusal::CommandLine(_)), "{arguments}");
     }
     for arguments in [
         "nodes --url ftp://a",
@@ -120,7 +118,7 @@ fn wrong_usage_is_refused() {
         "nodes --ca /nowhere/ca.pem",
     ] {
         let refused = plan(arguments, &[]);
-        assert!(matches!(refused, Err(Refusal::Usage(_))), "{arguments}");
+        assert_matches!(refused, Err(Refusal::Usage(_)), "{arguments}");
     }
     let variable = [("RAFTMQ_CA", "/nowhere/ca.pem")];
     assert!(plan("nodes", &variable).is_ok());

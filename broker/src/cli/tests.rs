@@ -1,5 +1,6 @@
 //! Tests of command-line parsing and its errors.
 
+use std::assert_matches;
 use std::ffi::OsString;
 
 use super::{Job, Lifetime, Refusal, Serve, parse};
@@ -80,7 +81,7 @@ fn one_setting_twice_on_the_command_line_is_refused() {
 
 #[test]
 fn a_set_without_a_value_is_wrong_usage() {
-    assert!(matches!(job("run --set mqtt"), Err(Refusal::Usage(_))));
+    assert_matches!(job("run --set mqtt"), Err(Refusal::Usage(_)));
 }
 
 #[test]

@@ -138,6 +138,8 @@ fn reason(status: u16, body: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
@@ -188,7 +190,7 @@ mod tests {
         let address = listener.local_addr().expect("its address");
         drop(listener);
         let asked = Question::at(address, None).ask().await;
-        assert!(matches!(asked, Err(NotReady::Unreachable(_))), "{asked:?}");
+        assert_matches!(asked, Err(NotReady::Unreachable(_)));
     }
 
     #[test]

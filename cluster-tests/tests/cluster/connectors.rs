@@ -22,6 +22,7 @@ use raftmq_cluster_tests::{
     Client, Cluster, HookServer, NumberedStream, START, eventually, number_of,
 };
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::ops::Range;
 
 pub(crate) const CONNECTORS: &str = "/api/v1/connectors";
@@ -36,7 +37,7 @@ pub(crate) async fn add_connector(cluster: &Cluster, definition: Value) -> Value
         if answer.status == 503 || answer.body.contains("change_refused") {
             return Err(answer.body);
         }
-        assert!(matches!(answer.status, 200 | 201), "{answer:?}");
+        assert_matches!(answer.status, 200 | 201, "{answer:?}");
         Ok(answer.json())
     })
     .await
@@ -45,7 +46,7 @@ pub(crate) async fn add_connector(cluster: &Cluster, definition: Value) -> Value
 /// The answer of node 1 to a definition that it must refuse.
 pub(crate) async fn refusal_of(cluster: &Cluster, definition: &Value) -> String {
     let answer = cluster.node(1).http().post(CONNECTORS, definition).await;
-    assert!(matches!(answer.status, 400 | 409), "{answer:?}");
+    assert_matches!(answer.status, 400 | 409, "{answer:?}");
     answer.body
 }
 

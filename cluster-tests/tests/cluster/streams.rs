@@ -18,6 +18,7 @@ mod tenants;
 mod tight_disk;
 mod workers;
 
+use std::assert_matches;
 use std::ops::RangeInclusive;
 
 use raftmq_cluster_tests::{Client, Cluster, START, eventually, numbered, within};
@@ -37,7 +38,7 @@ pub(crate) async fn add_stream_with(cluster: &Cluster, definition: Value) -> Val
         if answer.status == 503 || answer.body.contains("change_refused") {
             return Err(answer.body);
         }
-        assert!(matches!(answer.status, 200 | 201), "{answer:?}");
+        assert_matches!(answer.status, 200 | 201, "{answer:?}");
         Ok(answer.json())
     })
     .await

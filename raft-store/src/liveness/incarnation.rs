@@ -129,6 +129,8 @@ impl LifeCycle {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use futures::FutureExt;
 
     use super::*;
@@ -182,8 +184,9 @@ mod tests {
         }
         assert_eq!(local.incarnation(), incarnation + 1);
         let next = queue.propose(Op::default(), local.incarnation());
-        assert!(
-            matches!(next.now_or_never(), Some(Err(ProposeError::Overloaded))),
+        assert_matches!(
+            next.now_or_never(),
+            Some(Err(ProposeError::Overloaded)),
             "the announcement fills the queue"
         );
         Ok(())

@@ -1,5 +1,6 @@
 //! Directories that a running cluster leaves only by chance, written entry by entry.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -341,25 +342,25 @@ fn the_new_files_belong_to_the_owner_of_the_old_ones() -> TestResult {
 fn a_directory_without_usable_data_is_refused_and_left_alone() -> TestResult {
     let dir = tempfile::tempdir()?;
     let (path, missing) = (dir.path(), dir.path().join("missing"));
-    assert!(matches!(recover(&missing), Err(StoppedError::Io { .. })));
-    assert!(matches!(recover(path), Err(StoppedError::NoDataDir(_))));
+    assert_matches!(recover(&missing), Err(StoppedError::Io { .. }));
+    assert_matches!(recover(path), Err(StoppedError::NoDataDir(_)));
     assert_eq!(fs::read_dir(path)?.count(), 0);
     let running = DataDir::open(path, 1, "one")?;
     assert!(matches!(read(path), Err(StoppedError::InUse(_))));
-    assert!(matches!(recover(path), Err(StoppedError::InUse(_))));
+    assert_matches!(recover(path), Err(StoppedError::InUse(_)));
     drop(running);
-    assert!(matches!(recover(path), Err(StoppedError::Unused(_))));
+    assert_matches!(recover(path), Err(StoppedError::Unused(_)));
 
     let mut logs = Logs::new()?;
     logs.entries[0].remove(0);
     let without_snapshot = logs.write()?;
     let refused = recover(without_snapshot.path());
-    assert!(matches!(refused, Err(StoppedError::Unreadable(_))));
+    assert_matches!(refused, Err(StoppedError::Unreadable(_)));
 
     let mut logs = Logs::new()?;
     logs.command(Kind::UseProtocol(v1::UseProtocol { version: 999 }));
     let refused = recover(logs.write()?.path());
-    assert!(matches!(refused, Err(StoppedError::LaterVersion(_))));
+    assert_matches!(refused, Err(StoppedError::LaterVersion(_)));
     Ok(())
 }
 

@@ -352,6 +352,8 @@ pub(crate) fn replace_file(path: &Path, name: &str, content: &[u8]) -> io::Resul
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     type TestResult = Result<(), Box<dyn std::error::Error>>;
@@ -392,10 +394,10 @@ mod tests {
     fn a_directory_in_use_is_refused() -> TestResult {
         let dir = tempfile::tempdir()?;
         let _held = DataDir::open(dir.path(), 1, "one")?;
-        assert!(matches!(
+        assert_matches!(
             DataDir::open(dir.path(), 1, "one"),
             Err(IdentityError::InUse(_))
-        ));
+        );
         Ok(())
     }
 
@@ -404,14 +406,14 @@ mod tests {
         let dir = tempfile::tempdir()?;
         drop(DataDir::open(dir.path(), 1, "one")?);
         let refused = DataDir::open(dir.path(), 2, "two");
-        assert!(matches!(
+        assert_matches!(
             refused,
             Err(IdentityError::OtherNode {
                 found: 1,
                 configured: 2,
                 ..
             })
-        ));
+        );
         Ok(())
     }
 
@@ -426,11 +428,11 @@ mod tests {
         assert_eq!(Identity::inspect(&own, 1)?.as_ref(), Some(held.identity()));
         assert_eq!(fs::read(own.join("identity"))?, before);
         let other = Identity::inspect(&own, 2);
-        assert!(matches!(other, Err(IdentityError::OtherNode { .. })));
+        assert_matches!(other, Err(IdentityError::OtherNode { .. }));
         let foreign = Identity::inspect(dir.path(), 1);
-        assert!(matches!(foreign, Err(IdentityError::Foreign(_))));
+        assert_matches!(foreign, Err(IdentityError::Foreign(_)));
         let file = Identity::inspect(&own.join("identity"), 1);
-        assert!(matches!(file, Err(IdentityError::Io { .. })));
+        assert_matches!(file, Err(IdentityError::Io { .. }));
         Ok(())
     }
 
@@ -450,7 +452,7 @@ mod tests {
         assert!(Identity::inspect(dir.path(), 1)?.is_none());
         fs::write(dir.path().join(".profile"), "")?;
         let home = Identity::inspect(dir.path(), 1);
-        assert!(matches!(home, Err(IdentityError::Foreign(_))));
+        assert_matches!(home, Err(IdentityError::Foreign(_)));
         Ok(())
     }
 
@@ -462,10 +464,7 @@ mod tests {
             r#"{"format_version": 9, "new_field": true}"#,
         )?;
         let refused = DataDir::open(dir.path(), 1, "one");
-        assert!(matches!(
-            refused,
-            Err(IdentityError::UnknownFormat { found: 9, .. })
-        ));
+        assert_matches!(refused, Err(IdentityError::UnknownFormat { found: 9, .. }));
         Ok(())
     }
 
@@ -473,16 +472,16 @@ mod tests {
     fn a_damaged_identity_and_a_foreign_directory_are_refused_and_left_alone() -> TestResult {
         let dir = tempfile::tempdir()?;
         fs::write(dir.path().join("identity"), "{")?;
-        assert!(matches!(
+        assert_matches!(
             DataDir::open(dir.path(), 1, "one"),
             Err(IdentityError::Damaged { .. })
-        ));
+        );
         let dir = tempfile::tempdir()?;
         fs::write(dir.path().join("thesis.tex"), "precious")?;
-        assert!(matches!(
+        assert_matches!(
             DataDir::open(dir.path(), 1, "one"),
             Err(IdentityError::Foreign(_))
-        ));
+        );
         assert_eq!(
             fs::read_to_string(dir.path().join("thesis.tex"))?,
             "precious"

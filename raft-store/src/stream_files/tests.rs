@@ -1,5 +1,6 @@
 //! The files under a real state and a real writer. A test applies records as the log does, and keeps them for a replay.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -440,7 +441,7 @@ async fn a_wrong_byte_is_found_by_its_reader_and_never_delivered() {
         let batch = node.read(250).await.expect("the intact messages");
         assert_eq!((batch.next, batch.at_end), (301, false));
         let refused = node.read(301).await;
-        assert!(matches!(refused, Err(StreamReadError::Unavailable(_))));
+        assert_matches!(refused, Err(StreamReadError::Unavailable(_)));
         assert_eq!(node.damaged(), [1]);
         node.expect_from(513).await;
     }

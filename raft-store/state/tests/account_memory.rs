@@ -1,5 +1,6 @@
 //! The memory of accounts: bytes that the table asks the allocator for.
 
+use std::assert_matches;
 use std::time::Instant;
 
 use allocation_counter::measure;
@@ -156,10 +157,10 @@ fn the_table_accounts_for_users_with_roles_and_sessions_of_their_own() {
                 }),
                 ..Default::default()
             };
-            assert!(matches!(
+            assert_matches!(
                 apply(table, Kind::ClaimSession(claim)),
                 Outcome::Claimed { .. }
-            ));
+            );
         }
     });
 }

@@ -76,6 +76,8 @@ pub(crate) fn failure(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn of(status: u16, body: &str) -> Failure {
@@ -95,10 +97,10 @@ mod tests {
             );
         }
         for status in [403, 404, 415] {
-            assert!(matches!(of(status, ""), Failure::Misconfigured(_)));
+            assert_matches!(of(status, ""), Failure::Misconfigured(_));
         }
         for status in [408, 500, 502] {
-            assert!(matches!(of(status, ""), Failure::Unavailable(_)));
+            assert_matches!(of(status, ""), Failure::Unavailable(_));
         }
     }
 

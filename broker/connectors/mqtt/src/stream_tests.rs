@@ -13,7 +13,7 @@ use raftmq_mqtt::{
     stream_filter::{BridgeStamp, Stamps},
 };
 use raftmq_plugin_api::KnownStream;
-use std::{sync::Arc, time::Instant};
+use std::{assert_matches, sync::Arc, time::Instant};
 
 const STREAM: &str = "stream = 'up'";
 
@@ -179,7 +179,7 @@ fn another_topic_is_acknowledged_and_no_loss_but_its_gap_counts_once() {
     for _ in 0..2 {
         assert_eq!(forward(&mut relay, "b", 5), None);
         let answer = std::mem::take(&mut relay.to_source);
-        assert!(matches!(decoded(&answer), Some(Packet::PubAck(_))));
+        assert_matches!(decoded(&answer), Some(Packet::PubAck(_)));
     }
     let dropped = tally.shown(&relay.entry)["dropped"].clone();
     let counts = dropped.as_object().unwrap().values();

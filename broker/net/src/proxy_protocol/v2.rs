@@ -72,6 +72,8 @@ fn source(family: u8, payload: &[u8]) -> Option<Option<SocketAddr>> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn header(command: u8, family: u8, payload: &[u8]) -> Vec<u8> {
@@ -108,13 +110,13 @@ mod tests {
             assert_eq!(parse(&bytes[..end]), Ok(None), "cut at {end}");
             assert_eq!(may_begin(&bytes[..end]), end > 0);
         }
-        assert!(matches!(
+        assert_matches!(
             parse(&bytes),
             Ok(Some(Header {
                 len: 52,
                 source: Some(_)
             }))
-        ));
+        );
     }
 
     #[test]

@@ -132,6 +132,8 @@ impl Prepared for PreparedRules {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -141,10 +143,7 @@ mod tests {
             .prepare(text)
             .unwrap_or_else(|why| panic!("{why}"));
         let remarks = prepared.remarks();
-        assert!(
-            matches!(&remarks[..], [one] if one.starts_with("line 2: rules.dest_topic: ")),
-            "{remarks:?}"
-        );
+        assert_matches!(&remarks[..], [one] if one.starts_with("line 2: rules.dest_topic: "), "{remarks:?}");
     }
 
     #[test]

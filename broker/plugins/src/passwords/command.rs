@@ -95,6 +95,8 @@ fn hashed(password: &str) -> Result<String, PasswdError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -117,10 +119,7 @@ mod tests {
             wish: PasswdRequest::Delete,
         };
         let refused = change(&delete);
-        assert!(
-            matches!(refused, Err(PasswdError::UnknownUser(..))),
-            "{refused:?}"
-        );
+        assert_matches!(refused, Err(PasswdError::UnknownUser(..)));
         assert!(!delete.file.exists());
     }
 }

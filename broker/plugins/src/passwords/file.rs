@@ -286,6 +286,8 @@ impl Passwords {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::super::hash::tests::{SALTED, cheap};
     use super::*;
 
@@ -314,13 +316,10 @@ mod tests {
     fn an_unknown_user_is_verified_against_a_decoy_hash() {
         let passwords = parse(&format!("ann:{}", cheap("a"))).expect("a good file");
         for name in ["eve", "", "Ann"] {
-            assert!(
-                matches!(passwords.candidate(name), Candidate::Decoy(_)),
-                "{name}"
-            );
+            assert_matches!(passwords.candidate(name), Candidate::Decoy(_), "{name}");
         }
         let nobody = parse("# nobody yet\n").expect("a good file");
-        assert!(matches!(nobody.candidate("ann"), Candidate::Nobody));
+        assert_matches!(nobody.candidate("ann"), Candidate::Nobody);
     }
 
     #[test]

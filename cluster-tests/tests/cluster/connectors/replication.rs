@@ -1,5 +1,7 @@
 //! Connectors beside older members, and beside the commands and readers of ordinary streams.
 
+use std::assert_matches;
+
 use raftmq_cluster_tests::{Cluster, Filter, Setup};
 use serde_json::json;
 
@@ -72,7 +74,7 @@ async fn the_commands_for_streams_reach_no_stream_or_position_of_a_connector() {
         http.delete(own).await,
         http.get(&format!("{own}/messages")).await,
     ] {
-        assert!(matches!(answer.status, 400 | 404), "{answer:?}");
+        assert_matches!(answer.status, 400 | 404, "{answer:?}");
     }
     let reader = cluster.connect(1, "reader").open().await;
     let codes = reader

@@ -1,6 +1,8 @@
 //! Each loss of messages is in the log, the counters, `/tail` and the doctor's findings, once in the cluster. Gauges
 //! and findings warn before it.
 
+use std::assert_matches;
+
 use futures::future::join_all;
 use raftmq_cluster_tests::{Cluster, RawClient, START, Setup, Tail, eventually, kind, packet};
 use serde_json::Value;
@@ -167,7 +169,7 @@ async fn a_large_backlog_is_named_before_its_loss_and_the_unread_messages_of_an_
     // The image that was sent counts, too, if the queue has given it back to the stream.
     let lost = finding(&cluster, "messages_lost", Some("reader")).await;
     let messages = lost["evidence"]["messages"].as_u64();
-    assert!(matches!(messages, Some(5 | 6)), "{lost}");
+    assert_matches!(messages, Some(5 | 6), "{lost}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,5 +1,6 @@
 //! Three nodes with equal small disks. All write the same messages, so all disks are full at the same time.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use raftmq_cluster_tests::{
@@ -37,7 +38,7 @@ async fn is_accepted(publisher: &Client, number: u64) -> bool {
     let mut payload = vec![0; PAYLOAD_BYTES as usize];
     payload[..8].copy_from_slice(&number.to_be_bytes());
     let code = publisher.publish("large", 1, payload).await;
-    assert!(matches!(code, Ok(0 | QUOTA_EXCEEDED)), "{code:?}");
+    assert_matches!(code, Ok(0 | QUOTA_EXCEEDED));
     code == Ok(0)
 }
 

@@ -3,6 +3,8 @@
 
 mod absent_node;
 
+use std::assert_matches;
+
 use raftmq_cluster_tests::{Answer, Cluster, SOON, eventually};
 use serde_json::{Value, json};
 
@@ -233,7 +235,7 @@ async fn retained_messages_are_listed_and_deleted_on_every_node() {
     })
     .await;
     // A deletion whose answer was lost has still happened.
-    assert!(matches!(deleted.status, 200 | 404), "{deleted:?}");
+    assert_matches!(deleted.status, 200 | 404, "{deleted:?}");
     for asked in [1, 2] {
         becomes(&cluster, asked, "/api/v1/retains", |page| {
             topics(page) == ["kept/1", "kept/2"]

@@ -1,6 +1,7 @@
 //! The loads of [`mixed`](super::mixed). Each uses one feature at its limits.
 
 use std::any::Any;
+use std::assert_matches;
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -158,7 +159,7 @@ async fn add_connectors(cluster: &Cluster, prefix: &str, count: usize, mut defin
     for number in 1..count {
         definition["name"] = json!(format!("{prefix}{number}"));
         let answer = cluster.node(1).http().post(CONNECTORS, &definition).await;
-        assert!(matches!(answer.status, 200 | 201), "{answer:?}");
+        assert_matches!(answer.status, 200 | 201, "{answer:?}");
     }
     runner_of(cluster, 1, &format!("{prefix}{}", count - 1)).await;
 }

@@ -1,5 +1,6 @@
 //! Invalid input gets the standard's response or a closed connection, and does not affect other clients.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use raftmq_cluster_tests::{Cluster, RawClient, SOON, Seed, Setup, SharedCluster, packet};
@@ -202,8 +203,9 @@ async fn wrong_topics_and_filters_get_the_reason_of_the_standard() {
                 let code = answer.body[3 + usize::from(answer.body[2])];
                 assert_eq!(code, 0x8F, "SUBACK for {filter}");
             }
-            _ => assert!(
-                matches!(answer.disconnect_code(), 0x81 | 0x82 | 0x8F),
+            _ => assert_matches!(
+                answer.disconnect_code(),
+                0x81 | 0x82 | 0x8F,
                 "{filter}: {answer:?}"
             ),
         }
@@ -215,10 +217,7 @@ async fn wrong_topics_and_filters_get_the_reason_of_the_standard() {
         let code = frames
             .last()
             .map(raftmq_cluster_tests::Frame::disconnect_code);
-        assert!(
-            matches!(code, Some(0x81 | 0x82 | 0x90)),
-            "{topic}: {frames:?}"
-        );
+        assert_matches!(code, Some(0x81 | 0x82 | 0x90), "{topic}: {frames:?}");
     }
     unharmed(&cluster).await;
 }

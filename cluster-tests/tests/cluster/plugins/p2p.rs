@@ -1,5 +1,7 @@
 //! `rmqtt-p2p-messaging`: a topic name addresses one client.
 
+use std::assert_matches;
+
 use raftmq_cluster_tests::{Client, NumberedStream, RawClient, SOON, START, numbered, packet};
 use serde_json::json;
 
@@ -145,7 +147,7 @@ async fn the_access_rules_judge_the_topic_for_publisher_and_receiver() {
             let sent = publisher
                 .publish(&format!("p2p/{id}/{topic}"), qos, "x")
                 .await;
-            assert!(matches!(sent, Ok(0 | NO_RECEIVER)), "{sent:?}");
+            assert_matches!(sent, Ok(0 | NO_RECEIVER));
         }
     };
     let ordinary = cluster.connect(1, "ordinary").open().await;

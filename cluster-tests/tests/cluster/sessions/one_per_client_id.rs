@@ -1,5 +1,6 @@
 //! At most one live session per client identifier in the whole cluster (G1).
 
+use std::assert_matches;
 use std::time::Duration;
 
 use raftmq_cluster_tests::{
@@ -18,10 +19,7 @@ async fn race(connects: Vec<Connect>) -> Vec<Client> {
     let alive = |result: Result<Client, Refused>| match result {
         Ok(client) => Some(client),
         Err(refused) => {
-            assert!(
-                matches!(refused.code, None | Some(TAKEN_OVER)),
-                "{refused:?}"
-            );
+            assert_matches!(refused.code, None | Some(TAKEN_OVER), "{refused:?}");
             None
         }
     };

@@ -1,5 +1,6 @@
 //! The files of streams on real nodes: restarts, dropped segments, full disks, and the formats of a cluster without streams.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -98,7 +99,7 @@ async fn new_snapshots(cluster: &Cluster) -> [Vec<u8>; 2] {
 async fn is_accepted(publisher: &Client, number: u64) -> bool {
     let payload = format!("{number} {}", "x".repeat(LARGE_BYTES));
     let code = publisher.publish("a/large", 1, payload).await;
-    assert!(matches!(code, Ok(0 | QUOTA_EXCEEDED)), "{code:?}");
+    assert_matches!(code, Ok(0 | QUOTA_EXCEEDED));
     code == Ok(0)
 }
 

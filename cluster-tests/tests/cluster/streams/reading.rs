@@ -1,5 +1,7 @@
 //! Reading a stream by MQTT.
 
+use std::assert_matches;
+
 use raftmq_cluster_tests::{Client, Cluster, SOON, START, eventually, number_of, numbered, packet};
 
 use super::raw_reader::{PERSISTENT, RawReader, user_property, window};
@@ -222,7 +224,7 @@ async fn the_options_of_subscription_message_and_connection_apply() {
             (lasts.sequence(), lasts.first, lasts.subscription_id),
             (3, 0x32, Some(7))
         );
-        assert!(matches!(lasts.expiry_seconds, Some(50..100)), "{lasts:?}");
+        assert_matches!(lasts.expiry_seconds, Some(50..100), "{lasts:?}");
         let retained = reader.take().await;
         assert_eq!((retained.sequence(), retained.first), (5, 0x33));
         assert_eq!(retained.user["unit"], "K");

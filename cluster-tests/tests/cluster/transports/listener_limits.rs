@@ -1,5 +1,6 @@
 //! Per-listener limits: connections, rates, sizes, topic levels and keep alive.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -285,7 +286,7 @@ async fn a_handshake_that_does_not_come_ends_at_the_deadline() {
     cluster.all_ready().await;
     let mut silent = TcpStream::connect(addr).await.expect("open");
     let end = tokio::time::timeout(SOON, silent.read(&mut [0; 1])).await;
-    assert!(matches!(end, Ok(Ok(0) | Err(_))), "{end:?}");
+    assert_matches!(end, Ok(Ok(0) | Err(_)));
     counts(&cluster, "client.handshaking.timeout", 1).await;
 }
 

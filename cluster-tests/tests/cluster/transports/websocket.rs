@@ -1,5 +1,7 @@
 //! Invalid and unusual behaviour of WebSocket clients.
 
+use std::assert_matches;
+
 use futures::{SinkExt, StreamExt};
 use raftmq_cluster_tests::{Authority, SOON, over_websocket, packet, within};
 use tokio::net::TcpStream;
@@ -69,7 +71,7 @@ async fn a_text_frame_closes_the_connection() {
         .send(Message::binary(connect))
         .await
         .expect("sent");
-    assert!(matches!(next(&mut websocket).await, Message::Binary(_)));
+    assert_matches!(next(&mut websocket).await, Message::Binary(_));
     websocket.send(Message::text("hello")).await.expect("sent");
     match next(&mut websocket).await {
         Message::Close(Some(close)) => assert_eq!(u16::from(close.code), 1003),
@@ -125,7 +127,7 @@ async fn a_ping_is_answered_and_a_close_is_too() {
         .send(Message::binary(connect))
         .await
         .expect("sent");
-    assert!(matches!(next(&mut websocket).await, Message::Binary(_)));
+    assert_matches!(next(&mut websocket).await, Message::Binary(_));
     websocket
         .send(Message::Ping(b"there?"[..].into()))
         .await
@@ -135,9 +137,9 @@ async fn a_ping_is_answered_and_a_close_is_too() {
         Message::Pong(b"there?"[..].into())
     );
     websocket.send(Message::Close(None)).await.expect("sent");
-    assert!(matches!(next(&mut websocket).await, Message::Close(_)));
+    assert_matches!(next(&mut websocket).await, Message::Close(_));
     let end = within("the end", SOON, websocket.next()).await;
-    assert!(matches!(end, None | Some(Err(_))), "{end:?}");
+    assert_matches!(end, None | Some(Err(_)));
 }
 
 /// RFC 6455 §5.5.3 and §5.5.1.
@@ -150,7 +152,7 @@ async fn the_latest_ping_is_answered_behind_pending_output_and_close_comes_last(
         .send(Message::binary(connect))
         .await
         .expect("sent");
-    assert!(matches!(next(&mut websocket).await, Message::Binary(_)));
+    assert_matches!(next(&mut websocket).await, Message::Binary(_));
     // All pings arrive in one segment, so the first pong is pending when the node reads the others.
     for ping in ["first", "second", "last"] {
         websocket

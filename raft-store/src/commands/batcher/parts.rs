@@ -157,6 +157,7 @@ impl NextPart {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::time::Duration;
 
     use prost::Message as _;
@@ -246,10 +247,7 @@ mod tests {
         assert_eq!(first.await, Err(ProposeError::TimedOut));
         let kinds = [large.next(1, PART_BYTES), large.next(1, PART_BYTES)]
             .map(|next| next.and_then(|next| next.op.kind));
-        assert!(
-            matches!(kinds, [Some(Kind::DropParts(_)), Some(Kind::Part(_))]),
-            "{kinds:?}"
-        );
+        assert_matches!(kinds, [Some(Kind::DropParts(_)), Some(Kind::Part(_))]);
         assert!(large.next(2, PART_BYTES).is_none(), "another life");
     }
 }

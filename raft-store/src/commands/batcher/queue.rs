@@ -324,6 +324,8 @@ impl Drop for Taker {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use raftmq_proto::v1::{Message as MqttMessage, SetRetained, op::Kind};
 
     use super::*;
@@ -376,7 +378,7 @@ mod tests {
         };
         let (queue, mut taker) = queue(&limits);
         let refused = queue.propose(op(5 << 20), 1).await;
-        assert!(matches!(refused, Err(ProposeError::TooLarge { .. })));
+        assert_matches!(refused, Err(ProposeError::TooLarge { .. }));
         let _large = queue.propose(op(3 << 20), 1);
         let another = queue.propose(op(1 << 20), 1);
         assert_eq!(another.await, Err(ProposeError::Overloaded));

@@ -243,6 +243,7 @@ impl<T: PartialEq> PartialEq for Sorted<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
     use std::collections::BTreeSet;
 
     #[test]
@@ -274,6 +275,6 @@ mod tests {
                 }
             }
         }
-        assert!(matches!(list.0, Form::Short(items) if items.is_empty()));
+        assert_matches!(list.0, Form::Short(items) if items.is_empty());
     }
 }

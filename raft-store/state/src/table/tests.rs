@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -265,14 +266,14 @@ fn a_claim_on_another_node_moves_the_subscriptions_and_names_the_previous_owner(
     let (second, present, events) = world.claim(2, "c", false, 60);
     assert!(present && second > first);
     assert_eq!(world.routes(), [("a/#".to_owned(), 2)]);
-    assert!(matches!(
+    assert_matches!(
         &events[0],
         TableEvent::SessionTaken {
             previous_node: NodeId(1),
             node: NodeId(2),
             ..
         }
-    ));
+    );
     assert_eq!(
         world.subscribe(1, "c", first, "b", ""),
         Outcome::Refused(Refusal::StaleEpoch),
@@ -873,7 +874,7 @@ fn a_conditional_end_needs_an_offline_session_with_the_given_epoch() {
     assert_eq!(world.run(2, end(epoch)).0, refused, "connected");
     world.release(1, "c", epoch, true);
     assert_eq!(world.run(2, end(epoch + 1)).0, refused, "another claim");
-    assert!(matches!(world.run(2, end(epoch)).0, Outcome::Ended(_)));
+    assert_matches!(world.run(2, end(epoch)).0, Outcome::Ended(_));
     assert!(world.table.session("c").is_none());
 }
 

@@ -1,5 +1,7 @@
 //! The rules of the state machine and of the schedule. Bridges and the simulation run them against random targets.
 
+use std::assert_matches;
+
 use super::*;
 
 fn seconds(start: Instant, count: u64) -> impl Iterator<Item = Instant> {
@@ -31,10 +33,7 @@ fn later_blames_no_message_even_while_others_are_accepted() {
     let mut triage = Triage::default();
     triage.probe_accepted(2);
     for now in seconds(Instant::now(), 100) {
-        assert!(matches!(
-            triage.failed(1, Answer::Later, now),
-            Step::Retry(_)
-        ));
+        assert_matches!(triage.failed(1, Answer::Later, now), Step::Retry(_));
     }
 }
 

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::check::{CONNECT, Checked, PUBLISH, SUBSCRIBE};
 use super::*;
 use crate::codec::ReasonCode;
@@ -63,7 +65,7 @@ fn payload_format_indicator_is_0_or_1() {
 #[test]
 fn checking_stops_at_the_first_error() {
     let mut checked = Checked::new(&[0x01, 2, 0x01, 0], PUBLISH);
-    assert!(matches!(checked.next(), Some(Err(_))));
+    assert_matches!(checked.next(), Some(Err(_)));
     assert!(checked.next().is_none());
 }
 

@@ -237,6 +237,8 @@ fn time(seconds: f64) -> Result<SystemTime, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::{super::tests::credentials, *};
 
     const OWN: AnswerParser = AnswerParser {
@@ -376,7 +378,7 @@ mod tests {
         for status in [401, 403, 404] {
             assert_eq!(read(status, ""), Ok(Answer::Declined), "{status}");
         }
-        assert!(matches!(read(500, ""), Ok(Answer::Broken(_))));
+        assert_matches!(read(500, ""), Ok(Answer::Broken(_)));
         assert!(read(302, "").is_err());
         for body in ["{}", r#"{"result":"denied"}"#, "[]", "Denied", "false"] {
             assert!(read(200, body).is_err(), "{body}");

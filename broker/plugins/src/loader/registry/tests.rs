@@ -1,5 +1,7 @@
 //! Tests of loading, unloading and reloading, also across restarts.
 
+use std::assert_matches;
+
 use super::*;
 use crate::{
     authentication::acl::AccessControl, limits::shared_subscription::SharedSubscription,
@@ -117,10 +119,7 @@ async fn a_reload_with_an_invalid_file_keeps_the_old_settings() {
     let f = start(&[NAME], "strategy = \"random\"").expect("good files");
     f.write("strategy = \"random\"\nfoo = 1\n");
     let refused = f.registry.command(NAME, Command::Reload).await;
-    assert!(
-        matches!(&refused, Err(CommandError::Refused(why)) if why.contains("line 2")),
-        "{refused:?}"
-    );
+    assert_matches!(&refused, Err(CommandError::Refused(why)) if why.contains("line 2"));
     assert_eq!(f.strategy(), ShareStrategy::Random);
     f.write("strategy = \"sticky\"\n");
     assert_eq!(f.registry.command(NAME, Command::Reload).await, Ok(true));
@@ -156,10 +155,7 @@ async fn an_immutable_plugin_refuses_and_an_unknown_one_is_not_found() {
     let f = start(&[], "").expect("good files");
     for command in [Command::Load, Command::Unload, Command::Reload] {
         let refused = f.registry.command("rmqtt-counter", command).await;
-        assert!(
-            matches!(refused, Err(CommandError::Refused(_))),
-            "{refused:?}"
-        );
+        assert_matches!(refused, Err(CommandError::Refused(_)));
         let unknown = f.registry.command("rmqtt-nothing", command).await;
         assert_eq!(unknown, Err(CommandError::UnknownPlugin));
     }
@@ -238,10 +234,7 @@ async fn a_command_that_cannot_be_stored_is_refused_and_changes_nothing() {
     let path = f.dir.path().join(crate::COMMANDS_FILE);
     std::fs::create_dir(path).expect("a folder in its place");
     let refused = f.registry.command(NAME, Command::Load).await;
-    assert!(
-        matches!(refused, Err(CommandError::Failed(_))),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Err(CommandError::Failed(_)));
     assert!(!f.is_active(NAME).await);
 }
 
@@ -325,10 +318,7 @@ async fn a_file_that_has_vanished_changes_nothing() {
     assert_eq!(rules(), Some(1));
     std::fs::remove_file(&file).expect("the file");
     let refused = f.registry.command(RULES, Command::Reload).await;
-    assert!(
-        matches!(&refused, Err(CommandError::Refused(why)) if why.contains("the file is gone")),
-        "{refused:?}"
-    );
+    assert_matches!(&refused, Err(CommandError::Refused(why)) if why.contains("the file is gone"));
     assert_eq!(rules(), Some(1));
 }
 

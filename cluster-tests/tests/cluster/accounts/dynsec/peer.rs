@@ -1,5 +1,6 @@
 //! An MQTT 5 client that shows the reason code of each answer, and that both brokers serve alike.
 
+use std::assert_matches;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
@@ -37,7 +38,7 @@ impl Peer {
             .await
             .expect("a CONNACK")
             .connack_code();
-        assert!(matches!(code, 0 | 0x86 | 0x87), "{id}: CONNACK {code:#x}");
+        assert_matches!(code, 0 | 0x86 | 0x87, "{id}: CONNACK {code:#x}");
         let messages = VecDeque::new();
         (code == 0).then_some(Peer { raw, messages })
     }

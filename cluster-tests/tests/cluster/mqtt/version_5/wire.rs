@@ -1,5 +1,7 @@
 //! MQTT 5 packets with properties, written and read.
 
+use std::assert_matches;
+
 use raftmq_cluster_tests::{Cluster, Frame, RawClient, SOON, eventually, kind, packet};
 
 /// Identifiers of properties (§2.2.2.2).
@@ -136,7 +138,7 @@ pub(super) fn of_connack(frame: &Frame) -> Vec<Property> {
 
 /// Properties of a DISCONNECT or an AUTH.
 pub(super) fn of_reason(frame: &Frame) -> Vec<Property> {
-    assert!(matches!(frame.kind(), kind::DISCONNECT | 15), "{frame:?}");
+    assert_matches!(frame.kind(), kind::DISCONNECT | 15, "{frame:?}");
     match frame.body.len() {
         0 | 1 => Vec::new(),
         _ => properties(&frame.body[1..]).0,

@@ -1,5 +1,6 @@
 //! Persistent clients that publish and receive numbers, and go to the next node when they lose their own.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -62,7 +63,7 @@ impl Load {
         };
         let client = cluster.connect(1, UNCHANGED).open().await;
         let retained = client.publish_retained(UNCHANGED, 1, "7").await;
-        assert!(matches!(retained, Ok(0 | 0x10)), "{retained:?}");
+        assert_matches!(retained, Ok(0 | 0x10));
         for (topic, promise, sender) in [
             (
                 QOS_1,

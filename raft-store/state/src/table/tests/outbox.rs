@@ -1,5 +1,7 @@
 //! The outbox: which queues get a due will or delayed message, and that each gets it once.
 
+use std::assert_matches;
+
 use super::*;
 use crate::queues::{Options, Path, Target};
 
@@ -31,7 +33,7 @@ fn subscribes(world: &mut World, client: &str, filter: &str, options: u32, id: u
         ..Default::default()
     };
     let (outcome, _) = world.run(1, Kind::Subscribe(subscribe));
-    assert!(matches!(outcome, Outcome::Subscribed { .. }));
+    assert_matches!(outcome, Outcome::Subscribed { .. });
 }
 
 /// Creates a persistent session with one subscription.

@@ -1,5 +1,7 @@
 //! Large commands that come in parts.
 
+use std::assert_matches;
+
 use prost::Message as _;
 
 use super::super::parts::BYTES_MAX;
@@ -50,7 +52,7 @@ fn the_last_part_applies_the_command() {
     assert!(world.table.session("c").is_none());
     let (outcome, _) = world.run(1, last);
     let epoch = Epoch::new(world.index, 0);
-    assert!(matches!(outcome, Outcome::Claimed { epoch: claim, .. } if claim == epoch));
+    assert_matches!(outcome, Outcome::Claimed { epoch: claim, .. } if claim == epoch);
     assert!(world.table.session("c").is_some());
 }
 

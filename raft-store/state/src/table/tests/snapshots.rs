@@ -1,5 +1,7 @@
 //! Snapshots of released versions, and tables that hold something of every kind.
 
+use std::assert_matches;
+
 use raftmq_proto::v1::{Ban, BanOf, ClientAttributes, Drain, Subscription};
 
 use super::*;
@@ -82,7 +84,7 @@ fn everything() -> World {
             is_login_checked: false,
         };
         let (outcome, _) = world.run(node, Kind::ClaimSession(claim));
-        assert!(matches!(outcome, Outcome::Claimed { .. }));
+        assert_matches!(outcome, Outcome::Claimed { .. });
         world.now_ms += 1_000;
     }
     let epoch = |world: &World, client| world.table.session(client).expect("a session").epoch.0;
