@@ -100,10 +100,12 @@ class Kafka(Servers):
 
     def security(self) -> dict[str, object]:
         request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {0}.key -out {0}.crt -subj /CN={0}"
+        # Python accepts only an authority whose certificate has this usage.
+        authority = request.format("ca") + " -addext keyUsage=critical,keyCertSign"
         signed = f" -CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:{self.host(1)}"
         encrypt = f"openssl pkcs8 -topk8 -in client.key -out encrypted.key -passout pass:{PASSWORD}"
         store = f"openssl pkcs12 -export -in server.crt -inkey server.key -out server.p12 -passout pass:{PASSWORD}"
-        for line in (request.format("ca"), request.format("server") + signed, request.format("client") + signed, encrypt, store):
+        for line in (authority, request.format("server") + signed, request.format("client") + signed, encrypt, store):
             run(*line.split(), folder=self.folder)
         authorizer = "kafka.security.authorizer.Acl" if self.options.zookeeper else "org.apache.kafka.metadata.authorizer.Standard"
         settings: dict[str, object] = {
