@@ -24,9 +24,7 @@ mod tree;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use tree::{
-    code_lines, dependencies, is_test, manifest, members, read, report, sources_in, without_tests,
-};
+use tree::{code_lines, dependencies, is_test, members, read, report, sources_in, without_tests};
 
 /// Dependencies that a crate needs although none of its sources names them.
 const UNNAMED_DEPENDENCIES: [(&str, &str); 5] = [

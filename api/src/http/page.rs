@@ -66,7 +66,7 @@ impl<K: Ord + Serialize + DeserializeOwned, R> Page<K, R> {
     /// An empty page for the first rows of the list.
     pub(crate) fn first<F: OrderField>(order: Order<F>, limit: usize, bytes_max: usize) -> Self {
         Self {
-            sort: Some(order.name()).filter(|_| !order.is_of_table()),
+            sort: (!order.is_of_table()).then_some(order.name()),
             sorting: match order.field == F::default() {
                 true => Sorting::ByKey(order.direction),
                 false => Sorting::ByValue(order.direction),

@@ -330,7 +330,7 @@ impl Holding {
         let limit = self.account.limit_bytes();
         let grown = |used: u64| used.checked_add(bytes).filter(|sum| *sum <= limit);
         let used = &self.account.used_bytes;
-        let has_room = used.fetch_update(Relaxed, Relaxed, grown).is_ok();
+        let has_room = used.try_update(Relaxed, Relaxed, grown).is_ok();
         self.bytes += if has_room { bytes } else { 0 };
         has_room
     }

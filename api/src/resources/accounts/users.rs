@@ -222,7 +222,8 @@ impl UserChange {
 
     /// The hash to which this change would roll a rotation back, if it has that password.
     pub(super) fn hash_to_roll_back(&self, user: Option<User>) -> Option<String> {
-        Some(user?.old_password?.hash).filter(|_| self.keep_old_password_seconds > Some(0))
+        let keeps_old_password = self.keep_old_password_seconds > Some(0);
+        keeps_old_password.then_some(user?.old_password?.hash)
     }
 }
 

@@ -358,7 +358,7 @@ mod tests {
         for n in 0..6_000 {
             let (one, other, subscription) =
                 (numbered(n), numbered(n * 613 + n / 7), &filters[n / 3 % 16]);
-            let other = Some(&other).filter(|_| n % 11 > 0);
+            let other = (n % 11 > 0).then_some(&other);
             let mut wanted = names
                 .iter()
                 .filter(|name| topic::matches(subscription, name));

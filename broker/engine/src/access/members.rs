@@ -133,7 +133,8 @@ impl<'e> MemberRules<'e> {
         let access = self.rules_of(table, session)?.access.as_ref();
         let access = access.filter(|access| access.restricts_reading())?;
         let client = session.attributes();
-        let access = Some(access).filter(|_| !client.superuser && !client.peer_address.is_empty());
+        let is_restricted = !client.superuser && !client.peer_address.is_empty();
+        let access = is_restricted.then_some(access);
         ReadFilter::of(access, &Principal::stored(&session.client_id, &client), "")
     }
 

@@ -178,7 +178,7 @@ async fn refuse(
             .reporter()
             .notify_connack(request, peer, refusal.reason);
     }
-    let why = Some(&*refusal.why).filter(|_| request.wants_reason_strings);
+    let why = request.wants_reason_strings.then_some(&*refusal.why);
     let connack = ConnAck {
         reason_code: refusal.reason,
         properties: ConnAckProperties {

@@ -271,7 +271,7 @@ fn a_message_that_expires_in_the_queue_is_not_sent() {
 fn sending_a_queued_message_is_reported_and_a_retransmission_is_not() {
     let mut peer = Peer::with_window(1);
     let mut done = vec![];
-    for payload in [b'a', b'b'] {
+    for payload in *b"ab" {
         assert_eq!(peer.offer_offline(AtLeastOnce, payload), Offer::Queued);
     }
     for _ in 0..2 {
@@ -450,7 +450,7 @@ fn a_retransmission_does_not_exceed_the_receive_maximum() {
 #[test]
 fn retransmissions_wait_for_the_window_of_the_new_connection() {
     let mut peer = Peer::with_window(3);
-    for payload in [b'a', b'b', b'c'] {
+    for payload in *b"abc" {
         peer.offer(AtLeastOnce, payload);
     }
     peer.window = 1;

@@ -42,7 +42,7 @@ fn qos(qos: codec::QoS) -> QoS {
 
 /// rumqttc's properties are `None` if there is no property at all.
 fn unless_empty<T>(properties: T, is_empty: bool) -> Option<T> {
-    Some(properties).filter(|_| !is_empty)
+    (!is_empty).then_some(properties)
 }
 
 /// Properties of an acknowledgement; the types differ by name only.
@@ -115,7 +115,7 @@ fn connect(packet: &codec::Connect<'_>) -> Option<v5::Packet> {
     Some(v5::Packet::Connect(
         connect,
         will,
-        Some(login).filter(|_| has_login),
+        has_login.then_some(login),
     ))
 }
 

@@ -313,7 +313,7 @@ impl PublishModel {
             qos: self.qos,
             retain: self.retain,
             topic: &self.topic,
-            packet_id: Some(self.packet_id).filter(|_| has_id),
+            packet_id: has_id.then_some(self.packet_id),
             properties: PublishProperties::parse(block).expect("valid properties"),
             payload: &self.payload,
         }

@@ -118,7 +118,7 @@ async fn every_node_reports_the_same_cluster_with_its_links() {
 
 /// Subscribes and unsubscribes until it is aborted.
 async fn churn(client: Client) {
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         let topic = format!("churn/{}/{}", client.id(), number % 50);
         client.subscribed(&topic, 1).await;
         if number % 3 == 0 {

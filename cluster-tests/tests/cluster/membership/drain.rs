@@ -374,7 +374,7 @@ mod timed {
         };
         let slowest = std::sync::Mutex::new(Duration::ZERO);
         let working = async {
-            for number in 0.. {
+            for number in 0..u64::MAX {
                 let began = Instant::now();
                 busy.subscribed(&format!("busy/{number}"), 1).await;
                 let mut slowest = slowest.lock().expect("no panic");

@@ -171,7 +171,8 @@ fn bursts_take_no_follower_out() {
 fn each_relapse_doubles_the_time_out() {
     let mut done = play(|_, node, all| node == 1 && all[1].drain.is_none());
     done.retain(|(.., action)| *action != Action::Evict);
-    let times = done.chunks_exact(2).map(|pair| pair[1].0 - pair[0].0);
+    let (pairs, _) = done.as_chunks();
+    let times = pairs.iter().map(|[first, second]| second.0 - first.0);
     assert_eq!(Vec::from_iter(times), [30, 60, 120, 240]);
 }
 

@@ -91,8 +91,9 @@ fn encode(acked: Acked) -> [u8; LENGTH] {
     ];
     let mut record = [0; LENGTH];
     record[..4].copy_from_slice(&MAGIC);
-    for (chunk, field) in record[8..].chunks_exact_mut(8).zip(fields) {
-        chunk.copy_from_slice(&field.to_be_bytes());
+    let (chunks, _) = record[8..].as_chunks_mut();
+    for (chunk, field) in chunks.iter_mut().zip(fields) {
+        *chunk = field.to_be_bytes();
     }
     let crc = crc32fast::hash(&record[8..]);
     record[4..8].copy_from_slice(&crc.to_be_bytes());
@@ -105,8 +106,9 @@ fn decode(record: &[u8; LENGTH]) -> Option<Acked> {
         return None;
     }
     let mut fields = [0; 5];
-    for (field, chunk) in fields.iter_mut().zip(record[8..].chunks_exact(8)) {
-        *field = u64::from_be_bytes(chunk.try_into().ok()?);
+    let (chunks, _) = record[8..].as_chunks();
+    for (field, chunk) in fields.iter_mut().zip(chunks) {
+        *field = u64::from_be_bytes(*chunk);
     }
     let [next_index, term, vote_term, vote_node, flags] = fields;
     let mut vote = Vote::new(vote_term, vote_node);

@@ -176,13 +176,13 @@ impl Serving {
         let (mut incoming, mut outgoing, mut connecting) = (None, None, None);
         match &mut self.far {
             RemoteConnection::Up { wire, .. } => {
-                incoming = Some(&mut wire.incoming).filter(|_| reads.far);
+                incoming = reads.far.then_some(&mut wire.incoming);
                 outgoing = Some(&mut wire.outgoing).filter(|outgoing| outgoing.has_more());
             }
             RemoteConnection::Connecting(future) => connecting = Some(future),
             RemoteConnection::Waiting { .. } => {}
         }
-        let near_in = Some(&mut self.near.incoming).filter(|_| reads.near);
+        let near_in = reads.near.then_some(&mut self.near.incoming);
         let near_out = Some(&mut self.near.outgoing).filter(|outgoing| outgoing.has_more());
         let working = poll_fn(|context| match &mut self.work {
             Some(work) => work.poll(&mut self.relay, Instant::now(), context),

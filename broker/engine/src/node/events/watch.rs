@@ -104,7 +104,7 @@ struct Shared {
 impl Shared {
     fn charge(&self, bytes: usize) -> bool {
         let add = |used: usize| Some(used + bytes).filter(|sum| *sum <= SAMPLES_BYTES_MAX);
-        bytes == 0 || self.bytes.fetch_update(Relaxed, Relaxed, add).is_ok()
+        bytes == 0 || self.bytes.try_update(Relaxed, Relaxed, add).is_ok()
     }
 }
 

@@ -153,8 +153,8 @@ impl Task {
 
     /// Has the node wake this task for the messages of its filter. It is not for members of groups.
     pub fn interest(&self, stream: StreamId) -> Interest {
-        let key =
-            Some(self.source.key(self.client.claim.session)).filter(|_| self.client.is_persistent);
+        let key = self.source.key(self.client.claim.session);
+        let key = self.client.is_persistent.then_some(key);
         let queues = self.engine.store.queues().read();
         (self.engine.streaming.readers.interests).add(&queues, stream, &self.source.topics, key)
     }

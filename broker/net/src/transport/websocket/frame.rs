@@ -226,15 +226,14 @@ fn payload_of(header: &[u8]) -> Result<Option<(u8, Payload)>, FrameError> {
 
 /// §5.3. Rotates the mask, so that four bytes can be unmasked at once.
 fn unmask(bytes: &mut [u8], mask: [u8; 4], phase: usize) {
-    let mut refused_client = mask;
-    refused_client.rotate_left(phase);
-    let word = u32::from_ne_bytes(refused_client);
-    let mut words = bytes.chunks_exact_mut(4);
-    for chunk in &mut words {
-        let group: [u8; 4] = [chunk[0], chunk[1], chunk[2], chunk[3]];
-        chunk.copy_from_slice(&(u32::from_ne_bytes(group) ^ word).to_ne_bytes());
+    let mut rotated = mask;
+    rotated.rotate_left(phase);
+    let word = u32::from_ne_bytes(rotated);
+    let (chunks, rest) = bytes.as_chunks_mut::<4>();
+    for chunk in chunks {
+        *chunk = (u32::from_ne_bytes(*chunk) ^ word).to_ne_bytes();
     }
-    for (byte, mask) in words.into_remainder().iter_mut().zip(refused_client) {
+    for (byte, mask) in rest.iter_mut().zip(rotated) {
         *byte ^= mask;
     }
 }

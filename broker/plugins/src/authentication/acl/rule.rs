@@ -146,7 +146,7 @@ fn subject_of(
             "user" | "username" => subject.user_name = Some(text?.to_owned()),
             "password" => {
                 let password = PasswordMark::new(text?.as_bytes());
-                subject.password = Some(password).filter(|_| allows);
+                subject.password = allows.then_some(password);
             }
             "superuser" => superuser = value.as_bool().ok_or_else(wrong)? && allows,
             "clientid" => subject.client_id = Some(text?.to_owned()),

@@ -3,7 +3,7 @@
 use csv::{ReaderBuilder, StringRecord};
 
 /// In the order of preference. A cell of a file with semicolons often has commas.
-const SEPARATORS: [u8; 4] = [b'\t', b';', b',', b'|'];
+const SEPARATORS: [u8; 4] = *b"\t;,|";
 /// The rows that decide on separator and header.
 pub const SAMPLE_ROWS: usize = 50;
 
