@@ -39,7 +39,7 @@ const SETTINGS: [(&str, &str); 6] = [
     ("RAFTMQ_CLUSTER_LEASE", "60s"),
 ];
 
-/// Events, each with the starts of the names of the functions whose calls count it.
+/// Events, each with the functions whose calls count it.
 pub const COUNTED_CALLS: [(&str, &[&str]); 5] = [
     ("writes to peers", &["writev"]),
     (
@@ -59,6 +59,9 @@ pub const COUNTED_CALLS: [(&str, &[&str]); 5] = [
             "mi_malloc",
             "mi_zalloc",
             "mi_realloc",
+            "mi_malloc_aligned",
+            "mi_zalloc_aligned",
+            "mi_realloc_aligned",
         ],
     ),
 ];
@@ -408,8 +411,8 @@ fn cost(profile: &str) -> Cost {
             .and_then(|rest| rest.split_once(' '))
         {
             is_of_callee = true;
-            for (sum, (_, starts)) in total.calls.iter_mut().zip(COUNTED_CALLS) {
-                if starts.iter().any(|start| callee.starts_with(start)) {
+            for (sum, (_, functions)) in total.calls.iter_mut().zip(COUNTED_CALLS) {
+                if functions.contains(&plain_name(callee)) {
                     *sum += calls.parse().unwrap_or(0);
                 }
             }
@@ -426,6 +429,13 @@ fn cost(profile: &str) -> Cost {
         }
     }
     total
+}
+
+/// A function's name without its type arguments, the version of its symbol, and callgrind's depth of recursion.
+fn plain_name(function: &str) -> &str {
+    let ends = ["::<", "@", "'"].map(|mark| function.find(mark));
+    let end = ends.into_iter().flatten().min();
+    &function[..end.unwrap_or(function.len())]
 }
 
 #[cfg(test)]
@@ -450,6 +460,15 @@ mod tests {
         let (busy, idle) = (interval(6, 1_000, 50), interval(2, 100, 10));
         let cost = busy.beyond(&idle, &[shard]);
         assert_eq!((cost.instructions, cost.system_calls), (700, 20));
+    }
+
+    #[test]
+    fn a_call_counts_for_each_instance_of_a_function_but_not_for_its_slow_path() {
+        let profile = "fn=(1) main\n\
+            cfn=(2) tokio::runtime::task::raw::poll::<a::B<'_>, c::D>\ncalls=2 0\n* 9\n\
+            cfn=(3) mi_malloc'2\ncalls=3 0\n* 9\n\
+            cfn=(4) mi_malloc_generic_fallback\ncalls=5 0\n* 9\n";
+        assert_eq!(cost(profile).calls, [0, 0, 2, 0, 3]);
     }
 
     #[test]
