@@ -1,7 +1,7 @@
-//! Compatibility with released versions: their data directories and backups open without loss, their input is still
-//! accepted, and their clusters can be upgraded node by node.
+//! Compatibility with released versions: their data directories and backups open without loss, and their clusters can
+//! be upgraded node by node. The input of the last release is still accepted.
 //!
-//! `tests/released` holds their data and the lists of their interfaces.
+//! `tests/released` holds their data, and the lists of that interface.
 
 mod api;
 mod broadcasts;

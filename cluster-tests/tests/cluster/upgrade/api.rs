@@ -1,4 +1,4 @@
-//! Every endpoint, parameter, field, status and metric of a released version still exists.
+//! Every endpoint, parameter, field, status and metric of the last release still exists.
 //!
 //! Schemas are compared by structure. Their names, descriptions and ranges may change.
 

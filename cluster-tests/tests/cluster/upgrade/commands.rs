@@ -1,10 +1,13 @@
-//! Every command, argument and flag of a released version still exists.
+//! Every command, argument and flag of the last release still exists.
 
 use std::collections::BTreeSet;
 
 use raftmq_cluster_tests::run_program;
 
 use super::reference::{all_still_there, with_beginnings};
+
+/// A long help has each description in lines of its own, which begin with this.
+const DESCRIPTION_INDENT: &str = "          ";
 
 #[tokio::test]
 async fn every_command_and_flag_is_there() {
@@ -17,6 +20,9 @@ async fn every_command_and_flag_is_there() {
         found.push(own.clone());
         let mut section = "";
         for line in help.lines() {
+            if line.is_empty() || line.starts_with(DESCRIPTION_INDENT) {
+                continue;
+            }
             if !line.starts_with(' ') {
                 section = line;
                 continue;
@@ -53,11 +59,7 @@ async fn help(command: &[String]) -> String {
     let width = [("COLUMNS", "1000")];
     let ran = run_program(&arguments.collect::<Vec<_>>(), &width).await;
     assert_eq!(ran.code, Some(0), "{command:?}: {}", ran.stderr);
-    // Value names are only documentation, and these differ from the released version.
-    let text = ran.stdout.replace("<KIND>", "<AS>");
-    // The released lists took one description for a name.
-    let text = text.replace("which the audit log", "which the audit trail");
-    text.replace("<TARGET>", "<WHO>")
+    ran.stdout
 }
 
 /// `-f, --file <FILE>  Text`: both names, each with its value.

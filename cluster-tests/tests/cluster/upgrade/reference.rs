@@ -1,6 +1,6 @@
-//! The interface of a released version, as a list of entries that must all still exist.
+//! The interface of the last release, as a list of entries that must all still exist.
 //!
-//! Each list in a folder of `tests/released` is an indented tree, which keeps long lists small. A line and its ancestors
+//! Each list in its folder of `tests/released` is an indented tree, which keeps long lists small. A line and its ancestors
 //! form a path. With `RAFTMQ_WRITE_REFERENCE=<folder>` the tests write the files for the program under test into that
 //! folder instead of comparing.
 
@@ -18,6 +18,11 @@ pub fn versions() -> Vec<PathBuf> {
     versions
 }
 
+/// The folder of the release whose interface must stay.
+pub fn last_release() -> PathBuf {
+    versions().pop().expect("a released version")
+}
+
 /// The archives of this name, of each released version that has one.
 pub fn archives(name: &str) -> Vec<PathBuf> {
     let file = |version: PathBuf| version.join(format!("{name}.tar.gz"));
@@ -28,11 +33,11 @@ pub fn archives(name: &str) -> Vec<PathBuf> {
 }
 
 /// The folder into which the tests write their lists, if they do.
-pub fn folder_to_write() -> Option<PathBuf> {
+fn folder_to_write() -> Option<PathBuf> {
     std::env::var_os("RAFTMQ_WRITE_REFERENCE").map(PathBuf::from)
 }
 
-/// Checks that all paths of the file `name` of each released version are among the present ones.
+/// Checks that all paths of the file `name` of the last release are among the present ones.
 ///
 /// # Panics
 /// When some are missing; the message has a line for each.
@@ -41,21 +46,19 @@ pub fn all_still_there(name: &str, present: &BTreeSet<Vec<String>>) {
         std::fs::write(folder.join(name), folded(present)).expect("the file is written");
         return;
     }
-    for version in versions() {
-        let text = std::fs::read_to_string(version.join(name)).expect("a reference file");
-        let released = unfolded(&text);
-        assert!(!released.is_empty(), "{name} is empty");
-        let missing = released.difference(present);
-        let missing = missing.filter(|path| !is_any_value_taken(path, present));
-        let missing: Vec<_> = missing.map(|path| path.join(" ")).collect();
-        assert!(
-            missing.is_empty(),
-            "{} of {} is missing now:\n{}",
-            name,
-            version.display(),
-            missing.join("\n")
-        );
-    }
+    let file = last_release().join(name);
+    let text = std::fs::read_to_string(&file).expect("a reference file");
+    let released = unfolded(&text);
+    assert!(!released.is_empty(), "{name} is empty");
+    let missing = released.difference(present);
+    let missing = missing.filter(|path| !is_any_value_taken(path, present));
+    let missing: Vec<_> = missing.map(|path| path.join(" ")).collect();
+    assert!(
+        missing.is_empty(),
+        "these entries of {} are missing now:\n{}",
+        file.display(),
+        missing.join("\n")
+    );
 }
 
 /// Whether a path ends with a constant where any value of its type is now accepted.

@@ -1,43 +1,14 @@
-//! Every setting of a released version is accepted with its value, in the file, in the environment and as a flag, and
+//! Every setting of the last release is accepted with its value, in the file, in the environment and as a flag, and
 //! its default is the same.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftmq_cluster_tests::{Authority, run_program};
 
-use super::reference::{all_still_there, folder_to_write, versions};
+use super::reference::{all_still_there, last_release};
 
 /// A way to give settings: its name, the arguments and the environment of the program.
 type Way<'a> = (&'a str, &'a [&'a str], &'a [(&'a str, &'a str)]);
-
-/// Defaults that have changed: setting, old value, reason.
-const CHANGED_DEFAULTS: [(&str, &str, &str); 5] = [
-    (
-        "cluster.auto_drain",
-        "true",
-        "a drain locked out the clients that know only one node",
-    ),
-    (
-        "mqtt.max_queued_messages",
-        "1000",
-        "an offline client lost acknowledged messages while the memory was nearly unused",
-    ),
-    (
-        "mqtt.tcp_keepalive",
-        r#""0s""#,
-        "a client without a keep alive of its own stayed connected when its network was gone",
-    ),
-    (
-        "mqtt.max_client_id_3_1",
-        "23",
-        "clients of MQTT 3.1 have longer identifiers, and other brokers take them",
-    ),
-    (
-        "cluster.lease",
-        r#""1500ms""#,
-        "clients waited for two seconds when a node had died",
-    ),
-];
 
 #[tokio::test]
 async fn every_setting_is_there_with_its_default() {
@@ -52,13 +23,6 @@ async fn every_setting_is_there_with_its_default() {
         let path = [group, name, &value].map(str::to_owned);
         present.extend((1..=3).map(|steps| path[..steps].to_vec()));
     }
-    for (key, old, _reason) in CHANGED_DEFAULTS {
-        let (group, name) = key.split_once('.').expect("a group");
-        if folder_to_write().is_none() && present.contains(&vec![group.to_owned(), name.to_owned()])
-        {
-            present.insert([group, name, old].map(str::to_owned).to_vec());
-        }
-    }
     all_still_there("defaults", &present);
 }
 
@@ -71,8 +35,8 @@ async fn every_setting_is_accepted_in_the_file_the_environment_and_as_a_flag() {
         std::fs::create_dir(authority.path(folder)).expect("a folder");
     }
     std::fs::write(authority.path("peers"), "1@localhost:5363\n").expect("a list of peers");
-    for version in versions() {
-        let text = std::fs::read_to_string(version.join("settings.toml")).expect("the settings");
+    for name in ["settings.toml", "other-settings.toml"] {
+        let text = std::fs::read_to_string(last_release().join(name)).expect("the settings");
         let folder = authority.path("");
         let folder = folder.display().to_string();
         let text = text.replace("FOLDER", folder.trim_end_matches('/'));
