@@ -4,6 +4,7 @@
 //! `tests/released` holds their data, and the lists of that interface.
 
 mod api;
+mod backlogs;
 mod broadcasts;
 mod commands;
 mod directories;

@@ -41,7 +41,7 @@ async fn the_backups_are_imported_without_loss() {
     let mut unpacked: Vec<_> = files.iter().map(|file| Archive::open(file)).collect();
     unpacked.retain(|archive| archive.backup().exists());
     assert!(
-        unpacked.len() >= 8,
+        unpacked.len() >= 10,
         "each release since 127ce49f has two backups"
     );
     for archive in unpacked {

@@ -67,6 +67,12 @@ async fn a_cluster_of_48640ff9_with_accounts_streams_and_connectors_loses_nothin
     with_all_features(Upgrade::from("48640ff9", "0.5.0").await).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: scripts/test --long runs it"]
+async fn a_cluster_of_1ad730dd_with_accounts_streams_and_connectors_loses_nothing() {
+    with_all_features(Upgrade::from("1ad730dd", "0.6.0").await).await;
+}
+
 async fn with_all_features(mut upgrade: Upgrade) {
     let mut features = Features::add(&upgrade.cluster).await;
     let mut load = Load::start(&upgrade.cluster).await;

@@ -38,6 +38,12 @@ fn no_use_is_worse_than_with_48640ff9() {
     compare_with(Release::of("48640ff9"));
 }
 
+#[test]
+#[ignore = "long: scripts/test --long runs it"]
+fn no_use_is_worse_than_with_1ad730dd() {
+    compare_with(Release::of("1ad730dd"));
+}
+
 /// The comparisons leave out the rows that a release fails, and the ordinary run those that need a quiet machine.
 #[test]
 #[ignore = "long: scripts/test --long runs it"]

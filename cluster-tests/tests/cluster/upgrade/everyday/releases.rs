@@ -14,12 +14,13 @@ pub(super) struct Release {
 }
 
 /// The releases from which a cluster upgrades node by node, with their protocols between nodes.
-const RELEASES: [(&str, u8); 5] = [
+const RELEASES: [(&str, u8); 6] = [
     ("34d1315", 5),
     ("127ce49f", 14),
     ("0dd0e25c", 15),
     ("af6ea831", 16),
     ("48640ff9", 17),
+    ("1ad730dd", 18),
 ];
 
 impl Release {
