@@ -171,7 +171,7 @@ spec:
                     app.kubernetes.io/instance: "raftmq"
       containers:
         - name: raftmq
-          image: "raftmq:0.6.0"
+          image: "raftmq:0.7.0"
           imagePullPolicy: IfNotPresent
           args: [run]
           env:
