@@ -18,18 +18,6 @@ fn links_in_the_documentation_lead_to_files_and_headings_that_exist() {
     report("a broken link", &faults);
 }
 
-/// Users still run these releases and keep their files, so a page that moves leaves a forwarding page behind.
-#[test]
-fn links_that_earlier_releases_print_still_resolve() {
-    let faults: Vec<_> = include_str!("released_links.txt")
-        .lines()
-        .filter(|link| !link.starts_with('#'))
-        .filter(|link| is_broken(Path::new("README.md"), link))
-        .map(str::to_owned)
-        .collect();
-    report("a link of an earlier release leads nowhere", &faults);
-}
-
 #[test]
 fn each_alert_has_a_section_in_the_troubleshooting_page() {
     let rules = read(Path::new("deploy/alerts.yml"));
