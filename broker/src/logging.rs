@@ -5,7 +5,6 @@
 
 mod escaped;
 mod live_filter;
-mod renamed;
 
 use std::io::{self, IsTerminal};
 use std::sync::Arc;

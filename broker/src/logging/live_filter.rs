@@ -16,7 +16,7 @@ use tracing_subscriber::filter::EnvFilter;
 use tracing_subscriber::registry::Registry;
 use tracing_subscriber::reload::{Handle, Layer};
 
-use super::{StartError, renamed};
+use super::StartError;
 use raftmq_config::{self as config, Sources};
 
 /// The client libraries of the connectors log only if a filter names them. Their lines have no rate limit, and can have
@@ -61,11 +61,9 @@ fn installed() -> Result<&'static Mutex<LiveFilter>, String> {
 }
 
 fn compile(directives: &str) -> Result<EnvFilter, String> {
+    let trimmed = Vec::from_iter(directives.split(',').map(str::trim)).join(",");
     // Of two directives for one module the later one wins.
-    let directives = format!(
-        "{SILENT_LIBRARIES},{}",
-        renamed::with_present_paths(directives)
-    );
+    let directives = format!("{SILENT_LIBRARIES},{trimmed}");
     EnvFilter::try_new(directives).map_err(|error| error.to_string())
 }
 
@@ -165,6 +163,14 @@ impl LiveFilter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn spaces_around_a_directive_do_not_count() {
+        let compiled = |directives| compile(directives).map(|filter| filter.to_string());
+        let plain = compiled("warn,raftmq_store=debug");
+        assert!(plain.is_ok());
+        assert_eq!(compiled(" warn , raftmq_store=debug "), plain);
+    }
 
     #[test]
     fn an_override_consists_of_levels_and_modules() {
