@@ -88,6 +88,7 @@ services:
     volumes: ["raftmq3:/var/lib/raftmq", *config]
 
   haproxy:
+    # With these settings, a 3.4 that is short of CPU time disconnects clients.
     image: haproxy:3.0
     # -S takes the commands of cluster.sh, from inside this container only.
     command: ["haproxy", "-W", "-db", "-S", "127.0.0.1:8405", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
@@ -127,7 +128,7 @@ services:
     logging: *logging
 
   prometheus:
-    image: prom/prometheus:v3.5.0
+    image: prom/prometheus:v3.17.0
     profiles: [monitoring]
     environment:
       # A token of the settings. Without a quorum, the nodes refuse those of `raftmq ctl token add`.

@@ -45,6 +45,7 @@ services:
 
   # The load balancer of the centre, and the only way from the plant to it.
   line:
+    # With these settings, a 3.4 that is short of CPU time disconnects clients.
     image: haproxy:3.0
     environment:
       HAPROXY_FOLLOW_DNS: "1"
@@ -67,6 +68,7 @@ services:
     volumes: ["raftmq3:/var/lib/raftmq"]
 
   db:
+    # A newer major version cannot read an existing volume without a migration.
     image: postgres:15-bookworm
     environment:
       POSTGRES_USER: raftmq

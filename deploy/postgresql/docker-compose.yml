@@ -62,6 +62,7 @@ services:
       db: {condition: service_started}
 
   haproxy:
+    # With these settings, a 3.4 that is short of CPU time disconnects clients.
     image: haproxy:3.0
     environment:
       HAPROXY_FOLLOW_DNS: "1"
@@ -73,6 +74,7 @@ services:
       definitions: {condition: service_completed_successfully}
 
   db:
+    # A newer major version cannot read an existing volume without a migration.
     image: postgres:15-bookworm
     environment:
       POSTGRES_USER: raftmq

@@ -40,6 +40,7 @@ services:
 
   haproxy:
     <<: *service
+    # With these settings, a 3.4 that is short of CPU time disconnects clients.
     image: haproxy:3.0
     # -S takes the commands of cluster.sh. Without -dR, a second cluster could open the same ports, and get half the clients.
     command: ["haproxy", "-W", "-db", "-dR", "-S", "/tmp/haproxy.sock", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
@@ -49,7 +50,7 @@ services:
 
   prometheus:
     <<: *service
-    image: prom/prometheus:v3.5.0
+    image: prom/prometheus:v3.17.0
     profiles: [monitoring]
     environment:
       TOKEN: ${RAFTMQ_HTTP_READ_ONLY_TOKEN:-none}
