@@ -94,8 +94,8 @@ fn report_status(result: Result<(), ctl::Failure>) -> ExitCode {
 }
 
 fn run(serve: Serve) -> Result<(), Box<dyn std::error::Error>> {
-    node::suit_allocator_to_budget(&serve.loaded);
     let config = &serve.loaded.config;
+    node::suit_allocator_to_budget(config);
     logging::start(&config.log)?;
     config::raise_open_files();
     // For signals, reloads and the node's periodic work. Clients, Raft and HTTP have their own threads.

@@ -276,7 +276,7 @@ fn servers(
         ("gauges", sampler.run().boxed()),
         (
             "free memory",
-            super::memory::give_back(engine.ended.clone()).boxed(),
+            super::memory::give_back(super::memory::interval(config), engine.ended.clone()).boxed(),
         ),
         (
             "the watch of the consumers",
