@@ -28,8 +28,13 @@ const IDLE: Duration = Duration::from_secs(2);
 /// The start of the names of callgrind's files.
 const COUNTS: &str = "counts";
 
-/// Settings that keep a slow node from losing its lease, and timers from adding to the count.
-const SETTINGS: [(&str, &str); 6] = [
+/// Settings that keep a slow node from losing its lease, and the count from varying.
+const SETTINGS: [(&str, &str); 7] = [
+    // Callgrind counts `rep movsb` once for each byte. A copy that the allocator sometimes avoids would outweigh all else.
+    (
+        "GLIBC_TUNABLES",
+        "glibc.cpu.x86_rep_movsb_threshold=0x40000000",
+    ),
     // Otherwise the allocator releases memory on a timer.
     ("MIMALLOC_PURGE_DELAY", "-1"),
     ("RAFTMQ_MQTT_SHARDS", "1"),

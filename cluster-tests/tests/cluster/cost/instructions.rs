@@ -133,7 +133,8 @@ async fn clients_of_one_node() {
             burst: 1,
             // A patrol of the node's connections falls into the count, or does not. Many rounds make that matter little.
             rounds: 32,
-            worse_max_percent: [5.0, 10.0],
+            // The buffer of a packet grows in place if the memory behind it is free. Otherwise half of it is copied.
+            worse_max_percent: [12.0, 10.0],
             ..PAIRS
         },
     ];
