@@ -8,6 +8,7 @@ mod collections;
 pub mod health;
 mod id_form;
 pub mod queues;
+mod rules;
 mod slice;
 mod stream_rules;
 pub mod table;

@@ -100,7 +100,7 @@ impl Queues {
     /// Whether a withheld delivery can give way. Meanwhile the room costs no live message.
     #[inline]
     pub(super) fn can_evict(&self) -> bool {
-        self.withheld.count > 0 && self.is_live_first()
+        self.withheld.count > 0 && self.streams.rules.evicts_withheld()
     }
 
     /// Whether withheld deliveries take room that live messages may need next. A [`Record::Room`](super::Record::Room)

@@ -56,7 +56,7 @@ impl Queues {
             self.live_bytes_of_user(quota.user) + bytes <= quota.bytes.saturating_mul(QUOTA_FACTOR)
         });
         count == 0
-            || !self.streams.is_budgeted
+            || !self.streams.rules.has_room_for_fed()
             || (self.fed_allowance(queue) > 0 && (count == 1 || fits_quota))
     }
 
@@ -80,7 +80,7 @@ impl Queues {
     #[inline]
     pub(super) fn bytes_beside_room(&self) -> u64 {
         match self.messages.fed.weight {
-            weight if weight == 0 || !self.streams.is_budgeted => 0,
+            weight if weight == 0 || !self.streams.rules.has_room_for_fed() => 0,
             weight => weight - self.fed_bytes().saturating_sub(self.fed_room()),
         }
     }

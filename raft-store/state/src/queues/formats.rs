@@ -47,7 +47,10 @@ impl Queues {
             WITHOUT_FINGERPRINTS
         } else if self.withheld_count() > 0 || streams.salt != 0 {
             WITHOUT_LIVE_FIRST
-        } else if streams.is_budgeted || streams.has_offsets() || streams.has_delivery_limits() {
+        } else if streams.rules.is_budgeted
+            || streams.has_offsets()
+            || streams.has_delivery_limits()
+        {
             WITHOUT_WITHHELD
         } else if self.broadcasts.is_used() {
             WITHOUT_OFFSETS

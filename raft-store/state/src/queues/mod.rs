@@ -279,7 +279,11 @@ impl Queues {
     /// then give way to live data.
     #[inline]
     pub fn is_live_first(&self) -> bool {
-        self.streams.is_live_first
+        self.streams.rules.is_live_first
+    }
+
+    pub(crate) fn has_had_broadcast(&self) -> bool {
+        self.broadcasts.is_used()
     }
 
     /// `false` if no queue has [`DropPolicy::Refuse`]. `true` is only a hint, and can differ between nodes.

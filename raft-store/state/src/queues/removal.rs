@@ -134,7 +134,10 @@ impl Queues {
 
     /// Leaves the withheld jobs of an ending session to the other members.
     pub(super) fn orphan_withheld_jobs(&mut self, session: SessionId, effects: &mut dyn Effects) {
-        let queue = self.queue(session).filter(|_| self.is_live_first());
+        if !self.streams.rules.orphans_withheld_jobs() {
+            return;
+        }
+        let queue = self.queue(session);
         let all = queue.into_iter().flat_map(Queue::withheld).enumerate();
         let jobs = all.filter(|(_, withheld)| !withheld.delivery.options().group.is_empty());
         let positions: Vec<_> = jobs.map(|(at, _)| at).collect();

@@ -7,7 +7,7 @@
 use super::fields::{Fields, Malformed, put_u64};
 use super::largest::Largest;
 use super::messages::Messages;
-use super::{DropPolicy, Effects, Growth, Loss, Queue, QueueLimits, Queues, SessionId};
+use super::{DropPolicy, Effects, Loss, Queue, Queues, SessionId};
 
 /// The limit that a claim of an earlier protocol version states in the place of `auto`.
 pub const WAITING_MAX_BEFORE_AUTO: u32 = 1_000;
@@ -18,8 +18,7 @@ const MARK_PERCENT: u64 = 90;
 const SLICES: u64 = 64;
 /// Bounds the time for which one record holds the lock.
 const SLICE_BYTES_MAX: u64 = 2 << 20;
-/// Bounds that time when the queues share their messages, so that a drop frees only its delivery. It applies from the
-/// first broadcast on, because nodes before protocol version 12 do not know it.
+/// Bounds that time when the queues share their messages, so that a drop frees only its delivery.
 pub(super) const SHRINKS_MAX: usize = 8_192;
 /// A queue drops at least this part of itself at once, because finding the messages can read all of it.
 pub(super) const STEPS_MAX: u64 = 256;
@@ -36,32 +35,16 @@ const QUEUE_BYTES: u64 = 256;
 pub struct Room {
     /// The limit of [`Queues::bytes`].
     pub bytes: u64,
-    /// Whether a queue with [`Growth::Unstated`] and [`WAITING_MAX_BEFORE_AUTO`] gets [`Growth::Auto`].
+    /// Whether a queue with [`Unstated`](super::Growth::Unstated) growth and [`WAITING_MAX_BEFORE_AUTO`] gets
+    /// [`Auto`](super::Growth::Auto).
     pub grows: bool,
-    /// Whether a queue with [`Growth::Unstated`] gets [`DropPolicy::Refuse`].
+    /// Whether a queue with [`Unstated`](super::Growth::Unstated) growth gets [`DropPolicy::Refuse`].
     pub refuses: bool,
     /// Whether a job of a share group stays with a member that is full.
     pub pins: bool,
 }
 
 impl Room {
-    /// Completes the limits of a claim that was made before protocol version 7 was in use.
-    pub(super) fn complete(self, limits: QueueLimits) -> QueueLimits {
-        if limits.growth != Growth::Unstated {
-            return limits;
-        }
-        let grows = self.grows && limits.waiting_max == WAITING_MAX_BEFORE_AUTO;
-        QueueLimits {
-            growth: if grows { Growth::Auto } else { Growth::Fixed },
-            policy: if self.refuses {
-                DropPolicy::Refuse
-            } else {
-                limits.policy
-            },
-            ..limits
-        }
-    }
-
     fn usual_mark(self) -> u64 {
         self.bytes / 100 * MARK_PERCENT
     }
@@ -341,7 +324,7 @@ impl Queues {
         let mut largest = Largest::new(SHRINKS_MAX + 1);
         let (mut ceiling, mut shrinks) = (0, 0);
         while self.bytes() > goal
-            && (shrinks < SHRINKS_MAX || !self.broadcasts.is_used())
+            && (shrinks < SHRINKS_MAX || !self.bounds_shrinks())
             && let Some(((bytes, session), next_bytes)) = largest.pop(&self.sessions, |queue| {
                 !shortage.spares(queue, now_ms, &self.messages)
                     && self

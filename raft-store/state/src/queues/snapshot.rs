@@ -250,7 +250,7 @@ impl<W: Write> Writer<'_, W> {
         if position == next {
             let message = queues.message(delivery);
             let is_shared = delivery.is_fed
-                && queues.streams.is_budgeted
+                && queues.streams.rules.is_budgeted
                 && message.frame.len() >= SHARED_FRAME_BYTES_MIN;
             let address = message.frame.as_ptr().addr();
             match is_shared.then(|| *self.shared.entry(address).or_insert(position)) {

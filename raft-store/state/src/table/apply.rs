@@ -23,7 +23,6 @@ mod users;
 mod wills;
 
 use raftmq_proto::v1::{self, Batch, Entry, Op, op::Kind};
-use raftmq_proto::versions::WITH_ACCOUNTS;
 
 pub use self::default_expiry::{ExtensionSlice, is_default_expiry};
 use super::attributes::Attributes;
@@ -219,7 +218,7 @@ impl Run<'_> {
         }
         let mut session = self.claimed(op, epoch);
         session.session_present = session_present;
-        session.is_unchecked = self.table.protocol_in_use >= WITH_ACCOUNTS
+        session.is_unchecked = self.table.rules().marks_unchecked_sessions()
             && !op.is_login_checked
             && !session.is_of_table_user();
         if session_present && let Some(known) = self.table.sessions.get_mut(&op.client_id) {

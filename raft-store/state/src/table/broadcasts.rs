@@ -9,8 +9,6 @@ use std::collections::binary_heap::PeekMut;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use raftmq_proto::versions::WITH_SLICES;
-
 use super::clients::Ordinary;
 use super::subscribers::Entry;
 use super::{Direction, NodeId, Selection, Session, Subscriber, Table};
@@ -54,7 +52,7 @@ impl Table {
     /// Whether a QoS 1 or 2 message on this topic is a broadcast. Visits no subscriber.
     pub fn is_broadcast(&self, topic: &str) -> bool {
         let least = self.broadcast_sizes.subscriptions_min;
-        let is_possible = self.protocol_in_use >= WITH_SLICES
+        let is_possible = self.rules().has_broadcasts()
             && self.queues_formed.is_some()
             && self.has_persistent_sessions()
             && self.subscribers.subscriptions() >= least;

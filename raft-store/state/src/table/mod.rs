@@ -80,6 +80,8 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::rules::TableRules;
+
 pub use apply::{ExtensionSlice, is_default_expiry};
 pub use attributes::PeerAddress;
 pub use bans::{BANS_MAX, Ban, BanOf, Suspect};
@@ -211,6 +213,11 @@ impl Table {
     /// The protocol version that every member must speak; 0: any.
     pub fn protocol_in_use(&self) -> u32 {
         self.protocol_in_use
+    }
+
+    /// The rules for the next log entry.
+    fn rules(&self) -> TableRules {
+        TableRules::under(self.protocol_in_use)
     }
 
     /// Index of the last log entry that was applied.

@@ -16,7 +16,6 @@ use raftmq_proto::v1::{
     self, Message, TableDelayed, TableHead, TableNode, TableOutgoing, TablePart, TableSession,
     TableSubscriptions,
 };
-use raftmq_proto::versions::WITH_ACCOUNTS;
 
 use super::{
     DelayedMessage, Drain, Epoch, NodeEntry, NodeId, Outgoing, QueuesFormed, Session, Table,
@@ -371,7 +370,7 @@ impl Frozen {
     /// Any error from `out`.
     pub fn write_to(&self, out: &mut impl Write) -> io::Result<()> {
         let is_presence = |outgoing: &Outgoing| outgoing.kind == super::OutgoingKind::Presence;
-        let format = match self.protocol_in_use >= WITH_ACCOUNTS || self.accounts.version() != 0 {
+        let format = match self.protocol_in_use >= 9 || self.accounts.version() != 0 {
             _ if self.nodes.iter().any(|(_, node)| node.is_kept_in_service) => FORMAT_VERSION,
             _ if !self.fingerprints.is_empty() || !self.suspensions.is_empty() => WITHOUT_UNDRAINS,
             _ if self

@@ -45,7 +45,7 @@ impl Loader {
             _ if !self.has_header => return Err(Malformed),
             PUBLISHERS => self.publishers(from)?,
             PRESSURE => self.state.pressure = Some(Pressure::read(from)?),
-            LIVE_FIRST => self.state.streams.is_live_first = true,
+            LIVE_FIRST => self.state.streams.rules.is_live_first = true,
             QUEUE => self.queue(from)?,
             FINGERPRINTS => {
                 let (_, queue) = self.last.as_mut().ok_or(Malformed)?;
@@ -184,7 +184,7 @@ impl Loader {
             return Err(Malformed);
         }
         self.has_header = true;
-        self.state.streams.is_live_first = format == WITHOUT_FINGERPRINTS;
+        self.state.streams.rules.is_live_first = format == WITHOUT_FINGERPRINTS;
         self.state.id_space = IdSpace {
             highest,
             front: front.into(),

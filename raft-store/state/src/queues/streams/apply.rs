@@ -15,11 +15,9 @@ impl Streams {
     /// `None` if the stream has ended. One that is newer than the definitions is created.
     fn created(&mut self, id: StreamId) -> Option<&mut Stream> {
         match id.0 > self.version {
-            true => {
-                Some(self.all.entry(id).or_insert_with(|| {
-                    Stream::with_salt(self.salt, self.is_live_first.then_some(1))
-                }))
-            }
+            true => Some(self.all.entry(id).or_insert_with(|| {
+                Stream::with_salt(self.salt, self.rules.folds_message_ids().then_some(1))
+            })),
             false => self.all.get_mut(&id),
         }
     }
@@ -59,7 +57,7 @@ impl Streams {
         if self.salt == 0 {
             return;
         }
-        let gives_way = self.is_live_first;
+        let gives_way = self.rules.drops_bridge_letters();
         self.change(id, |stream| {
             stream.readers.change(key, |reader| {
                 let letters = reader.bridge_letters.get_or_insert_default();
@@ -100,10 +98,9 @@ impl Streams {
             stays
         });
         for (id, limits) in defined {
-            let stream = self
-                .all
-                .entry(id)
-                .or_insert_with(|| Stream::with_salt(self.salt, self.is_live_first.then_some(1)));
+            let stream = self.all.entry(id).or_insert_with(|| {
+                Stream::with_salt(self.salt, self.rules.folds_message_ids().then_some(1))
+            });
             stream.limits = limits;
             stream.make_space(id, effects);
         }
@@ -273,7 +270,7 @@ impl Queues {
                 reader,
                 standing,
             } => _ = self.streams.set_standing(stream, reader, standing),
-            StreamRecord::Budgeted => self.streams.is_budgeted = true,
+            StreamRecord::Budgeted => self.streams.rules.is_budgeted = true,
             StreamRecord::ReaderEnded { stream, reader } => {
                 (self.streams).change_reader((stream, reader), effects, |it| {
                     Some(it.readers.remove(reader))

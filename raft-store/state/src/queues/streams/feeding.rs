@@ -75,7 +75,7 @@ impl Queues {
                 .change(queue, |queue| queue.push(delivery, &self.messages));
             effects.queued(queue, self.messages.get(slot), options);
         }
-        if self.streams.is_budgeted
+        if self.streams.rules.lends_fed()
             && queue.fed().count > 0
             && let Some(part) = &mut queue.held.change().fed
         {

@@ -218,7 +218,7 @@ pub enum ReaderRefusal {
 impl Queues {
     /// Whether [`StreamRecord::Budgeted`](super::StreamRecord::Budgeted) is applied.
     pub fn are_readers_budgeted(&self) -> bool {
-        self.streams.is_budgeted
+        self.streams.rules.is_budgeted
     }
 
     /// Checks that the reader exists or can be created, and that a group takes the applicant.
@@ -231,7 +231,7 @@ impl Queues {
         key: ReaderKey<'_>,
         applicant: Option<Applicant<'_>>,
     ) -> Result<(), ReaderRefusal> {
-        let applicant = applicant.filter(|_| self.streams.is_budgeted);
+        let applicant = applicant.filter(|_| self.streams.rules.checks_applicants());
         if let Some(reader) = stream.reader(key) {
             let is_unlike = |(members, applicant): (&Members, Applicant<'_>)| {
                 !members.are_like(applicant.likeness)
@@ -278,9 +278,11 @@ impl Queues {
     }
 
     fn positions_bytes_max(&self) -> u64 {
-        let room = self.room().filter(|_| self.streams.is_budgeted);
-        room.map_or(u64::MAX, |it| {
-            (it.bytes / POSITIONS_PARTS).max(POSITIONS_BYTES_MIN)
+        if !self.streams.rules.limits_all_positions() {
+            return u64::MAX;
+        }
+        self.room().map_or(u64::MAX, |room| {
+            (room.bytes / POSITIONS_PARTS).max(POSITIONS_BYTES_MIN)
         })
     }
 }

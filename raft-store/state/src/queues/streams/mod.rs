@@ -52,6 +52,7 @@ pub use self::standing::Standing;
 pub use self::stream::{Segment, Stream};
 pub use super::Malformed;
 use super::Queues;
+use crate::rules::QueueRules;
 pub use crate::stream_rules::{
     FILTER_BYTES_MAX, FILTERS_MAX, MAX_BYTES_MIN, check, check_name, connector_of,
     name_for_connector, name_for_dead_letters,
@@ -93,12 +94,10 @@ pub(super) struct Streams {
     calendar_offset_ms: i64,
     /// The sum of [`Stream::readers_bytes`].
     pub readers_bytes: u64,
-    /// See [`StreamRecord::Budgeted`].
-    pub is_budgeted: bool,
     /// That of the latest [`StreamRecord::Salted`]; 0: none.
     pub salt: u64,
-    /// See [`Queues::is_live_first`].
-    pub is_live_first: bool,
+    /// The rules for the next record, of the queues as well as the streams.
+    pub rules: QueueRules,
 }
 
 impl Streams {
@@ -107,7 +106,7 @@ impl Streams {
         self.version != 0
             || !self.all.is_empty()
             || self.calendar_offset_ms != 0
-            || self.is_budgeted
+            || self.rules.is_budgeted
             || self.salt != 0
     }
 

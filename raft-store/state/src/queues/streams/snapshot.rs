@@ -48,7 +48,7 @@ impl Streams {
             write(&bytes)
         };
         item(VERSION, &|out| put_u64(out, self.version))?;
-        if self.is_budgeted {
+        if self.rules.is_budgeted {
             item(BUDGETED, &|_| {})?;
         }
         if self.salt != 0 {
@@ -167,7 +167,7 @@ impl Streams {
                 self.set_standing(id, ReaderKey::read(from)?, Standing::Suspended)
                     .ok_or(Malformed)?;
             }
-            BUDGETED => self.is_budgeted = true,
+            BUDGETED => self.rules.is_budgeted = true,
             SALT => self.salt = from.u64()?,
             STREAM_SALTS => {
                 self.all.values_mut().next_back().ok_or(Malformed)?.salts = Salts::read(from)?

@@ -31,7 +31,7 @@ impl Stream {
 impl Streams {
     /// Applies [`Record::LiveFirst`](crate::queues::Record::LiveFirst), also to the dead letters that bridges have now.
     pub(in crate::queues) fn put_live_first(&mut self) {
-        self.is_live_first = true;
+        self.rules.is_live_first = true;
         for stream in self.all.values_mut() {
             stream.salts.folded_from.get_or_insert(stream.next);
             let readers = stream.readers.clone();
@@ -53,7 +53,10 @@ impl Streams {
         key: ReaderKey<'_>,
         standing: Standing,
     ) -> Option<()> {
-        let stream = self.all.get_mut(&id).filter(|_| self.is_live_first)?;
+        if !self.rules.suspends_readers() {
+            return None;
+        }
+        let stream = self.all.get_mut(&id)?;
         stream
             .readers
             .change(key, |reader| reader.standing = standing)

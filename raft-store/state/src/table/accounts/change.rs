@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raftmq_proto::v1::{self, account_change::Kind};
-use raftmq_proto::versions::{EARLIER_CHANGES_MAX, WITH_LARGE_CHANGES, WITH_LOGIN_NOTES};
 
 use super::bytes::of_change;
 use super::user::{Profile, User};
 use super::{Accounts, Group, Lost, State, check, rotation};
+use crate::rules::TableRules;
 
 /// The most changes in one command, which holds the table's lock for all of them.
 pub const CHANGES_MAX: usize = 50_000;
@@ -83,8 +83,8 @@ pub(in crate::table) struct Effects {
     pub logged_out: Vec<String>,
     /// Users that lose one of two passwords, with their login versions before the change.
     pub partly_logged_out: Vec<(String, u64, Lost)>,
-    /// Users whose two passwords were swapped, with their login versions before the change. `None` before protocol
-    /// version 16, when the clients of the returning password must log in again.
+    /// Users whose two passwords were swapped, with their login versions before the change. `None` without
+    /// [`TableRules::keeps_connections_at_rollback`].
     pub rolled_back: Option<Vec<(String, u64)>>,
     /// Logins were not required before.
     pub begins_to_require_login: bool,
@@ -104,7 +104,7 @@ impl Accounts {
     ) -> Result<Accounts, (usize, AccountRefusal)> {
         let mut changed = self.clone();
         changed
-            .change(op, position, WITH_LOGIN_NOTES)
+            .change(op, position, TableRules::PRESENT)
             .map(|_| changed)
     }
 
@@ -113,18 +113,14 @@ impl Accounts {
         &mut self,
         op: &v1::ChangeAccounts,
         position: u64,
-        protocol: u32,
+        rules: TableRules,
     ) -> Result<Effects, (usize, AccountRefusal)> {
-        let changes_max = if protocol >= WITH_LARGE_CHANGES {
-            CHANGES_MAX
-        } else {
-            EARLIER_CHANGES_MAX
-        };
+        let changes_max = rules.account_changes_max();
         if op.changes.len() > changes_max {
             return Err((changes_max, AccountRefusal::TooMany));
         }
         let (mut state, mut effects) = (State::clone(&self.0), Effects::default());
-        effects.rolled_back = (protocol >= WITH_LOGIN_NOTES).then(Vec::new);
+        effects.rolled_back = rules.keeps_connections_at_rollback().then(Vec::new);
         for (at, change) in op.changes.iter().enumerate() {
             let changed = state.change(change, position, &mut effects);
             changed.map_err(|refusal| (at, refusal))?;

@@ -224,7 +224,7 @@ impl Accounts {
         }
     }
 
-    /// Before protocol version 16: notes the first login with the new password. No version changes, because no right does.
+    /// Notes the first login with the new password, for old log entries. No version changes, because no right does.
     pub(in crate::table) fn note_new_password(&mut self, name: &str) {
         if let Some(mut user) = self.0.user(name).cloned() {
             user.edit_old_password(|old| old.is_new_one_used = true);

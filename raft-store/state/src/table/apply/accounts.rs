@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use raftmq_proto::{v1, versions::WITH_LOGIN_NOTES};
+use raftmq_proto::v1;
 
 use super::super::accounts::{AccountRefusal, Effects};
 use super::super::{EndReason, Epoch, Outcome, Refusal, Restored, Session, TableEvent};
@@ -14,11 +14,8 @@ const USER_STEPS: usize = 4;
 
 impl Run<'_> {
     pub(super) fn change_accounts(&mut self, epoch: Epoch, op: &v1::ChangeAccounts) -> Outcome {
-        match self
-            .table
-            .accounts
-            .change(op, epoch.0, self.table.protocol_in_use)
-        {
+        let rules = self.table.rules();
+        match self.table.accounts.change(op, epoch.0, rules) {
             Ok(effects) => {
                 self.enforce(effects, op.audit.as_ref().map_or(0, |entry| entry.at_ms));
                 Outcome::AccountsChanged
@@ -93,6 +90,7 @@ impl Run<'_> {
 
     /// Notes which password an admitted claim has used. Returns whether it is the old one.
     pub(super) fn note_password(&mut self, op: &v1::ClaimSession) -> bool {
+        let rules = self.table.rules();
         let accounts = &mut self.table.accounts;
         let name = op.attributes.as_ref().map_or("", |it| &it.username);
         let login = (accounts.old_password_count() > 0).then(|| accounts.login(name));
@@ -100,7 +98,7 @@ impl Run<'_> {
             return false;
         };
         let is_old = old.login_version == op.login_version;
-        if self.table.protocol_in_use >= WITH_LOGIN_NOTES {
+        if rules.notes_each_login() {
             accounts.note_login(name, &op.client_id, op.login_version, op.now_ms);
         } else if !is_old && !old.is_new_one_used {
             accounts.note_new_password(name);

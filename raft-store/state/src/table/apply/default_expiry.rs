@@ -10,7 +10,6 @@
 use std::sync::Arc;
 
 use raftmq_proto::v1;
-use raftmq_proto::versions::WITH_EXTENDED_SESSIONS;
 
 use super::super::{Outcome, Session, Table};
 use super::Run;
@@ -62,7 +61,7 @@ impl Table {
     pub(super) fn extends(&self, session: &Session, default_seconds: u32) -> bool {
         session.expiry_seconds < default_seconds
             && session.has_default_expiry()
-            && self.protocol_in_use >= WITH_EXTENDED_SESSIONS
+            && self.rules().extends_sessions()
     }
 }
 

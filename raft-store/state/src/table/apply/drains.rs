@@ -4,10 +4,7 @@
 //! operator keeps it in service. A node is on standby only while some node takes clients, because drained nodes must
 //! otherwise run connectors and publish.
 
-use raftmq_proto::{
-    v1,
-    versions::{WITH_LASTING_UNDRAIN, WITH_STANDBY},
-};
+use raftmq_proto::v1;
 
 use super::super::{Drain, NodeId, Outcome, Refusal, Table, TableEvent};
 use super::Run;
@@ -59,7 +56,7 @@ impl Run<'_> {
             ..running.unwrap_or(self.new_drain(order))
         });
         self.put_drain(node, drain);
-        if self.table.protocol_in_use() >= WITH_LASTING_UNDRAIN
+        if self.table.rules().remembers_undrains()
             && let Some(known) = self.table.nodes.get_mut(&node)
         {
             known.is_kept_in_service = drain.is_none();
@@ -102,7 +99,7 @@ impl Run<'_> {
     /// Puts a drained node on standby, unless the cluster needs it. The node must have no clients.
     pub(super) fn try_standby(&mut self, node: NodeId) {
         if let Some(mut drain) = self.table.drain_of(node)
-            && self.table.protocol_in_use() >= WITH_STANDBY
+            && self.table.rules().has_standby()
         {
             debug_assert!(self.table.connected_on(node).next().is_none());
             drain.is_standby = self.table.has_taker_beside(node);
@@ -125,8 +122,7 @@ impl Run<'_> {
     }
 
     fn new_drain(&self, order: v1::Drain) -> Drain {
-        // Older members must arrive at the same table.
-        let has_index = self.table.protocol_in_use() >= WITH_STANDBY;
+        let has_index = self.table.rules().has_standby();
         Drain {
             clients_per_second: order.clients_per_second,
             since_ms: order.since_ms,

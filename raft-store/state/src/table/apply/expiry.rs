@@ -1,7 +1,6 @@
 //! `Tick`: the work that time makes due. One command does one slice of it, and the leader proposes the next.
 
 use raftmq_proto::v1;
-use raftmq_proto::versions::WITH_SLICES;
 
 use super::super::{EndReason, Epoch, Outcome, Session};
 use super::Run;
@@ -16,11 +15,12 @@ pub(super) fn steps_to_end(session: &Session) -> usize {
 }
 
 impl Run<'_> {
-    /// The tables of members with an older protocol do all the work at once, and all tables must stay equal.
+    /// The work that one entry may do.
     pub(super) fn slice(&self) -> Slice {
-        match self.table.protocol_in_use >= WITH_SLICES {
-            true => Slice::default(),
-            false => Slice::unlimited(),
+        if self.table.rules().works_in_slices() {
+            Slice::default()
+        } else {
+            Slice::unlimited()
         }
     }
 

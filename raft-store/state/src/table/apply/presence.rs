@@ -5,8 +5,6 @@
 
 use std::sync::Arc;
 
-use raftmq_proto::versions::WITH_PRESENCE;
-
 use super::super::presence::{self, Change};
 use super::super::{Epoch, OutgoingKind, Table};
 use super::Run;
@@ -34,7 +32,7 @@ impl Table {
 impl Run<'_> {
     /// Call this after a change of the streams or of the protocol.
     pub(super) fn follow_presence_filters(&mut self, epoch: Epoch) {
-        if self.table.protocol_in_use >= WITH_PRESENCE
+        if self.table.rules().captures_presence()
             && Arc::make_mut(&mut self.table.streams).follow_presence_filters(epoch)
         {
             self.applied.changed.everything = true;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use raftmq_proto::v1::{self, backup_item::Kind};
-use raftmq_proto::versions::FIRST_WITH_RESTORE;
 
 use super::super::{Ban, Countable, Epoch, NodeId, Outcome, Refusal, Restored, retained};
 use super::{Run, outlives, subscriptions};
@@ -22,8 +21,11 @@ fn added(outcome: &Outcome) -> Effect {
 
 impl Run<'_> {
     pub(super) fn restore(&mut self, epoch: Epoch, node: NodeId, op: &v1::Restore) -> Outcome {
+        if !self.table.rules().imports_backups() {
+            return Outcome::Refused(Refusal::Malformed);
+        }
         let kind = op.item.as_ref().and_then(|item| item.kind.as_ref());
-        let effect = match kind.filter(|_| self.table.protocol_in_use >= FIRST_WITH_RESTORE) {
+        let effect = match kind {
             Some(Kind::Retained(message)) => self.restore_retained(message, op.now_ms),
             Some(Kind::Ban(ban)) => self.restore_ban(ban, op.now_ms),
             Some(Kind::Delayed(delayed)) => self.restore_delayed(delayed, op.now_ms),

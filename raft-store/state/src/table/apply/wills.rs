@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use raftmq_proto::v1::{Message, Will};
-use raftmq_proto::versions::WITH_PUBLISHER_EPOCHS;
 
 use super::super::accounts::{Names, Request};
 use super::super::sessions::SessionWill;
@@ -93,8 +92,7 @@ impl Run<'_> {
             received_at_ms: now_ms,
             ..message.clone()
         });
-        // The tables of members with an older protocol do this, and all tables must stay equal.
-        if self.is_restart && self.table.protocol_in_use < WITH_PUBLISHER_EPOCHS {
+        if self.is_restart && !self.table.rules().publishes_wills_at_restart() {
             self.store_will_as_delayed(claim, message, now_ms);
             return;
         }

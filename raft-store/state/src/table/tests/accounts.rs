@@ -84,7 +84,7 @@ pub(super) fn command(changes: impl IntoIterator<Item = Change>) -> v1::ChangeAc
 impl World {
     pub(super) fn with_accounts() -> World {
         let mut world = World::formed(&[1, 2]);
-        let version = raftmq_proto::versions::WITH_ACCOUNTS;
+        let version = 9;
         world.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
         world
     }

@@ -1,9 +1,10 @@
 //! A raised default extends the sessions of MQTT 3, and a lowered one waits for their next connection.
 
-use raftmq_proto::versions::WITH_EXTENDED_SESSIONS;
-
 use super::*;
 use crate::Slice;
+
+/// The first protocol version under which a raised default extends sessions.
+const FIRST_PROTOCOL: u32 = 18;
 
 const OLD_SECONDS: u32 = 60;
 const RAISED_SECONDS: u32 = 600;
@@ -68,13 +69,13 @@ impl World {
 
 #[test]
 fn a_raised_default_extends_only_the_sessions_of_mqtt_3_also_those_of_an_earlier_release() {
-    let mut world = World::using(WITH_EXTENDED_SESSIONS - 1);
+    let mut world = World::using(FIRST_PROTOCOL - 1);
     for (client, level) in [("a-3.1", 3), ("b-5", 5), ("c-3.1.1", 4)] {
         world.visit(client, level, OLD_SECONDS);
     }
     let mut world = world.restored();
     assert_eq!(world.start_with_default(RAISED_SECONDS), [0; 0]);
-    let version = WITH_EXTENDED_SESSIONS;
+    let version = FIRST_PROTOCOL;
     world.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
     assert_eq!(world.start_with_default(RAISED_SECONDS), [2]);
     // The leader may still have the old default.
@@ -88,7 +89,7 @@ fn a_raised_default_extends_only_the_sessions_of_mqtt_3_also_those_of_an_earlier
 
 #[test]
 fn a_lowered_default_applies_from_the_next_connection() {
-    let mut world = World::using(WITH_EXTENDED_SESSIONS);
+    let mut world = World::using(FIRST_PROTOCOL);
     world.visit("c", 4, RAISED_SECONDS);
     assert_eq!(world.start_with_default(OLD_SECONDS), [0; 0]);
     world.tick_with_default(100_000, OLD_SECONDS);
@@ -99,7 +100,7 @@ fn a_lowered_default_applies_from_the_next_connection() {
 
 #[test]
 fn a_deadline_that_passes_during_the_restart_ends_no_session_unless_a_member_may_be_older() {
-    for version in [WITH_EXTENDED_SESSIONS - 1, WITH_EXTENDED_SESSIONS] {
+    for version in [FIRST_PROTOCOL - 1, FIRST_PROTOCOL] {
         let mut world = World::using(version);
         for client in ["away", "back"] {
             world.visit(client, 4, OLD_SECONDS);
@@ -108,13 +109,13 @@ fn a_deadline_that_passes_during_the_restart_ends_no_session_unless_a_member_may
         let is_back = world.visit("back", 4, RAISED_SECONDS);
         world.tick_with_default(100_000, RAISED_SECONDS);
         let is_kept = world.deadline_ms("away") == Some(600_000);
-        assert_eq!([is_back, is_kept], [version == WITH_EXTENDED_SESSIONS; 2]);
+        assert_eq!([is_back, is_kept], [version == FIRST_PROTOCOL; 2]);
     }
 }
 
 #[test]
 fn a_clean_session_still_ends_with_its_connection() {
-    let mut world = World::using(WITH_EXTENDED_SESSIONS);
+    let mut world = World::using(FIRST_PROTOCOL);
     let claim = v1::ClaimSession {
         client_id: "c".into(),
         node_id: 1,
@@ -132,7 +133,7 @@ fn a_clean_session_still_ends_with_its_connection() {
 
 #[test]
 fn a_fleet_is_extended_in_slices_takes_no_further_byte_and_needs_no_command_at_the_next_start() {
-    let mut world = World::using(WITH_EXTENDED_SESSIONS);
+    let mut world = World::using(FIRST_PROTOCOL);
     for n in 0..2 * Slice::STEPS + 1 {
         world.visit(&format!("d{n}"), 4, OLD_SECONDS);
     }

@@ -15,7 +15,7 @@ impl World {
 
     fn with_standby() -> World {
         let mut world = World::with_nodes(&[1, 2, 3]);
-        let version = raftmq_proto::versions::WITH_STANDBY;
+        let version = 16;
         world.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
         world
     }
@@ -159,7 +159,7 @@ fn an_undrain_forbids_automatic_drains_through_restarts_until_the_leader_ends_th
     world.drain_automatically(3, Some(ORDER));
     assert!(world.drain_of(3).is_some(), "as on older members");
 
-    let version = raftmq_proto::versions::WITH_LASTING_UNDRAIN;
+    let version = 17;
     world.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
     world.drain(1, 3, None);
     world.up(3, 2);

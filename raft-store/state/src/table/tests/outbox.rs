@@ -322,7 +322,7 @@ fn a_will_for_many_queues_names_none_of_them_once_all_members_know_broadcasts() 
     dies(&mut world, "publisher", 1);
     assert_eq!(all_targets(&world).len(), 5);
     forget(&mut world, 1);
-    let version = raftmq_proto::versions::WITH_SLICES;
+    let version = 12;
     world.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
     dies(&mut world, "publisher", 1);
     assert_eq!(all_targets(&world), [Target::subscribers(world.index - 1)]);

@@ -13,7 +13,7 @@ impl World {
     }
 
     fn use_presence_protocol(&mut self) {
-        let version = raftmq_proto::versions::WITH_PRESENCE;
+        let version = 16;
         self.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
     }
 

@@ -1,9 +1,10 @@
 //! No entry does more than one slice of the work that grows with the number of sessions.
 
-use raftmq_proto::versions::WITH_SLICES;
-
 use super::*;
 use crate::Slice;
+
+/// The first protocol version under which the table works in slices.
+const FIRST_PROTOCOL: u32 = 12;
 
 const DEVICES: usize = 3 * Slice::STEPS + 7;
 
@@ -59,7 +60,7 @@ fn reported(events: &[TableEvent]) -> usize {
 
 #[test]
 fn sessions_that_expire_at_the_same_moment_end_in_equal_slices_on_all_nodes() {
-    let mut world = sleeping_fleet(WITH_SLICES);
+    let mut world = sleeping_fleet(FIRST_PROTOCOL);
     assert_eq!(ended(&world.tick(1, 61_000)), Slice::STEPS / 2);
     let mut other = world.restored();
     for world in [&mut world, &mut other] {
@@ -73,7 +74,7 @@ fn sessions_that_expire_at_the_same_moment_end_in_equal_slices_on_all_nodes() {
 
 #[test]
 fn an_expired_session_that_waits_for_its_slice_cannot_be_resumed() {
-    let mut world = sleeping_fleet(WITH_SLICES);
+    let mut world = sleeping_fleet(FIRST_PROTOCOL);
     world.tick(1, 61_000);
     assert!(world.table.session("d999").is_some());
     assert!(!world.claim(1, "d999", false, 60).1);
@@ -81,14 +82,17 @@ fn an_expired_session_that_waits_for_its_slice_cannot_be_resumed() {
 
 #[test]
 fn an_earlier_protocol_does_all_the_work_in_one_entry() {
-    let mut world = sleeping_fleet(WITH_SLICES - 1);
+    let mut world = sleeping_fleet(FIRST_PROTOCOL - 1);
     assert_eq!(ended(&world.tick(1, 61_000)), DEVICES);
-    assert_eq!(wills(&connected_fleet(WITH_SLICES - 1).down(1, 2)), DEVICES);
+    assert_eq!(
+        wills(&connected_fleet(FIRST_PROTOCOL - 1).down(1, 2)),
+        DEVICES
+    );
 }
 
 #[test]
 fn retained_messages_expire_in_slices() {
-    let mut world = world_of(WITH_SLICES);
+    let mut world = world_of(FIRST_PROTOCOL);
     for n in 0..DEVICES {
         let message = Some(Message {
             expiry_seconds: Some(1),
@@ -103,7 +107,7 @@ fn retained_messages_expire_in_slices() {
 #[test]
 fn the_connections_of_a_node_end_in_slices_with_each_will_once() {
     for (by, reports) in [(1, DEVICES), (2, 0)] {
-        let mut world = connected_fleet(WITH_SLICES);
+        let mut world = connected_fleet(FIRST_PROTOCOL);
         let first = world.down(by, 2);
         let mut other = world.restored();
         let all = [vec![first], ticks(&mut world, 5_000)].concat();
@@ -119,7 +123,7 @@ fn the_connections_of_a_node_end_in_slices_with_each_will_once() {
 
 #[test]
 fn a_client_that_returns_before_its_slice_has_its_will_published_once_and_stays_connected() {
-    let mut world = connected_fleet(WITH_SLICES);
+    let mut world = connected_fleet(FIRST_PROTOCOL);
     let (first, last) = (world.down(1, 2), format!("d{}", DEVICES - 1));
     let (epoch, is_present, events) = world.claim(3, &last, false, 60);
     assert!(is_present && wills(&events) == 1);
@@ -130,7 +134,7 @@ fn a_client_that_returns_before_its_slice_has_its_will_published_once_and_stays_
 
 #[test]
 fn no_connection_outlasts_the_return_or_removal_of_its_node_or_a_recovery() {
-    let mut down = connected_fleet(WITH_SLICES);
+    let mut down = connected_fleet(FIRST_PROTOCOL);
     down.down(1, 2);
     down.now_ms = 9_000;
     let [mut returned, mut removed, mut recovered] = [down.clone(), down.clone(), down];

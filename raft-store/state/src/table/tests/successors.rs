@@ -1,8 +1,9 @@
 //! Neither a retained message nor the will of an ended connection replaces a message of the client's next connection.
 
-use raftmq_proto::versions::WITH_PUBLISHER_EPOCHS;
-
 use super::*;
+
+/// The first protocol version under which `NodeUp` publishes wills.
+const FIRST_PROTOCOL: u32 = 6;
 
 fn retain(world: &mut World, node: u64, epoch: u64, payload: &'static str) -> Outcome {
     let message = Some(Message {
@@ -39,7 +40,7 @@ fn only_the_current_connection_of_a_client_retains_messages() {
 #[test]
 fn the_entry_that_restarts_a_node_publishes_and_retains_its_wills() {
     let mut world = World::formed(&[1, 2]);
-    let version = WITH_PUBLISHER_EPOCHS;
+    let version = FIRST_PROTOCOL;
     world.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
     let will = Will {
         message: Some(Message {
