@@ -28,19 +28,17 @@ groups:
 
       - alert: RaftmqCriticalFinding
         # This also covers a node that has left the service discovery, because the others miss it. Two findings give way to
-        # their own alerts. Nodes before 0.5.0 export no code.
+        # their own alerts.
         expr: |
-          (max by (job, namespace, cluster, code) (raftmq_doctor_critical_findings) > 0
+          max by (job, namespace, cluster, code) (raftmq_doctor_critical_findings) > 0
             unless on (job, namespace, cluster, code) label_replace(ALERTS{alertname="RaftmqNodeDown", alertstate="firing"}, "code", "node_unreachable", "", "")
-            unless on (job, namespace, cluster, code) label_replace(ALERTS{alertname="RaftmqNoLeader", alertstate="firing"}, "code", "no_quorum", "", ""))
-          or (max by (job, namespace, cluster) (raftmq_doctor_findings{severity="critical"}) > 0
-            unless on (job, namespace, cluster) raftmq_doctor_critical_findings)
+            unless on (job, namespace, cluster, code) label_replace(ALERTS{alertname="RaftmqNoLeader", alertstate="firing"}, "code", "no_quorum", "", "")
         for: 2m
         labels:
           severity: page
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqcriticalfinding
-          summary: "The doctor has a critical finding{{ with $labels.code }}: {{ . }}{{ end }}"
+          summary: "The doctor has a critical finding: {{ $labels.code }}"
           description: raftmq ctl doctor names the problem, its start and its remedy.
 
       - alert: RaftmqClusterVanished
@@ -241,10 +239,8 @@ groups:
           description: Clients read more slowly than is published for them; beyond mqtt.max_queued_messages for each session messages are dropped.
 
       - alert: RaftmqQueuesNearlyFull
-        # Every node holds all queues, so this is one alert for the cluster. Older nodes export only the second ratio.
-        expr: >-
-          max by (job, namespace, cluster) (raftmq_memory_used_bytes{part="queues"} / raftmq_memory_limit_bytes
-          or raftmq_queues_bytes / raftmq_queues_limit_bytes) > 0.8
+        # Every node holds all queues, so this is one alert for the cluster.
+        expr: max by (job, namespace, cluster) (raftmq_memory_used_bytes{part="queues"} / raftmq_memory_limit_bytes) > 0.8
         for: 1m
         labels:
           severity: page

@@ -36,16 +36,12 @@ tests:
     input_series:
       - series: raftmq_doctor_critical_findings{job="raftmq", cluster="a", code="node_unreachable"}
         values: 0x4 1x10
-      - series: raftmq_doctor_findings{job="raftmq", cluster="a", severity="critical"}
-        values: 0x4 1x10
       - series: raftmq_doctor_critical_findings{job="raftmq", cluster="b", code="node_unreachable"}
         values: 0x4 1x10
       - series: raftmq_doctor_critical_findings{job="raftmq", cluster="b", code="link_down"}
         values: 0x4 1x10
       - series: up{job="raftmq", cluster="b"}
         values: 1x4 0x10
-      - series: raftmq_doctor_findings{job="raftmq", cluster="old", severity="critical"}
-        values: 0x4 1x10
     alert_rule_test:
       - alertname: RaftmqCriticalFinding
         eval_time: 6m
@@ -62,11 +58,6 @@ tests:
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqcriticalfinding
               summary: "The doctor has a critical finding: link_down"
-              description: raftmq ctl doctor names the problem, its start and its remedy.
-          - exp_labels: { severity: page, job: raftmq, cluster: old }
-            exp_annotations:
-              runbook: docs/tasks/troubleshooting.md#raftmqcriticalfinding
-              summary: "The doctor has a critical finding"
               description: raftmq ctl doctor names the problem, its start and its remedy.
 
   - name: a cluster vanishes, beside one whose node gets a new address
@@ -647,13 +638,13 @@ tests:
   - name: queues that fill up on all nodes
     interval: 1m
     input_series:
-      - series: raftmq_queues_bytes{instance="m1:6060"}
+      - series: raftmq_memory_used_bytes{instance="m1:6060", part="queues"}
         values: 500x4 900x5
-      - series: raftmq_queues_bytes{instance="m2:6060"}
+      - series: raftmq_memory_used_bytes{instance="m2:6060", part="queues"}
         values: 500x4 900x5
-      - series: raftmq_queues_limit_bytes{instance="m1:6060"}
+      - series: raftmq_memory_limit_bytes{instance="m1:6060", part="queues"}
         values: 1000x10
-      - series: raftmq_queues_limit_bytes{instance="m2:6060"}
+      - series: raftmq_memory_limit_bytes{instance="m2:6060", part="queues"}
         values: 1000x10
     alert_rule_test:
       - alertname: RaftmqQueuesNearlyFull
