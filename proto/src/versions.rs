@@ -21,287 +21,27 @@ pub struct Version {
     pub changes: &'static str,
 }
 
-/// All versions, the latest last.
-pub const VERSIONS: [Version; 18] = [
-    Version {
-        number: 1,
-        since: "0.1.0",
-        changes: "the first one",
-    },
-    Version {
-        number: 2,
-        since: "0.2.0",
-        changes: "each message says which versions its sender speaks; a large command has several log entries; \
-                  nodes report running elections, their TLS settings, and the topics of large retained messages; \
-                  a node reads and changes the log filter of another, and asks for the hash of its queues; \
-                  nodes send log entries and commands over streams; \
-                  a second Raft group holds the queues of persistent sessions, which no longer move between nodes; \
-                  the table has the commands FormQueues and ForgetOutgoing",
-    },
-    Version {
-        number: 3,
-        since: "0.2.0",
-        changes: "the table has the commands UseProtocol and Restore, which import a backup",
-    },
-    Version {
-        number: 4,
-        since: "0.2.0",
-        changes: "as version 2, but links and log entries use connections without HTTP/2",
-    },
-    Version {
-        number: 5,
-        since: "0.2.0",
-        changes: "as version 4, with the commands of version 3",
-    },
-    Version {
-        number: 6,
-        since: "0.2.0",
-        changes: "log entries use a gRPC stream; \
-                  nodes report stalled queues, their flush times, their voters, and doubts about their logs; \
-                  retained messages, records and the batches of links name the connection of their publisher; \
-                  NodeUp publishes the wills of the earlier life",
-    },
-    Version {
-        number: 7,
-        since: "0.2.0",
-        changes: "nodes report their memory budgets and losses; \
-                  the queues share their room, drop expired messages, and pass on the jobs of absent members; \
-                  an operator reads and empties queues, and deletes messages by filter",
-    },
-    Version {
-        number: 8,
-        since: "0.2.0",
-        changes: "nodes report mistakes in their access control, and fingerprints of their tokens, passwords and rules; \
-                  nodes report all their certificates, and failed reloads; \
-                  a claim can be refused for the session of another user; \
-                  the table drops denied wills, and the queues drop denied messages",
-    },
-    Version {
-        number: 9,
-        since: "0.2.0",
-        changes: "the table has users, groups, roles and API tokens; \
-                  a claim names its login, and a retained message its owner; \
-                  the queues have the record Quota, which limits the bytes of a user",
-    },
-    Version {
-        number: 10,
-        since: "0.2.0",
-        changes: "the table defines streams, and the queues number their messages and keep their readers; \
-                  nodes copy segments of streams from each other, and report their files",
-    },
-    Version {
-        number: 11,
-        since: "0.2.0",
-        changes: "the table defines connectors, and the queues keep their progress and dead letters; nodes report their \
-                  connectors and wanted members, send published messages to a watcher, and ask whether they may stop",
-    },
-    Version {
-        number: 12,
-        since: "0.2.0",
-        changes: "large work has several log entries: the queues store a broadcast once and distribute it in slices, \
-                  and the table ends many sessions in slices",
-    },
-    Version {
-        number: 13,
-        since: "0.2.0",
-        changes: "the queues have the record Missed, for jobs that a stream drops after a worker has taken them",
-    },
-    Version {
-        number: 14,
-        since: "0.2.0",
-        changes: "a queue drops a QoS 0 message from the earlier node of its session",
-    },
-    Version {
-        number: 15,
-        since: "0.3.0",
-        changes: "a node tells how much of a segment it has intact; \
-                  nodes report their clocks, and take the time from the leader; \
-                  the queues have the records Calendar and Retimed; \
-                  a change of a stream names the definition that it replaces; groups have a limit on deliveries; the \
-                  queues pass on the messages that end connections; traces; readers of streams have memory of their own, \
-                  and groups know their members' rights; roles limit sessions, subscriptions, delayed messages and groups; \
-                  nodes test connectors for each other; single dead letters; inbound connectors keep a bookmark; \
-                  a user keeps its old password for a while; a batch says whether its publishers are patient; \
-                  the first members of a cluster record the version that they all speak",
-    },
-    Version {
-        number: 16,
-        since: "0.4.0",
-        changes: "a query for clients can name the sessions to examine; \
-                  the connector of a copied cluster gets a new id in its target; \
-                  the table has the fingerprints of each node's plugin files; \
-                  a withdrawn right suspends subscriptions and wills, and the queues withhold its messages; \
-                  nodes report their share of memory, and how far the clocks were set back; \
-                  the table notes each login with an old password, and a rotation can be rolled back; \
-                  nodes report the history of clients, and renew their leases over a stream; \
-                  the names of removed users can be forgotten; \
-                  the table writes presence events to streams; a stopping node hands over the events of its web hook; \
-                  a node disconnects clients on request, and reports lost protections; \
-                  streams have salts for the ids of their messages, and bridges have dead letters",
-    },
-    Version {
-        number: 17,
-        since: "0.5.0",
-        changes: "data that is kept for a correction gives way to live data; nodes with different access rules report them; \
-                  inbound connectors keep their positions with the identity of the source; \
-                  nodes report their latencies, timelines and settings; \
-                  an operator's undrain outlasts the automatic drain; \
-                  denied and unsent jobs go to other members",
-    },
-    Version {
-        number: 18,
-        since: "0.6.0",
-        changes: "a queue can cover the backlog behind a window that the node chooses; \
+/// The versions that this program speaks, the latest last. The data of earlier ones is migrated.
+pub const VERSIONS: [Version; 1] = [Version {
+    number: 18,
+    since: "0.6.0",
+    changes: "a queue can cover the backlog behind a window that the node chooses; \
                   large queues spill to disk; a raised default extends sessions; nodes forecast the losses of backlogs; \
                   the queues keep a fingerprint with each QoS 2 identifier; plugins warn of access that may be meant",
-    },
-];
-
-/// The version from which the end of a large queue waits in files.
-pub const WITH_SPILLS: u32 = 18;
-/// The version from which a raised default expiry interval extends the sessions that have a shorter one.
-pub const WITH_EXTENDED_SESSIONS: u32 = 18;
-/// The version from which the number that limits a queue leaves room for the backlog behind an adapting window.
-pub const WITH_COVERED_WINDOWS: u32 = 18;
-/// The version from which the queues tell a new QoS 2 message from the resend of one with the same identifier.
-pub const WITH_REUSED_IDS: u32 = 18;
-/// The version from which data that is kept for a correction gives way to live data, and a denial costs no job.
-pub const WITH_LIVE_FIRST: u32 = 17;
-/// The version from which the table remembers an operator's undrain, and pings carry the nodes' capacities.
-pub const WITH_LASTING_UNDRAIN: u32 = 17;
-/// The version from which an inbound connector keeps its positions with the identity of their source.
-pub const WITH_BOOKMARKS: u32 = 17;
-/// The version from which the table has the fingerprints of the plugins' files.
-pub const WITH_FINGERPRINTS: u32 = 16;
-/// The version from which a withdrawn right suspends instead of deleting.
-pub const WITH_SUSPENSION: u32 = 16;
-/// The version from which the table notes each login during a rotation, and keeps the connections at its rollback.
-pub const WITH_LOGIN_NOTES: u32 = 16;
-/// The version from which an operator can free the names of removed users.
-pub const WITH_FORGETTING: u32 = 16;
-/// The version from which the table writes presence events to streams.
-pub const WITH_PRESENCE: u32 = 16;
-/// The version from which the table and the queues do large work in slices.
-pub const WITH_SLICES: u32 = 12;
-/// The version from which a worker reports the jobs that the stream has dropped before it could read them.
-pub const WITH_MISSED_JOBS: u32 = 13;
-/// The version from which a QoS 0 message for offline sessions names the claims that its proposer knows.
-pub const WITH_HOLDERS: u32 = 14;
-/// The version from which nodes count the connections that a message ends, and groups can have dead letters.
-pub const WITH_DELIVERY_LIMITS: u32 = 15;
-/// The version from which the readers of streams have memory of their own, and roles have more limits.
-pub const WITH_TENANT_LIMITS: u32 = 15;
-/// The version from which a user can have an old password beside the new one.
-pub const WITH_OLD_PASSWORDS: u32 = 15;
-/// The version from which streams follow the calendar, and their changes cannot overwrite each other.
-pub const WITH_CALENDAR: u32 = 15;
-
-/// The version from which an order can name single dead letters, and an inbound connector has a position.
-pub const WITH_SINGLE_LETTERS: u32 = 15;
-/// The version from which the ids of messages have a salt, and a bridge with a stream has dead letters.
-pub const WITH_SALTS: u32 = 16;
-/// The version from which the nodes ping each other, and do not wait for a drained node.
-pub const WITH_STANDBY: u32 = 16;
-/// The version from which the requests for a lease share one stream.
-pub const WITH_LEASE_STREAM: u32 = 16;
-/// The version from which one command has more than [`EARLIER_CHANGES_MAX`] changes of accounts.
-pub const WITH_LARGE_CHANGES: u32 = 16;
-/// The most changes of accounts that an older node applies in one command.
-pub const EARLIER_CHANGES_MAX: usize = 20_000;
-/// The version from which the cluster has connectors.
-pub const WITH_CONNECTORS: u32 = 11;
-/// The version from which the cluster has streams.
-pub const WITH_STREAMS: u32 = 10;
-/// The version from which the table has accounts.
-pub const WITH_ACCOUNTS: u32 = 9;
-/// The version from which the table keeps sessions from other users, and denied wills and queued messages can end.
-pub const WITH_USER_GUARDS: u32 = 8;
-/// The version from which the queues know their room in bytes, and an operator can clean up.
-pub const WITH_BUDGETS: u32 = 7;
-/// The version from which the table and the queues refuse the messages of a replaced connection.
-pub const WITH_PUBLISHER_EPOCHS: u32 = 6;
-/// The first version with a gRPC stream for log entries.
-pub const WITH_APPEND_STREAM: u32 = 6;
-/// The version that the import of a backup needs.
-pub const WITH_RESTORE: u32 = 5;
-/// The lowest version under which a stored log can have imported a backup.
-pub const FIRST_WITH_RESTORE: u32 = 3;
+}];
 
 /// The version that a node must speak to understand the command; 0 if the command is never held back.
+///
+/// A command of a version above [`Spoken::OWN`]'s oldest one gets a case here, and a constant `WITH_*` for its version.
 #[must_use]
 pub fn needed_for(op: &v1::Op) -> u32 {
     match &op.kind {
         Some(v1::op::Kind::UseProtocol(op)) => op.version,
-        Some(
-            v1::op::Kind::SetConnector(_)
-            | v1::op::Kind::DeleteConnector(_)
-            | v1::op::Kind::ClaimConnector(_),
-        ) => WITH_CONNECTORS,
-        Some(v1::op::Kind::SetStream(op)) if op.replaces.is_some() => WITH_CALENDAR,
-        Some(v1::op::Kind::SetStream(_) | v1::op::Kind::DeleteStream(_)) => WITH_STREAMS,
-        Some(v1::op::Kind::ChangeAccounts(op)) => needed_for_accounts(&op.changes),
-        Some(v1::op::Kind::ClaimSession(op)) if names_login(op) => WITH_ACCOUNTS,
-        Some(v1::op::Kind::SetRetained(op)) if op.message.as_ref().is_some_and(has_owner) => {
-            WITH_ACCOUNTS
-        }
-        Some(v1::op::Kind::DelayPublish(op)) if op.message.as_ref().is_some_and(has_owner) => {
-            WITH_ACCOUNTS
-        }
-        Some(v1::op::Kind::Restore(v1::Restore {
-            item: Some(v1::BackupItem { kind: Some(item) }),
-            ..
-        })) if is_of_accounts(item) => match item {
-            v1::backup_item::Kind::Account(change) => needed_for_accounts([change]),
-            _ => WITH_ACCOUNTS,
-        },
-        Some(v1::op::Kind::Restore(_)) => FIRST_WITH_RESTORE,
-        Some(v1::op::Kind::DeleteDelayed(_)) => WITH_BUDGETS,
-        Some(v1::op::Kind::Fingerprints(_)) => WITH_FINGERPRINTS,
-        Some(v1::op::Kind::EnterStandby(_) | v1::op::Kind::SetAutomaticDrain(_)) => WITH_STANDBY,
-        Some(v1::op::Kind::ExtendSessions(_)) => WITH_EXTENDED_SESSIONS,
-        Some(v1::op::Kind::Suspend(_)) => WITH_SUSPENSION,
-        Some(v1::op::Kind::NoteLogin(_)) => WITH_LOGIN_NOTES,
-        Some(v1::op::Kind::DropWill(_)) => WITH_USER_GUARDS,
-        Some(v1::op::Kind::ClaimSession(op)) if op.user_guard.is_some() => WITH_USER_GUARDS,
         _ => 0,
     }
 }
 
-/// The version that a node must speak to apply these changes.
-#[must_use]
-pub fn needed_for_accounts<'a>(changes: impl IntoIterator<Item = &'a v1::AccountChange>) -> u32 {
-    use v1::account_change::Kind;
-    let has_tenant_limits = |it: &v1::RoleLimits| {
-        let counts = [
-            it.subscriptions,
-            it.offline_sessions,
-            it.delayed_messages,
-            it.stream_groups,
-        ];
-        it.adds_no_groups || counts != [0; 4]
-    };
-    let needed = changes
-        .into_iter()
-        .enumerate()
-        .map(|(place, change)| match &change.kind {
-            _ if place >= EARLIER_CHANGES_MAX => WITH_LARGE_CHANGES,
-            Some(Kind::PutRole(role)) if role.limits.as_ref().is_some_and(has_tenant_limits) => {
-                WITH_TENANT_LIMITS
-            }
-            Some(Kind::ForgetRemoved(_)) => WITH_FORGETTING,
-            Some(Kind::PutUser(v1::User {
-                old_password: Some(old),
-                ..
-            })) => match old.last_login_ms == 0 && old.clients.is_empty() {
-                true => WITH_OLD_PASSWORDS,
-                false => WITH_LOGIN_NOTES,
-            },
-            _ => 0,
-        });
-    needed.fold(WITH_ACCOUNTS, u32::max)
-}
-
-/// Whether an item of a backup needs [`WITH_ACCOUNTS`].
+/// Whether an item of a backup is an account, or belongs to a user of the cluster.
 #[must_use]
 pub fn is_of_accounts(item: &v1::backup_item::Kind) -> bool {
     use v1::backup_item::Kind;
@@ -315,7 +55,7 @@ pub fn is_of_accounts(item: &v1::backup_item::Kind) -> bool {
 }
 
 impl v1::Stream {
-    /// A part of this stream as an item of a backup. It needs [`WITH_STREAMS`].
+    /// A part of this stream as an item of a backup.
     #[must_use]
     pub fn backup_item(&self, part: v1::backup_stream::Part) -> v1::backup_item::Kind {
         v1::backup_item::Kind::Stream(v1::BackupStream {
@@ -326,24 +66,23 @@ impl v1::Stream {
     }
 }
 
-fn names_login(claim: &v1::ClaimSession) -> bool {
-    let has_roles = |it: &v1::ClientAttributes| it.is_table_user || it.mount_point.is_some();
-    claim.is_login_checked || claim.attributes.as_ref().is_some_and(has_roles)
-}
-
 fn has_owner(message: &v1::Message) -> bool {
     !message.owner.is_empty()
 }
 
-/// Advice for the operator when two nodes have no version in common.
+/// Advice for the operator when two nodes have no version in common. Other releases search an error for this text.
 pub const REMEDY: &str =
     "Stop all nodes, install the same version of RaftMQ on each, and start them";
 
-/// The end of the error with which a version 1 node refuses a Raft request of another version.
-const REFUSED_BY_RAFT_1: &str = " of the protocol, this one 1";
-/// The error with which a version 1 node refuses all other requests, because it expects the cluster identifier in
-/// another field. No later version may answer with this text.
-const REFUSED_BY_VERSION_1: &str = "this node belongs to another cluster";
+/// The two ways to this program for a cluster that uses a version below [`Spoken::OWN`].
+pub const UPGRADE_OF_OLDER: &str = "A cluster with a protocol below 18 upgrades with one stop of all nodes, or node by node \
+    through RaftMQ 0.6.0 (commit 1ad730dd) without cluster.max_protocol_version";
+
+/// Whether a peer has refused a request because the two nodes have no version in common.
+#[must_use]
+pub fn is_version_refusal(error: &str) -> bool {
+    error.contains(REMEDY)
+}
 
 /// A peer's program version is truncated to this length.
 const PROGRAM_CHARS_MAX: usize = 32;
@@ -360,13 +99,13 @@ pub struct Spoken {
 impl Spoken {
     /// The versions that this program speaks.
     pub const OWN: Self = Self {
-        oldest: 4,
+        oldest: 18,
         newest: 18,
     };
-    /// The versions of a node that announces none.
-    pub const FIRST: Self = Self {
-        oldest: 1,
-        newest: 1,
+    /// The versions of a node that announces none. No node has one in common with it.
+    pub const UNNAMED: Self = Self {
+        oldest: 0,
+        newest: 0,
     };
 
     /// The highest version that both speak.
@@ -379,9 +118,12 @@ impl Spoken {
 
 impl fmt::Display for Spoken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.oldest == self.newest {
-            true => write!(f, "version {}", self.newest),
-            false => write!(f, "versions {} to {}", self.oldest, self.newest),
+        if *self == Self::UNNAMED {
+            write!(f, "an unnamed version")
+        } else if self.oldest == self.newest {
+            write!(f, "version {}", self.newest)
+        } else {
+            write!(f, "versions {} to {}", self.oldest, self.newest)
         }
     }
 }
@@ -398,21 +140,15 @@ pub struct Speaker {
 }
 
 impl Speaker {
-    /// A node that announces no versions.
-    #[must_use]
-    pub fn of_version_1(node_id: u64) -> Self {
-        Self {
-            node_id,
-            versions: Spoken::FIRST,
-            program: VERSIONS[0].since.to_owned(),
-        }
-    }
-
     /// The sender of a message; `node_id` is the fallback if the message names no sender.
     #[must_use]
     pub fn sender(told: Option<&v1::Speaker>, node_id: u64) -> Self {
         let Some(told) = told else {
-            return Self::of_version_1(node_id);
+            return Self {
+                node_id,
+                versions: Spoken::UNNAMED,
+                program: String::new(),
+            };
         };
         let program = told.program.chars().filter(char::is_ascii_graphic);
         Self {
@@ -427,18 +163,15 @@ impl Speaker {
     /// # Errors
     /// There is no common version. The text is meant for the logs of both nodes, and includes the remedy.
     pub fn common(&self, other: &Self) -> Result<u32, String> {
-        let common = self.versions.common(other.versions);
-        common.ok_or_else(|| format!("{self} of the protocol between nodes, and {other}. {REMEDY}"))
-    }
-
-    /// Explains an error from `peer` if its cause is that the two nodes have no version in common.
-    #[must_use]
-    pub fn refused_by(&self, peer: u64, error: &str) -> Option<String> {
-        if error.contains(REMEDY) {
-            return Some(error.to_owned());
+        if let Some(common) = self.versions.common(other.versions) {
+            return Ok(common);
         }
-        let is_old = error.ends_with(REFUSED_BY_RAFT_1) || error == REFUSED_BY_VERSION_1;
-        is_old.then(|| self.common(&Self::of_version_1(peer)).err())?
+        let reason = format!("{self} of the protocol between nodes, and {other}. {REMEDY}");
+        if self.versions.newest.min(other.versions.newest) < Spoken::OWN.oldest {
+            Err(format!("{reason}. {UPGRADE_OF_OLDER}"))
+        } else {
+            Err(reason)
+        }
     }
 }
 
@@ -503,46 +236,32 @@ mod tests {
     }
 
     #[test]
-    fn builds_with_other_links_are_refused_by_their_number() {
-        let own = speaker(1, Spoken::OWN.oldest, Spoken::OWN.newest);
-        for (oldest, newest) in [(1, 1), (2, 2), (2, 3), (3, 3)] {
-            let refusal = own.common(&speaker(2, oldest, newest));
-            assert!(refusal.is_err_and(|why| why.ends_with(REMEDY)));
-        }
-    }
-
-    #[test]
     fn a_refusal_names_both_nodes_and_says_what_to_do() {
-        let (old, new) = (Speaker::of_version_1(3), speaker(2, 2, 3));
-        let expected = "node 3 (RaftMQ 0.1.0) speaks version 1 of the protocol between nodes, and node 2 (RaftMQ 0.9.0) speaks \
-                        versions 2 to 3. Stop all nodes, install the same version of RaftMQ on each, and start them";
-        assert_eq!(old.common(&new), Err(expected.to_owned()));
+        let refusal = speaker(3, 20, 20).common(&speaker(2, 21, 22));
+        let expected = "node 3 (RaftMQ 0.9.0) speaks version 20 of the protocol between nodes, and node 2 (RaftMQ 0.9.0) speaks \
+                        versions 21 to 22. Stop all nodes, install the same version of RaftMQ on each, and start them";
+        assert_eq!(refusal, Err(expected.to_owned()));
+        assert!(is_version_refusal(expected));
+        assert!(!is_version_refusal("connection refused"));
     }
 
     #[test]
-    fn a_version_refusal_is_distinguished_from_other_errors_of_a_peer() {
-        let own = speaker(2, 2, 2);
-        for of_old in [
-            "node 2 speaks version 2 of the protocol, this one 1",
-            "this node belongs to another cluster",
-        ] {
-            let told = own.refused_by(3, of_old).expect("a refusal");
-            assert!(
-                told.contains("node 3 (RaftMQ 0.1.0) speaks version 1"),
-                "{told}"
-            );
-            assert_eq!(
-                own.refused_by(2, &told),
-                Some(told.clone()),
-                "in the words of the peer"
-            );
+    fn an_older_node_is_refused_with_both_ways_to_upgrade() {
+        let Spoken { oldest, newest } = Spoken::OWN;
+        let own = speaker(1, oldest, newest);
+        for older in [speaker(2, 4, oldest - 1), Speaker::sender(None, 2)] {
+            let refusal = older.common(&own).expect_err("no version in common");
+            assert!(is_version_refusal(&refusal), "{refusal}");
+            assert!(refusal.ends_with(UPGRADE_OF_OLDER), "{refusal}");
         }
-        assert_eq!(own.refused_by(3, "connection refused"), None);
+        assert!(UPGRADE_OF_OLDER.contains(&format!("below {oldest} ")));
+        assert!(UPGRADE_OF_OLDER.contains(VERSIONS[0].since));
     }
 
     #[test]
-    fn a_message_without_a_speaker_is_of_version_1() {
-        assert_eq!(Speaker::sender(None, 7), Speaker::of_version_1(7));
+    fn a_sender_is_described_by_its_own_words() {
+        let unnamed = Speaker::sender(None, 7).to_string();
+        assert_eq!(unnamed, "node 7 speaks an unnamed version");
         let told = v1::Speaker::from(&speaker(7, 2, 3));
         assert_eq!(Speaker::sender(Some(&told), 0), speaker(7, 2, 3));
         let program = "1.0\n".repeat(100);
@@ -553,7 +272,7 @@ mod tests {
 
     #[test]
     fn the_list_has_each_version_once_and_this_program_speaks_the_latest() {
-        for (version, number) in VERSIONS.iter().zip(1..) {
+        for (version, number) in VERSIONS.iter().zip(Spoken::OWN.oldest..) {
             assert_eq!(version.number, number);
             assert!(!version.changes.is_empty() && !version.since.is_empty());
         }

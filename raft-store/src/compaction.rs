@@ -6,12 +6,15 @@
 //! disk is nearly full.
 //!
 //! A state that has shrunk gets a snapshot, too. A restart would otherwise load all that was deleted.
+//!
+//! Nothing is compacted before the [migration](crate::migration) is done.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::clock::Moment;
 use crate::config::Limits;
+use crate::migration;
 use crate::node::live_nodes::LivesView;
 use crate::queue_log::replica::Replica;
 use crate::raft::groups::Group;
@@ -103,7 +106,9 @@ impl Compaction {
                 self.failure.set(&full);
                 return;
             }
-            pause = self.tick(&mut horizon, &mut level).await;
+            if migration::is_done(&self.table.leader.local.peer_versions) {
+                pause = self.tick(&mut horizon, &mut level).await;
+            }
         }
     }
 

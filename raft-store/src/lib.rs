@@ -12,7 +12,7 @@
 //! | layer | modules |
 //! | --- | --- |
 //! | entry points and wiring | `store`, `service`, `stopped` |
-//! | upkeep of the cluster | `compaction`, `rollback`, `membership`, `liveness`, `time` |
+//! | upkeep of the cluster | `compaction`, `rollback`, `membership`, `liveness`, `migration`, `time` |
 //! | replication of queues, streams and table | `operation_errors`, `queue_log`, `stream_copy`, `commands` |
 //! | openraft's adapter | `raft` |
 //! | this node and its connections | `node`, `network`, `error`, `config`, `dialer` |
@@ -45,6 +45,7 @@ mod error;
 mod fixtures;
 mod liveness;
 mod membership;
+mod migration;
 mod network;
 mod node;
 mod operation_errors;

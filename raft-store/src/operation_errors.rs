@@ -23,7 +23,7 @@ pub enum StreamError {
     #[error("{0}")]
     Full(String),
     /// A member could not apply the command.
-    #[error("the first stream needs every node up and upgraded, but {0}")]
+    #[error("this change needs every node up and upgraded, but {0}")]
     NotUpgraded(String),
     /// The cluster did not confirm the operation. It may have taken effect.
     #[error("{0}")]
@@ -69,7 +69,7 @@ pub enum ConnectorError {
     #[error("{0}")]
     Full(String),
     /// A member could not apply the command.
-    #[error("the first connector needs every node up and upgraded, but {0}")]
+    #[error("this change needs every node up and upgraded, but {0}")]
     NotUpgraded(String),
     /// The connector's state forbids the operation.
     #[error("{0}")]

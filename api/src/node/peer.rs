@@ -4,8 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use raftmq_proto::v1::{QueryOrigin, SettingsReply, Timeline, node_query_client::NodeQueryClient};
-use raftmq_store::health::NodeState;
+use raftmq_proto::v1::{QueryOrigin, node_query_client::NodeQueryClient};
 use raftmq_store::{PeerChannel, TlsFailure};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
@@ -131,32 +130,14 @@ impl PeerNode {
         })
     }
 
-    /// A node older than 0.5.0 has observed nothing.
-    pub(super) async fn ask_timeline(
-        &self,
-        call: impl Call<Timeline>,
-    ) -> Result<Timeline, NodeError> {
-        let nothing = || Ok(Response::new(Timeline::default()));
-        self.ask(if_unknown(call, nothing)).await
-    }
-
-    pub(super) async fn ask_settings(
-        &self,
-        call: impl Call<SettingsReply>,
-    ) -> Result<SettingsReply, NodeError> {
-        let why = "a node older than 0.5.0 does not report its settings";
-        let refusal = || Err(Status::unimplemented(why));
-        self.ask(if_unknown(call, refusal)).await
-    }
-
     pub(super) fn error(&self, status: &Status) -> NodeError {
         if matches!(status.code(), Code::PermissionDenied | Code::Unavailable) {
             // An outdated name may have led to another node.
             self.channel.redial();
         }
         let message = status.message().to_owned();
-        if let Some(reason) = self.identity.speaker().refused_by(self.id, &message) {
-            return NodeError::Incompatible(reason);
+        if raftmq_proto::versions::is_version_refusal(&message) {
+            return NodeError::Incompatible(message);
         }
         match status.code() {
             Code::NotFound => NodeError::UnknownClient,
@@ -167,9 +148,7 @@ impl PeerNode {
             Code::Aborted if status.details() == TABLE_FULL => NodeError::TableFull(message),
             Code::Aborted => NodeError::NotKept(message),
             Code::Internal => NodeError::Failed(message),
-            code if status.details() == NOT_JOINED
-                || super::older::silence(&message) == NodeState::NotJoined =>
-            {
+            code if status.details() == NOT_JOINED => {
                 NodeError::NotJoined(format!("{}: {code:?}: {message}", self.name()))
             }
             code => NodeError::Unreachable {
@@ -178,16 +157,5 @@ impl PeerNode {
                 is_tls: TlsFailure::has_caused(status),
             },
         }
-    }
-}
-
-/// Replaces the reply of a node that does not know the query.
-async fn if_unknown<T>(
-    call: impl Call<T>,
-    substitute: impl FnOnce() -> Result<Response<T>, Status>,
-) -> Result<Response<T>, Status> {
-    match call.await {
-        Err(status) if status.code() == Code::Unimplemented => substitute(),
-        reply => reply,
     }
 }

@@ -34,7 +34,7 @@ pub enum ChangeError {
     /// The table has reached its limit of memory.
     #[error("the cluster state is full")]
     TableFull,
-    /// Some members run a version without accounts. The text is a sentence for the user.
+    /// Some members could not apply the change. The text is a sentence for the user.
     #[error("{0}")]
     OlderMembers(String),
     /// The node does not serve, or the cluster has not answered in time. A change may still take effect.

@@ -48,7 +48,7 @@ pub enum FileReport {
 /// How this node's version of a part relates to those of the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Agreement {
-    /// A majority has the same, or a member is too old to report. Only this permits a step that cannot be undone.
+    /// A majority has the same. Only this permits a step that cannot be undone.
     Majority,
     /// A majority has another version. The node should leave the work to them.
     Minority,

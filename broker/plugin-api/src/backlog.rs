@@ -15,9 +15,6 @@ pub trait Backlog: Send + Sync {
         count: usize,
     ) -> BoxFuture<'_, Result<Vec<StoredPublish>, String>>;
 
-    /// Whether the cluster can store dead letters, which needs protocol version 16.
-    fn keeps_letters(&self) -> bool;
-
     /// The state of the dead letters.
     fn letters(&self) -> LetterState;
 

@@ -2,10 +2,7 @@
 
 use crate::{cluster::Cluster, machine::now_ms};
 use raftmq_plugin_api::secret;
-use raftmq_proto::{
-    v1::{self, account_change::Kind},
-    versions::needed_for_accounts,
-};
+use raftmq_proto::v1::{self, account_change::Kind};
 use raftmq_store::table::{Outcome, Refusal, accounts::AccountRefusal};
 use rand::{RngExt, rngs::StdRng};
 use std::{
@@ -290,13 +287,9 @@ impl Administrator {
             changes: self.pending.clone(),
             audit: Some(v1::AuditEntry::default()),
         };
-        let protocol = needed_for_accounts(&change.changes);
         let kind = Some(v1::op::Kind::ChangeAccounts(change));
         self.act_at_ms = now_ms() + PATIENCE_MS;
         self.answer = process.begin(|engine| async move {
-            if engine.store.use_protocol(protocol).await.is_err() {
-                return false;
-            }
             match engine.proposer.propose(v1::Op { kind }).await {
                 Ok(Outcome::AccountsChanged) => true,
                 Ok(Outcome::AccountsRefused {

@@ -4,10 +4,7 @@ use futures::future::BoxFuture;
 use raftmq_accounts::{AccountRefusal, Accounts, ChangeError, Directory};
 use raftmq_api::BackupFile;
 use raftmq_engine::Engine;
-use raftmq_proto::{
-    v1::{self, backup_item::Kind},
-    versions::WITH_ACCOUNTS,
-};
+use raftmq_proto::v1::{self, backup_item::Kind};
 use raftmq_store::{ProposeError, table::Outcome};
 use raftmq_tools::backup::file::Decoder;
 use std::{
@@ -39,19 +36,6 @@ impl TableDirectory {
     }
 
     async fn propose(&self, change: v1::ChangeAccounts) -> Result<(), ChangeError> {
-        if let Err(obstacle) = self.0.store.use_protocol(WITH_ACCOUNTS).await {
-            self.serves()?;
-            return Err(ChangeError::OlderMembers(format!(
-                "the first change of accounts needs every node up and upgraded, but {obstacle}"
-            )));
-        }
-        let needed = raftmq_proto::versions::needed_for_accounts(&change.changes);
-        if let Err(obstacle) = self.0.store.use_protocol(needed).await {
-            self.serves()?;
-            return Err(ChangeError::OlderMembers(format!(
-                "these changes need every node up and upgraded, but {obstacle}"
-            )));
-        }
         let audit = change.audit.clone().unwrap_or_default();
         let is_only_entry = change.changes.is_empty();
         let kind = Some(v1::op::Kind::ChangeAccounts(change));

@@ -3,7 +3,7 @@
 use raftmq_api::{CleanupError, KnownQueued, QueuePiece, ReplicationError};
 use raftmq_engine::{Engine, PurgeError};
 use raftmq_mqtt::publication::Publication;
-use raftmq_proto::{v1, versions::WITH_BUDGETS};
+use raftmq_proto::v1;
 use raftmq_store::table::Outcome;
 use raftmq_telemetry::clock::on_calendar;
 
@@ -97,7 +97,6 @@ pub(super) async fn purge_queue(engine: &Engine, client_id: &str) -> Result<u64,
     let purged = raftmq_engine::purge(engine, client_id).await;
     purged.map_err(|error| match error {
         PurgeError::NoQueue => CleanupError::NoQueue,
-        PurgeError::NotUpgraded => CleanupError::Refused(error.to_string()),
         PurgeError::Unavailable => not_replicated(error),
     })
 }
@@ -106,8 +105,6 @@ pub(super) async fn delete_delayed(
     engine: &Engine,
     ids: Vec<u64>,
 ) -> Result<Vec<bool>, CleanupError> {
-    let upgraded = engine.store.use_protocol(WITH_BUDGETS).await;
-    upgraded.map_err(CleanupError::Refused)?;
     let kind = Some(v1::op::Kind::DeleteDelayed(v1::DeleteDelayed { ids }));
     match engine
         .proposer

@@ -16,7 +16,7 @@ const STORE: &str = "health table queues streams \
     dialer config error network node \
     raft \
     commands stream_copy queue_log operation_errors \
-    time liveness membership rollback compaction \
+    time migration liveness membership rollback compaction \
     stopped service store fixtures";
 
 /// The first names behind `crate::`, also inside braces.

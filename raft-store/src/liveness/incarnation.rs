@@ -6,9 +6,9 @@ use std::time::Duration;
 use raftmq_platform::clock::steady_ms;
 use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1::{self as proto, Op, op::Kind};
-use raftmq_proto::versions::{WITH_FINGERPRINTS, WITH_PUBLISHER_EPOCHS};
 
 use crate::commands::batcher::ProposalQueue;
+use crate::migration;
 use crate::node::live_nodes::{Life, LivesView};
 use crate::node::local::LocalNode;
 use crate::storage::failure::Failure;
@@ -79,30 +79,21 @@ impl LifeCycle {
         }
         self.local.announces();
         let mut ops = vec![self.announcement()];
-        ops.extend(self.first_protocol(founding_version));
+        ops.extend(migration::command(
+            &self.local.peer_versions,
+            founding_version,
+        ));
         if known.is_none() {
-            ops.extend(self.first_fingerprints(founding_version));
+            ops.extend(self.first_fingerprints());
         }
         let announced = self.queue.propose_all(ops, self.local.incarnation());
         let _ = tokio::time::timeout(RETRY, announced.outcomes()).await;
         Ok(())
     }
 
-    /// The command that shares an entry with the first life of a new cluster, so that no client meets older rules. A
-    /// version without new rules is left out: it would only close the way back.
-    fn first_protocol(&self, version: u32) -> Option<Op> {
-        let is_due =
-            version >= WITH_PUBLISHER_EPOCHS && !self.local.peer_versions.is_in_use(version);
-        is_due.then_some(Op {
-            kind: Some(Kind::UseProtocol(proto::UseProtocol { version })),
-        })
-    }
-
     /// A node that is up without a report would keep equal access rules from having a majority.
-    fn first_fingerprints(&self, founding_version: u32) -> Option<Op> {
-        let is_understood = founding_version >= WITH_FINGERPRINTS
-            || self.local.peer_versions.is_in_use(WITH_FINGERPRINTS);
-        (is_understood && !self.fingerprints.is_empty()).then(|| Op {
+    fn first_fingerprints(&self) -> Option<Op> {
+        (!self.fingerprints.is_empty()).then(|| Op {
             kind: Some(Kind::Fingerprints(proto::Fingerprints {
                 node_id: self.local.node_id,
                 all: self.fingerprints.clone(),

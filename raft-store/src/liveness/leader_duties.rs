@@ -176,7 +176,9 @@ impl LeaderDuties {
         let Some(leadership) = self.leader.leadership() else {
             return proto::ClusterTime::default();
         };
-        self.time.note(raft_id, report);
+        if let Some(report) = report {
+            self.time.note(raft_id, report);
+        }
         self.time.lead(self.local.raft_id, &leadership);
         self.time.answer()
     }

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use parking_lot::RwLock;
 use raftmq_proto::v1 as proto;
-use raftmq_proto::versions::{Speaker, Spoken};
+use raftmq_proto::versions::{Speaker, Spoken, is_version_refusal};
 use raftmq_telemetry::log_limit::LogLimits;
 use tonic::Status;
 
@@ -43,6 +43,11 @@ impl PeerVersions {
         let Spoken { oldest, newest } = self.own.versions;
         let oldest = oldest.max(self.in_use.load(Ordering::Relaxed));
         Spoken { oldest, newest }
+    }
+
+    /// The oldest version that this node's program speaks.
+    pub(crate) fn oldest(&self) -> u32 {
+        self.own.versions.oldest
     }
 
     /// Stops speaking the versions before this one.
@@ -93,7 +98,7 @@ impl PeerVersions {
     /// # Errors
     /// There is no common version. The message names the remedy and is also logged.
     pub fn admit(&self, speaker: Option<&proto::Speaker>, from: u64) -> Result<(), Status> {
-        let spoken = speaker.map_or(Spoken::FIRST, Spoken::from);
+        let spoken = speaker.map_or(Spoken::UNNAMED, Spoken::from);
         if self.spoken().common(spoken).is_some() {
             return Ok(());
         }
@@ -118,7 +123,7 @@ impl PeerVersions {
 
     /// Returns the reason if a request to the node failed because of incompatible versions.
     pub fn refusal(&self, node_id: u64, error: &Status) -> Option<String> {
-        let reason = self.own.refused_by(node_id, error.message());
+        let reason = is_version_refusal(error.message()).then(|| error.message().to_owned());
         match &reason {
             Some(reason) => self.refused(node_id, reason),
             // The node may have been stopped for an upgrade.
@@ -195,7 +200,7 @@ mod tests {
         assert_eq!(two.obstacle(1), Some(reason));
         assert!(
             two.admit(None, 1).is_err(),
-            "version 1 does not name itself"
+            "a request must name its sender"
         );
         assert_eq!(
             one.refusal(2, &Status::unavailable("connection refused")),

@@ -5,7 +5,7 @@
 //!
 //! Both sides also check the file against the checksum that it has itself, because Raft ends when it cannot install a
 //! snapshot. The sender breaks off at a damaged file, which [compaction](crate::compaction) then
-//! replaces. The receiver's check covers senders before protocol 6.
+//! replaces.
 //!
 //! A snapshot of the queues then waits for [the segments of its streams](crate::stream_copy).
 //!

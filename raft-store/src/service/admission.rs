@@ -123,7 +123,7 @@ impl Admission {
         let versions = &self.local.peer_versions;
         match &header.speaker {
             Some(speaker) => versions.admit(Some(speaker), 0)?,
-            // Version 1 identifies the sender only by its data directory.
+            // Only the data directory identifies such a sender, for the refusal.
             None => versions.admit(None, self.node_of(header.from))?,
         }
         if self.local.is_for_predecessor(&header) {

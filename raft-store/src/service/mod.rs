@@ -98,7 +98,6 @@ impl ServiceParts {
         };
         let first = rpc.entries.first().map(|entry| entry.log_id.index);
         let has_gap = first.is_some_and(|first| first != rpc.prev_log_id.next_index());
-        // A leader of protocol version 5 sends such requests after it has found confirmed entries missing.
         if has_gap || request.has_lost_entries {
             self.doubt_log();
         }

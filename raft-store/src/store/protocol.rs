@@ -3,9 +3,16 @@
 use raftmq_proto::v1::{Op, UseProtocol, op::Kind};
 
 use super::Store;
+use crate::migration;
 use crate::table::Outcome;
 
 impl Store {
+    /// Whether the table has reached the oldest protocol that this node speaks. It has before the node serves, but not
+    /// while it is empty or replays an old log. The caller may hold the table's lock.
+    pub fn is_migrated(&self) -> bool {
+        migration::is_done(self.peer_versions())
+    }
+
     /// Whether the cluster uses at least this version, which is then final. The caller may hold the table's lock.
     #[inline]
     pub fn uses_protocol(&self, version: u32) -> bool {

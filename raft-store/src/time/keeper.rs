@@ -31,8 +31,6 @@ pub(super) struct Clocks {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Source {
     Unknown,
-    /// Too many members are older.
-    OwnClock,
     /// The steady time is the boot time plus `base_ms`. A leader or a majority has confirmed it at this boot time.
     Cluster {
         base_ms: i64,
@@ -56,11 +54,8 @@ pub(super) struct Keeper {
     reference: Option<Reference>,
     /// On the leader, by Raft id.
     reports: BTreeMap<u64, ClockReport>,
-    older_heard_at_ms: Option<i64>,
     tied_since_ms: Option<i64>,
     jumped_since_ms: Option<i64>,
-    /// Whether the last call of [`Keeper::lead`] has chosen the clock of this machine.
-    leads_by_own_clock: bool,
 }
 
 impl Keeper {
@@ -73,10 +68,8 @@ impl Keeper {
             saved,
             reference: None,
             reports: BTreeMap::new(),
-            older_heard_at_ms: None,
             tied_since_ms: None,
             jumped_since_ms: None,
-            leads_by_own_clock: false,
         }
     }
 
@@ -84,11 +77,11 @@ impl Keeper {
         self.source != Source::Unknown
     }
 
-    /// The steady time less the boot time. `None`: the node has only its own clock.
+    /// The steady time less the boot time. `None`: the node does not have the time of its cluster yet.
     pub(super) fn base_ms(&self) -> Option<i64> {
         match self.source {
             Source::Cluster { base_ms, .. } => Some(base_ms),
-            Source::Unknown | Source::OwnClock => None,
+            Source::Unknown => None,
         }
     }
 
@@ -100,7 +93,6 @@ impl Keeper {
     pub(super) fn is_trusted(&self, now: Clocks) -> bool {
         match self.source {
             Source::Unknown => false,
-            Source::OwnClock => self.leads_by_own_clock,
             Source::Cluster {
                 confirmed_at_ms, ..
             } => now.boot_ms - confirmed_at_ms <= TRUSTED_REPORT_AGES * self.age_max_ms,
@@ -123,14 +115,7 @@ impl Keeper {
     }
 
     /// Takes the leader's answer to a request that was sent at the boot time `asked_at_ms`.
-    pub(super) fn follow(&mut self, time: Option<ClusterTime>, asked_at_ms: i64, now: Clocks) {
-        self.leads_by_own_clock = false;
-        if self.source == Source::Unknown && time.is_none_or(|it| it.uses_own_clock) {
-            self.source = Source::OwnClock;
-        }
-        let Some(time) = time else {
-            return;
-        };
+    pub(super) fn follow(&mut self, time: ClusterTime, asked_at_ms: i64, now: Clocks) {
         let trip_ms = now.boot_ms - asked_at_ms;
         let is_precise = trip_ms <= self.age_max_ms;
         if is_precise {
@@ -168,12 +153,10 @@ impl Keeper {
         };
     }
 
-    /// On the leader: takes the report of another member. `None`: that member is older.
-    pub(super) fn note(&mut self, raft_id: u64, report: Option<ClockReport>, now: Clocks) {
-        match report {
-            None => self.older_heard_at_ms = Some(now.boot_ms),
-            Some(report) if report.token == self.token => _ = self.reports.insert(raft_id, report),
-            Some(_) => {}
+    /// On the leader: takes the report of another member.
+    pub(super) fn note(&mut self, raft_id: u64, report: ClockReport) {
+        if report.token == self.token {
+            self.reports.insert(raft_id, report);
         }
     }
 
@@ -186,7 +169,7 @@ impl Keeper {
             steady_ms: base_ms.map(|base_ms| now.boot_ms + base_ms),
             offset_ms: self.saved.offset_ms,
             set_back_ms: self.saved.set_back_ms,
-            uses_own_clock: self.source == Source::OwnClock && self.leads_by_own_clock,
+            uses_own_clock: false,
         }
     }
 
@@ -205,11 +188,7 @@ impl Keeper {
             .filter_map(|id| self.reports.get(id))
             .copied()
             .collect();
-        self.leads_by_own_clock = false;
         let Some(clocks) = Majority::of(&reports, voters.len()) else {
-            if self.older_heard_at_ms.is_some_and(is_recent) {
-                self.go_on_alone(now);
-            }
             return;
         };
         let trusted = self.base_ms().filter(|_| self.is_trusted(now));
@@ -244,14 +223,6 @@ impl Keeper {
             offset_ms + if has_held { error_ms } else { 0 },
             now,
         );
-    }
-
-    /// No majority can report, so the leader keeps the time that it has.
-    fn go_on_alone(&mut self, now: Clocks) {
-        match self.base_ms() {
-            Some(base_ms) => self.confirm(base_ms, self.saved.offset_ms, now),
-            None => (self.source, self.leads_by_own_clock) = (Source::OwnClock, true),
-        }
     }
 
     /// The base and the offset for a leader without a trusted time. `None`: it waits for further reports.

@@ -103,15 +103,15 @@ impl Timekeeper {
         self.keeper.lock().report(clocks())
     }
 
-    /// Takes the leader's answer. `None`: the leader is older.
-    pub(crate) fn follow(&self, time: Option<ClusterTime>, asked_at: Moment) {
+    /// Takes the leader's answer.
+    pub(crate) fn follow(&self, time: ClusterTime, asked_at: Moment) {
         let asked_at_ms = (asked_at.as_nanos() / 1_000_000).cast_signed();
         self.change(|keeper, now| keeper.follow(time, asked_at_ms, now));
     }
 
     /// On the leader: takes the report of another member.
-    pub(crate) fn note(&self, raft_id: u64, report: Option<ClockReport>) {
-        self.keeper.lock().note(raft_id, report, clocks());
+    pub(crate) fn note(&self, raft_id: u64, report: ClockReport) {
+        self.keeper.lock().note(raft_id, report);
     }
 
     /// On the leader: corrects the time by the reports. Returns whether the leader may act on it.
@@ -131,7 +131,7 @@ impl Timekeeper {
         self.keeper.lock().answer(clocks())
     }
 
-    /// `None`: this node has only its own clock.
+    /// `None`: this node does not have the time of its cluster yet.
     fn ahead_ms(&self, now: Clocks) -> Option<i64> {
         let keeper = self.keeper.lock();
         Some(now.machine_ms - now.boot_ms - keeper.base_ms()? - keeper.saved().offset_ms)

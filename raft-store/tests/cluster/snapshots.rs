@@ -320,9 +320,9 @@ async fn a_leader_writes_its_damaged_snapshots_anew_and_the_follower_catches_up(
     Ok(())
 }
 
-/// A node before protocol 6 sends its file unchecked, with a valid checksum of the transfer.
+/// The checksum of the transfer is valid, so only that of the file shows the damage.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_snapshot_of_an_older_leader_is_refused_and_the_follower_goes_on() -> TestResult {
+async fn a_damaged_snapshot_is_refused_and_the_follower_goes_on() -> TestResult {
     let cluster = Cluster::serving(3).await?;
     cluster.tables_agree().await?;
     let leader = cluster.leader().await?;

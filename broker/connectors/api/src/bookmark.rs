@@ -15,7 +15,7 @@ pub struct Bookmark {
     pub identity: Option<String>,
     /// By partition.
     pub places: BTreeMap<i32, Place>,
-    /// Only for a server whose positions can outlive their log. Version 0.5.0 ignores the field, and drops it.
+    /// Only for a server whose positions can outlive their log. The bookmarks of version 0.5.0 lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commits: Option<Commits>,
 }

@@ -266,7 +266,7 @@ pub trait Source: Send {
         Bookmarks::new()
     }
 
-    /// The same as one number above 1, without an identity. A cluster before protocol version 17 keeps only this.
+    /// The same as one number above 1, without an identity. The data of releases before 0.5.0 has only this.
     fn short_bookmark(&self) -> Option<u64> {
         None
     }

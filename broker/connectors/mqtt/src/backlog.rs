@@ -17,7 +17,7 @@ use reader::{Letters, Reader};
 use rounds::Rounds;
 use std::{
     ops::Range,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::Arc,
     task::{Context, Poll},
     time::{Duration, Instant},
 };
@@ -142,9 +142,6 @@ impl BacklogWork {
         }
         relay.extras.letters_end = self.state.end;
         self.tally.set_letters(self.state.count);
-        self.tally
-            .lacks_letters
-            .store(!self.backlog.keeps_letters(), Relaxed);
     }
 
     /// Call it only while no change is on its way, so that no order is executed twice.

@@ -2,6 +2,7 @@
 
 use super::{from_stream::Stored, mapping::Unforwarded, settings::Entry};
 use parking_lot::Mutex;
+use raftmq_config::measures::rounded_time;
 use raftmq_mqtt::text::shell_word;
 use raftmq_plugin_api::Host;
 use raftmq_telemetry::{counters::LossReason, log_limit::LogLimit};
@@ -76,8 +77,6 @@ pub(super) struct Tally {
     letters: AtomicU64,
     /// Whether the position holds at a message that has failed.
     is_held: AtomicBool,
-    /// Whether the cluster is too old to store dead letters, so that no message can be skipped.
-    pub lacks_letters: AtomicBool,
     /// The message that has told of the last gap. The node repeats it after a new local connection.
     last_gap: Mutex<Stored>,
     stream: Mutex<Option<StreamState>>,
@@ -290,7 +289,6 @@ impl Tally {
         let held = "; the position holds until the other broker accepts a new message";
         match entry.stream().filter(|_| entry.reads_stream()) {
             _ if !self.is_held.load(Relaxed) => String::new(),
-            Some(_) if self.lacks_letters.load(Relaxed) => held.to_owned(),
             Some(stream) => format!(
                 "{held}, or you skip this one with 'raftmq ctl stream skip {stream} --bridge {}'",
                 shell_word(&entry.bridge),
@@ -313,8 +311,8 @@ impl Tally {
             .as_ref()
             .and_then(|state| state.letters_end_in_seconds);
         let deadline = seconds.map_or_else(String::new, |seconds| {
-            let minutes = seconds.div_ceil(60);
-            format!("; at the recent rate, the stream drops the oldest in {minutes} min")
+            let time = rounded_time(Duration::from_secs(seconds));
+            format!("; at the recent rate, the stream drops the oldest in {time}")
         });
         Some(format!(
             "bridge {bridge} has dead letters: {count}; 'raftmq ctl stream dead-letters {stream} --bridge {bridge}' \

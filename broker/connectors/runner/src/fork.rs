@@ -11,7 +11,6 @@ use crate::{
     status::State,
 };
 use raftmq_connector_api::Position;
-use raftmq_proto::versions::WITH_SALTS;
 use raftmq_store::{
     ReadLimits, StoredEntry,
     streams::{Stream, StreamId},
@@ -64,11 +63,6 @@ impl Run {
         // The salt of a message goes when the stream drops it.
         let oldest = log.read().stream(stream).map_or(u64::MAX, Stream::first);
         Ok(differs && oldest <= last)
-    }
-
-    /// Whether all nodes know forks.
-    pub fn can_fork(&self) -> bool {
-        self.engine.store.table().read().protocol_in_use() >= WITH_SALTS
     }
 
     /// Gives the connector a new id in its target. That is a new version of the connector, so this run ends.

@@ -139,7 +139,7 @@ impl Run {
         setup.carryover = outbound.carryover.clone();
         let recorder = Recorder::new(ledger);
         // A later runner of this cluster begins its ledger before it opens the target, so this one would have failed.
-        if outbound.is_displaced && self.can_fork() {
+        if outbound.is_displaced {
             return Err(self.unless_stopped(Box::pin(self.fork())).await?);
         }
         setup.next = recorder.progress().next.max(self.connector.forked_at);
@@ -155,7 +155,7 @@ impl Run {
                 ended = working => ended,
                 () = self.grace_has_passed() => Err(Setback::Stop),
             };
-            inbound.end(self, &recorder);
+            inbound.end(&recorder);
             recorder.close();
             Ok(setback)
         };

@@ -13,7 +13,6 @@ use raftmq_plugin_api::{
     Access, AccessRequest, AccessRules, Extensions, Principal, ReadFilter, Ruling, StoredClient,
     TopicRules,
 };
-use raftmq_proto::versions::WITH_FINGERPRINTS;
 use raftmq_store::table::{Session, ShareMember, Table, accounts::Request};
 use std::sync::Arc;
 
@@ -55,7 +54,7 @@ impl<'e> MemberRules<'e> {
 
     /// Whether the member may be denied some topics of its filter.
     pub fn depend_on_topic(&self, table: &Table, client_id: &str, filter: &str) -> bool {
-        let readable = || self.read_filter(table, table.session(client_id)?);
+        let readable = || self.read_filter(table.session(client_id)?);
         Account::restricts_session(table, client_id)
             || readable().is_some_and(|readable| !readable.includes(None, filter))
     }
@@ -82,7 +81,7 @@ impl<'e> MemberRules<'e> {
         roles_on_receiving(account.as_ref(), name).unwrap_or_else(|| {
             let denies =
                 |rules: &Extensions| withholds(rules, client_id, &session.attributes(), name);
-            self.file_on_receiving(table, session, name) != Admission::Denied
+            self.file_on_receiving(session, name) != Admission::Denied
                 || (session.is_persistent && !self.others.is_majority_for(&self.own, denies))
         })
     }
@@ -101,16 +100,14 @@ impl<'e> MemberRules<'e> {
         let account = Account::on_listeners(self.listeners, table, session);
         let roles = self.roles_on_subscribing(account.as_ref(), member.filter);
         let request = AccessRequest::from(Access::Subscribe(member.filter)).in_group(share);
-        let may_subscribe = !self
-            .on_subscribing(table, session, roles, request)
-            .is_denied();
+        let may_subscribe = !self.on_subscribing(session, roles, request).is_denied();
         match roles_on_receiving(account.as_ref(), name) {
             _ if !may_subscribe => Admission::Denied,
             Some(false) => Admission::Denied,
             // A certificate needs the rights to its birth, too.
             _ if sparkplug::birth_of(name).is_some() => Admission::Unknown,
             Some(true) => Admission::Allowed,
-            None => self.file_on_receiving(table, session, name),
+            None => self.file_on_receiving(session, name),
         }
     }
 
@@ -123,14 +120,13 @@ impl<'e> MemberRules<'e> {
     }
 
     /// The rules of the session's node, if they are known.
-    fn rules_of(&self, table: &Table, session: &Session) -> Option<&Extensions> {
-        let rules = self.others.of_node(session.node, &self.own);
-        rules.filter(|_| table.protocol_in_use() >= WITH_FINGERPRINTS)
+    fn rules_of(&self, session: &Session) -> Option<&Extensions> {
+        self.others.of_node(session.node, &self.own)
     }
 
     /// The topics that the file leaves to the client if it has no password. `None`: all.
-    fn read_filter(&self, table: &Table, session: &Session) -> Option<ReadFilter> {
-        let access = self.rules_of(table, session)?.access.as_ref();
+    fn read_filter(&self, session: &Session) -> Option<ReadFilter> {
+        let access = self.rules_of(session)?.access.as_ref();
         let access = access.filter(|access| access.restricts_reading())?;
         let client = session.attributes();
         let is_restricted = !client.superuser && !client.peer_address.is_empty();
@@ -138,12 +134,12 @@ impl<'e> MemberRules<'e> {
         ReadFilter::of(access, &Principal::stored(&session.client_id, &client), "")
     }
 
-    fn file_on_receiving(&self, table: &Table, session: &Session, name: &str) -> Admission {
-        let Some(rules) = self.rules_of(table, session) else {
+    fn file_on_receiving(&self, session: &Session, name: &str) -> Admission {
+        let Some(rules) = self.rules_of(session) else {
             return Admission::Unknown;
         };
         if self
-            .read_filter(table, session)
+            .read_filter(session)
             .is_none_or(|readable| readable.allows(name))
         {
             return Admission::Allowed;
@@ -160,13 +156,12 @@ impl<'e> MemberRules<'e> {
     /// The decision of the member's node on its subscription. That node asks the guards itself.
     fn on_subscribing(
         &self,
-        table: &Table,
         session: &Session,
         roles: Option<bool>,
         request: AccessRequest<'_>,
     ) -> Ruling {
         let file = self
-            .rules_of(table, session)
+            .rules_of(session)
             .and_then(|rules| rules.access.as_ref());
         let client = session.attributes();
         let mut plugins = self.own.authenticators.iter();

@@ -6,7 +6,7 @@
 use crate::node::engine::Engine;
 use parking_lot::Mutex;
 use raftmq_plugin_api::{Extensions, Fingerprint};
-use raftmq_proto::{v1, versions::WITH_FINGERPRINTS};
+use raftmq_proto::v1;
 use raftmq_store::table::{NodeId, Table};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -55,12 +55,9 @@ fn text_of(table: &Table, hash: u64) -> Option<&str> {
 }
 
 impl Engine {
-    /// Compares the rules of `own` with the reports. While a member is too old to report, each node trusts its own rules.
+    /// Compares the rules of `own` with the reports.
     pub(crate) fn other_rules(&self, table: &Table, own: &Extensions) -> OtherRules {
         let mut others = OtherRules::default();
-        if table.protocol_in_use() < WITH_FINGERPRINTS {
-            return others;
-        }
         let own_hash = own
             .fingerprints
             .get(Fingerprint::ACCESS_RULES)

@@ -9,7 +9,6 @@ use super::{
 };
 use raftmq_mqtt::topic;
 use raftmq_plugin_api::{Extensions, ReadFilter, most_general_name};
-use raftmq_proto::versions::WITH_LIVE_FIRST;
 use raftmq_store::table::Table;
 use std::collections::BTreeSet;
 
@@ -67,9 +66,7 @@ impl<'a> ReaderRules<'a> {
 
     /// Answers `Nothing` only if that is certain.
     pub fn topics_left(&self, table: &Table) -> TopicsLeft {
-        let stream = table.stream(self.access.name);
-        let Some((_, stream)) = stream.filter(|_| table.protocol_in_use() >= WITH_LIVE_FIRST)
-        else {
+        let Some((_, stream)) = table.stream(self.access.name) else {
             return TopicsLeft::Unknown;
         };
         let of_rules = self.filters_of_rules();

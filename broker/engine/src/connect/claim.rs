@@ -4,13 +4,12 @@
 use super::Claimant;
 use crate::{
     access::{identity::ClientIdentity, login::LoginCheck},
-    node::engine::Engine,
     scheduler,
     shard::ShardRef,
 };
 use raftmq_config::Durability;
 use raftmq_net::{connect_request::ConnectRequest, listener::Listener, transport::Transport};
-use raftmq_proto::{v1, versions::WITH_ACCOUNTS};
+use raftmq_proto::v1;
 use raftmq_store::ProposeError;
 use raftmq_telemetry::clock::steady_ms;
 use std::{net::SocketAddr, time::Duration};
@@ -69,7 +68,6 @@ pub(super) fn claim_op(
 /// Records in the claim the login, whether the client is exempt from access rules, and which session of another user it
 /// may have.
 pub(super) fn set_rights(
-    engine: &Engine,
     op: &mut v1::Op,
     identity: &ClientIdentity,
     user_guard: Option<v1::UserGuard>,
@@ -88,8 +86,7 @@ pub(super) fn set_rights(
             will.owner.clone_from(&attributes.username);
         }
         claim.login_version = identity.login_version().unwrap_or(0);
-        claim.is_login_checked = identity.check != LoginCheck::Unchecked
-            && engine.store.table().read().protocol_in_use() >= WITH_ACCOUNTS;
+        claim.is_login_checked = identity.check != LoginCheck::Unchecked;
     }
 }
 

@@ -285,12 +285,7 @@ async fn win_session(
         return Err(Refusal::try_again("this node is draining"));
     }
     let mut op = claim::claim_op(request, listener, engine.node_id, stream, peer);
-    claim::set_rights(
-        &engine,
-        &mut op,
-        identity,
-        user_guard.filter(|_| engine.guards_users()),
-    );
+    claim::set_rights(&mut op, identity, user_guard);
     let limits = engine.settings.outbound_limits_of(&request.client_id);
     let in_flight = shard
         .lock()

@@ -114,7 +114,7 @@ pub(super) async fn claim_queue(
         return Ok(None);
     };
     crate::durable::limits::await_room(&engine).await;
-    let limits = crate::durable::limits::limits_of_claim(&engine, settings, request);
+    let limits = crate::durable::limits::limits_of_claim(settings, request);
     let quota = quota_records(&engine, client_id, claim);
     let is_early = quota.is_empty() && is_at_rest(&engine, client_id, won, settings);
     let claimed = Record::Claimed(Owner {

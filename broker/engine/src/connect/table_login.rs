@@ -19,7 +19,7 @@ use raftmq_plugin_api::{
     AUTHENTICATION_TIME_MAX, Basis, ClusterUser, Denial, Evidence, Gate, Grant, LoginKind,
     PasswordMark, secret,
 };
-use raftmq_proto::{v1, versions::WITH_LOGIN_NOTES};
+use raftmq_proto::v1;
 use raftmq_store::table::accounts::{Accounts, Login};
 use raftmq_telemetry::clock::steady_ms;
 use std::{net::SocketAddr, sync::Arc};
@@ -145,7 +145,7 @@ pub(super) async fn note_login(engine: &Engine, identity: &ClientIdentity) {
         .read()
         .accounts()
         .is_worth_noting(&login);
-    if is_news && engine.store.uses_protocol(WITH_LOGIN_NOTES) {
+    if is_news {
         let kind = Some(v1::op::Kind::NoteLogin(login));
         _ = tokio::time::timeout(
             AUTHENTICATION_TIME_MAX,

@@ -129,7 +129,7 @@ mod tests {
         durable::forwarding::carry_all,
         node::router::testing::{Cluster, message},
     };
-    use raftmq_proto::{v1, v1::op::Kind, versions::WITH_SLICES};
+    use raftmq_proto::{v1, v1::op::Kind};
     use raftmq_store::table::BroadcastSizes;
 
     /// [MQTT-3.3.4-2], [MQTT-3.3.4-3]
@@ -140,8 +140,6 @@ mod tests {
             subscriptions_min: 1,
             slice: 1,
         });
-        let version = WITH_SLICES;
-        cluster.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
         let [a, b] = ["a", "b"].map(|client_id| cluster.connect(1, client_id, 60));
         cluster.subscribe("a", "t", 1, 0);
         cluster.subscribe("b", "t", 2, 5);

@@ -150,7 +150,6 @@ fn judge(queues: &Queues, table: &Table, session: SessionId, waited: Duration) -
 mod tests {
     use super::*;
     use crate::node::router::testing::Cluster;
-    use raftmq_proto::v1::{self, op::Kind};
     use raftmq_store::queues::{Growth, Options, Owner, Path, QueueLimits, Room, Source, Target};
 
     /// Runs a round at once, and one after the grace. Returns after each whether the queue, if any, is connected.
@@ -256,8 +255,6 @@ mod tests {
     #[test]
     fn a_walk_ends_the_connections_of_a_dead_node_in_slices_and_need_not_wait_for_the_table() {
         let (mut cluster, all) = (Cluster::up().formed(), 3 * Slice::STEPS);
-        let version = raftmq_proto::versions::WITH_SLICES;
-        cluster.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
         (0..all).for_each(|n| _ = cluster.connect(2, &n.to_string(), 60));
         cluster.lose_node_2();
         let connected = [vec![all], walk(&mut cluster, Queue::is_connected)].concat();

@@ -8,7 +8,7 @@ use crate::node::{
 };
 use raftmq_mqtt::publication::{Origin, Publication};
 use raftmq_plugin_api::token_name;
-use raftmq_proto::{v1, versions::WITH_SLICES};
+use raftmq_proto::v1;
 use raftmq_store::{
     queues::{Path, Queues, Record, Records, Source, TABLE_LOG, Target},
     streams::StreamId,
@@ -30,9 +30,9 @@ pub(crate) fn carry(queues: &Queues, table: &Table, records: &mut Records) -> Ve
         let is_promised = is_delayed && outgoing.message.qos > 0;
         if table.has_streams() && !is_promised {
             let targets = without_full_streams(queues, outgoing, &mut uncaptured);
-            carry_one(table, outgoing, &targets, records);
+            carry_one(outgoing, &targets, records);
         } else {
-            carry_one(table, outgoing, &outgoing.targets, records);
+            carry_one(outgoing, &outgoing.targets, records);
         }
         if records.as_bytes().len() >= ROUND_BYTES {
             break;
@@ -63,7 +63,7 @@ pub(crate) fn carry_places(table: &Table, after: u64, upto: u64, records: &mut R
     let wanted = table
         .outbox_after(after)
         .take_while(|outgoing| outgoing.place <= upto);
-    wanted.for_each(|outgoing| carry_one(table, outgoing, &outgoing.targets, records));
+    wanted.for_each(|outgoing| carry_one(outgoing, &outgoing.targets, records));
 }
 
 /// Moves the rest of the outbox and of the broadcasts into queues that no leader will change any more.
@@ -83,7 +83,7 @@ pub fn carry_all(
     Ok(())
 }
 
-fn carry_one(table: &Table, outgoing: &Outgoing, targets: &[u8], records: &mut Records) {
+fn carry_one(outgoing: &Outgoing, targets: &[u8], records: &mut Records) {
     let origin = match outgoing.kind {
         OutgoingKind::Will => Origin::Will,
         OutgoingKind::Delayed => Origin::Client,
@@ -100,10 +100,6 @@ fn carry_one(table: &Table, outgoing: &Outgoing, targets: &[u8], records: &mut R
     }
     let place = outgoing.place;
     let source = match outgoing.kind {
-        _ if table.protocol_in_use() < WITH_SLICES => Source::Carried {
-            log: TABLE_LOG,
-            place,
-        },
         OutgoingKind::Will | OutgoingKind::Presence => Source::Outbox {
             client: publisher_key(publication.publisher),
             place,

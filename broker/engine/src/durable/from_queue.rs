@@ -25,7 +25,6 @@ use raftmq_mqtt::{
     session::{Delivery, DropReason, InflightState, Pumped, Session, Waiting},
 };
 use raftmq_plugin_api::{Extensions, NoticeKind};
-use raftmq_proto::versions::WITH_BUDGETS;
 use raftmq_store::{
     Urgency,
     queues::{self, Queue, Queues, Record, Stage, Withheld},
@@ -232,11 +231,11 @@ impl Reading<'_> {
         let is_job = !delivery.options().group.is_empty() && self.queues.is_live_first();
         let until_ms = match denying {
             Some(_) if !votes.confirm_topic(topic) => Some(Withheld::INDEFINITELY),
-            Some(_) if is_job => self
-                .engine
-                .end_of_grace_ms()
-                .max(Some(self.now_ms + JOB_GRACE_MS_MIN)),
-            Some(filter) if filter.is_under_review() => self.engine.end_of_grace_ms(),
+            Some(_) if is_job => {
+                let earliest_ms = self.now_ms + JOB_GRACE_MS_MIN;
+                Some(self.engine.end_of_grace_ms().max(earliest_ms))
+            }
+            Some(filter) if filter.is_under_review() => Some(self.engine.end_of_grace_ms()),
             _ => None,
         };
         match until_ms {
@@ -260,21 +259,7 @@ impl Reading<'_> {
         }
     }
 
-    /// A queue of an earlier protocol version cannot grow. Once its limit is reached behind the window, the client gets
-    /// the full window of those versions. One that acknowledges only whole batches would otherwise lose messages.
-    fn open_window_before_overflow(&mut self) {
-        if self.engine.store.uses_protocol(WITH_BUDGETS) {
-            return;
-        }
-        let waiting = self.queue.after(self.cursor.read_upto).len();
-        if waiting > self.queue.limits().waiting_max as usize {
-            self.connection.window.open();
-            self.session.outbound.follow_window(&self.connection.window);
-        }
-    }
-
     fn send(&mut self) {
-        self.open_window_before_overflow();
         self.session.outbound.repeat(
             &mut self.connection.wire(),
             self.now_ms,

@@ -60,10 +60,5 @@ pub fn awaited_on(engine: &Engine, client_id: &str) -> Option<u64> {
 /// The limits of the queue of an imported session, until its client connects.
 pub fn limits_of(engine: &Engine, client_id: &str) -> QueueLimits {
     let limits = engine.settings.outbound_limits_of(client_id);
-    super::limits::queue_limits(
-        engine,
-        &engine.settings,
-        limits,
-        engine.settings.max_inflight,
-    )
+    super::limits::queue_limits(&engine.settings, limits, engine.settings.max_inflight)
 }

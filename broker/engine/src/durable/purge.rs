@@ -1,7 +1,6 @@
 //! Empties the queue of a persistent session for an operator. The session and its subscriptions stay.
 
 use crate::node::engine::Engine;
-use raftmq_proto::versions::WITH_BUDGETS;
 use raftmq_store::{
     QueueLog, Urgency,
     queues::{LAPSED_MAX, Queue, Record, Records, SessionId, SpillRecord},
@@ -16,9 +15,6 @@ pub enum PurgeError {
     /// The client has no session, or an ordinary one.
     #[error("the client has no persistent session")]
     NoQueue,
-    /// A node of an earlier version could not apply the record.
-    #[error("a queue can be emptied only after every node has been upgraded")]
-    NotUpgraded,
     /// This node has lost its place in the cluster. A part of the messages may be gone.
     #[error("the queues cannot be changed at the moment")]
     Unavailable,
@@ -40,9 +36,6 @@ pub async fn purge(engine: &Engine, client_id: &str) -> Result<u64, PurgeError> 
     let log = engine.store.queues();
     let last_number = || log.read().queue(session).map(Queue::last_number);
     last_number().ok_or(PurgeError::NoQueue)?;
-    if !engine.store.uses_protocol(WITH_BUDGETS) {
-        return Err(PurgeError::NotUpgraded);
-    }
     // The spill goes first, or the leader would fill the head from it.
     let spilled = purge_spill(log, session).await?;
     let last = last_number().ok_or(PurgeError::NoQueue)?;

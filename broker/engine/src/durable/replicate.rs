@@ -23,7 +23,6 @@ use raftmq_mqtt::{
     publication::Publication,
     session::Fingerprint,
 };
-use raftmq_proto::versions::WITH_REUSED_IDS;
 use raftmq_store::{
     Pledge, Urgency,
     queues::{Claim, Source, Target},
@@ -83,7 +82,7 @@ impl Publishing<'_> {
         Some(PersistentPublisher {
             key,
             packet_id,
-            fingerprint: fingerprint.filter(|_| self.engine.store.uses_protocol(WITH_REUSED_IDS)),
+            fingerprint,
             claim: cursor.claim,
             client: self
                 .named_publisher(Some(key))

@@ -136,7 +136,6 @@ mod tests {
         jobs::stale::tests::{length, member, revision},
         node::router::testing::Cluster,
     };
-    use raftmq_proto::{v1, versions::WITH_LIVE_FIRST};
 
     /// A member whose three jobs are withheld.
     fn denied_member(cluster: &mut Cluster) -> Claim {
@@ -168,12 +167,6 @@ mod tests {
     #[test]
     fn a_withheld_job_waits_for_another_member_and_goes_there_once() {
         let mut cluster = Cluster::up().formed();
-        cluster.run(
-            1,
-            v1::op::Kind::UseProtocol(v1::UseProtocol {
-                version: WITH_LIVE_FIRST,
-            }),
-        );
         cluster.record(Record::LiveFirst);
         let denied = denied_member(&mut cluster);
         pass(&mut cluster);

@@ -5,10 +5,7 @@
 
 use super::engine::Engine;
 use raftmq_plugin_api::{Agreement, Extensions, FileReport, Fingerprint};
-use raftmq_proto::{
-    v1,
-    versions::{WITH_FINGERPRINTS, WITH_LIVE_FIRST},
-};
+use raftmq_proto::v1;
 use raftmq_store::table::{NodeId, Table};
 
 /// The longest text of access rules in a report: about 15,000 rules. Each other node parses it while a shard waits.
@@ -30,12 +27,9 @@ impl Engine {
     /// See [`Host::agreement`](raftmq_plugin_api::Host::agreement). Locks the table.
     pub fn agreement(&self, part: &str, own: Option<Fingerprint>) -> Agreement {
         let table = self.store.table().read();
-        if table.protocol_in_use() < WITH_FINGERPRINTS {
-            // Nobody reports, so each node trusts its own files. But a table that is behind can show an old protocol.
-            return match self.lease.is_held() {
-                true => Agreement::Majority,
-                false => Agreement::Split,
-            };
+        // Such a table may lack the other nodes and their reports.
+        if !self.store.is_migrated() {
+            return Agreement::Split;
         }
         // No node reports while none has such a file.
         if own.is_none() && !table.has_fingerprints() {
@@ -61,8 +55,7 @@ impl Engine {
         let text = &*extensions.rule_text.as_ref()?.text;
         let own = extensions.fingerprints.get(Fingerprint::ACCESS_RULES)?;
         let mut others = self.reports_of_others(table, Fingerprint::ACCESS_RULES);
-        let is_due = table.protocol_in_use() >= WITH_LIVE_FIRST
-            && text.len() <= RULE_TEXT_BYTES_MAX
+        let is_due = text.len() <= RULE_TEXT_BYTES_MAX
             && others.any(|report| matches!(report, FileReport::Has(hash) if hash != *own));
         is_due.then_some(text)
     }
@@ -70,9 +63,6 @@ impl Engine {
     /// The command that brings this node's report up to date, if it needs one. Locks the table.
     pub(crate) fn due_fingerprints(&self, extensions: &Extensions) -> Option<v1::Op> {
         let table = self.store.table().read();
-        if table.protocol_in_use() < WITH_FINGERPRINTS {
-            return None;
-        }
         let rules = self.due_rule_text(&table, extensions).unwrap_or_default();
         let text_of = |part: &str| match part == Fingerprint::ACCESS_RULES {
             true => rules,

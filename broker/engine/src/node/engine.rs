@@ -21,7 +21,6 @@ use crate::cluster_port::ClusterPort;
 use raftmq_mqtt::budget::{Budget, Part};
 use raftmq_net::{engine_settings::EngineSettings, listener::Listener};
 use raftmq_plugin_api::ExtensionsCell;
-use raftmq_proto::versions::{WITH_SUSPENSION, WITH_USER_GUARDS};
 use raftmq_store::{Lease, Store};
 use raftmq_telemetry::counters::LossReason;
 use std::{
@@ -151,17 +150,10 @@ impl Engine {
         self.budget.of(Part::Replication).set_used(bytes);
     }
 
-    /// Whether the cluster uses the commands and records of [`WITH_USER_GUARDS`]. Locks the table.
-    pub(crate) fn guards_users(&self) -> bool {
-        self.store.table().read().protocol_in_use() >= WITH_USER_GUARDS
-    }
-
-    /// When the parts of a session that are denied now end for good. `None` while a member is too old to keep them.
-    pub(crate) fn end_of_grace_ms(&self) -> Option<u64> {
+    /// When the parts of a session that are denied now end for good.
+    pub(crate) fn end_of_grace_ms(&self) -> u64 {
         let grace_ms = self.settings.revocation_grace.as_millis() as u64;
-        self.store
-            .uses_protocol(WITH_SUSPENSION)
-            .then(|| raftmq_telemetry::clock::steady_ms() + grace_ms)
+        raftmq_telemetry::clock::steady_ms() + grace_ms
     }
 
     /// Whether any session has suspended subscriptions or withheld messages. Locks the queues and the table.

@@ -12,10 +12,7 @@ use crate::{
     node::{account_news::AccountChanges, engine::Engine, ids::shard_of},
     scheduler,
     session::{entries::SessionKey, stream_readers::Source},
-    shard::subscribe::{
-        Subscriptions,
-        removal::{Cause, unsubscribe_op},
-    },
+    shard::subscribe::{Subscriptions, removal::Cause},
 };
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_proto::v1;
@@ -222,14 +219,11 @@ impl Subscriptions<'_> {
             });
         }
         let client_id = entry.client_id.clone();
-        let ops = commands_for(self.engine, &client_id, entry.ownership.epoch(), &verdict);
-        // The commands decide, because the protocol version can rise at any moment.
-        let cause = match ops.last().and_then(|op| op.kind.as_ref()) {
-            None => return,
-            Some(v1::op::Kind::Suspend(_)) => Cause::Suspended,
-            Some(_) => Cause::Denied,
+        let epoch = entry.ownership.epoch();
+        let Some(op) = command_for(self.engine, &client_id, epoch, &verdict) else {
+            return;
         };
-        let Some((removal, _)) = self.begin_removal(key, verdict.denied, cause) else {
+        let Some((removal, _)) = self.begin_removal(key, verdict.denied, Cause::Suspended) else {
             return;
         };
         let resumed = verdict
@@ -240,10 +234,7 @@ impl Subscriptions<'_> {
         let engine = self.engine.clone();
         let me = self.me.clone();
         scheduler::spawn(async move {
-            let mut outcome = None;
-            for op in ops {
-                outcome = engine.proposer.propose(op).await.ok();
-            }
+            let outcome = engine.proposer.propose(op).await.ok();
             me.enter(|shard| {
                 let mut subscriptions = shard.subscriptions();
                 if let Some(Outcome::Unsubscribed { existed }) = outcome {
@@ -262,61 +253,38 @@ impl Subscriptions<'_> {
     }
 }
 
-/// The commands that apply a verdict. Logs it. While a member is too old to suspend, the denied parts end at once.
-pub(super) fn commands_for(
+/// The command that applies a verdict, unless that is empty. Logs it.
+pub(super) fn command_for(
     engine: &Engine,
     client_id: &str,
     epoch: u64,
     verdict: &Verdict,
-) -> Vec<v1::Op> {
-    let mut ops = Vec::new();
-    match engine.end_of_grace_ms() {
-        _ if verdict.is_empty() => {}
-        Some(until_ms) => ops.push(v1::Op {
-            kind: Some(v1::op::Kind::Suspend(v1::Suspend {
-                client_id: client_id.to_owned(),
-                epoch,
-                denied: verdict.denied.clone(),
-                allowed: verdict.allowed.clone(),
-                is_will_allowed: verdict.is_will_allowed,
-                until_ms,
-            })),
-        }),
-        None => {
-            if verdict.denies_will() && engine.guards_users() {
-                let client_id = client_id.to_owned();
-                ops.push(v1::Op {
-                    kind: Some(v1::op::Kind::DropWill(v1::DropWill { client_id, epoch })),
-                });
-            }
-            if !verdict.denied.is_empty() {
-                ops.push(unsubscribe_op(client_id, epoch, verdict.denied.clone()));
-            }
-        }
+) -> Option<v1::Op> {
+    if verdict.is_empty() {
+        return None;
     }
-    if !ops.is_empty() {
-        log(engine, client_id, verdict);
-    }
-    ops
+    log(client_id, verdict);
+    let kind = Some(v1::op::Kind::Suspend(v1::Suspend {
+        client_id: client_id.to_owned(),
+        epoch,
+        denied: verdict.denied.clone(),
+        allowed: verdict.allowed.clone(),
+        is_will_allowed: verdict.is_will_allowed,
+        until_ms: engine.end_of_grace_ms(),
+    }));
+    Some(v1::Op { kind })
 }
 
-fn log(engine: &Engine, client_id: &str, verdict: &Verdict) {
+fn log(client_id: &str, verdict: &Verdict) {
     let Some(left_out) = REVOKED.admit(Instant::now()) else {
         return;
     };
     let left_out = Some(left_out).filter(|count| *count > 0);
-    let (of_denied, of_will) = match engine.end_of_grace_ms() {
-        Some(_) => (
-            "subscriptions suspended: access rules deny them to their client now",
-            "a will is withheld: its client may no longer publish it",
-        ),
-        None => (
-            "subscriptions ended: access rules deny them to their client now",
-            "a will ended: its client may no longer publish it",
-        ),
-    };
     for (subscriptions, message) in [
-        (&verdict.denied, of_denied),
+        (
+            &verdict.denied,
+            "subscriptions suspended: access rules deny them to their client now",
+        ),
         (
             &verdict.allowed,
             "subscriptions resumed: access rules allow them again",
@@ -333,6 +301,10 @@ fn log(engine: &Engine, client_id: &str, verdict: &Verdict) {
         }
     }
     if verdict.denies_will() {
-        tracing::info!(client_id, left_out, "{of_will}");
+        tracing::info!(
+            client_id,
+            left_out,
+            "a will is withheld: its client may no longer publish it"
+        );
     }
 }

@@ -6,7 +6,7 @@
 //! differ, it begins again whenever a node reports other rules.
 
 use super::{
-    connected::{Change, commands_for},
+    connected::{Change, command_for},
     votes::Votes,
     withhold::{needs_reinstating, reinstate, withhold_denied},
 };
@@ -283,15 +283,15 @@ impl Absent {
     /// Returns `None` if the cluster has not decided. The epoch protects a client that has returned meanwhile.
     async fn enforce(self, engine: &Engine, extensions: &Extensions) -> Option<()> {
         let (client_id, epoch) = (&*self.client_id, self.claim.epoch);
-        for op in commands_for(engine, client_id, epoch, &self.verdict) {
-            if engine.proposer.propose(op).await.ok()? == Outcome::Refused(Refusal::NodeNotUp) {
-                return None;
-            }
+        if let Some(op) = command_for(engine, client_id, epoch, &self.verdict)
+            && engine.proposer.propose(op).await.ok()? == Outcome::Refused(Refusal::NodeNotUp)
+        {
+            return None;
         }
         if self.keeps_all {
             return reinstate(engine, self.claim).await.ok();
         }
-        let (Some(rights), true) = (&self.rights, engine.guards_users()) else {
+        let Some(rights) = &self.rights else {
             return Some(());
         };
         let receiver = Receiver::Stored(extensions.access.as_ref(), client_id, &self.attributes);

@@ -95,13 +95,12 @@ pub(crate) async fn reinstate(engine: &Engine, mut claim: Claim) -> Result<(), R
 }
 
 /// Withholds the messages on denied topics, unless the queue has a later claim. The jobs of share groups stay for the
-/// other members, and so do the QoS 2 messages that the client may have seen. Needs `WITH_USER_GUARDS`.
+/// other members, and so do the QoS 2 messages that the client may have seen.
 pub(crate) async fn withhold_denied(
     engine: &Engine,
     mut claim: Claim,
     is_denied: impl Fn(&str) -> bool,
 ) -> Result<(), RecordsLost> {
-    debug_assert!(engine.guards_users());
     let log = engine.store.queues();
     let mut upto = 0;
     loop {
@@ -134,14 +133,10 @@ pub(crate) async fn withhold_denied(
             continue;
         }
         let mut records = Records::default();
-        let numbers = &numbers;
-        records.push(&match engine.end_of_grace_ms() {
-            Some(until_ms) => Record::Withheld {
-                claim,
-                until_ms,
-                numbers,
-            },
-            None => Record::Denied { claim, numbers },
+        records.push(&Record::Withheld {
+            claim,
+            until_ms: engine.end_of_grace_ms(),
+            numbers: &numbers,
         });
         log.proposer().propose(records, Urgency::Awaited).await?;
     }

@@ -27,10 +27,7 @@ use crate::{
     },
 };
 use raftmq_platform::clock::until_tick;
-use raftmq_proto::{
-    v1,
-    versions::{WITH_LIVE_FIRST, WITH_SPILLS},
-};
+use raftmq_proto::v1;
 use raftmq_store::{
     RecordsLost, Urgency,
     queues::{Queues, Record, Records, Room},
@@ -79,7 +76,7 @@ impl Work {
         (queues, table): (&Queues, &Table),
         records: &mut Records,
     ) {
-        limits::follow_calendar(queues, table, calendar_offset_ms(), records);
+        limits::follow_calendar(queues, calendar_offset_ms(), records);
         if table.streams_version() == 0 {
             return;
         }
@@ -87,8 +84,11 @@ impl Work {
             Instant::now(),
             engine.store.queues().stream_shortfall_bytes(),
         );
-        crate::streams::budget_readers(queues, table, records);
-        self.has_salted = self.has_salted || crate::streams::renew_salt(table, records);
+        crate::streams::budget_readers(queues, records);
+        if !self.has_salted {
+            crate::streams::renew_salt(records);
+            self.has_salted = true;
+        }
         limits::enforce(queues, table, steady_ms(), records);
         // Spills give way first.
         let missing_bytes = missing_bytes.saturating_sub(spill_limits::evictable_bytes(queues));
@@ -197,13 +197,11 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
         {
             engine.queue_duties.wake();
         }
-        if !queues.is_live_first() && table.protocol_in_use() >= WITH_LIVE_FIRST {
+        if !queues.is_live_first() {
             records.push(&Record::LiveFirst);
         }
         if let Some(room) = room {
             work.set_room(room, &queues, &mut records);
-        }
-        if let Some(room) = room.filter(|_| table.protocol_in_use() >= WITH_SPILLS) {
             let offer = Offer {
                 setting: engine.settings.max_queued_disk_bytes,
                 disks: &disks,

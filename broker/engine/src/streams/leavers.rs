@@ -319,7 +319,7 @@ mod tests {
             records
         };
         let early = records_after(&mut cluster, Standing::Suspended);
-        assert!(early.is_empty(), "an older node could not apply it");
+        assert!(early.is_empty(), "the queues have the rules of old logs");
         cluster.record(Record::LiveFirst);
         for standing in [Standing::Suspended, Standing::Live] {
             let records = records_after(&mut cluster, standing);

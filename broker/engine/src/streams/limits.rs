@@ -3,7 +3,6 @@
 //! The state itself keeps the limit in bytes, because that needs neither a clock nor a disk.
 
 use super::push_definitions;
-use raftmq_proto::versions::WITH_CALENDAR;
 use raftmq_store::{
     queues::{Queues, Record, Records},
     streams::{Stream, StreamId, StreamRecord},
@@ -37,13 +36,8 @@ pub(crate) fn enforce(queues: &Queues, table: &Table, now_ms: u64, records: &mut
 }
 
 /// Makes the times of further messages follow a jump of the calendar.
-pub(crate) fn follow_calendar(
-    queues: &Queues,
-    table: &Table,
-    offset_ms: i64,
-    records: &mut Records,
-) {
-    if queues.calendar_offset_ms() != offset_ms && table.protocol_in_use() >= WITH_CALENDAR {
+pub(crate) fn follow_calendar(queues: &Queues, offset_ms: i64, records: &mut Records) {
+    if queues.calendar_offset_ms() != offset_ms {
         records.push(&Record::Stream(StreamRecord::Calendar { offset_ms }));
     }
 }

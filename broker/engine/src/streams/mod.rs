@@ -46,7 +46,6 @@ pub(crate) use node_readers::Readers;
 pub use operations::Streams;
 pub use raftmq_store::StreamError;
 
-use raftmq_proto::versions::{WITH_LIVE_FIRST, WITH_SALTS, WITH_TENANT_LIMITS};
 use raftmq_store::{
     queues::{Queues, Record, Records},
     streams::{Limits, Salts, StreamId, StreamRecord, When, encode_connectors, encode_limits},
@@ -84,13 +83,11 @@ pub const INCOMPLETE: &str = "$SYS/import-in-progress";
 /// A subscription outlives its stream, and reads a new stream of that name from the beginning. So its reader comes with the
 /// definition, whether or not its client is connected. An imported stream gets the positions of its backup instead.
 pub fn push_definitions(queues: &Queues, table: &Table, records: &mut Records) {
-    budget_readers(queues, table, records);
+    budget_readers(queues, records);
     if !queues.are_streams_salted() {
-        // Without this, the first messages of a new cluster could get the long ids of protocol version 16.
-        if table.protocol_in_use() >= WITH_LIVE_FIRST {
-            records.push(&Record::LiveFirst);
-        }
-        renew_salt(table, records);
+        // Without this, the first messages of a new cluster could get the long ids of old logs.
+        records.push(&Record::LiveFirst);
+        renew_salt(records);
     }
     let limits = table.streams().map(|(id, it)| (id, Limits::from(it)));
     records.push(&Record::Stream(StreamRecord::Defined {
@@ -119,20 +116,15 @@ pub fn push_definitions(queues: &Queues, table: &Table, records: &mut Records) {
     }
 }
 
-/// Gives the readers a room of their own, as soon as all nodes know it.
-pub(crate) fn budget_readers(queues: &Queues, table: &Table, records: &mut Records) {
-    if !queues.are_readers_budgeted() && table.protocol_in_use() >= WITH_TENANT_LIMITS {
+/// Gives the readers a room of their own, unless they have it.
+pub(crate) fn budget_readers(queues: &Queues, records: &mut Records) {
+    if !queues.are_readers_budgeted() {
         records.push(&Record::Stream(StreamRecord::Budgeted));
     }
 }
 
-/// Gives the further messages of all streams a new salt for their ids. Returns `false` while a node does not know salts.
-pub(crate) fn renew_salt(table: &Table, records: &mut Records) -> bool {
-    let is_known = table.protocol_in_use() >= WITH_SALTS;
-    if is_known {
-        records.push(&Record::Stream(StreamRecord::Salted {
-            salt: rand::random(),
-        }));
-    }
-    is_known
+/// Gives the further messages of all streams a new salt for their ids.
+pub(crate) fn renew_salt(records: &mut Records) {
+    let salt = rand::random();
+    records.push(&Record::Stream(StreamRecord::Salted { salt }));
 }

@@ -2,11 +2,7 @@
 
 use super::{StreamError, counts::StreamCounts, message::StreamMessage, push_definitions};
 use crate::node::engine::Engine;
-use raftmq_proto::versions::WITH_DELIVERY_LIMITS;
-use raftmq_proto::{
-    v1,
-    versions::{WITH_CALENDAR, WITH_SALTS, WITH_STREAMS},
-};
+use raftmq_proto::v1;
 use raftmq_store::streams::LetterOrder;
 use raftmq_store::{
     Urgency,
@@ -63,20 +59,12 @@ impl Streams {
     /// present time.
     ///
     /// # Errors
-    /// [`StreamError::NotUpgraded`] until the cluster can use the protocol of streams, and others.
+    /// [`StreamError`].
     pub async fn add(&self, mut stream: v1::Stream) -> Result<StreamId, StreamError> {
         streams::check(&stream).map_err(StreamError::Invalid)?;
         // The stream of a backup keeps the filters that its version took.
         if stream.created_at_ms == 0 {
             self.check_filters(&stream.filters, &[])?;
-        }
-        if let Err(obstacle) = self.0.store.use_protocol(WITH_STREAMS).await {
-            return Err(match self.0.store.health() {
-                health if !health.state.is_current() && !self.0.lease.is_held() => {
-                    StreamError::Unavailable(format!("this node does not serve: {health}"))
-                }
-                _ => StreamError::NotUpgraded(obstacle),
-            });
         }
         if stream.created_at_ms == 0 {
             stream.created_at_ms = wall_clock_ms();
@@ -108,11 +96,10 @@ impl Streams {
             name.clone_into(&mut stream.name);
             streams::check(&stream).map_err(StreamError::Invalid)?;
             self.check_filters(&stream.filters, &read.filters)?;
-            let is_checked = self.0.store.table().read().protocol_in_use() >= WITH_CALENDAR;
             let kind = v1::op::Kind::SetStream(v1::SetStream {
                 stream: Some(stream),
                 is_new: false,
-                replaces: is_checked.then_some(read),
+                replaces: Some(read),
             });
             match self.0.proposer.propose(v1::Op { kind: Some(kind) }).await? {
                 Outcome::Refused(Refusal::StreamChanged) => {}
@@ -127,7 +114,7 @@ impl Streams {
     /// true times again.
     ///
     /// # Errors
-    /// [`StreamError::NotUpgraded`] while a member is older, and others.
+    /// [`StreamError`].
     pub async fn repair_times(&self) -> Result<(), StreamError> {
         // Only a node that has served has the cluster's time.
         let health = self.0.store.health();
@@ -136,8 +123,6 @@ impl Streams {
                 "this node does not serve: {health}"
             )));
         }
-        let upgraded = self.0.store.use_protocol(WITH_CALENDAR).await;
-        upgraded.map_err(StreamError::NotUpgraded)?;
         // The leader of the queues may not have recorded the last jump of the calendar yet.
         let (mut records, offset_ms) = (Records::default(), calendar_offset_ms());
         let repair = StreamRecord::Retimed { at_ms: steady_ms() };
@@ -154,7 +139,6 @@ impl Streams {
     /// # Errors
     /// [`StreamError`].
     pub async fn delete(&self, name: &str) -> Result<(), StreamError> {
-        // A cluster with an earlier protocol has no stream, and must not get the command.
         self.find(name).await?;
         let delete = v1::DeleteStream { name: name.into() };
         let kind = v1::op::Kind::DeleteStream(delete);
@@ -202,7 +186,7 @@ impl Streams {
     /// Sets a group's limit on the deliveries of one job; 0: none. Adds the `dead_letters` of a backup.
     ///
     /// # Errors
-    /// [`StreamError::NoReader`], [`StreamError::NotUpgraded`] while a member is older, and others.
+    /// [`StreamError::NoReader`], and others.
     pub async fn limit(
         &self,
         name: &str,
@@ -210,7 +194,7 @@ impl Streams {
         deliveries_max: u32,
         dead_letters: &[u64],
     ) -> Result<(), StreamError> {
-        let stream = self.with_limits(name, reader).await?;
+        let stream = self.with_group(name, reader).await?;
         let dead_letters = &Vec::from_iter(dead_letters.iter().flat_map(|it| it.to_le_bytes()));
         self.record(StreamRecord::Limited {
             stream,
@@ -231,7 +215,7 @@ impl Streams {
         reader: ReaderKey<'_>,
         order: LetterOrder,
     ) -> Result<(), StreamError> {
-        let stream = self.with_limits(name, reader).await?;
+        let stream = self.with_group(name, reader).await?;
         let record = StreamRecord::LettersOrdered {
             stream,
             reader,
@@ -246,27 +230,20 @@ impl Streams {
     /// Proposes a record about the dead letters of a bridge.
     ///
     /// # Errors
-    /// [`StreamError::Full`] while a member is older, and others.
+    /// [`StreamError`].
     pub async fn record_for_bridge(&self, record: StreamRecord<'_>) -> Result<(), StreamError> {
         if !self.0.store.queues().read().are_streams_salted() {
-            let upgraded = self.0.store.use_protocol(WITH_SALTS).await;
-            upgraded.map_err(|why| {
-                StreamError::Full(format!(
-                    "a bridge has dead letters only after the upgrade, but {why}"
-                ))
-            })?;
             self.record_definitions().await?;
         }
         self.record(record).await
     }
 
-    /// The stream, if it has this group and all members know limits on deliveries.
-    async fn with_limits(&self, name: &str, group: ReaderKey<'_>) -> Result<StreamId, StreamError> {
+    /// The stream, if it has this group.
+    async fn with_group(&self, name: &str, group: ReaderKey<'_>) -> Result<StreamId, StreamError> {
         check_is_of_clients(group)?;
         let stream = self.current(name).await?;
         self.position(stream, group).ok_or(StreamError::NoReader)?;
-        let upgraded = self.0.store.use_protocol(WITH_DELIVERY_LIMITS).await;
-        upgraded.map(|_| stream).map_err(StreamError::NotUpgraded)
+        Ok(stream)
     }
 
     /// The messages that a stream has captured, and those that it did not take from this node. Locks the queues.

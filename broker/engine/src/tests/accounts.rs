@@ -6,10 +6,7 @@ use crate::{
     session::{connection::Next, replay::RetainedRequest},
 };
 use raftmq_mqtt::codec::QoS;
-use raftmq_proto::{
-    v1::{self, account_change::Kind},
-    versions::WITH_ACCOUNTS,
-};
+use raftmq_proto::v1::{self, account_change::Kind};
 use raftmq_store::table::Outcome;
 use std::sync::Arc;
 
@@ -43,7 +40,7 @@ pub(super) fn change_accounts(engine: &Arc<Engine>, changes: Vec<Kind>) {
             .enable_all()
             .build();
         runtime.expect("a runtime").block_on(async {
-            until(|| engine.store.table().read().protocol_in_use() >= WITH_ACCOUNTS).await;
+            until(|| engine.lease.is_held()).await;
             engine.proposer.propose(v1::Op { kind }).await
         })
     });

@@ -23,7 +23,7 @@ const PERSISTENT: Connect = Connect {
     ..MEMBER
 };
 
-/// A node with the present protocol, and a publisher.
+/// A node whose queues have the present rules, and a publisher.
 fn start() -> (Rig, Client) {
     let rig = Rig::start();
     let publisher = rig.client("publisher");

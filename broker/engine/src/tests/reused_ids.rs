@@ -2,7 +2,6 @@
 
 use super::rig::*;
 use raftmq_config::{Config, Durability};
-use raftmq_proto::versions::WITH_REUSED_IDS;
 
 const DUP: u8 = 0x08;
 const ALIAS: &[u8] = &[3, 0x23, 0, 1];
@@ -17,15 +16,10 @@ fn plain(topic: &str, payload: &str) -> Vec<u8> {
     message(0, topic, NO_PROPERTIES, payload)
 }
 
-/// A node that uses this protocol, and a subscriber of all topics with QoS 0.
-fn start(protocol: u32, change: impl FnOnce(&mut Config)) -> (Rig, Client) {
-    let rig = Rig::with_config(Default::default(), |config| {
-        config.cluster.max_protocol_version = protocol;
-        change(config);
-    });
+/// A node, and a subscriber of all topics with QoS 0.
+fn start(change: impl FnOnce(&mut Config)) -> (Rig, Client) {
+    let rig = Rig::with_config(Default::default(), change);
     let reader = rig.client("reader");
-    let engine = rig.engine().clone();
-    reader.task(move |_| async move { until(|| engine.store.uses_protocol(protocol)).await });
     let filter = [PACKET_ID, NO_PROPERTIES, &string("#"), &[0]];
     reader.send(&packet(SUBSCRIBE, &filter));
     reader.receive(SUBACK);
@@ -66,7 +60,7 @@ fn arrivals(rig: &Rig, reader: &Client, packets: &[Vec<u8>]) -> String {
 #[test]
 fn another_topic_or_payload_arrives_and_its_resend_does_not() {
     for durability in [Durability::Disk, Durability::Memory] {
-        let (rig, reader) = start(WITH_REUSED_IDS, |config| config.mqtt.sessions = durability);
+        let (rig, reader) = start(|config| config.mqtt.sessions = durability);
         let packets = [
             plain("t", "a"),
             message(DUP, "t", NO_PROPERTIES, "b"),
@@ -83,7 +77,7 @@ fn another_topic_or_payload_arrives_and_its_resend_does_not() {
 
 #[test]
 fn the_topic_counts_as_the_client_has_written_it() {
-    let (rig, reader) = start(WITH_REUSED_IDS, |_| {});
+    let (rig, reader) = start(|_| {});
     let delayed = plain("$delayed/3600/t", "a");
     let packets = [delayed.clone(), delayed, plain("t", "a")];
     assert_eq!(arrivals(&rig, &reader, &packets), "a");
@@ -93,7 +87,7 @@ fn the_topic_counts_as_the_client_has_written_it() {
 
 #[test]
 fn only_the_payload_counts_if_a_packet_has_only_an_alias() {
-    let (rig, reader) = start(WITH_REUSED_IDS, |_| {});
+    let (rig, reader) = start(|_| {});
     let packets = [message(0, "t", ALIAS, "a"), message(DUP, "", ALIAS, "a")];
     assert_eq!(arrivals(&rig, &reader, &packets), "a");
 
@@ -107,7 +101,7 @@ fn only_the_payload_counts_if_a_packet_has_only_an_alias() {
 
 #[test]
 fn a_refused_new_message_frees_the_identifier_in_the_queues_too() {
-    let (rig, reader) = start(WITH_REUSED_IDS, |_| {});
+    let (rig, reader) = start(|_| {});
     let _first = resume_with(&rig, &plain("t", "a"), 0);
     let device = resume_with(&rig, &message(DUP, "", ALIAS, "b"), 0x80);
     device.send(&plain("t", "a"));
@@ -115,18 +109,10 @@ fn a_refused_new_message_frees_the_identifier_in_the_queues_too() {
     assert_eq!(finish(&device, &reader), "aa");
 }
 
-/// Older nodes could not read the record.
-#[test]
-fn the_identifier_alone_decides_under_an_older_protocol() {
-    let (rig, reader) = start(WITH_REUSED_IDS - 1, |_| {});
-    let packets = [plain("t", "a"), plain("t", "b")];
-    assert_eq!(arrivals(&rig, &reader, &packets), "a");
-}
-
 /// The numbers are those of XXH32. Disks hold them, so another function would double each resend after an upgrade.
 #[test]
 fn the_stored_fingerprint_is_pinned() {
-    let (rig, _reader) = start(WITH_REUSED_IDS, |_| {});
+    let (rig, _reader) = start(|_| {});
     let _device = resume_with(&rig, &plain("a", "abc"), 0);
     let queues = rig.engine().store.queues().read();
     let stored = queues.iter().flat_map(|(_, queue)| queue.fingerprints());

@@ -2,7 +2,7 @@
 
 use super::rig::*;
 use crate::node::engine::Engine;
-use raftmq_proto::{v1, versions::WITH_MISSED_JOBS};
+use raftmq_proto::v1;
 use raftmq_store::{
     queues::{Record, Records},
     streams::{Reader, ReaderKey, StreamId, StreamRecord},
@@ -25,7 +25,6 @@ fn a_group_has_missed_the_jobs_that_are_dropped_between_their_booking_and_their_
     let (publisher, worker) = (rig.client("publisher"), rig.client("worker"));
     let engine = rig.engine().clone();
     let stream = worker.task(|_| async move {
-        until(|| engine.store.table().read().protocol_in_use() >= WITH_MISSED_JOBS).await;
         let stream = v1::Stream {
             name: "s".into(),
             filters: vec!["t".into()],

@@ -348,11 +348,6 @@ impl Window {
         debug_assert!(self.size <= self.max);
     }
 
-    /// Widens the window to its upper bound. It goes on adapting from there.
-    pub fn open(&mut self) {
-        self.size = self.max;
-    }
-
     fn grow_to(&mut self, size: u32) {
         self.size = saturated(size).clamp(self.size, self.max);
     }

@@ -8,7 +8,6 @@ use raftmq_mqtt::{
     stream_filter::{BridgeStamp, Stamps},
 };
 use raftmq_plugin_api::{Backlog, LetterChange, LetterState, StoredPublish};
-use raftmq_proto::versions::WITH_SALTS;
 use raftmq_store::{
     ReadLimits, StoredEntry,
     streams::{LetterOrder, Reader, ReaderKey, Stream, StreamId, StreamRecord, encode_letters},
@@ -151,11 +150,6 @@ impl Backlog for BridgeBacklog {
             });
             Ok(all.collect())
         })
-    }
-
-    fn keeps_letters(&self) -> bool {
-        let engine = self.engine.upgrade();
-        engine.is_none_or(|engine| engine.store.table().read().protocol_in_use() >= WITH_SALTS)
     }
 
     fn letters(&self) -> LetterState {

@@ -6,7 +6,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1 as proto;
-use raftmq_proto::versions::WITH_LEASE_STREAM;
 use tonic::{Status, Streaming};
 
 use crate::clock::{Moment, millis};
@@ -165,9 +164,6 @@ impl Renewal {
             Some((_, mut stream)) => (stream.ask(request).await?, stream),
             None => {
                 let (mut client, _) = self.leader.client(id, member)?;
-                if self.local.peer_versions.common(member.node_id) < Some(WITH_LEASE_STREAM) {
-                    return Ok(client.lease(request).await?.into_inner());
-                }
                 let mut stream = Exchanges::open(request, |all| client.leases(all)).await?;
                 (stream.reply().await?, stream)
             }
@@ -208,7 +204,9 @@ impl Renewal {
             self.lease
                 .cut(asked_at + Duration::from_millis(reply.lease_ms));
         }
-        self.leases.time.follow(reply.time, asked_at);
+        if let Some(time) = reply.time {
+            self.leases.time.follow(time, asked_at);
+        }
         if let Some(report) = reply.queues {
             self.queue_health.heard(report, asked_at);
         }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use raftmq_proto::v1::{NodeDelay, PeerDelay, PingReply, PingRequest};
-use raftmq_proto::versions::WITH_STANDBY;
 use raftmq_telemetry::latency::Histogram;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -165,7 +164,12 @@ impl Pings {
     }
 
     /// Keeps one task for each life of another node. Runs as long as the store.
+    ///
+    /// A cluster whose heartbeat outlasts the longest wait for a ping accepts slow nodes, and sends none.
     pub(crate) async fn run(self: Arc<Self>) {
+        if self.timing.heartbeat > SLOT {
+            return;
+        }
         let mut changes = self.followers.lives.subscribe();
         let mut tasks = JoinSet::new();
         let mut followed = BTreeSet::new();
@@ -208,7 +212,7 @@ impl Pings {
     fn can_observe(&self, node_id: u64) -> bool {
         let lease_end = self.followers.lease.end();
         lease_end.is_some_and(|end| Moment::now().since(end) < SLOT)
-            && self.followers.local.peer_versions.common(node_id) >= Some(WITH_STANDBY)
+            && self.followers.local.peer_versions.common(node_id).is_some()
     }
 
     async fn ping(&self, life: LifeId, stream: &mut Option<Stream>, paused_at: Moment) {

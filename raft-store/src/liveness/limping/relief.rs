@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use raftmq_platform::clock::{calendar_offset_ms, steady_ms, until_tick};
 use raftmq_proto::v1::{self as proto, Op, op::Kind};
-use raftmq_proto::versions::{WITH_LASTING_UNDRAIN, WITH_STANDBY};
 
 use super::policy::{Action, Observation, Policy};
 use super::reports::{Pace, Reports};
@@ -53,7 +52,7 @@ impl Relief {
             .iter()
             .filter(|(_, action)| *action == Action::Evict);
         *self.duties.evicted.lock() = evicted.map(|(node, _)| *node).collect();
-        if !self.transfer.leads() || !self.duties.local.peer_versions.is_in_use(WITH_STANDBY) {
+        if !self.transfer.leads() {
             return;
         }
         // Without entries to flush, a slow disk would look well.
@@ -112,14 +111,10 @@ impl Relief {
         self.transfer.abdicate(is_well).await;
     }
 
-    /// Whether the other nodes can serve the clients of this one, and an operator could overrule its drain.
+    /// Whether the other nodes can serve the clients of this one.
     fn has_way_out(&self, node: u64) -> bool {
         let view = self.duties.table.read().view();
-        self.duties
-            .local
-            .peer_versions
-            .is_in_use(WITH_LASTING_UNDRAIN)
-            && view.can_spare(node)
+        view.can_spare(node)
             && self
                 .duties
                 .pings

@@ -29,7 +29,6 @@ use openraft::raft::{
 use openraft::{AnyError, OptionalSend};
 use raftmq_proto::v1 as proto;
 use raftmq_proto::v1::raft_client::RaftClient;
-use raftmq_proto::versions::WITH_APPEND_STREAM;
 use tokio::sync::watch;
 use tonic::Streaming;
 use tonic::transport::Channel;
@@ -163,13 +162,6 @@ impl PeerClient {
             return Ok(reply);
         }
         let mut client = self.client(purpose_of(self.network.group))?;
-        let version = self.network.local.peer_versions.common(self.member.node_id);
-        if version < Some(WITH_APPEND_STREAM) {
-            return client
-                .append(request)
-                .await
-                .map(tonic::Response::into_inner);
-        }
         let mut stream = Exchanges::open(request, |all| client.append_entries(all)).await?;
         let reply = stream.reply().await?;
         self.stream = Some(stream);

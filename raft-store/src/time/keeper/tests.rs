@@ -67,11 +67,9 @@ impl Cluster {
             if self.nodes[id].is_up {
                 let now = self.clocks(id);
                 let report = self.nodes[id].keeper.report(now);
-                self.nodes[leader]
-                    .keeper
-                    .note(id as u64, Some(report), at_leader);
+                self.nodes[leader].keeper.note(id as u64, report);
                 let answer = self.nodes[leader].keeper.answer(at_leader);
-                self.nodes[id].keeper.follow(Some(answer), now.boot_ms, now);
+                self.nodes[id].keeper.follow(answer, now.boot_ms, now);
             }
         }
     }
@@ -213,23 +211,12 @@ fn a_new_leader_needs_no_report_and_a_late_report_is_no_jump() {
     for _ in 0..70 {
         cluster.elapsed_ms += ROUND_MS;
         let (now, leader) = (cluster.clocks(0), &mut cluster.nodes[0].keeper);
-        leader.note(1, Some(held_up[0]), now);
-        leader.note(2, Some(held_up[1]), now);
+        leader.note(1, held_up[0]);
+        leader.note(2, held_up[1]);
         leader.lead(0, &[0, 1, 2], now);
         assert_eq!(leader.saved().offset_ms, 0);
     }
     assert_eq!(cluster.errors_ms(0), None, "no majority has confirmed it");
-}
-
-#[test]
-fn beside_older_members_a_node_uses_its_own_clock_but_passes_no_time_on() {
-    let mut cluster = Cluster::with_clocks(&[40 * DAY_MS, 0, 0]);
-    let (now, leader) = (cluster.clocks(0), &mut cluster.nodes[0].keeper);
-    leader.note(1, None, now);
-    leader.lead(0, &[0, 1, 2], now);
-    assert!(leader.is_trusted(now) && leader.answer(now).uses_own_clock);
-    assert_eq!(leader.answer(now).steady_ms, None);
-    cluster.expect(0, 0);
 }
 
 #[test]

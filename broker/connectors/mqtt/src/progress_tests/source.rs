@@ -17,8 +17,6 @@ pub(super) struct Source {
     /// The number of packets that are published so far.
     pub published: Mutex<usize>,
     pub letters: Mutex<BTreeSet<u64>>,
-    /// As below protocol version 16.
-    pub lacks_letters: bool,
 }
 
 impl Source {
@@ -84,10 +82,6 @@ impl Backlog for Source {
         Box::pin(std::future::ready(Ok(read.collect())))
     }
 
-    fn keeps_letters(&self) -> bool {
-        !self.lacks_letters
-    }
-
     fn letters(&self) -> LetterState {
         let letters = self.letters.lock();
         LetterState {
@@ -109,7 +103,6 @@ impl Backlog for Source {
 
     fn change_letters<'a>(&'a self, change: &'a LetterChange) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async {
-            assert!(!self.lacks_letters, "the cluster would refuse the change");
             // A commit takes a step.
             tokio::task::yield_now().await;
             let mut letters = self.letters.lock();

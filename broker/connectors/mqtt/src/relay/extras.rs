@@ -12,7 +12,6 @@ use raftmq_mqtt::codec::PacketId;
 use raftmq_plugin_api::LetterChange;
 use std::{
     collections::HashSet,
-    sync::atomic::Ordering::Relaxed,
     time::{Duration, Instant},
 };
 
@@ -139,7 +138,7 @@ impl Relay {
 
     /// Whether a message that fails becomes a dead letter. Otherwise the relay drops it.
     pub(super) fn keeps_letters(&self) -> bool {
-        self.entry.reads_stream() && !self.tally.lacks_letters.load(Relaxed)
+        self.entry.reads_stream()
     }
 
     pub fn is_connected(&self) -> bool {

@@ -9,7 +9,6 @@ use crate::{
     run::{Run, Setback},
 };
 use raftmq_connector_api::{Bookmarks, Break, Incoming, Setup, Source};
-use raftmq_proto::versions::{WITH_BOOKMARKS, WITH_SINGLE_LETTERS};
 use raftmq_telemetry::clock::wall_clock_ms;
 use std::{
     collections::HashSet,
@@ -30,7 +29,7 @@ const AWAITED_MOVES: u32 = 2;
 #[derive(Default)]
 pub(crate) struct Inbound {
     latest: SourceState,
-    /// The state that the recorder has. It stays empty before protocol version 17.
+    /// The state that the recorder has.
     noted: SourceState,
     /// The fingerprints of published messages whose commit has failed. The next source returns them again.
     uncommitted: HashSet<u64>,
@@ -49,9 +48,9 @@ impl Inbound {
     }
 
     /// Ends an attempt. The cluster learns that no further commit follows.
-    pub fn end(&mut self, run: &Run, recorder: &Recorder) {
+    pub fn end(&mut self, recorder: &Recorder) {
         self.moves = 0;
-        self.note(run, recorder, None);
+        self.note(recorder, None);
     }
 
     /// Opens a source, and publishes until something fails.
@@ -146,7 +145,7 @@ impl Inbound {
             self.latest.bookmarks = bookmarks;
         }
         self.report(intake, breaks);
-        self.note(run, recorder, source.short_bookmark());
+        self.note(recorder, source.short_bookmark());
         let committing = async {
             // A successor must learn of a new history before the commit removes its traces, and recognise each commit.
             if is_new_history || (1..=AWAITED_MOVES).contains(&self.moves) {
@@ -166,7 +165,7 @@ impl Inbound {
         self.latest.bookmarks = source.bookmarks();
         // In a steady flow, the record of the next batch has this commit.
         if self.moves < AWAITED_MOVES {
-            self.note(run, recorder, None);
+            self.note(recorder, None);
         }
         Ok(())
     }
@@ -187,9 +186,8 @@ impl Inbound {
         }
     }
 
-    /// Gives the recorder as much of the state as all nodes understand.
-    fn note(&mut self, run: &Run, recorder: &Recorder, short_bookmark: Option<u64>) {
-        let protocol = run.engine.store.table().read().protocol_in_use();
+    /// Gives the recorder the state, if that has changed.
+    fn note(&mut self, recorder: &Recorder, short_bookmark: Option<u64>) {
         let mut state = self.latest.clone();
         for commits in state
             .bookmarks
@@ -198,13 +196,12 @@ impl Inbound {
         {
             commits.is_behind |= self.moves >= AWAITED_MOVES;
         }
-        if protocol >= WITH_BOOKMARKS && self.noted != state {
+        if self.noted != state {
             self.noted = state.clone();
             recorder.note_source(state);
         }
         if let Some(bookmark) =
             short_bookmark.filter(|bookmark| *bookmark != recorder.progress().next)
-            && protocol >= WITH_SINGLE_LETTERS
         {
             recorder.note(|progress| progress.next = bookmark);
         }

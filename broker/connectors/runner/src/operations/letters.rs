@@ -3,7 +3,7 @@
 
 use super::{ConnectorError, Connectors, Known};
 use crate::Fate;
-use raftmq_proto::{v1, versions::WITH_SINGLE_LETTERS};
+use raftmq_proto::v1;
 use raftmq_store::{Batch, ReadLimits, streams::Stream};
 use std::ops::Range;
 
@@ -108,15 +108,11 @@ impl Connectors {
         let (mut chosen, places) = (numbers.to_vec(), self.places(known));
         chosen.sort_unstable();
         chosen.dedup();
-        let protocol = self.engine.store.table().read().protocol_in_use();
         let is_gone =
             |it: &&u64| !places.contains(*it) || known.connector.fate_of(**it) == Fate::Discarded;
         let why = match chosen.iter().find(is_gone) {
             Some(number) => format!("no dead letter with the number {number} waits"),
             None if chosen.len() > LISTED_MAX => format!("name at most {LISTED_MAX} dead letters"),
-            None if !chosen.is_empty() && protocol < WITH_SINGLE_LETTERS => {
-                "single dead letters need every node upgraded".to_owned()
-            }
             None => return Ok(chosen),
         };
         Err(ConnectorError::Invalid(why))

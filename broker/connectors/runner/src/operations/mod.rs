@@ -19,10 +19,7 @@ use crate::stored::{define, definition_of};
 use raftmq_connector_api::{Definition, HIDDEN, SecretSource, Setup, Target};
 use raftmq_engine::Engine;
 use raftmq_mqtt::{stream_filter::Start, topic};
-use raftmq_proto::{
-    v1::{self, op::Kind},
-    versions::WITH_CONNECTORS,
-};
+use raftmq_proto::v1::{self, op::Kind};
 use raftmq_store::{
     ReadLimits,
     streams::{Stream, StreamId},
@@ -188,7 +185,7 @@ impl Connectors {
     /// begins at `start`. `defined_by` names the file that defines it, and is empty for an operator.
     ///
     /// # Errors
-    /// [`ConnectorError::NotUpgraded`] until the cluster can use the protocol of connectors, and others.
+    /// [`ConnectorError`].
     pub async fn add(
         &self,
         definition: Definition,
@@ -196,15 +193,6 @@ impl Connectors {
         defined_by: &str,
     ) -> Result<(), ConnectorError> {
         let definition = self.check(definition)?;
-        let (engine, store) = (&self.engine, &self.engine.store);
-        if let Err(obstacle) = store.use_protocol(WITH_CONNECTORS).await {
-            return Err(match store.health() {
-                health if !health.state.is_current() && !engine.lease.is_held() => {
-                    ConnectorError::Unavailable(format!("this node does not serve: {health}"))
-                }
-                _ => ConnectorError::NotUpgraded(obstacle),
-            });
-        }
         let mut connector = v1::Connector {
             defined_by: defined_by.to_owned(),
             created_at_ms: wall_clock_ms(),
@@ -214,7 +202,13 @@ impl Connectors {
         };
         if let Some(name) = &definition.stream {
             self.caught_up().await?;
-            let stream = store.table().read().stream(name).map(|(id, _)| id);
+            let stream = self
+                .engine
+                .store
+                .table()
+                .read()
+                .stream(name)
+                .map(|(id, _)| id);
             connector.start = self
                 .resolve(stream.ok_or_else(|| no_stream(name))?, start)
                 .await?;

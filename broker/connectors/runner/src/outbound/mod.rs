@@ -173,7 +173,7 @@ impl Outbound {
         }
     }
 
-    /// The position of a database, unless a copy of the cluster has written it.
+    /// The position of a database. One that a copy of the cluster has written ends the run.
     async fn own_position(
         &mut self,
         run: &Run,
@@ -185,11 +185,7 @@ impl Outbound {
                 .unless_stopped(Box::pin(run.is_foreign(stored, known.next)))
                 .await??
         {
-            if run.can_fork() {
-                return Err(Setback::Displaced);
-            }
-            report_copy(run, known);
-            return Ok(None);
+            return Err(Setback::Displaced);
         }
         Ok(self.stored_or_lost(run, known, stored))
     }

@@ -14,7 +14,7 @@ use crate::node::{
 };
 use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::publication::{FrameError, FrameSeries, Origin, Publication};
-use raftmq_proto::{v1, versions::WITH_PUBLISHER_EPOCHS};
+use raftmq_proto::v1;
 use std::sync::{Arc, atomic::Ordering};
 
 /// The distribution of one stream.
@@ -87,10 +87,7 @@ impl Distribution {
         };
         for batch in batches {
             let timely;
-            // An older node claims a session without waiting for the links, so even timely messages would seem late.
-            let may_be_late = batch.owned_at > 0
-                && self.host.moves.has_any_after(batch.owned_at)
-                && self.host.store.uses_protocol(WITH_PUBLISHER_EPOCHS);
+            let may_be_late = batch.owned_at > 0 && self.host.moves.has_any_after(batch.owned_at);
             let frames = match may_be_late {
                 true => {
                     timely = self.drop_late(batch)?;

@@ -104,7 +104,6 @@ impl LinkService {
         tokio::time::timeout(HELLO_TIMEOUT, reader.read_exact(&mut preface)).await??;
         match &preface {
             LINK_PREFACE => self.serve(Incoming::new(reader), writer).await,
-            // A leader of protocol version 5 offers log entries this way, and falls back to gRPC calls.
             _ => Err(io::Error::other("the connection is not a link")),
         }
     }

@@ -2,6 +2,7 @@
 
 use super::destinations::Resolver;
 use raftmq_proto::v1::{self, op::Kind};
+use raftmq_proto::versions::Spoken;
 use raftmq_store::queues::{Source, Target};
 use raftmq_store::streams::StreamId;
 use raftmq_store::{
@@ -58,6 +59,8 @@ impl Cluster {
             };
             cluster.run(node_id, Kind::NodeUp(up));
         }
+        let version = Spoken::OWN.newest;
+        cluster.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
         cluster
     }
 

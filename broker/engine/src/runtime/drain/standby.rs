@@ -1,12 +1,12 @@
 //! Puts a drained node on standby, once nothing on it relies on a current table.
 
 use crate::node::engine::Engine;
-use raftmq_proto::{v1, versions::WITH_STANDBY};
+use raftmq_proto::v1;
 use raftmq_store::table::Drain;
 
-/// Returns whether the drain is complete. While a member is older, that needs no standby.
+/// Returns whether the drain is complete.
 pub(super) async fn enter(engine: &Engine, drain: Drain) -> bool {
-    if drain.is_standby || !engine.store.uses_protocol(WITH_STANDBY) {
+    if drain.is_standby {
         return true;
     }
     if runs_connector(engine) {

@@ -2,7 +2,7 @@
 
 use crate::node::engine::Engine;
 use raftmq_platform::clock::until_tick;
-use raftmq_proto::versions::{Spoken, WITH_PUBLISHER_EPOCHS};
+use raftmq_proto::versions::Spoken;
 use std::{sync::Arc, time::Duration};
 
 /// Polling interval for the current leader.
@@ -39,7 +39,7 @@ pub(super) async fn raise_protocol(engine: Arc<Engine>) {
         }
     };
     let raising = async {
-        for version in WITH_PUBLISHER_EPOCHS..=Spoken::OWN.newest {
+        for version in Spoken::OWN.oldest..=Spoken::OWN.newest {
             raise_to(version).await;
         }
         let version = store.table().read().protocol_in_use();

@@ -4,7 +4,7 @@
 
 use crate::node::engine::Engine;
 use raftmq_platform::clock::until_tick;
-use raftmq_proto::{v1, versions::WITH_EXTENDED_SESSIONS};
+use raftmq_proto::v1;
 use raftmq_store::table::Outcome;
 use std::{sync::Arc, time::Duration};
 
@@ -28,8 +28,7 @@ async fn extend_all(engine: &Engine) {
         engine.settings.session_expiry_default_seconds,
     );
     // With a lease, the table has all sessions from before the start.
-    while !engine.lease.is_held() || store.table().read().protocol_in_use() < WITH_EXTENDED_SESSIONS
-    {
+    while !engine.lease.is_held() {
         tokio::time::sleep(until_tick(RETRY_PAUSE)).await;
     }
     let (mut after, mut sessions) = (None::<Arc<str>>, 0);

@@ -19,7 +19,7 @@ use raftmq_mqtt::{
 };
 use raftmq_plugin_api::NoticeKind;
 use raftmq_store::{
-    queues::{Path, Target},
+    queues::{Path, Source, Target},
     table::{Epoch, NodeId, Selection},
 };
 use raftmq_telemetry::{clock::steady_ms, counters::LossReason, log_limit::LogLimit};
@@ -246,10 +246,7 @@ impl Deliverer<'_> {
             let path = Path::Queue;
             draft.add_target(Target { path, ..target });
         }
-        draft.stage_if_addressed(
-            super::enqueue::holder(epoch_max, engine),
-            message.kept_at_ms(),
-        );
+        draft.stage_if_addressed(Source::Holder { epoch_max }, message.kept_at_ms());
     }
 
     fn lose_absent(&mut self, client_id: &str, publication: &Publication<'_>, reason: LossReason) {

@@ -17,7 +17,6 @@ use raftmq_mqtt::{
     session::{Delivery, DropReason, Offer, QueuedQos0, Session, Waiting},
 };
 use raftmq_net::connect_request::{DELETION_COPY, RAISED_MESSAGE, is_reserved};
-use raftmq_proto::versions::WITH_HOLDERS;
 use raftmq_store::queues::{Claim, Options, Path, SessionId, Source, Target};
 use raftmq_telemetry::counters::LossReason;
 
@@ -52,7 +51,7 @@ pub(crate) fn offer(
             if entry.connection.is_none() && are_queues_busy(engine) {
                 return Enqueued::Dropped(DropReason::QueueFull);
             }
-            let source = source_for(entry, delivery.qos, engine);
+            let source = source_for(entry, delivery.qos);
             propose(entry.id(), source, &message.stored(), delivery, records);
             return Enqueued::Proposed;
         }
@@ -149,19 +148,12 @@ fn has_later_claim(engine: &Engine, claim: Claim) -> bool {
     (queues.queue(claim.session)).is_some_and(|queue| queue.epoch() > claim.epoch)
 }
 
-/// The source of QoS 0 messages for this node's offline sessions whose claims are not later than `epoch_max`.
-pub(super) fn holder(epoch_max: u64, engine: &Engine) -> Source {
-    match engine.store.uses_protocol(WITH_HOLDERS) {
-        true => Source::Holder { epoch_max },
-        false => Source::Unchecked,
-    }
-}
-
 #[cold]
-fn source_for(entry: &SessionEntry, qos: QoS, engine: &Engine) -> Source {
+fn source_for(entry: &SessionEntry, qos: QoS) -> Source {
     match &entry.cursor {
         Some(cursor) if qos == QoS::AtMostOnce => {
-            holder(cursor.claim.epoch.max(entry.ownership.latest()), engine)
+            let epoch_max = cursor.claim.epoch.max(entry.ownership.latest());
+            Source::Holder { epoch_max }
         }
         _ => Source::Unchecked,
     }
@@ -275,7 +267,7 @@ impl Deliverer<'_> {
         };
         for waiting in entry.session.outbound.take_queued(|_| true) {
             let (message, delivery) = (waiting.message(), waiting.delivery());
-            let source = source_for(entry, delivery.qos, self.engine);
+            let source = source_for(entry, delivery.qos);
             propose(entry.id(), source, message, delivery, self.records);
             self.output.wake();
         }

@@ -18,7 +18,6 @@ use crate::{
 };
 use raftmq_mqtt::{codec::QoS, publication::Publication, questionable};
 use raftmq_net::connect_request::looks_assigned;
-use raftmq_proto::versions::WITH_DELIVERY_LIMITS;
 use raftmq_store::queues::Record;
 use raftmq_telemetry::counters::LossReason;
 
@@ -113,10 +112,7 @@ impl Deliverer<'_> {
         pairs.sort_unstable();
         pairs.dedup();
         for pair in pairs {
-            match self.engine.store.table().read().protocol_in_use() >= WITH_DELIVERY_LIMITS {
-                true => self.records.push(&Record::Struck { pair, at_ms }),
-                false => self.engine.strikes.add(pair, at_ms),
-            }
+            self.records.push(&Record::Struck { pair, at_ms });
             self.records.hurry();
             self.output.wake();
         }

@@ -104,13 +104,8 @@ impl Publishing<'_> {
             } => None,
             reply_to => Some(self.acknowledger().defer(reply_to).into_condition()),
         };
-        // Older nodes know the name only in a cluster with streams.
-        let table = self.engine.store.table().read();
-        let has_streams = table.has_streams();
-        let is_named =
-            has_streams || table.protocol_in_use() >= raftmq_proto::versions::WITH_TENANT_LIMITS;
-        drop(table);
-        let user = user_of(self.deliverer.sessions, client.filter(|_| is_named)).to_owned();
+        let has_streams = self.engine.store.table().read().has_streams();
+        let user = user_of(self.deliverer.sessions, client).to_owned();
         // A stream takes each message that is due, so this is the last time at which it can refuse.
         let is_refused = has_streams && publication.qos != QoS::AtMostOnce && {
             let route = self.route(publication.topic);

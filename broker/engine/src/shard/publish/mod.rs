@@ -50,7 +50,7 @@ use crate::{
 use pending_acks::PendingAcks;
 use raftmq_mqtt::session::Fingerprint;
 use raftmq_plugin_api::Extensions;
-use raftmq_proto::{v1, versions::WITH_PUBLISHER_EPOCHS};
+use raftmq_proto::v1;
 use route::{Route, Routes};
 use std::sync::Arc;
 
@@ -100,11 +100,10 @@ impl Publishing<'_> {
         Disconnector::new(self.releases, self.deliverer.reborrow(), self.engine)
     }
 
-    /// The publisher's session, if its commands and records may name its connection.
+    /// The publisher's session, whose connection its commands and records name.
     #[inline(always)]
     pub(crate) fn named_publisher(&self, client: Option<SessionKey>) -> Option<&SessionEntry> {
-        let key = client.filter(|_| self.engine.store.uses_protocol(WITH_PUBLISHER_EPOCHS))?;
-        self.deliverer.sessions.get(key)
+        self.deliverer.sessions.get(client?)
     }
 
     /// Proposes the command at the end of this turn.

@@ -17,8 +17,6 @@ pub(crate) enum Cause {
     Requested,
     /// The access rules deny the filters, and the table keeps them for a correction.
     Suspended,
-    /// The access rules deny the filters while a member is too old to suspend them.
-    Denied,
 }
 
 /// A removal that waits for the table.
@@ -85,7 +83,7 @@ impl Subscriptions<'_> {
     pub(crate) fn finish_removal(&mut self, removal: Removal, existed: &[bool]) {
         for source in &removal.streams {
             match removal.cause {
-                Cause::Requested | Cause::Denied => self.feeder().stop(removal.key, source),
+                Cause::Requested => self.feeder().stop(removal.key, source),
                 Cause::Suspended => self.feeder().pause(removal.key, source),
             }
         }
@@ -95,7 +93,7 @@ impl Subscriptions<'_> {
         let filters = ended.filter_map(|(subscription, had)| had.then_some(&*subscription.filter));
         let reason = match removal.cause {
             Cause::Requested => "on request",
-            Cause::Suspended | Cause::Denied => "the access rules no longer allow the filter",
+            Cause::Suspended => "the access rules no longer allow the filter",
         };
         self.deliverer
             .reporter()

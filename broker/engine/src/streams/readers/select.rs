@@ -14,7 +14,6 @@ use raftmq_mqtt::{
     stream_filter::{BridgeStamp, Stamps},
     topic,
 };
-use raftmq_proto::versions::WITH_MISSED_JOBS;
 use raftmq_store::{
     Batch,
     queues::Record,
@@ -93,9 +92,7 @@ impl Feeder<'_> {
         let has_properties =
             task.client.is_persistent || entry.connection.as_ref()?.version == Version::V5;
         let gap = batch.gap.min(at.end - at.next);
-        if let Some(stream) = booked_in.filter(|_| gap > 0)
-            && deliverer.engine.store.table().read().protocol_in_use() >= WITH_MISSED_JOBS
-        {
+        if let Some(stream) = booked_in.filter(|_| gap > 0) {
             deliverer
                 .records
                 .push(&Record::Stream(StreamRecord::Missed {
