@@ -7,6 +7,7 @@
 #       --image IMAGE              change to this image
 #       --clients-per-second N     the pace of drains and of the rebalance (100)
 #       --wait SECONDS             the time for a node to return (300)
+#       --full-stop                stop all nodes together, and start them again. Clients wait meanwhile
 #       --yes                      do not ask before HAProxy restarts, or before an upgrade that cannot be undone
 #   cluster.sh update --image IMAGE  bring this folder's files up to that release, keep your changes, and roll it out
 #   cluster.sh ctl ARGUMENT...   raftmq ctl, on a node that runs
@@ -35,19 +36,20 @@ wait_seconds=300
 pace=100
 new_image=''
 is_confirmed='' # --yes
+is_full_stop=''
 terminal='' # t: docker exec allocates a terminal
 workdir=''  # of docker exec
 partial=''  # a file to remove at the end
 . lib/folder.sh
 . lib/docker.sh
 . lib/haproxy.sh
-. lib/older-releases.sh
 . lib/settings.sh
 . lib/ports.sh
 . lib/addresses.sh
 . lib/logs.sh
 . lib/backups.sh
 . lib/repair.sh
+. lib/rollout.sh
 
 # A lost terminal must not end a task halfway.
 say() { (printf '%s\n' "$*") 2>/dev/null || true; }
@@ -89,11 +91,11 @@ raftmq_on() { in_node "$1" raftmq "${@:2}"; }
 ctl_on() { raftmq_on "$1" ctl "${@:2}"; }
 takes_clients() { raftmq_on "$1" health </dev/null; }
 # Also true for a drained node, which still counts for the quorum.
-is_ready() { or_older takes_clients "$1" raftmq_on "$1" health --allow-drained </dev/null; }
+is_ready() { raftmq_on "$1" health --allow-drained </dev/null; }
 # An election makes a node unready for a moment.
 serves() { is_running "$1" && wait_seconds=10 await is_ready "$1" 2>/dev/null; }
-can_be_spared() { others_are_ready "$1" && or_older older_can_be_spared "$1" ctl_on "$1" drain "$1" --dry-run --exit-code; }
-is_drained() { or_older older_is_drained "$1" ctl_on "$1" drain "$1" --status --exit-code; }
+can_be_spared() { others_are_ready "$1" && ctl_on "$1" drain "$1" --dry-run --exit-code; }
+is_drained() { ctl_on "$1" drain "$1" --status --exit-code; }
 has_returned() { ctl_on "$1" undrain "$1" && is_ready "$1"; }
 would_start() { quietly in_new_container "$1" check --id "$1" || fail "node $1 cannot start with these files"; }
 
@@ -212,7 +214,7 @@ init() { # [--days N] [host]...
     fi
     find_image
     in_image 'raftmq init --compose --out raftmq "$@" >/dev/null; tar -C raftmq -cf - .env site' "${options[@]}" </dev/null >"$scratch/new.tar" ||
-        fail "raftmq init has failed. It needs an image of 0.5.0 or later. Nothing has changed"
+        fail "raftmq init has failed. Nothing has changed"
     tar -C "$scratch" -xpof "$scratch/new.tar"
     while IFS='=' read -r name value; do
         case "$name" in
@@ -243,7 +245,7 @@ sign_certificates() { # [--days N] [host]...
     # shellcheck disable=SC2046 # Each name is a word.
     certificate_options $(tr -d '\r' <site/names) "$@" "${hosts[@]}"
     find_image
-    # In every release, --renew writes into a folder with the name of a machine.
+    # --renew writes into a folder with the name of a machine.
     find site/ca.* site/config/{ca,node,server}.* |
         edit_in_image 'ln -s config site/localhost; raftmq init localhost --renew --out site "$@" >/dev/null' "${options[@]}"
     printf '%s\n' "${options[@]}" | sed -n 's/^--name=//p' | awk '!seen[$0]++' >site/names
@@ -254,7 +256,7 @@ renew() { # [--days N] [host]...
     [ -r site/ca.key ] || fail "a renewal needs $PWD/site/ca.key, which init has made"
     sign_certificates "$@"
     sync_files
-    # A node looks at its certificates every 2 seconds. Until then, the ctl of an older release does not accept it.
+    # A node looks at its certificates every 2 seconds.
     sleep 3
     say "The certificates are renewed."
 }
@@ -271,130 +273,6 @@ update() { # [option of rollout]...
     rm -rf "$scratch"
     exec bash -ec 'NO_NOTES=yes ./cluster.sh reload-haproxy; exec ./cluster.sh rollout "$@"' bash "$@"
 }
-
-# --- rollout --------------------------------------------------------------------------------------
-
-rollout_options() { # [option]...
-    while [ "$#" -gt 0 ]; do
-        if [ "$1" = --yes ]; then is_confirmed=--yes; shift; continue; fi
-        [ -n "${2:-}" ] || misused
-        case "$1" in
-            --image) export RAFTMQ_IMAGE=$2 && new_image=$2 ;;
-            --clients-per-second) pace=$2 ;;
-            --wait) wait_seconds=$2 ;;
-            *) misused ;;
-        esac
-        shift 2
-    done
-    [[ "$pace $wait_seconds" =~ ^[1-9][0-9]*\ [1-9][0-9]*$ ]] || misused
-    lock
-    find_image
-    follow_addresses
-    need_all_machines
-    begin_move
-    need_haproxy
-    [ ! -e .unfinished-restore ] || fail "a roll-out would let clients in"
-}
-
-check_image() {
-    local node version
-    node=$(any_node)
-    version=$(in_image 'raftmq --version' </dev/null)
-    quietly or_older older_can_run "$version" ctl_on "$node" can-run "$version" || fail "$image is refused. No node was touched."
-}
-
-check_configuration() { # <node>
-    local report
-    report=$(or_older older_check "$1" in_new_container "$1" check --id "$1" --exit-code) ||
-        fail "$report"$'\n'"The configuration of node $1 has a mistake. No node was touched."
-    sed -n "s/^warning:/& node $1:/p" <<<"$report" >&2
-    preview "$1"
-}
-
-check() {
-    local node
-    lock
-    find_image
-    need_all_machines
-    for node in "${nodes[@]}"; do copy_image "$node" && check_configuration "$node"; done
-    show_changes "${nodes[@]}"
-    if node=$(any_node 2>/dev/null); then keeps_way_back "$node" || true; fi
-    say "The configuration is good."
-}
-
-drain() { # <node>
-    local progress before=''
-    await can_be_spared "$1" || fail "the cluster cannot spare node $1. See: ./cluster.sh ctl doctor"
-    say "Node $1: draining."
-    away=$1
-    trap 'set +e; ctl_on "$(any_node)" undrain "$away" >/dev/null; set_server "$away" ready' EXIT
-    # HAProxy would need two checks to notice the drain, and the connects of that time would fail.
-    set_server "$1" drain
-    # Handshakes that are under way get time to finish.
-    sleep 3
-    quietly ctl_on "$1" drain "$1" --clients-per-second "$pace"
-    until progress=$(await is_drained "$1" 2>&1 | sed -n '/^Node/p'); do
-        [ "$progress" != "$before" ] || fail "the drain of node $1 does not end. $progress"
-        before=$progress
-    done
-    await can_be_spared "$1" || fail "the cluster cannot spare node $1 any more. See: ./cluster.sh ctl doctor"
-}
-
-readmit() { # <node>
-    set_server "$1" ready
-    trap - EXIT
-    await_haproxy "$1"
-}
-
-restart() { # <node> [node that follows]...
-    remains roll-out "Nodes that remain: $*. Run: ./cluster.sh rollout"
-    if serves "$1"; then
-        drain "$1"
-    else
-        await others_are_ready "$1" || fail "more than one node does not serve. See: ./cluster.sh ctl doctor"
-    fi
-    say "Node $1: restarting."
-    if ! { start_node "$1" && await has_returned "$1"; }; then
-        compose_on "$1" logs --no-color --tail 15 "$(service_of "$1")" | with_commands_of_script "$1" >&2
-        fail "node $1 has not returned, so the roll-out stops. Mend the cause, and run it again: it begins with this node."
-    fi
-    readmit "$1"
-    remains roll-out "${2:+Nodes that remain: ${*:2}. Run: ./cluster.sh rollout}"
-}
-
-# Nodes that take no clients come first, so that they can take those of the others.
-roll() { # [node that is new already]
-    local node down='' drained='' others=''
-    check_image
-    for node in "${nodes[@]}"; do
-        copy_image "$node"
-        check_configuration "$node"
-        if [ "$node" = "${1:-}" ]; then
-            continue
-        elif ! serves "$node"; then
-            down+=" $node"
-        elif takes_clients "$node" >/dev/null 2>&1; then
-            others+=" $node"
-        else
-            drained+=" $node"
-        fi
-    done
-    node=$(any_node)
-    [ -d .init ] || check_variables "$node"
-    quietly ctl_on "$node" nodes || fail "node $node does not answer with the present settings. No node was touched."
-    show_changes "${nodes[@]}"
-    keeps_way_back "$node" || [ ! -t 0 ] || agrees "Go on without a way back?" || fail "no node was touched. In a script, add --yes"
-    follow_listeners "$node"
-    if [ -n "$new_image" ]; then store RAFTMQ_IMAGE "$new_image"; fi
-    # shellcheck disable=SC2086 # Each node is a word.
-    set -- $down $drained $others
-    for node; do uninterrupted restart "$@"; shift; done
-    finish_move
-    say "All nodes run with the present settings and image."
-    ctl_on "$node" rebalance --clients-per-second "$pace" </dev/null || say "warning: the clients were not rebalanced" >&2
-}
-
-rollout() { rollout_options "$@"; roll; }
 
 # --- other programs -------------------------------------------------------------------------------
 

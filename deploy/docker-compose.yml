@@ -20,7 +20,7 @@ x-node: &node
     RAFTMQ_CONFIG: /config/raftmq.toml
     # The doctor then names the commands of cluster.sh.
     OPERATED_BY_CLUSTER_SH: "yes"
-    # Three nodes leave a tenth of the machine to the rest. In lower case, an image older than 0.4.0 ignores the name.
+    # Three nodes leave a tenth of the machine to the rest. In lower case, a name gives way to the same one in .env.
     raftmq_node_memory_percent: ${NODE_MEMORY_PERCENT:-30}
     raftmq_cluster_name: ${COMPOSE_PROJECT_NAME:-}
     # A backup passes through a temporary file, and only the volume is writable.

@@ -132,8 +132,8 @@ def hooks(objects, event):
 
 
 def members_arguments(objects):
-    """Replicas, the treatment of surplus members and of failures, and the limit of the queues."""
-    return objects["Job/raftmq-members"]["spec"]["template"]["spec"]["containers"][0]["command"][-4:]
+    """Replicas, the treatment of surplus members and of failures, the limit of the queues, and the check of the image."""
+    return objects["Job/raftmq-members"]["spec"]["template"]["spec"]["containers"][0]["command"][-5:]
 
 
 def test_replicas_change_the_list_of_peers_and_not_the_pods():
@@ -275,15 +275,25 @@ def test_claims_are_deleted_only_after_a_removal_that_has_to_succeed():
     managed, plain = installed(render({"replicas": 5}, cluster={})), installed(render({"replicas": 5}))
     objects = render({}, cluster=managed)
     check_schemas(objects.values())
-    assert members_arguments(objects) == ["3", "remove", "stop", "64"]
+    assert members_arguments(objects) == ["3", "remove", "stop", "64", "check"]
     assert hooks(objects, "post-upgrade") == {f"PersistentVolumeClaim/data-raftmq-{pod}" for pod in [4, 5]}
     for values, cluster, arguments in [
-        ({"replicas": 5}, managed, ["5", "remove", "warn", "64"]),
-        ({"skipChecks": True}, managed, ["3", "remove", "warn", "0"]),
-        ({}, plain, ["3", "refuse", "stop", "64"]),
+        ({"replicas": 5}, managed, ["5", "remove", "warn", "64", "check"]),
+        ({"skipChecks": True}, managed, ["3", "remove", "warn", "0", "skip"]),
+        ({}, plain, ["3", "refuse", "stop", "64", "check"]),
     ]:
         objects = render(values, cluster=cluster)
         assert (members_arguments(objects), hooks(objects, "post-upgrade")) == (arguments, set())
+
+
+def test_after_a_full_stop_an_upgrade_asks_no_pod_and_keeps_the_certificates():
+    first = render({}, cluster={})
+    first["StatefulSet/raftmq"]["spec"]["replicas"] = 0
+    claims = {f"PersistentVolumeClaim/data-raftmq-{pod}": {"status": {"phase": "Bound"}} for pod in [1, 2, 3]}
+    objects = render({}, cluster=first | claims)
+    assert {name for name in hooks(objects, "pre-upgrade") if name.startswith("Job/")} == {"Job/raftmq-settings"}
+    pods, former = objects["StatefulSet/raftmq"]["spec"], first["StatefulSet/raftmq"]["spec"]
+    assert (pods["replicas"], pods["template"]) == (3, former["template"])
 
 
 def test_values_that_are_empty_or_absent_after_an_older_chart_work():

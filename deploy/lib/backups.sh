@@ -24,7 +24,7 @@ backup() { # <file>
 check_backup() { # <file>
     [ -f "$1" ] && [ -r "$1" ] || fail "cannot read $1"
     find_image
-    or_older older_check_backup "$1" in_image 'raftmq check-backup -' <"$1"
+    in_image 'raftmq check-backup -' <"$1"
 }
 
 delete_data() { # <node>

@@ -43,7 +43,7 @@ need_haproxy() {
     if is_one_machine; then advice='./cluster.sh compose up -d haproxy'; fi
     for machine in $machines; do
         ask_haproxy "$machine" 'show proc' >/dev/null 2>&1 ||
-            fail "HAProxy does not run, or is that of an older compose file. This starts it anew, and its clients reconnect: $advice"
+            fail "HAProxy does not run, or takes no commands. This starts it anew, and its clients reconnect: $advice"
     done
 }
 

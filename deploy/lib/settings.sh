@@ -145,12 +145,31 @@ show_changes() { # <node with a preview>...
     done | sort -u | sed 's/^/Changes /'
 }
 
+variable_of() { in_node "$1" printenv "$2" </dev/null 2>/dev/null || true; } # <node> <name>
+
+# Fails if the node has a token or requires authentication by a variable that a new container would lack.
+# `raftmq check` finds that by the record in the node's volume, but a new volume has no record.
+check_variables() { # <node>
+    local settings advice="and would start without it. Write it into $PWD/.env. No node was touched."
+    settings=$(in_new_container "$1" config --id "$1" 2>/dev/null) || fail "the settings of node $1 cannot be read. No node was touched."
+    if [ "$(variable_of "$1" RAFTMQ_MQTT_REQUIRE_LOGIN)" = true ]; then
+        grep -q '^require_login = .*#' <<<"$settings" || fail "node $1 runs with RAFTMQ_MQTT_REQUIRE_LOGIN, $advice"
+    fi
+    if [ -n "$(variable_of "$1" RAFTMQ_HTTP_BEARER_TOKEN)" ]; then
+        grep -qE '^(bearer_token = .*#|allow_without_token = true)' <<<"$settings" || fail "node $1 runs with RAFTMQ_HTTP_BEARER_TOKEN, $advice"
+    fi
+}
+
 # Prints each value of a field, from the JSON of raftmq ctl.
 values_of() { tr -d ' "' | tr ',{}' '\n' | sed -n "s/^$1://p"; }
 
 # Says whether the nodes' release can come back after the roll-out. Fails if the roll-out ends that possibility.
 keeps_way_back() { # <node that runs>
     local cluster old new protocol limit
+    if [ -n "$is_full_stop" ] && needs_full_stop "$1"; then
+        say "The upgrade CANNOT BE UNDONE, except by restoring a backup."
+        return 1
+    fi
     cluster=$(ctl_on "$1" cluster --json </dev/null 2>/dev/null) || true
     old=$(values_of version <<<"$cluster" | sort -V | sed -n 1p)
     protocol=$(values_of protocol_version <<<"$cluster" | sort -n | sed -n 1p)

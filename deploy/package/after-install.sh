@@ -17,8 +17,27 @@ case "$1:${2:-}" in
         ;;
 esac
 
+# Asks the new program whether it could not work beside the nodes that run. Sets $verdict to the reason.
+needs_full_stop() {
+    status=0
+    systemctl is-active --quiet raftmq.service || return 1
+    verdict=$(/usr/bin/raftmq ctl can-run "$(/usr/bin/raftmq --version)" 2>&1) || status=$?
+    [ "$status" = 4 ]
+}
+
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload || true
+    if needs_full_stop; then
+        cat >&2 <<END
+$verdict
+RaftMQ was NOT RESTARTED, and the former program still runs. Do not restart this node alone. There are two ways.
+For both, first delete RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION from node.env, and max_protocol_version from raftmq.toml, on all nodes.
+With one full stop: install this package on all nodes. Then run on all: systemctl stop raftmq
+  When all have stopped, run on all: systemctl start raftmq
+Node by node: install the package of 0.6.0 (commit 1ad730dd) on each node in turn, also on this one. Then do so with this package.
+END
+        exit 0
+    fi
     # Debian's wrapper obeys policy-rc.d. A node that does not start must not leave the package half installed.
     "$(command -v deb-systemd-invoke || echo systemctl)" try-restart raftmq.service ||
         echo 'RaftMQ did not start again. The reason is in: journalctl -u raftmq' >&2

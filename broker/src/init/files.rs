@@ -32,12 +32,9 @@ const SCRIPT_PARTS: [(&str, &str); 10] = [
     ("folder", include_str!("deploy/lib/folder.sh")),
     ("haproxy", include_str!("deploy/lib/haproxy.sh")),
     ("logs", include_str!("deploy/lib/logs.sh")),
-    (
-        "older-releases",
-        include_str!("deploy/lib/older-releases.sh"),
-    ),
     ("ports", include_str!("deploy/lib/ports.sh")),
     ("repair", include_str!("deploy/lib/repair.sh")),
+    ("rollout", include_str!("deploy/lib/rollout.sh")),
     ("settings", include_str!("deploy/lib/settings.sh")),
 ];
 

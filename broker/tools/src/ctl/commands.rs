@@ -151,7 +151,7 @@ pub async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
         Command::Stream(command) => Box::pin(streams::perform(server, *command)).await,
         Command::Connector(command) => Box::pin(connectors::perform(server, *command)).await,
         Command::Accounts(order) => Box::pin(accounts::perform(server, *order)).await,
-        Command::Apply(_) => unreachable!("`run` does it without a server"),
+        Command::Apply(_) | Command::CanRun(_) => unreachable!("`run` does it without a server"),
         Command::Definitions(wish) => wish.run(server).await,
         Command::Bans(listing) => bans::list(server, listing).await,
         Command::Ban(ban) => bans::ban(server, &ban).await,
@@ -164,7 +164,6 @@ pub async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
         Command::Drain(wish) => drain::drain(server, wish).await,
         Command::Undrain(wish) => drain::undrain(server, wish).await,
         Command::Rebalance(wish) => rebalance::rebalance(server, wish).await,
-        Command::CanRun(release) => can_run::can_run(server, release).await,
         Command::Join(wish) => membership::join(server, wish).await,
         Command::Remove(wish) => membership::remove(server, wish).await,
     }

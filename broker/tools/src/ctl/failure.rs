@@ -25,6 +25,9 @@ pub enum Failure {
     /// A check has run, and its answer is no.
     #[error("{0}")]
     Unfit(String),
+    /// The nodes of a release cannot work beside those of the cluster, so it cannot be rolled out node by node.
+    #[error("{0}")]
+    NeedsFullStop(String),
     /// The user was asked and did not agree.
     #[error("nothing was changed")]
     Declined,
@@ -38,6 +41,7 @@ impl Failure {
     pub fn status(&self) -> u8 {
         match self {
             Failure::Differs | Failure::Unfit(_) => 3,
+            Failure::NeedsFullStop(_) => 4,
             _ => 1,
         }
     }

@@ -77,6 +77,9 @@ pub fn run(plan: Plan, check: CheckConnector) -> Result<(), Failure> {
         if let Command::Apply(apply) = &plan.command {
             return Box::pin(apply.run(&plan.clients, plan.format, check)).await;
         }
+        if let Command::CanRun(can_run) = &plan.command {
+            return can_run.run(plan.clients, plan.format).await;
+        }
         let server = Server::choose(plan.clients, plan.format).await?;
         service::warn_of_outage(&server, &plan.command).await?;
         commands::perform(&server, plan.command).await

@@ -9,6 +9,8 @@ readonly on_surplus=$4
 readonly on_failure=$5
 # The new limit of the queues, or 0 if it is not to be checked.
 readonly queue_bytes=$(($6 * 1024 * 1024))
+# `check` or `skip` whether the new image can work beside the pods that run.
+readonly on_image=$7
 readonly drain_seconds=30
 
 stop() {
@@ -36,6 +38,28 @@ find_cluster() {
         if cluster=$(raftmq ctl cluster --json) && [[ $cluster == *'"available":true'* ]]; then return; fi
     done
     return 1
+}
+
+check_image() {
+    local verdict node pods='' status=0
+    verdict=$(raftmq ctl can-run "$(raftmq --version)" 2>&1) || status=$?
+    # The status for an upgrade that needs a full stop.
+    if [ "$status" != 4 ]; then return; fi
+    for node in {1..5}; do
+        if is_member "$node"; then pods+=" pod/$name-$node"; fi
+    done
+    # skipChecks is no remedy here: the first new pod would never become ready.
+    cat <<END
+$verdict
+Helm has stopped before any pod has changed. There are two ways, and neither can be undone, so make a backup.
+For both, leave cluster.max_protocol_version out of the values env and config.
+With one full stop, run this in the release's namespace:
+    kubectl scale statefulset/$name --replicas=0
+    kubectl wait --for=delete --timeout=15m$pods
+  Then repeat the upgrade, which starts the pods. If Helm 4 reports a conflict about replicas, add --force-conflicts.
+Node by node: upgrade with the image.tag of 0.6.0, which you build from commit 1ad730dd. After that rollout, repeat this upgrade.
+END
+    exit 1
 }
 
 check_queues() {
@@ -76,6 +100,7 @@ remove() { # <node>
 is_member() { [[ $cluster == *"\"node_name\":\"$1@$name-$1."* ]]; }
 
 find_cluster || give_up 'No pod reports a cluster that serves, so its members are unknown.'
+if [ "$on_image" = check ]; then check_image; fi
 check_queues
 surplus=()
 for node in $(seq 5 -1 $((replicas + 1))); do

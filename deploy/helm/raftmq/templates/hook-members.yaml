@@ -1,4 +1,4 @@
-{{- /* Surplus nodes leave the cluster before their pods end: see files/members.sh. */}}
+{{- /* The new image must fit the cluster, and surplus nodes leave it before their pods end: see files/members.sh. */}}
 {{- $state := include "raftmq.state" . | fromJson }}
 {{- $name := include "raftmq.name" . }}
 {{- $wanted := int .Values.replicas }}
@@ -12,7 +12,7 @@
 {{- $pod := $state.running.template.spec }}
 {{- $container := first $pod.containers }}
 {{- $surplus := ternary "remove" "refuse" (or $state.managesMembers (not $state.isChecked)) }}
-{{- $arguments := list $surplus (ternary "stop" "warn" (and $state.isChecked $shrinks)) (ternary $queues 0 $state.isChecked) }}
+{{- $arguments := list $surplus (ternary "stop" "warn" (and $state.isChecked $shrinks)) (ternary $queues 0 $state.isChecked) (ternary "check" "skip" $state.isChecked) }}
 {{- $jobs = append $jobs (dict "name" "members" "hook" "pre-upgrade" "arguments" $arguments
   "env" $container.env "volumes" $pod.volumes "mounts" $container.volumeMounts) }}
 {{- end }}
@@ -20,7 +20,7 @@
 {{- /* Helm stores this job with the revision, and runs it before a rollback to it. */}}
 {{- if $state.isLive }}
 {{- $files := include "raftmq.files" (list . $state) | fromJson }}
-{{- $jobs = append $jobs (dict "name" "rollback" "hook" "pre-rollback" "arguments" (list "remove" "warn" $queues)
+{{- $jobs = append $jobs (dict "name" "rollback" "hook" "pre-rollback" "arguments" (list "remove" "warn" $queues "check")
   "env" (include "raftmq.environment" (list . $state) | fromYamlArray) "volumes" $files.volumes "mounts" $files.mounts) }}
 {{- end }}
 

@@ -1,1 +1,0 @@
-../../../../../deploy/lib/older-releases.sh
