@@ -3,7 +3,8 @@
 //! Every start replays the logs since the last snapshots, and any release may have written them. An entry must have the
 //! effect that it had when it was committed: clients have seen that effect, and other nodes have it in their snapshots.
 //! So the state knows which rules were in force at each entry. `UseProtocol` moves the table on to later rules. In the
-//! queues, [`Record::LiveFirst`], [`StreamRecord::Budgeted`] and [`Record::Room`] do.
+//! queues, [`Record::LiveFirst`], [`StreamRecord::Budgeted`], [`Record::Room`], the first salt and
+//! the first broadcast do.
 //!
 //! Each predicate is `true` under the present rule. Its comment gives the old rule, and the harm of replaying an old
 //! entry by the present one.
@@ -163,6 +164,17 @@ impl QueueRules {
     pub fn limits_all_positions(self) -> bool {
         self.is_budgeted
     }
+}
+
+/// Whether a bridge has dead letters. Before the first salt, which came with protocol 16, their records had no effect.
+pub(crate) fn has_bridge_letters(salt: u64) -> bool {
+    salt != 0
+}
+
+/// Whether a group lists the users of its members. Before the first salt it did not. The list counts against the memory
+/// of the positions, so it would refuse readers that exist.
+pub(crate) fn lists_group_users(salt: u64) -> bool {
+    salt != 0
 }
 
 impl Queues {

@@ -10,6 +10,7 @@ use super::{
     Applicant, BridgeLetters, Entry, Limits, Members, Reader, ReaderKey, SEQUENCE_MAX, Stream,
     StreamId, StreamRecord, Streams, When,
 };
+use crate::rules;
 
 impl Streams {
     /// `None` if the stream has ended. One that is newer than the definitions is created.
@@ -47,14 +48,13 @@ impl Streams {
         }
     }
 
-    /// Does nothing before the first salt, which gives the snapshot a format with a place for the letters.
     fn change_bridge_letters(
         &mut self,
         id: StreamId,
         key: ReaderKey<'_>,
         change: impl FnOnce(&mut BridgeLetters),
     ) {
-        if self.salt == 0 {
+        if !rules::has_bridge_letters(self.salt) {
             return;
         }
         let gives_way = self.rules.drops_bridge_letters();
@@ -416,8 +416,7 @@ impl Queues {
         if checked != Some(Ok(())) {
             return;
         }
-        // The first salt shows that all nodes keep the list, and gives the snapshot a format with a place for it.
-        let lists_users = self.are_streams_salted();
+        let lists_users = rules::lists_group_users(self.streams.salt);
         self.streams.change_reader((id, key), effects, |stream| {
             let has_moved = stream.set_reader(key, next, start, when);
             if let Some(applicant) = applicant {

@@ -46,7 +46,7 @@ impl Streams {
         }
     }
 
-    /// Returns `None` if there is no such reader, or the snapshot's format has no place for a standing.
+    /// Returns `None` if there is no such reader, or readers cannot be suspended yet.
     pub(super) fn set_standing(
         &mut self,
         id: StreamId,
