@@ -108,7 +108,12 @@ fn plugins_engine_and_api_stay_apart() {
 #[test]
 fn the_core_depends_on_nothing_that_has_a_clock_a_socket_or_a_disk() {
     let found = dependencies("broker/mqtt", &["dependencies", "build-dependencies"]);
-    assert_eq!(found, ["rustc-hash", "thiserror"].map(str::to_owned).into());
+    let allowed = ["jiff", "rustc-hash", "thiserror"];
+    assert_eq!(found, allowed.map(str::to_owned).into());
+    // jiff's clock and time zones need its feature "std". The fuzz targets build the core without that.
+    let jiff = &manifest("broker/mqtt")["dependencies"]["jiff"];
+    assert_eq!(jiff["default-features"].as_bool(), Some(false));
+    assert_eq!(jiff["features"], vec!["alloc"].into());
 }
 
 #[test]

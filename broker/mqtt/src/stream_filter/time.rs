@@ -1,121 +1,75 @@
 //! Converts between Unix milliseconds and RFC 3339.
 //!
-//! The arithmetic counts years from March, so that a leap day is the last day of its year.
+//! The code counts from a [`DateTime`], because the range of jiff's `Timestamp` ends a day before the year 9999 does.
 
-use super::number;
+use jiff::{
+    SignedDuration,
+    civil::{DateTime, date},
+    fmt::temporal::{DateTimePrinter, Pieces},
+};
+use std::time::Duration;
 
-const DAY_MS: u64 = 86_400_000;
-/// Days in 400 years, after which the calendar repeats.
-const ERA_DAYS: u64 = 146_097;
-/// Days from 0000-03-01 to 1970-01-01.
-const DAYS_BEFORE_UNIX: u64 = 719_468;
-/// 9999-12-31T23:59:59.999Z, the last time with a year of four digits.
-const UNIX_MS_MAX: u64 = 253_402_300_799_999;
+const UNIX_EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
+const PRINTER: DateTimePrinter = DateTimePrinter::new().precision(Some(3));
+/// The place of the seconds in a time.
+const SECONDS: std::ops::Range<usize> = 17..19;
+/// The length of a time up to its milliseconds.
+const MILLISECONDS_END: usize = "1970-01-01T00:00:00.000".len();
 
-/// Days from 0000-03-01 to 1 March of the year.
-fn days_before(year: u64) -> u64 {
-    year * 365 + year / 4 - year / 100 + year / 400
-}
-
-/// Days from 1 March to the first day of the month, where March is 0.
-fn days_before_month(month: u64) -> u64 {
-    (153 * month + 2) / 5
-}
-
-/// Year, month and day for a number of days since 0000-03-01.
-fn date_of(days: u64) -> (u64, u64, u64) {
-    let mut year = days * 400 / ERA_DAYS + 1;
-    while days_before(year) > days {
-        year -= 1;
-    }
-    let day_of_year = days - days_before(year);
-    let month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - days_before_month(month) + 1;
-    (year + month / 10, (month + 2) % 12 + 1, day)
-}
-
-/// Appends the time in UTC with milliseconds, such as `2022-07-24T15:01:31.999Z`.
+/// Appends the time in UTC with milliseconds, such as `2022-07-24T15:01:31.999Z`. The year 9999 is the last.
 pub fn write_rfc3339(unix_ms: u64, out: &mut String) {
-    let unix_ms = unix_ms.min(UNIX_MS_MAX);
-    let (year, month, day) = date_of(unix_ms / DAY_MS + DAYS_BEFORE_UNIX);
-    let ms = unix_ms % DAY_MS;
-    let fields = [
-        (year, 4, '-'),
-        (month, 2, '-'),
-        (day, 2, 'T'),
-        (ms / 3_600_000, 2, ':'),
-        (ms / 60_000 % 60, 2, ':'),
-        (ms / 1_000 % 60, 2, '.'),
-        (ms % 1_000, 3, 'Z'),
-    ];
-    for (value, digits, separator) in fields {
-        let all = [value / 1_000, value / 100, value / 10, value];
-        out.extend(
-            all[4 - digits..]
-                .iter()
-                .map(|it| char::from(b'0' + (it % 10) as u8)),
-        );
-        out.push(separator);
-    }
+    let time = UNIX_EPOCH.saturating_add(Duration::from_millis(unix_ms));
+    PRINTER
+        .print_datetime(&time, &mut *out)
+        .expect("a String takes any text");
+    out.push('Z');
 }
 
 /// Returns Unix milliseconds, or `None` if the text is malformed or the time is before 1970.
+///
+/// Each node parses the stored subscriptions, so all releases must accept the same texts, with the same result.
 pub(super) fn parse_rfc3339(text: &str) -> Option<u64> {
-    let field = |at: usize, digits: usize, separators: &[char]| {
-        let is_separated = text.get(at + digits..)?.starts_with(separators);
-        number(text.get(at..at + digits)?).filter(|_| is_separated)
-    };
-    let (year, month, day) = (
-        field(0, 4, &['-'])?,
-        field(5, 2, &['-'])?,
-        field(8, 2, &['T', 't', ' '])?,
-    );
-    let (hour, minute, second) = (
-        field(11, 2, &[':'])?,
-        field(14, 2, &[':'])?,
-        number(text.get(17..19)?)?,
-    );
-    let rest = text.get(19..)?;
-    let (fraction, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-'])?);
-    let march_year = year.checked_sub(u64::from(month < 3))?;
-    let days =
-        days_before(march_year) + days_before_month((month + 9) % 12) + day.checked_sub(1)?;
-    if date_of(days) != (year, month, day) || hour > 23 || minute > 59 || second > 60 {
+    let (local, zone) = split_at_zone(text)?;
+    // RFC 3339 allows a fraction of any length, and jiff nine digits.
+    let local = local.get(..MILLISECONDS_END).unwrap_or(local);
+    let shortened = [local, zone].concat();
+    let pieces = Pieces::parse(&shortened).ok()?;
+    let offset = SignedDuration::from_secs(pieces.to_numeric_offset()?.seconds().into());
+    // jiff allows an offset of 25 hours.
+    if offset.abs() >= SignedDuration::from_hours(24) {
         return None;
     }
-    let local_ms =
-        days * DAY_MS + ((hour * 60 + minute) * 60 + second) * 1_000 + fraction_ms(fraction)?;
-    let utc_ms = local_ms.checked_add_signed(-offset_ms(zone)?)?;
-    utc_ms.checked_sub(DAYS_BEFORE_UNIX * DAY_MS)
-}
-
-fn fraction_ms(text: &str) -> Option<u64> {
-    if text.is_empty() {
-        return Some(0);
+    let local_time = DateTime::from_parts(pieces.date(), pieces.time()?);
+    let mut since_epoch = local_time.duration_since(UNIX_EPOCH) - offset;
+    // jiff reads a leap second as second 59. In Unix time, it is the first second of the next minute.
+    if local.get(SECONDS) == Some("60") {
+        since_epoch += SignedDuration::from_secs(1);
     }
-    let digits = text.strip_prefix('.')?;
-    let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-    let places = digits.bytes().zip([100, 10, 1]);
-    is_number.then(|| places.map(|(digit, ms)| u64::from(digit - b'0') * ms).sum())
+    u64::try_from(since_epoch.as_millis()).ok()
 }
 
-/// Milliseconds by which the zone is ahead of UTC.
-fn offset_ms(zone: &str) -> Option<i64> {
-    let (sign, rest) = match zone.split_at_checked(1)? {
-        ("Z" | "z", "") => return Some(0),
-        ("+", rest) => (1, rest),
-        ("-", rest) => (-1, rest),
-        _ => return None,
+/// The local time and the zone, if the text has the form of RFC 3339 §5.6. jiff alone accepts much more of ISO 8601.
+fn split_at_zone(text: &str) -> Option<(&str, &str)> {
+    let form = text.replace(|character: char| character.is_ascii_digit(), "0");
+    let rest = form
+        .strip_prefix("0000-00-00")?
+        .strip_prefix(['T', 't', ' '])?
+        .strip_prefix("00:00:00")?;
+    let zone = match rest.strip_prefix(".0") {
+        Some(further_digits) => further_digits.trim_start_matches('0'),
+        None => rest,
     };
-    let (hours, minutes) = rest.split_once(':')?;
-    let part = |text: &str, max| number(text).filter(|value| text.len() == 2 && *value <= max);
-    Some(sign * (part(hours, 23)? * 60 + part(minutes, 59)?) as i64 * 60_000)
+    let is_zone = matches!(zone, "Z" | "z" | "+00:00" | "-00:00");
+    is_zone.then(|| text.split_at(text.len() - zone.len()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    /// 9999-12-31T23:59:59.999Z.
+    const UNIX_MS_MAX: u64 = 253_402_300_799_999;
 
     fn written(unix_ms: u64) -> String {
         let mut text = String::new();
@@ -148,6 +102,39 @@ mod tests {
     }
 
     #[test]
+    fn the_extremes_of_rfc_3339_are_read() {
+        for (text, unix_ms) in [
+            ("2016-12-31T23:59:60Z", 1_483_228_800_000),
+            ("2022-07-24T15:01:60.5Z", 1_658_674_920_500),
+            ("1969-12-31T23:59:60Z", 0),
+            ("1969-12-31T23:00:00-01:00", 0),
+            ("1970-01-01T00:00:00-00:00", 0),
+            ("1970-01-01T00:00:00.0129999999999999999999Z", 12),
+            ("9999-12-31T23:59:59.999-23:59", UNIX_MS_MAX + 86_340_000),
+        ] {
+            assert_eq!(parse_rfc3339(text), Some(unix_ms), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_further_forms_of_jiff_are_refused() {
+        for text in [
+            "20220724T150131Z",
+            "+002022-07-24T15:01:31Z",
+            "2022-07-24T15:01Z",
+            "2022-07-24T15:01:31,5Z",
+            "2022-07-24T15:01:31+02",
+            "2022-07-24T15:01:31+0200",
+            "2022-07-24T15:01:31+02:00:00",
+            "2022-07-24T15:01:31+24:00",
+            "2022-07-24T15:01:31Z[UTC]",
+        ] {
+            assert!(Pieces::parse(text).is_ok(), "{text}");
+            assert_eq!(parse_rfc3339(text), None, "{text}");
+        }
+    }
+
+    #[test]
     fn malformed_and_impossible_times_are_refused() {
         for text in [
             "2022-07-24",
@@ -156,6 +143,9 @@ mod tests {
             "2022-07-24T15:01:31Zx",
             "2022-07-24T15:01:31+2:00",
             "2022-07-24T24:00:00Z",
+            "2022-07-24T15:01:61Z",
+            "2022-07-24T15:01:31+02:60",
+            "1969-12-31T23:59:59.9999Z",
             "2100-02-29T00:00:00Z",
             "2022-13-01T00:00:00Z",
             "2022-00-01T00:00:00Z",
