@@ -1,6 +1,14 @@
 //! Percent-encoding of URL paths and queries.
 
 use super::Parameters;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode, percent_encode_byte};
+
+/// All bytes but the unreserved ones of RFC 3986 §2.3.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
 /// The parameters as borrowed pairs.
 pub fn pairs(parameters: &Parameters) -> impl Iterator<Item = (&str, &str)> {
@@ -13,7 +21,7 @@ pub fn pairs(parameters: &Parameters) -> impl Iterator<Item = (&str, &str)> {
 pub fn query<'a>(parameters: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
     let pairs: Vec<_> = parameters
         .into_iter()
-        .map(|(name, value)| format!("{name}={}", escaped(value)))
+        .map(|(name, value)| format!("{name}={}", percent_encode(value.as_bytes(), ENCODED)))
         .collect();
     match pairs.is_empty() {
         true => String::new(),
@@ -24,24 +32,14 @@ pub fn query<'a>(parameters: impl IntoIterator<Item = (&'a str, &'a str)>) -> St
 /// A text as one segment of a path. Its first byte is always encoded, so that it never equals a fixed segment such as
 /// `offlines` or `explain`.
 pub fn segment(text: &str) -> String {
-    match text.as_bytes().first() {
-        Some(first) if first.is_ascii() => format!("%{first:02X}{}", escaped(&text[1..])),
-        _ => escaped(text),
-    }
-}
-
-/// Percent-encodes all bytes with a meaning in URLs (RFC 3986 §2.1).
-fn escaped(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-                encoded.push(char::from(byte));
-            }
-            _ => encoded += &format!("%{byte:02X}"),
-        }
-    }
-    encoded
+    let Some((first, rest)) = text.as_bytes().split_first() else {
+        return String::new();
+    };
+    format!(
+        "{}{}",
+        percent_encode_byte(*first),
+        percent_encode(rest, ENCODED)
+    )
 }
 
 #[cfg(test)]

@@ -1,8 +1,15 @@
 //! Fills the placeholders of parameters, URLs and the topic prefix. A value is never searched for further placeholders.
 
 use super::{Dialect, request::Purpose};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use raftmq_plugin_api::{Access, AccessRequest, AskedClient, Credentials, LoginAttributes};
 
+/// All bytes but the unreserved ones of RFC 3986 §2.3.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 /// As for the mount point of a listener.
 const PREFIX_BYTES_MAX: usize = 1_024;
 const ATTRIBUTE: &str = "client_attrs.";
@@ -190,12 +197,8 @@ impl<'a> Facts<'a> {
 
     /// `None` if a value makes a level of the path `.` or `..`, which no encoding keeps from leading to another path.
     pub fn url(&self, template: &str) -> Option<String> {
-        let encoded = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            true => char::from(byte).to_string(),
-            false => format!("%{byte:02X}"),
-        };
         let url = filled(template, Forms::Long, |name| {
-            Some(self.value(name)?.bytes().map(encoded).collect())
+            Some(utf8_percent_encode(&self.value(name)?, ENCODED).to_string())
         });
         let strays = url
             .split('?')
