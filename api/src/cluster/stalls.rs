@@ -2,8 +2,10 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use raftmq_api_types::StallRow;
+use raftmq_config::measures::rounded_time;
 use raftmq_proto::v1::Stall;
 
 use super::evidence::{NodeEvidence, answered};
@@ -36,10 +38,7 @@ pub(crate) fn sentence(stall: &Stall) -> String {
         "bridge" => format!("The entry {source:?} of the bridge {name:?}"),
         kind => format!("The {} {name:?}", kind.replace('_', " ")),
     };
-    let time = match stall.seconds {
-        seconds @ ..600 => format!("{seconds} s"),
-        seconds => format!("{} minutes", seconds / 60),
-    };
+    let time = rounded_time(Duration::from_secs(stall.seconds));
     match stall.is_falling_behind {
         true => format!("{subject} has been falling behind for {time}."),
         false => format!("{subject} has not advanced for {time}."),

@@ -30,6 +30,19 @@ pub enum Kilobyte {
     Binary = 1024,
 }
 
+/// A measured time for a sentence, rounded as the dashboard does: `3 s`, `12 min`, `5 h`, `2 days`. The unit is the
+/// largest of which the time has two.
+#[must_use]
+pub fn rounded_time(time: Duration) -> String {
+    let (unit, unit_ms): (&str, u128) = match time.as_secs() {
+        0..120 => ("s", 1_000),
+        120..7_200 => ("min", 60_000),
+        7_200..172_800 => ("h", 3_600_000),
+        _ => ("days", DAY_MS.into()),
+    };
+    format!("{} {unit}", (time.as_millis() + unit_ms / 2) / unit_ms)
+}
+
 /// Parses a duration, and rounds it down to milliseconds. A caller for which `M` means minutes passes lower case.
 ///
 /// # Errors
@@ -116,6 +129,22 @@ mod tests {
 
     fn ms(text: &str) -> Result<u64, String> {
         duration(text).map(|it| it.as_millis() as u64)
+    }
+
+    #[test]
+    fn a_time_is_rounded_to_the_largest_unit_of_which_it_has_two() {
+        for (time_ms, text) in [
+            (0, "0 s"),
+            (1_500, "2 s"),
+            (119_000, "119 s"),
+            (120_000, "2 min"),
+            (7_200_000, "2 h"),
+            (47 * 3_600_000, "47 h"),
+            (2 * DAY_MS, "2 days"),
+            (40 * DAY_MS - 1, "40 days"),
+        ] {
+            assert_eq!(rounded_time(Duration::from_millis(time_ms)), text);
+        }
     }
 
     #[test]

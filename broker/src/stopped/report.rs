@@ -1,8 +1,10 @@
 //! Tells the operator how recent the data of a stopped node is.
 
+use raftmq_config::measures::rounded_time;
 use raftmq_store::{LogEnd, StoppedNode};
 use raftmq_telemetry::clock::machine_clock_ms;
 use raftmq_tools::ctl::output::{count, list, printable, shown_ms};
+use std::time::Duration;
 
 /// The node, the end of each of its logs, and the known losses.
 pub(super) fn recency(node: &StoppedNode) -> String {
@@ -24,19 +26,12 @@ fn position(end: LogEnd, now_ms: u64) -> String {
     let entry = format!("term {}, entry {}", end.term, end.index);
     match shown_ms(end.changed_at_ms).filter(|_| end.changed_at_ms != 0) {
         Some(time) => {
-            let age = age(now_ms.saturating_sub(end.changed_at_ms) / 1000);
+            let age = rounded_time(Duration::from_millis(
+                now_ms.saturating_sub(end.changed_at_ms),
+            ));
             format!("{entry}, last change {time} ({age} ago)")
         }
         None => entry,
-    }
-}
-
-fn age(seconds: u64) -> String {
-    match seconds {
-        0..120 => format!("{seconds} s"),
-        120..7_200 => format!("{} min", seconds / 60),
-        7_200..172_800 => format!("{} h", seconds / 3_600),
-        _ => format!("{} days", seconds / 86_400),
     }
 }
 

@@ -1,14 +1,16 @@
 //! Persistent sessions that will soon lose messages: their queue nears its limit, they are about to expire, they have a
 //! large backlog, or access rules have suspended them.
 
+use std::time::Duration;
+
 use raftmq_api_types::Severity;
+use raftmq_config::measures::rounded_time;
 use raftmq_mqtt::budget::WARNING_PERCENT;
 use raftmq_proto::v1::{LossCause, LossForecast};
 use raftmq_telemetry::counters::LossReason;
 
 use super::Evidence;
 use super::Finding;
-use super::clocks::span;
 use crate::cluster::evidence::answered;
 use crate::node::Backlog;
 use crate::time;
@@ -52,7 +54,6 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     findings
 }
 
-/// A node before protocol version 18 makes none.
 fn forecast_of<'b>(backlog: &'b Backlog, client_id: &str) -> Option<&'b LossForecast> {
     let mut all = backlog.forecasts.iter();
     all.find(|forecast| forecast.client_id == client_id)
@@ -76,13 +77,6 @@ fn size_in_words(forecast: &LossForecast) -> String {
         .join(" and ")
 }
 
-fn time_in_words(seconds: u64) -> String {
-    match seconds {
-        0..10 => format!("{seconds} s"),
-        _ => span(seconds.saturating_mul(1_000)),
-    }
-}
-
 /// The first loss, as a sentence without its full stop.
 fn loss_in_words(forecast: &LossForecast) -> String {
     let limit = match forecast.cause() {
@@ -100,7 +94,10 @@ fn loss_in_words(forecast: &LossForecast) -> String {
     };
     match forecast.in_seconds {
         0 => format!("{effect} from now on, because {limit}"),
-        seconds => format!("{effect} in about {}, when {limit}", time_in_words(seconds)),
+        seconds => format!(
+            "{effect} in about {}, when {limit}",
+            rounded_time(Duration::from_secs(seconds))
+        ),
     }
 }
 
@@ -221,7 +218,7 @@ fn expiring(backlog: &Backlog) -> Option<Finding> {
     let size = forecast.map_or_else(|| "queued messages".to_owned(), size_in_words);
     let message = format!(
         "The session of the client {client_id:?} expires in {}, with {size}.",
-        time_in_words(seconds)
+        rounded_time(Duration::from_secs(seconds))
     );
     let severity = match backlog.expiring_messages {
         0 => Severity::Notice,
@@ -239,7 +236,6 @@ fn expiring(backlog: &Backlog) -> Option<Finding> {
 
 /// One finding for all sessions. It is a warning if the deadline will cost messages or positions in streams.
 fn suspended(evidence: &Evidence) -> Option<Finding> {
-    // A node before protocol version 17 reports none.
     let (backlog, parts) = answered(&evidence.nodes)
         .filter_map(|(_, answer)| answer.backlog.as_ref())
         .find_map(|backlog| Some((backlog, backlog.suspended?)))?;
@@ -314,7 +310,7 @@ mod tests {
     {
         let near = &diagnosed(&large(LossCause::Memory, 900), &[])[0];
         let expected = "The client \"worker\" is offline, and has 50000 queued messages (20.0 MiB). It loses messages \
-                        in about 15 minutes, when the queues lack memory.";
+                        in about 15 min, when the queues lack memory.";
         assert_eq!(
             (near.severity, &*near.message),
             (Severity::Warning, expected)
@@ -337,7 +333,7 @@ mod tests {
             backlog.forecasts[0].has_default_expiry = has_default_expiry;
             assert_eq!(found(&backlog, &[]), "session_expires_with_messages");
             let finding = &diagnosed(&backlog, &[])[0];
-            let size = "in 10 minutes, with 50000 queued messages (20.0 MiB) and 500 unread messages in streams.";
+            let size = "in 10 min, with 50000 queued messages (20.0 MiB) and 500 unread messages in streams.";
             assert!(finding.message.ends_with(size), "{finding:?}");
             assert_eq!(finding.severity, Severity::Warning);
             assert_eq!(

@@ -1,6 +1,9 @@
 //! Certificates that expire soon, have expired, or are not valid yet, and changed files that a node cannot use.
 
+use std::time::Duration;
+
 use raftmq_api_types::Severity;
+use raftmq_config::measures::rounded_time;
 
 use super::Evidence;
 use super::Finding;
@@ -8,7 +11,6 @@ use crate::cluster::evidence::answered;
 use crate::node::{CertificateRole, CertificateState, TlsCertificate, TlsUsage};
 
 const DAY_MS: u64 = 86_400_000;
-const HOUR_MS: u64 = 3_600_000;
 /// Manual renewal takes some days.
 const DAYS_WARNING: u64 = 30;
 /// This close to expiry, renewal is probably broken.
@@ -44,7 +46,7 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     found
 }
 
-/// Judges a certificate that the node trusts, or shows as a client or by SNI. Nodes of all versions report the others.
+/// Judges a certificate that the node trusts, or shows as a client or by SNI. The others have fields of their own.
 fn judged_other(node: u64, usage: &TlsUsage, certificate: &TlsCertificate) -> Option<Finding> {
     let (state, owner, setting) = (
         certificate.state.as_ref()?,
@@ -160,8 +162,8 @@ fn judged(owner: Owner, certificate: &CertificateState) -> Option<Finding> {
     } = *certificate;
     let Owner { whose, refuse, .. } = &owner;
     if now_ms > not_after_ms {
-        let days = (now_ms - not_after_ms) / DAY_MS;
-        let message = format!("{whose} expired {days} days ago; {refuse}.");
+        let age = rounded_time(Duration::from_millis(now_ms - not_after_ms));
+        let message = format!("{whose} expired {age} ago; {refuse}.");
         let finding = Finding::new(Severity::Critical, "certificate_expired", message);
         return Some(shown(finding, certificate, &owner));
     }
@@ -187,10 +189,8 @@ fn judged(owner: Owner, certificate: &CertificateState) -> Option<Finding> {
     } else {
         return None;
     };
-    let message = match left_ms / DAY_MS {
-        0 | 1 => format!("{whose} expires in {} hours.", left_ms / HOUR_MS),
-        days => format!("{whose} expires in {days} days."),
-    };
+    let left = rounded_time(Duration::from_millis(left_ms));
+    let message = format!("{whose} expires in {left}.");
     Some(shown(
         Finding::new(severity, "certificate_expires", message),
         certificate,
@@ -222,6 +222,8 @@ fn shown(finding: Finding, certificate: &CertificateState, owner: &Owner) -> Fin
 mod tests {
     use super::super::testing::healthy_with;
     use super::*;
+
+    const HOUR_MS: u64 = 3_600_000;
 
     /// The findings for a certificate that expires in `days`; negative if it has expired.
     fn ending_in(days: i64) -> Vec<(Severity, &'static str, Option<u64>)> {

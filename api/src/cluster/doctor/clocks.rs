@@ -1,6 +1,9 @@
 //! Clocks that differ from the cluster's time, or have jumped.
 
+use std::time::Duration;
+
 use raftmq_api_types::Severity;
+use raftmq_config::measures::rounded_time;
 
 use super::Evidence;
 use super::Finding;
@@ -34,7 +37,7 @@ fn of_skew(node: &NodeEvidence, answer: &InspectReply) -> Option<Finding> {
             };
             (clock, "the cluster's time")
         }
-        // The node is older, or has not reached a leader.
+        // The node has not reached a leader.
         None => (node.clock?, "the time of the asked node"),
     };
     // A lower bound of the skew.
@@ -56,7 +59,7 @@ fn of_skew(node: &NodeEvidence, answer: &InspectReply) -> Option<Finding> {
     let message = format!(
         "The clock of node {} is {} {direction} {reference}.{}",
         node.name,
-        span(skew),
+        rounded_time(Duration::from_millis(skew)),
         uses_of_clock(answer)
     );
     Some(
@@ -90,7 +93,7 @@ fn of_jump(node: &NodeEvidence, answer: &InspectReply) -> Option<Finding> {
     let message = format!(
         "The clock of node {} has jumped {direction} by {}. Nothing has expired for that.",
         node.name,
-        span(clock.last_jump_ms.unsigned_abs())
+        rounded_time(Duration::from_millis(clock.last_jump_ms.unsigned_abs()))
     );
     let fix =
         "If the machine gets its time after its start, let the service wait for time-sync.target.";
@@ -99,19 +102,6 @@ fn of_jump(node: &NodeEvidence, answer: &InspectReply) -> Option<Finding> {
         .shown_by("jump_ms", clock.last_jump_ms)
         .fixed_by(fix);
     (clock.jumps > 0 && clock.last_jump_ago_ms < JUMP_SHOWN_MS).then_some(finding)
-}
-
-/// In the largest unit of which it has ten.
-pub(super) fn span(ms: u64) -> String {
-    let units = [
-        (86_400_000, "days"),
-        (3_600_000, "hours"),
-        (60_000, "minutes"),
-        (1_000, "s"),
-    ];
-    let found = units.into_iter().find(|(unit_ms, _)| ms >= 10 * unit_ms);
-    let (unit_ms, name) = found.unwrap_or((1, "ms"));
-    format!("{} {name}", (ms + unit_ms / 2) / unit_ms)
 }
 
 #[cfg(test)]

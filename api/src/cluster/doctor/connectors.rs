@@ -1,6 +1,9 @@
 //! Connectors that fail, fall behind or have dead letters.
 
+use std::time::Duration;
+
 use raftmq_api_types::{ConnectorState, Severity};
+use raftmq_config::measures::rounded_time;
 use raftmq_connector_api::Direction;
 use raftmq_mqtt::text::shell_word;
 
@@ -184,15 +187,15 @@ fn of_skips(report: &Report) -> Option<Finding> {
 
 fn of_position(report: &Report) -> Option<Finding> {
     let (text, at_ms) = report.known.last_break.as_ref()?;
-    let minutes = report.now_ms.abs_diff(*at_ms) / 60_000;
-    let severity = match minutes {
+    let age = Duration::from_millis(report.now_ms.abs_diff(*at_ms));
+    let severity = match age.as_secs() / 60 {
         ..BREAK_WARNING_MINUTES => Severity::Warning,
         BREAK_WARNING_MINUTES..BREAK_NOTICE_MINUTES => Severity::Notice,
         _ => return None,
     };
     let name = &report.known.definition.name;
-    let message =
-        format!("The connector {name} had to find its position again {minutes} min ago: {text}.");
+    let age = rounded_time(age);
+    let message = format!("The connector {name} had to find its position again {age} ago: {text}.");
     let fix = "Nothing, if that was planned. Records that the target has lost before they were read must be written again.";
     Some(Finding::new(severity, "connector_position_lost", message).fixed_by(fix))
 }

@@ -1,6 +1,9 @@
 //! Streams that lose or refuse messages, or soon will; nodes that copy them.
 
+use std::time::Duration;
+
 use raftmq_api_types::Severity;
+use raftmq_config::measures::rounded_time;
 use raftmq_mqtt::budget::WARNING_PERCENT;
 use raftmq_mqtt::text::shell_word;
 use raftmq_store::streams::GROUPS_MAX;
@@ -104,7 +107,7 @@ fn of_times(streams: &Streams) -> Option<Finding> {
     let (ahead_ms, name) = ahead.iter().max()?;
     let message = format!(
         "The time of the stream {name} is {} in the future, so all its new messages get that time.",
-        super::clocks::span(*ahead_ms)
+        rounded_time(Duration::from_millis(*ahead_ms))
     );
     let finding = Finding::new(Severity::Critical, "stream_time_ahead", message)
         .shown_by("stream", name.as_str())

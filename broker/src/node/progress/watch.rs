@@ -1,5 +1,6 @@
 //! Decides which consumers stand still or fall behind. It knows no kind of consumer, and reads no clock.
 
+use raftmq_config::measures::rounded_time;
 use raftmq_proto::v1::{OldestMessage, Stall};
 use raftmq_store::streams::StreamId;
 use std::{
@@ -167,9 +168,10 @@ impl Watched {
         if let Some(seconds) = reading.full_in_seconds.filter(|_| !cause.is_empty()) {
             cause += &match seconds {
                 0 => "; its stream is full".to_owned(),
-                1..120 => format!("; its stream is full in {seconds} s"),
-                120..7_200 => format!("; its stream is full in {} minutes", seconds / 60),
-                _ => format!("; its stream is full in {} hours", seconds / 3_600),
+                _ => format!(
+                    "; its stream is full in {}",
+                    rounded_time(Duration::from_secs(seconds))
+                ),
             };
         }
         Some(Stall {

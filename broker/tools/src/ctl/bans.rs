@@ -3,10 +3,11 @@
 use super::{
     Failure,
     confirmation::{self, Forecast, Yes},
-    encoding::{query, segment},
+    encoding::query,
     output::{cells, count, name, shown_time, table::Table},
     plan::{self, Listing},
-    request::{Server, json},
+    request::{Server, Verb, json},
+    streams::measures::shown_age,
 };
 use raftmq_api_types::Banned;
 use serde_json::json as object;
@@ -119,8 +120,7 @@ pub async fn unban(server: &Server, banned: &Target) -> Result<(), Failure> {
         "/banned{}",
         query([("as", banned.named_as()), ("who", &*banned.who)])
     );
-    let older_path = format!("/banned/{}/{}", banned.named_as(), segment(&banned.who));
-    let reply = server.delete_either(&path, &older_path).await?;
+    let reply = server.ask(Verb::Delete, &path).await?;
     server.show_text(&reply, "ok")
 }
 
@@ -152,7 +152,7 @@ fn forecast(ban: &Ban, connected: Option<u64>) -> Forecast {
     let target = target(word(ban.banned.named_as()), &ban.banned.who);
     let length = match ban.time {
         None => "for good".to_owned(),
-        Some(time) => format!("for {}", length(time)),
+        Some(time) => format!("for {}", shown_age(time.as_secs())),
     };
     let disconnected = match connected {
         None => "Connected clients are disconnected.".to_owned(),
@@ -165,23 +165,6 @@ fn forecast(ban: &Ban, connected: Option<u64>) -> Forecast {
     Forecast {
         sentences: vec![format!("All nodes refuse {target} {length}."), disconnected],
         question: format!("Ban {target}?"),
-    }
-}
-
-/// Formats a duration in the largest unit that divides it.
-fn length(time: Duration) -> String {
-    let seconds = time.as_secs();
-    let units = [
-        (86_400, "day", "days"),
-        (3_600, "hour", "hours"),
-        (60, "minute", "minutes"),
-    ];
-    let unit = units
-        .iter()
-        .find(|(size, ..)| seconds.is_multiple_of(*size));
-    match unit {
-        Some((size, one, many)) => count(seconds / size, one, many),
-        None => count(seconds, "second", "seconds"),
     }
 }
 
@@ -224,12 +207,12 @@ mod tests {
         let forecast = |seconds, connected| forecast(&ban(seconds), connected).sentences.join(" ");
         assert_eq!(
             forecast(Some(7_200), Some(1)),
-            "All nodes refuse user mallory for 2 hours. 1 connected client is disconnected."
+            "All nodes refuse user mallory for 2h. 1 connected client is disconnected."
         );
         assert_eq!(
             forecast(None, Some(0)),
             "All nodes refuse user mallory for good. No client is connected that this concerns."
         );
-        assert!(forecast(Some(90), None).contains("90 seconds"));
+        assert!(forecast(Some(90), None).contains("for 1m30s."));
     }
 }

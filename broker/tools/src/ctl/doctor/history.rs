@@ -5,7 +5,8 @@ use crate::ctl::{
     output::{Page, nodes, shown_ms},
 };
 use raftmq_api_types::{ClusterHistory, EpisodeKind, EpisodeRow, Severity};
-use std::{cmp::Reverse, collections::HashMap};
+use raftmq_config::measures::rounded_time;
+use std::{cmp::Reverse, collections::HashMap, time::Duration};
 
 /// Without `--verbose`, an episode is shown for this long after its end: from Friday evening to Monday.
 const RECENT_MS: u64 = 3 * 24 * 3_600_000;
@@ -27,7 +28,7 @@ pub(super) fn text(history: &ClusterHistory, detail: Detail, page: Page) -> Stri
             row.end_ms.is_none_or(|end_ms| end_ms >= recent_ms)
         }
     };
-    let all = history.incidents.as_ref().unwrap_or(&history.episodes);
+    let all = &history.incidents;
     let mut rows = Vec::from_iter(all);
     if !detail.verbose {
         rows.retain(is_news);
@@ -74,14 +75,9 @@ fn worst(mut rows: Vec<&EpisodeRow>) -> Vec<&EpisodeRow> {
 
 fn line(row: &EpisodeRow, page: Page) -> String {
     let start = shown_ms(row.start_ms).unwrap_or_default();
-    let lasted = match row
-        .end_ms
-        .map(|end_ms| end_ms.saturating_sub(row.start_ms) / 1_000)
-    {
+    let lasted = match row.end_ms {
         None => "ongoing".to_owned(),
-        Some(seconds @ ..120) => format!("{seconds} s"),
-        Some(seconds @ 120..7_200) => format!("{} min", seconds / 60),
-        Some(seconds) => format!("{} h", seconds / 3_600),
+        Some(end_ms) => rounded_time(Duration::from_millis(end_ms.saturating_sub(row.start_ms))),
     };
     // In lower case, because scripts look for the labels of the present findings.
     let severity = match row.severity {
