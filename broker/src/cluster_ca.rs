@@ -6,6 +6,7 @@ mod lifetime;
 
 use lifetime::valid_for;
 pub(crate) use lifetime::{Lifetime, apple_note};
+use raftmq_config::text_file::Text;
 use raftmq_engine::{NODE_NAME, NodeVerifier};
 use raftmq_tls::{TlsError, is_issued_by};
 use rcgen::{
@@ -195,9 +196,10 @@ fn create_ca(folder: &Path) -> Result<KeyPair, Failure> {
 }
 
 fn read_ca_key(file: &Path) -> Result<KeyPair, TlsError> {
-    let text = fs::read_to_string(file)
-        .map_err(|error| TlsError::new(file, format!("cannot be read: {error}")))?;
-    KeyPair::from_pem(&text)
+    let bytes =
+        fs::read(file).map_err(|error| TlsError::new(file, format!("cannot be read: {error}")))?;
+    // A comment may have any encoding.
+    KeyPair::from_pem(&Text::decode(&bytes).content)
         .map_err(|_| TlsError::new(file, "has no unencrypted private key in PEM"))
 }
 

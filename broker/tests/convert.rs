@@ -184,6 +184,27 @@ fn a_file_that_would_be_misread_is_refused() {
 }
 
 #[test]
+fn a_comment_may_have_any_encoding_and_a_value_may_not() {
+    let run = |name: &str, start: &str, value: &[u8]| {
+        let case = Case::new(&[(name, "")]);
+        let text = [b"# K\xfcche\n", start.as_bytes(), value, b" # K\xfcche\n"].concat();
+        fs::write(&case.request.file, text).expect("a file");
+        case.run().unwrap_or_else(|output| output)
+    };
+    let bridge = "connection b\naddress h:1\ntopic ";
+    for (name, start, place) in [
+        ("m.conf", bridge, "m.conf:4"),
+        ("r.toml", "a = ", "r.toml:2"),
+    ] {
+        let output = run(name, start, "'küche'".as_bytes());
+        assert!(!output.contains("UTF-8"), "{output}");
+        let output = run(name, start, b"'k\xfcche'");
+        let stop = output.lines().find(|line| line.contains("not UTF-8"));
+        assert_has(stop.expect(&output), &format!("STOP {place}"));
+    }
+}
+
+#[test]
 fn included_files_come_in_alphabetical_order_and_begin_without_a_listener() {
     let config = Case::new(&[
         ("m.conf", "listener 1999\ninclude_dir d"),

@@ -310,10 +310,7 @@ fn a_file_that_is_not_utf8_or_too_large_is_reported() {
     let path = given.file.as_ref().expect("a file").path();
     std::fs::write(path, b"[mqtt]\n\xff\xfe").expect("written");
     let problems = load(&given.sources).expect_err("refused").to_string();
-    assert!(problems.contains("is not UTF-8 (at byte 7)"), "{problems}");
-    std::fs::write(path, b"\xff\xfe[\0m\0").expect("written");
-    let problems = load(&given.sources).expect_err("refused").to_string();
-    assert!(problems.contains("is UTF-16"), "{problems}");
+    assert!(problems.contains("is not UTF-8 (in line 2)"), "{problems}");
     std::fs::write(path, vec![b'#'; 2 << 20]).expect("written");
     let problems = load(&given.sources).expect_err("refused").to_string();
     assert!(problems.contains("more than 1048576 bytes"), "{problems}");

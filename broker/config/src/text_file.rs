@@ -2,6 +2,7 @@
 //!
 //! Each error is a phrase that follows the name of the file.
 
+use encoding_rs::{Encoding, UTF_8};
 use std::{fs::File, io::Read, path::Path};
 
 /// All bytes of a file or of standard input, as they are.
@@ -23,24 +24,70 @@ pub fn raw(input: std::io::Result<impl Read>, bytes_max: u64) -> Result<Vec<u8>,
 /// As [`raw`], or the file is in UTF-16.
 pub fn bytes(path: &Path, bytes_max: u64) -> Result<Vec<u8>, String> {
     let mut bytes = raw(File::open(path), bytes_max)?;
-    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
+    let (encoding, mark_bytes) = Encoding::for_bom(&bytes).unwrap_or((UTF_8, 0));
+    if encoding != UTF_8 {
         return Err("is UTF-16, as some editors of Windows write it: save it as UTF-8".to_owned());
     }
-    while bytes.starts_with("\u{feff}".as_bytes()) {
-        bytes.drain(..3);
-    }
+    bytes.drain(..mark_bytes);
     Ok(bytes)
 }
 
-/// The text without its byte order mark.
+/// The text of a file, as [`Text::decode`] reads it.
 ///
 /// # Errors
-/// As [`bytes`], or the file is not UTF-8.
+/// As [`raw`] and [`Text::checked`].
 pub fn read(path: &Path, bytes_max: u64) -> Result<String, String> {
-    String::from_utf8(bytes(path, bytes_max)?).map_err(|error| {
-        let offset = error.utf8_error().valid_up_to();
-        format!("is not UTF-8 (at byte {offset}): save it as UTF-8")
-    })
+    Text::decode(&raw(File::open(path), bytes_max)?).checked()
+}
+
+/// A decoded text. Its reader must check each line that it uses, so that no name or password changes unnoticed.
+pub struct Text {
+    /// Has no byte order mark, and U+FFFD in the place of invalid bytes.
+    pub content: String,
+    encoding: &'static Encoding,
+    has_invalid_bytes: bool,
+}
+
+impl Text {
+    /// Decodes UTF-8, or UTF-16 if a byte order mark says so.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Text {
+        let (content, encoding, has_invalid_bytes) = UTF_8.decode(bytes);
+        Text {
+            content: content.into_owned(),
+            encoding,
+            has_invalid_bytes,
+        }
+    }
+
+    /// Checks these lines of the content, each with its number.
+    ///
+    /// # Errors
+    /// One of them had invalid bytes.
+    pub fn check<'t>(
+        &self,
+        mut lines: impl Iterator<Item = (usize, &'t str)>,
+    ) -> Result<(), String> {
+        if self.has_invalid_bytes
+            && let Some((number, _)) =
+                lines.find(|(_, line)| line.contains(char::REPLACEMENT_CHARACTER))
+        {
+            let name = self.encoding.name();
+            return Err(format!(
+                "is not {name} (in line {number}): save it as UTF-8"
+            ));
+        }
+        Ok(())
+    }
+
+    /// The content, after a check of all lines.
+    ///
+    /// # Errors
+    /// As [`Text::check`].
+    pub fn checked(self) -> Result<String, String> {
+        self.check((1..).zip(self.content.lines()))?;
+        Ok(self.content)
+    }
 }
 
 #[cfg(test)]
@@ -56,7 +103,10 @@ mod tests {
         };
         assert_eq!(of("\u{feff}ä\n".as_bytes()), "ä\n");
         assert!(of(b"1234567").contains("more than 6 bytes"));
-        assert!(of(b"\xff\xfea\0").contains("UTF-16"));
-        assert!(of(b"ab\xe4").contains("at byte 2"));
+        assert_eq!(of("\u{fffd}".as_bytes()), "\u{fffd}");
+        assert_eq!(of(b"\xff\xfe\xe4\0"), "ä");
+        assert_eq!(of(b"\xfe\xff\0\xe4"), "ä");
+        assert!(of(b"\xff\xfea").contains("is not UTF-16LE"));
+        assert!(of(b"a\r\nb\xe4").contains("is not UTF-8 (in line 2)"));
     }
 }

@@ -6,6 +6,7 @@ use super::{
     plan::{self, HTTP_PORT, Layout, Plan},
 };
 use crate::cluster_ca::{Authority, PUBLIC_MODE, SECRET_MODE, apple_note, foreign_note};
+use raftmq_config::text_file::Text;
 use raftmq_plugin_api::secret;
 use raftmq_telemetry::platform::Platform;
 use std::{collections::BTreeSet, fs, path::Path};
@@ -33,7 +34,7 @@ pub(super) fn create(request: &Request, plan: &Plan, out: &Path) -> Outcome<Stri
         )?;
         Authority::create(&site)?
     };
-    let ca = fs::read_to_string(&authority.certificate)?;
+    let ca = Text::decode(&fs::read(&authority.certificate)?).content;
     for folder in plan.node_folders() {
         files::write_public(&out.join(folder).join("ca.crt"), &ca)?;
     }

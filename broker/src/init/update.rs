@@ -8,6 +8,7 @@ use super::{
     files::{self, Files},
     plan::Plan,
 };
+use raftmq_config::text_file::Text;
 use std::{fs, io, path::Path, process::Command};
 
 const PLAN: &str = ".init/plan.json";
@@ -105,16 +106,14 @@ fn merge(own: &str, old: &str, new: &str) -> Outcome<Merge> {
 
 /// An editor's byte order mark and line ends are no changes.
 fn read(file: &Path) -> Outcome<Option<String>> {
-    match fs::read_to_string(file) {
-        Ok(text) => Ok(Some(
-            text.trim_start_matches('\u{feff}')
-                .lines()
-                .flat_map(|line| [line, "\n"])
-                .collect(),
-        )),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(format!("{}: cannot be read: {error}", file.display()).into()),
-    }
+    let bytes = match fs::read(file) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(format!("{}: cannot be read: {error}", file.display()).into()),
+    };
+    let text = Text::decode(&bytes).checked();
+    let text = text.map_err(|why| format!("{} {why}", file.display()))?;
+    Ok(Some(text.lines().flat_map(|line| [line, "\n"]).collect()))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use encoding_rs::{Encoding, UTF_8};
 use rustls::InconsistentKeys;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::{Error as PemError, PemObject};
@@ -186,7 +187,8 @@ pub(crate) fn revocation_lists(
     Ok(lists)
 }
 
-/// Reads a whole file within the size limit, and strips the byte order mark that some editors add.
+/// Reads a whole file within the size limit, without the byte order mark that some editors add. Comments may have
+/// any encoding, so the result stays bytes.
 fn read(file: &Path, bytes_max: u64) -> Result<Vec<u8>, TlsError> {
     let unreadable = |error: std::io::Error| {
         let advice = match error.kind() {
@@ -205,13 +207,14 @@ fn read(file: &Path, bytes_max: u64) -> Result<Vec<u8>, TlsError> {
         let why = format!("is larger than {bytes_max} bytes");
         return Err(TlsError::new(file, why));
     }
-    match bytes.strip_prefix(BYTE_ORDER_MARK) {
-        Some(text) => Ok(text.to_owned()),
-        None => Ok(bytes),
+    let (encoding, mark_bytes) = Encoding::for_bom(&bytes).unwrap_or((UTF_8, 0));
+    if encoding != UTF_8 {
+        let why = "is text in UTF-16, as Windows' PowerShell writes it: save it as UTF-8";
+        return Err(TlsError::new(file, why));
     }
+    bytes.drain(..mark_bytes);
+    Ok(bytes)
 }
-
-const BYTE_ORDER_MARK: &[u8] = "\u{FEFF}".as_bytes();
 
 fn broken(error: &PemError) -> &'static str {
     match error {

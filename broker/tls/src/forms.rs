@@ -49,9 +49,6 @@ pub(super) fn instead(file: &Path, bytes: &[u8], wanted: Wanted) -> String {
     if bytes.trim_ascii().is_empty() {
         return "is empty".to_owned();
     }
-    if bytes.starts_with(&[0xFF, 0xFE]) || bytes.starts_with(&[0xFE, 0xFF]) {
-        return "is text in UTF-16, as Windows' PowerShell writes it: save it as UTF-8".to_owned();
-    }
     if bytes.first() == Some(&SEQUENCE) {
         return match is_pkcs_12(bytes) {
             true => format!(

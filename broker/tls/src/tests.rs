@@ -171,11 +171,13 @@ fn keys_on_the_curve_p_521_and_with_the_parameters_of_their_curve_can_be_used() 
 }
 
 #[test]
-fn a_byte_order_mark_is_accepted_and_utf_16_is_reported() {
+fn a_byte_order_mark_and_any_comment_are_accepted_and_utf_16_is_reported() {
     let (certificate, key) = (of_openssl("ca.pem"), of_openssl("key.pem"));
     let text = String::from_utf8(certificate.clone()).unwrap();
     let marked = format!("\u{FEFF}{}", text.replace('\n', "\r\n"));
     assert_eq!(refused(marked.as_bytes(), &key), "");
+    let commented = |pem: &[u8]| [b"# M\xfcnchen\n", pem].concat();
+    assert_eq!(refused(&commented(&certificate), &commented(&key)), "");
     let wide = text.encode_utf16().flat_map(u16::to_le_bytes);
     let wide: Vec<u8> = [0xFF, 0xFE].into_iter().chain(wide).collect();
     assert!(refused(&wide, &key).contains("UTF-16"));

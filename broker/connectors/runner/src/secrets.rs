@@ -70,7 +70,8 @@ mod tests {
         };
         assert_eq!(of("\u{feff}a b \r\n".as_bytes()), Ok(Secret::new("a b ")));
         assert!(of(b"\n").unwrap_err().contains("is empty"));
-        assert!(of(b"\xff\xfea\0").unwrap_err().contains("as UTF-8"));
+        assert_eq!(of(b"\xff\xfea\0\r\0\n\0"), Ok(Secret::new("a")));
+        assert!(of(b"\xe4").unwrap_err().contains("as UTF-8"));
         assert!(of(&vec![b'a'; 70_000]).unwrap_err().contains("more than"));
         assert!(
             of_path(folder.path())

@@ -21,45 +21,41 @@ pub(super) enum Before {
     Unknown,
 }
 
-/// The text with the user's line replaced, added, or left out (`hash` is `None`).
-pub(super) fn edited(text: &str, user: &str, hash: Option<&str>) -> (String, Before) {
-    let mut edited = String::with_capacity(text.len() + user.len() + 128);
+/// The text with the user's line replaced, added, or left out (`hash` is `None`). Other lines keep their bytes, in any
+/// encoding.
+pub(super) fn edited(text: &[u8], user: &str, hash: Option<&str>) -> (Vec<u8>, Before) {
+    let mut edited = Vec::with_capacity(text.len() + user.len() + 128);
+    let mut new_line = hash.map(|hash| format!("{user}:{hash}\n"));
     let mut before = Before::Unknown;
-    for line in text.lines() {
+    for line in text.split_inclusive(|byte| *byte == b'\n') {
+        let line = line.trim_suffix(b"\n").trim_suffix(b"\r");
         // Ignore whitespace around a name, as the parser does.
         let is_users = matches!(file::line(line), Ok(Line::User(name, _)) if name == user || name.trim() == user);
-        match (is_users, hash, before) {
-            (false, ..) => edited.push_str(line),
-            (true, Some(hash), Before::Unknown) => edited.push_str(&format!("{user}:{hash}")),
-            (true, ..) => {
-                before = Before::Known;
-                continue;
-            }
-        }
         if is_users {
             before = Before::Known;
+            edited.extend(new_line.take().unwrap_or_default().bytes());
+        } else {
+            edited.extend(line);
+            edited.push(b'\n');
         }
-        edited.push('\n');
     }
-    if let (Before::Unknown, Some(hash)) = (before, hash) {
-        edited.push_str(&format!("{user}:{hash}\n"));
-    }
-    if edited.trim().is_empty() {
-        edited.push_str(COMMENT);
+    edited.extend(new_line.unwrap_or_default().bytes());
+    if edited.trim_ascii().is_empty() {
+        edited.extend(COMMENT.bytes());
     }
     (edited, before)
 }
 
-/// The text of the file, or an empty string if it does not exist.
-pub(super) fn text_or_nothing(path: &Path) -> io::Result<String> {
-    match file::text(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+/// The text of the file, which is empty if the file does not exist.
+pub(super) fn text_or_nothing(path: &Path) -> io::Result<Vec<u8>> {
+    match file::bytes(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         other => other,
     }
 }
 
 /// Replaces the file atomically, and keeps its owner and mode.
-pub(crate) fn replace(path: &Path, text: &str) -> io::Result<()> {
+pub(crate) fn replace(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
     // Replace the target of a symbolic link, not the link.
     let path = &fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?;
@@ -67,7 +63,7 @@ pub(crate) fn replace(path: &Path, text: &str) -> io::Result<()> {
     beside.push(name);
     beside.push(".new");
     let beside = path.with_file_name(beside);
-    let written = write(&beside, path, text).and_then(|()| fs::rename(&beside, path));
+    let written = write(&beside, path, text.as_ref()).and_then(|()| fs::rename(&beside, path));
     if let Err(error) = written {
         let _ = fs::remove_file(&beside);
         return Err(error);
@@ -76,7 +72,7 @@ pub(crate) fn replace(path: &Path, text: &str) -> io::Result<()> {
     File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-fn write(beside: &Path, path: &Path, text: &str) -> io::Result<()> {
+fn write(beside: &Path, path: &Path, text: &[u8]) -> io::Result<()> {
     // Remove the temporary file of an interrupted change.
     match fs::remove_file(beside) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -93,13 +89,24 @@ fn write(beside: &Path, path: &Path, text: &str) -> io::Result<()> {
         let _ = fchown(&file, Some(old.uid()), Some(old.gid()));
         file.set_permissions(fs::Permissions::from_mode(old.mode() & 0o777))?;
     }
-    file.write_all(text.as_bytes())?;
+    file.write_all(text)?;
     file.sync_all()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn edited(text: &str, user: &str, hash: Option<&str>) -> (String, Before) {
+        let (bytes, before) = super::edited(text.as_bytes(), user, hash);
+        (String::from_utf8(bytes).expect("a text"), before)
+    }
+
+    #[test]
+    fn lines_in_another_encoding_keep_their_bytes() {
+        let (bytes, _) = super::edited(b"# K\xfcche\nb\xf6b:1\nann:2\n", "ann", Some("3"));
+        assert_eq!(bytes, b"# K\xfcche\nb\xf6b:1\nann:3\n");
+    }
 
     #[test]
     fn one_line_changes_and_the_others_stay() {

@@ -62,14 +62,18 @@ pub(super) enum Line<'t> {
     User(&'t str, &'t str),
 }
 
-/// The parts of a line.
+/// The parts of a line. A comment may have any encoding.
 ///
 /// # Errors
 /// A description of the syntax error.
-pub(super) fn line(text: &str) -> Result<Line<'_>, &'static str> {
+pub(super) fn line(bytes: &[u8]) -> Result<Line<'_>, &'static str> {
     // Files that were joined have a byte order mark in the middle.
-    let text = text.trim_end_matches('\r').trim_start_matches('\u{feff}');
-    if text.trim().is_empty() || text.starts_with('#') {
+    let bytes = bytes.trim_prefix("\u{feff}".as_bytes());
+    if bytes.starts_with(b"#") {
+        return Ok(Line::Blank);
+    }
+    let text = str::from_utf8(bytes).map_err(|_| "it is not UTF-8")?;
+    if text.trim().is_empty() {
         return Ok(Line::Blank);
     }
     match text.split_once(':') {
@@ -79,7 +83,7 @@ pub(super) fn line(text: &str) -> Result<Line<'_>, &'static str> {
 }
 
 /// The bytes of a file, without a byte order mark, and with LF in the place of each lone CR.
-fn bytes(path: &Path) -> io::Result<Vec<u8>> {
+pub(super) fn bytes(path: &Path) -> io::Result<Vec<u8>> {
     // The caller tells a missing file by the kind of this error.
     path.metadata()?;
     let bytes = raftmq_config::text_file::bytes(path, FILE_BYTES_MAX);
@@ -92,24 +96,12 @@ fn bytes(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Reads the text of a file for editing.
-///
-/// # Errors
-/// The file is missing or unreadable.
-pub(super) fn text(path: &Path) -> io::Result<String> {
-    String::from_utf8(bytes(path)?).map_err(|error| {
-        let before = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
-        io::Error::other(format!("line {line} is not UTF-8"))
-    })
-}
-
 fn damage(bytes: &[u8]) -> Option<Damage> {
     if bytes.trim_ascii().is_empty() {
         return Some(Damage::Empty);
     }
     let last = bytes.rsplit(|byte| *byte == b'\n').next()?;
-    let is_whole = match line(&String::from_utf8_lossy(last)) {
+    let is_whole = match line(last) {
         Ok(Line::Blank) => true,
         Ok(Line::User(_, hash)) => PasswordHash::parse(hash).is_ok_and(|hash| !hash.is_short()),
         Err(_) => false,
@@ -140,11 +132,11 @@ impl Passwords {
         let mut passwords = Passwords::default();
         let mut wrong = Vec::new();
         for (at, bytes) in bytes.split(|byte| *byte == b'\n').enumerate() {
-            let text = std::str::from_utf8(bytes).map_err(|_| "it is not UTF-8".to_owned());
-            let added = text.and_then(|text| match line(text)? {
-                Line::Blank => Ok(()),
-                Line::User(name, hash) => passwords.add(name, hash, at + 1),
-            });
+            let added = match line(bytes) {
+                Ok(Line::Blank) => Ok(()),
+                Ok(Line::User(name, hash)) => passwords.add(name, hash, at + 1),
+                Err(problem) => Err(problem.to_owned()),
+            };
             if let Err(problem) = added {
                 wrong.push(format!("line {}: {problem}", at + 1));
             }
@@ -372,10 +364,16 @@ mod tests {
             "ann",
             "a"
         ));
-        assert!(text(&path).expect("a text").starts_with("ann:"));
+        assert!(bytes(&path).expect("a text").starts_with(b"ann:"));
         std::fs::write(&path, b"\xff\xfea\0:\0").expect("a file");
         let problem = Passwords::read(&path).expect_err("UTF-16");
         assert!(problem.contains("save it as UTF-8"), "{problem}");
+    }
+
+    #[test]
+    fn a_comment_may_have_any_encoding() {
+        let passwords = Passwords::parse(b"# K\xfcche\r\n").expect("a good file");
+        assert_eq!(passwords.remarks(), [""; 0]);
     }
 
     #[test]
@@ -388,7 +386,8 @@ mod tests {
             let passwords = Passwords::read(&path).expect("a good file");
             assert!(is_of(&passwords, "ann", "a") && is_of(&passwords, "bob", "a"));
             assert_eq!(passwords.remarks(), [""; 0], "{end:?}");
-            let (edited, _) = super::super::edit::edited(&text(&path).expect("it"), "bob", None);
+            let (edited, _) = super::super::edit::edited(&bytes(&path).expect("it"), "bob", None);
+            let edited = String::from_utf8(edited).expect("a text");
             assert!(edited.contains("ann:") && !edited.contains("bob:"));
         }
     }

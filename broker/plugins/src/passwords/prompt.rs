@@ -51,10 +51,11 @@ fn read_line() -> Result<String, PromptError> {
     first_line(io::stdin().lock())
 }
 
-/// The line ends at a newline or at end of file.
+/// The line ends at a newline or at end of file. PowerShell can begin it with a byte order mark.
 fn first_line(input: impl BufRead) -> Result<String, PromptError> {
     let mut line = String::new();
     input.take(LINE_BYTES_MAX).read_line(&mut line)?;
+    let line = line.trim_prefix('\u{feff}');
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
@@ -77,6 +78,7 @@ mod tests {
             ("secret\n", "secret"),
             ("secret\r\nmore\n", "secret"),
             ("secret", "secret"),
+            ("\u{feff}secret\r\n", "secret"),
             (" spaces stay \n", " spaces stay "),
             ("", ""),
         ] {

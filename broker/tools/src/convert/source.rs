@@ -15,7 +15,8 @@ pub(super) fn bytes(path: &Path) -> Result<Vec<u8>, String> {
         .map_err(|why| format!("{} {why}", path.display()))
 }
 
-/// The text of a file, without a byte order mark. Comments in old files are often not UTF-8, so such bytes are replaced.
+/// The text of a file, without a byte order mark. Comments in old files are often not UTF-8, so U+FFFD replaces
+/// such bytes. Each converter stops at a name or value that has it.
 pub(super) fn text(path: &Path) -> Result<String, String> {
     let bytes = text_file::bytes(path, FILE_BYTES_MAX);
     let bytes = bytes.map_err(|why| format!("{} {why}", path.display()))?;

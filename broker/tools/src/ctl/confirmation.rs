@@ -65,9 +65,9 @@ pub fn ask(forecast: &Forecast) -> Result<(), Failure> {
 
 /// Asks for a password, or reads it from standard input.
 pub fn password() -> Result<String, Failure> {
-    let line = prompt::password().map_err(|error| Failure::Refused(error.to_string()))?;
-    match line.trim_start_matches('\u{feff}') {
-        "" => Err(Failure::refused("the password on standard input is empty")),
-        password => Ok(password.to_owned()),
+    let password = prompt::password().map_err(|error| Failure::Refused(error.to_string()))?;
+    if password.is_empty() {
+        return Err(Failure::refused("the password on standard input is empty"));
     }
+    Ok(password)
 }

@@ -21,7 +21,10 @@ use checker::{Carrier, Keys, TokenChecker, Verifier};
 use claims::Expectations;
 use jwks::{PublishedKeys, Source};
 use parking_lot::Mutex;
-use raftmq_config::Compatibility;
+use raftmq_config::{
+    Compatibility,
+    text_file::{self, Text},
+};
 use raftmq_plugin_api::{
     AccessDigest, Extensions, IgnoredSettings, Mistake, Plugin, Prepared, file,
 };
@@ -268,12 +271,15 @@ impl File {
     }
 }
 
+/// Far more than a key with its comments.
+const KEY_BYTES_MAX: u64 = 4 << 20;
+
 fn public_key(path: &Path) -> Result<(Key, AccessDigest), String> {
-    let pem = file::text(path)?;
     let shown = path.display();
-    if pem.is_empty() {
-        return Err(format!("{shown}: there is no such file, or it is empty"));
-    }
+    let bytes = text_file::raw(std::fs::File::open(path), KEY_BYTES_MAX);
+    let bytes = bytes.map_err(|why| format!("{shown}: {why}"))?;
+    // A comment may have any encoding. Invalid bytes within the key are no Base64, and so are refused.
+    let pem = Text::decode(&bytes).content;
     let key = Key::public(&pem).map_err(|problem| format!("{shown}: {problem}"))?;
     Ok((key, AccessDigest::of(pem.split_whitespace())))
 }

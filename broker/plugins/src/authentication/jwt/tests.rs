@@ -216,7 +216,8 @@ fn invalid_settings_are_refused() {
 fn a_public_key_is_read_from_its_file() {
     let dir = tempfile::tempdir().expect("a temporary folder");
     let path = dir.path().join("key.pem");
-    std::fs::write(&path, test_keys::RSA_KEY).expect("a file");
+    let pem = [b"# M\xfcnchen\n", test_keys::RSA_KEY.as_bytes()].concat();
+    std::fs::write(&path, pem).expect("a file");
     let path = path.display();
     let text = format!("encrypt = 'public-key'\npublic_key = '{path}'");
     assert!(own().prepare(&text).is_ok());

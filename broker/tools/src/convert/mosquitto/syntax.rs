@@ -59,6 +59,11 @@ impl Line {
             .parse(rest, report)
             .map_err(|why| format!("{name}: {why}"));
         line.value = report.or_stop(&line.place, value)?;
+        if line.directive.effect == Effect::Converted
+            && line.value.contains(char::REPLACEMENT_CHARACTER)
+        {
+            line.stop(report, "the value is not UTF-8. Save the file as UTF-8");
+        }
         line.report_effect(report);
         Some(line)
     }

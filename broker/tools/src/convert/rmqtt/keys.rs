@@ -6,7 +6,19 @@ use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
 };
-use toml_edit::{Document, Item, TableLike};
+use toml_edit::{Document, Formatted, Item, TableLike, visit::Visit};
+
+/// The offsets of the strings that had bytes which are not UTF-8.
+#[derive(Default)]
+struct DamagedStrings(Vec<usize>);
+
+impl Visit<'_> for DamagedStrings {
+    fn visit_string(&mut self, string: &Formatted<String>) {
+        if string.value().contains(char::REPLACEMENT_CHARACTER) {
+            self.0.extend(string.span().map(|span| span.start));
+        }
+    }
+}
 
 pub(super) struct Keys<'r> {
     file: PathBuf,
@@ -30,7 +42,16 @@ impl<'r> Keys<'r> {
             return keys;
         }
         match Document::parse(text) {
-            Ok(document) => keys.add("", document.as_table(), text),
+            Ok(document) => {
+                let mut damaged = DamagedStrings::default();
+                damaged.visit_table(document.as_table());
+                for offset in damaged.0 {
+                    let place = Place::line(file, line_of(text, offset));
+                    keys.report
+                        .stop(&place, "the value is not UTF-8. Save the file as UTF-8");
+                }
+                keys.add("", document.as_table(), text);
+            }
             Err(error) => {
                 let line = line_of(text, error.span().map_or(0, |span| span.start));
                 keys.report.stop(&Place::line(file, line), error.message());

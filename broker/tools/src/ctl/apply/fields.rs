@@ -171,9 +171,7 @@ impl FieldParser<'_> {
     fn password(&self, field: &str, source: &str) -> Result<String, String> {
         let read = match field {
             _ if self.passwords == Passwords::Unread => return Ok(HIDDEN.to_owned()),
-            "password_file" => text_file::bytes(&self.file.with_file_name(source))
-                .and_then(text_file::decode)
-                .map(|text| text.content),
+            "password_file" => text_file::read(&self.file.with_file_name(source)),
             _ => std::env::var(source).map_err(|_| "is not set".to_owned()),
         };
         let why = match read

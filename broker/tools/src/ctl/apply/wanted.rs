@@ -1,10 +1,7 @@
 //! The objects that a set of files declares, and the names that it owns.
 
 use super::{CheckConnector, document::Document, fields::FieldParser};
-use crate::ctl::{
-    output::{name, warn},
-    text_file,
-};
+use crate::ctl::{output::name, text_file};
 use raftmq_config::hint;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -306,17 +303,11 @@ fn files_of(path: &Path) -> Result<Vec<PathBuf>, String> {
 }
 
 fn parsed(path: &Path) -> Result<Document, (usize, String)> {
-    let text = text_file::bytes(path).and_then(text_file::decode);
-    let text = text.map_err(|why| (0, why))?;
-    if let Some(line) = text.first_legacy_line {
-        let why =
-            "the file is not UTF-8, and is read as Windows-1252. Check the names with accents";
-        warn(&format!("{}:{line}: {why}", path.display()));
-    }
+    let text = text_file::read(path).map_err(|why| (0, why))?;
     let is_yaml = path
         .extension()
         .is_some_and(|it| it == "yaml" || it == "yml");
-    Document::parse(&text.content).map_err(|mistake| match is_yaml {
+    Document::parse(&text).map_err(|mistake| match is_yaml {
         true => (0, "YAML is not read: write TOML or JSON".to_owned()),
         false => mistake,
     })

@@ -129,12 +129,7 @@ fn pair(text: &str) -> Result<(String, String), String> {
 pub(in crate::ctl) fn mapping(argument: &str) -> Result<Value, Failure> {
     let (source, text) = match argument.trim_start().starts_with(['{', '[']) {
         true => ("the mapping", Ok(argument.to_owned())),
-        false => (
-            argument,
-            text_file::bytes(Path::new(argument))
-                .and_then(text_file::decode)
-                .map(|it| it.content),
-        ),
+        false => (argument, text_file::read(Path::new(argument))),
     };
     text.and_then(|text| parsed(&text))
         .map_err(|why| Failure::refused(&format!("{source}: {why}")))
@@ -156,7 +151,7 @@ mod tests {
     fn a_mapping_is_read_as_editors_save_it() {
         let text = "\u{feff}{\r\n\t\"ä\": 1\r\n}\r\n";
         let utf_16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for bytes in [text.as_bytes().to_vec(), utf_16, b"{\"\xe4\": 1}".to_vec()] {
+        for bytes in [text.as_bytes().to_vec(), utf_16] {
             let file = tempfile::NamedTempFile::new().expect("a file");
             std::fs::write(&file, bytes).expect("written");
             let read = mapping(&file.path().to_string_lossy()).expect("a mapping");

@@ -150,26 +150,32 @@ pub async fn run(server: &Server, import: &Import) -> Result<(), Failure> {
 }
 
 impl Import {
+    /// The kind and the text of a file. In mosquitto's files, a comment may have any encoding.
+    fn decode(&self, bytes: &[u8]) -> Result<(Kind, String), String> {
+        let text = text_file::decode(bytes)?;
+        let kind = self.format.unwrap_or_else(|| Kind::of(&text.content));
+        if matches!(kind, Kind::MosquittoPasswords | Kind::MosquittoAcl) {
+            text.check(syntax::lines(&text.content))?;
+            return Ok((kind, text.content));
+        }
+        Ok((kind, text.checked()?))
+    }
+
     /// Reads all files, given by name and content, and checks them against each other.
     fn catalog(&self, files: impl Iterator<Item = (String, Result<Vec<u8>, String>)>) -> Catalog {
         let mut catalog = Catalog::default();
         let mut acl = None;
         for (name, bytes) in files {
             let file = catalog.findings.add_file(name);
-            let text = match bytes.and_then(text_file::decode) {
-                Ok(text) => text,
+            let (kind, text) = match bytes.and_then(|bytes| self.decode(&bytes)) {
+                Ok(decoded) => decoded,
                 Err(why) => {
                     catalog.findings.error(file, why);
                     continue;
                 }
             };
             let before = catalog.size();
-            let kind = self.format.unwrap_or_else(|| Kind::of(&text.content));
-            if let Some(line) = text.first_legacy_line {
-                let remark = "the file is not UTF-8, and is read as Windows-1252. Check the names with accents";
-                catalog.findings.warning(file.at(line), remark);
-            }
-            let text = &text.content;
+            let text = text.as_str();
             match kind {
                 Kind::Csv => columns::read(text, file, self, &mut catalog),
                 Kind::EmqxJson => emqx::read(text, file, self, &mut catalog),

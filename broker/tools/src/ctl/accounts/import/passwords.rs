@@ -10,6 +10,7 @@ use crate::{
     backup::folder_of,
     ctl::{Failure, Format, output},
 };
+use encoding_rs::UTF_8;
 use raftmq_plugin_api::secret;
 use rustix::fs::{FlockOperation, flock};
 use serde_json::json;
@@ -70,8 +71,8 @@ impl Passwords {
         })?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
-        let text = String::from_utf8_lossy(&bytes);
-        let text = text.trim_start_matches('\u{feff}');
+        // The last line can end within a character. `earlier` skips that line.
+        let (text, _) = UTF_8.decode_with_bom_removal(&bytes);
         let start = match text.lines().next() {
             None if is_ascii => HEADER.to_owned(),
             None => format!("\u{feff}{HEADER}"),
@@ -94,7 +95,7 @@ impl Passwords {
         Ok(Passwords::File {
             path: path.to_owned(),
             file,
-            earlier: earlier(text)?,
+            earlier: earlier(&text)?,
         })
     }
 

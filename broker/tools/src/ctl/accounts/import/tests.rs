@@ -74,12 +74,11 @@ fn a_list_is_the_same_however_a_spreadsheet_saves_it() {
         text.encode_utf16().flat_map(bytes).collect::<Vec<_>>()
     };
     let mut files = vec![
-        b"Ger\xe4t-1\r\n007\r\n".to_vec(),
         utf_16(
             "\u{feff}Name\tPlace\r\nGerät-1\ta,b\r\n007\tc\r\n",
             u16::to_le_bytes,
         ),
-        utf_16("Gerät-1\n007", u16::to_be_bytes),
+        utf_16("\u{feff}Gerät-1\n007", u16::to_be_bytes),
     ];
     for text in [
         "Gerät-1\n007",
@@ -109,6 +108,18 @@ fn a_list_is_the_same_however_a_spreadsheet_saves_it() {
                 .iter()
                 .all(|user| user.secret == Secret::Generated)
         );
+    }
+}
+
+#[test]
+fn only_the_comments_of_mosquitto_may_have_another_encoding() {
+    let passwords = |name: &[u8]| [b"# K\xfcche\n", name, b":", hash().as_bytes()].concat();
+    let acl = |topic: &[u8]| [b"# K\xfcche\ntopic read ", topic].concat();
+    let catalog = good("", &[&passwords("böb".as_bytes()), &acl(b"a")]);
+    assert_eq!(names(&catalog), ["böb"]);
+    for file in [passwords(b"b\xf6b"), acl(b"k\xfcche")] {
+        let errors = read("", &[&file]).findings.errors();
+        assert!(errors[0].contains("is not UTF-8 (in line 2)"), "{errors:?}");
     }
 }
 
@@ -152,14 +163,16 @@ fn each_bad_line_is_named_without_its_password() {
 
 #[test]
 fn an_ambiguous_or_foreign_file_is_refused_with_its_remedy() {
-    let files: [(&[u8], &str); 10] = [
+    let files: [(&[u8], &str); 12] = [
         (b"sensor-1,hall,device\nsensor-2,yard,gate\n", "--columns"),
         (b"Our devices\na\nb\n", "title"),
         (b"client_id,role\na,b\n", "--name-column"),
         (b"ann:secret\nbob:other\n", "mosquitto_passwd -U"),
         (b"user_id,password_hash,salt\na,00,s\n", "--algorithm"),
         (b"PK\x03\x04", "save the sheet as CSV"),
-        (b"Ger\xc3\xa4t\nGer\xe4t\n", "not valid UTF-8"),
+        (b"Ger\xc3\xa4t\nGer\xe4t\n", "is not UTF-8 (in line 2)"),
+        (b"name\rGer\xe4t\r", "is not UTF-8 (in line 2)"),
+        (b"G\0\xe4\0\n\0", "UTF-16 without a byte order mark"),
         (b"name\n", "no user"),
         (b"name\nab\0\ncd\n", "line 2 has a zero byte"),
         (b"{}", "no user"),
