@@ -8,6 +8,8 @@
 
 mod exchange;
 mod recovery;
+#[cfg(test)]
+mod released_tests;
 mod replay;
 #[cfg(test)]
 mod tests;

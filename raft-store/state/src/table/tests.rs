@@ -15,6 +15,7 @@ mod counted;
 mod default_expiry;
 mod delayed;
 mod drain;
+mod formats;
 mod growth;
 mod limited;
 mod listing;

@@ -7,6 +7,7 @@ mod encoding;
 mod eviction;
 mod fed_room;
 mod fingerprints;
+mod formats;
 mod limits;
 mod packet_ids;
 mod publishers;

@@ -12,7 +12,7 @@ const FORMAT_1: &[u8] = include_bytes!("snapshots/format-1");
 const HASH: u64 = 14_585_789_242_609_611_735;
 
 /// A table without queues, in which each field of each record differs from its default at least once.
-fn everything() -> World {
+pub(super) fn everything() -> World {
     let mut world = World {
         now_ms: 1_700_000_000_000,
         ..World::default()
