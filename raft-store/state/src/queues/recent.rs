@@ -41,11 +41,6 @@ impl<V: Copy + PartialEq> Recent<V> {
         }
         Arc::make_mut(current).insert(client, value);
     }
-
-    /// Whether no client was ever written.
-    pub fn is_empty(&self) -> bool {
-        self.generations[0].is_empty()
-    }
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ impl Queues {
             written: FxHashMap::default(),
             shared: FxHashMap::default(),
         };
-        let format = self.oldest_format();
+        let format = self.format();
         writer.item(HEADER, |out| {
             put_u16(out, format);
             put_u16(out, self.id_space.highest);

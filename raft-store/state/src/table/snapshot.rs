@@ -25,17 +25,12 @@ use super::{
     outbox::Outbox,
     parts::Parts,
     sessions::{FrozenSessions, SessionLoader},
-    snapshot_format::{
-        self, FORMAT_VERSION, WITHOUT_ACCOUNTS, WITHOUT_CONNECTORS, WITHOUT_FINGERPRINTS,
-        WITHOUT_STREAMS, WITHOUT_UNDRAINS, read_section, section,
-    },
+    snapshot_format::{self, FORMAT_VERSION, read_section, section},
     snapshot_rows::{session_of, stored_node, stored_session, stored_subscriptions},
     streams::Streams,
     suspensions::Suspensions,
 };
 use crate::collections::{Chunked, Paged};
-
-const FIRST_FORMAT_WITH_OUTBOX: u32 = 3;
 
 mod kind {
     pub const END: u8 = 0;
@@ -134,13 +129,13 @@ impl Table {
         loop {
             let mut kind = [0];
             input.read_exact(&mut kind)?;
-            // No checksum covers the version.
+            // No checksum covers the version, so check that its format has this section.
             let lacking = match kind[0] {
-                kind::OUTBOX if version < FIRST_FORMAT_WITH_OUTBOX => Some("outbox"),
-                kind::ACCOUNTS if version <= WITHOUT_ACCOUNTS => Some("accounts"),
-                kind::STREAMS if version <= WITHOUT_STREAMS => Some("streams"),
-                kind::CONNECTORS if version <= WITHOUT_CONNECTORS => Some("connectors"),
-                kind::FINGERPRINTS if version <= WITHOUT_FINGERPRINTS => Some("fingerprints"),
+                kind::OUTBOX if version < 3 => Some("outbox"),
+                kind::ACCOUNTS if version < 4 => Some("accounts"),
+                kind::STREAMS if version < 5 => Some("streams"),
+                kind::CONNECTORS if version < 6 => Some("connectors"),
+                kind::FINGERPRINTS if version < 7 => Some("fingerprints"),
                 _ => None,
             };
             if let Some(part) = lacking {
@@ -369,26 +364,7 @@ impl Frozen {
     /// # Errors
     /// Any error from `out`.
     pub fn write_to(&self, out: &mut impl Write) -> io::Result<()> {
-        let is_presence = |outgoing: &Outgoing| outgoing.kind == super::OutgoingKind::Presence;
-        let format = match self.protocol_in_use >= 9 || self.accounts.version() != 0 {
-            _ if self.nodes.iter().any(|(_, node)| node.is_kept_in_service) => FORMAT_VERSION,
-            _ if !self.fingerprints.is_empty() || !self.suspensions.is_empty() => WITHOUT_UNDRAINS,
-            _ if self
-                .nodes
-                .iter()
-                .any(|(_, node)| super::snapshot_rows::drain_state(node).is_some()) =>
-            {
-                WITHOUT_UNDRAINS
-            }
-            _ if !self.streams.presence.is_empty() || self.outbox.iter().any(is_presence) => {
-                WITHOUT_UNDRAINS
-            }
-            _ if self.connectors.version != 0 => WITHOUT_FINGERPRINTS,
-            _ if self.streams.version != 0 => WITHOUT_CONNECTORS,
-            true => WITHOUT_STREAMS,
-            false => WITHOUT_ACCOUNTS,
-        };
-        snapshot_format::write(out, format)?;
+        snapshot_format::write(out)?;
         let head = self.head();
         section(out, kind::HEAD, [head].into_iter())?;
         section(out, kind::NODES, self.nodes.iter().map(stored_node))?;
@@ -408,20 +384,12 @@ impl Frozen {
         section(out, kind::DELAYED, delayed)?;
         section(out, kind::PARTS, self.parts())?;
         section(out, kind::OUTBOX, self.outbox.iter().map(Outgoing::stored))?;
-        if format > WITHOUT_ACCOUNTS {
-            section(out, kind::ACCOUNTS, self.accounts.records())?;
-        }
-        if format > WITHOUT_STREAMS {
-            section(out, kind::STREAMS, self.streams.stored())?;
-        }
-        if format > WITHOUT_CONNECTORS {
-            section(out, kind::CONNECTORS, self.connectors().cloned())?;
-        }
-        if format > WITHOUT_FINGERPRINTS {
-            let reports = self.fingerprints.iter().map(|report| (**report).clone());
-            section(out, kind::FINGERPRINTS, reports)?;
-            section(out, kind::SUSPENSIONS, self.suspensions.stored())?;
-        }
+        section(out, kind::ACCOUNTS, self.accounts.records())?;
+        section(out, kind::STREAMS, self.streams.stored())?;
+        section(out, kind::CONNECTORS, self.connectors().cloned())?;
+        let reports = self.fingerprints.iter().map(|report| (**report).clone());
+        section(out, kind::FINGERPRINTS, reports)?;
+        section(out, kind::SUSPENSIONS, self.suspensions.stored())?;
         section(out, kind::END, std::iter::empty::<TableHead>())
     }
 }

@@ -5,26 +5,25 @@ use std::io::{self, Read, Write};
 use super::{RestoreError, Table};
 
 const MAGIC: &[u8; 8] = b"RAFTMQTB";
-/// The newest format.
+/// The format that this program writes. It reads all earlier ones.
+///
+/// | format | adds |
+/// | --- | --- |
+/// | 2 | parts of commands |
+/// | 3 | session ids and the outbox |
+/// | 4 | accounts |
+/// | 5 | streams |
+/// | 6 | connectors |
+/// | 7 | fingerprints, suspensions, presence, and the state of drains |
+/// | 8 | the undrains of operators |
 pub(super) const FORMAT_VERSION: u32 = 8;
-/// The format of a table in which no operator keeps a node in service.
-pub(super) const WITHOUT_UNDRAINS: u32 = 7;
-/// The format of a table without anything of protocol version 16.
-pub(super) const WITHOUT_FINGERPRINTS: u32 = 6;
-/// The format of a table that never had a connector.
-pub(super) const WITHOUT_CONNECTORS: u32 = 5;
-/// The format of a table that never had a stream.
-pub(super) const WITHOUT_STREAMS: u32 = 4;
-/// The format that is written while a member may be older than the accounts. Format 2 has no session ids and no outbox.
-/// Format 1 also has no parts of commands.
-pub(super) const WITHOUT_ACCOUNTS: u32 = 3;
 const END_OF_SECTION: u32 = u32::MAX;
 /// Limit on the length of a record.
 const RECORD_BYTES_MAX: u32 = 512 << 20;
 
-pub(super) fn write(out: &mut impl Write, format: u32) -> io::Result<()> {
+pub(super) fn write(out: &mut impl Write) -> io::Result<()> {
     out.write_all(MAGIC)?;
-    out.write_all(&format.to_le_bytes())
+    out.write_all(&FORMAT_VERSION.to_le_bytes())
 }
 
 /// Returns the format, if this program can read it.

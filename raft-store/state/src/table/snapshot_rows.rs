@@ -9,8 +9,8 @@ use super::{Epoch, NodeEntry, NodeId, Session, SessionId, Subscription};
 /// Subscriptions in one record.
 const SUBSCRIPTIONS_PER_RECORD: usize = 256;
 
-/// `None` if an older format can hold the node's drain.
-pub(super) fn drain_state(entry: &NodeEntry) -> Option<v1::DrainState> {
+/// `None` if the state has only defaults. The hash of the table covers this choice.
+fn drain_state(entry: &NodeEntry) -> Option<v1::DrainState> {
     let state = entry.drain.map(|drain| v1::DrainState {
         index: drain.index,
         is_automatic: drain.is_automatic,

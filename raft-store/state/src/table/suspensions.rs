@@ -102,10 +102,6 @@ impl Suspensions {
         self.all.get(client_id).map(Arc::as_ref)
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.all.is_empty()
-    }
-
     /// The next end of a grace time, with its client.
     pub fn first_due(&self) -> Option<&(u64, Arc<str>)> {
         self.due.first()

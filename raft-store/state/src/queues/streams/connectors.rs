@@ -181,12 +181,6 @@ impl Streams {
         }
     }
 
-    pub(in crate::queues) fn has_bookmarks(&self) -> bool {
-        self.connectors
-            .values()
-            .any(|state| state.bookmarks.is_some())
-    }
-
     pub(super) fn advance_connector(
         &mut self,
         id: u64,

@@ -110,20 +110,6 @@ impl Streams {
             || self.salt != 0
     }
 
-    /// Whether the calendar differs from the steady time, or did for a message that is still there.
-    pub fn has_offsets(&self) -> bool {
-        self.calendar_offset_ms != 0 || self.all.values().any(Stream::has_offsets)
-    }
-
-    pub fn has_delivery_limits(&self) -> bool {
-        let mut groups = self.all.values().flat_map(Stream::groups);
-        groups.any(|(_, group)| group.has_limit_or_letters())
-    }
-
-    pub fn has_connectors(&self) -> bool {
-        !self.connectors.is_empty()
-    }
-
     /// The latest position of the table's log that the streams name.
     pub fn highest_epoch(&self) -> u64 {
         let groups = self.all.values().flat_map(Stream::groups);

@@ -124,12 +124,10 @@ fn many_messages_behind_a_broadcast_are_released_in_several_records() {
 fn a_snapshot_has_the_position_and_the_waiting_messages() {
     let mut replica = Replica::with_two_queues();
     replica.publish(PUBLISHER, &[target(OTHER, 1)]);
-    assert_eq!(snapshot(&replica.queues)[5], 2, "older nodes read it");
     replica.broadcast(PUBLISHER);
     replica.slice(1, ("", "a"), &[OTHER]);
     replica.publish(PUBLISHER, &[target(FIRST, 1)]);
     let bytes = snapshot(&replica.queues);
-    assert_eq!(bytes[5], 7);
     let mut restored = Replica {
         queues: Queues::read_from(&mut &bytes[..]).unwrap(),
         last_serial: replica.last_serial,

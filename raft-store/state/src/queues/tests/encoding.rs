@@ -68,6 +68,13 @@ fn bytes(hex: &str) -> Vec<u8> {
         .collect()
 }
 
+/// A pinned snapshot as this program writes it: only the number of the format differs.
+fn rewritten(hex: &str) -> Vec<u8> {
+    let mut snapshot = bytes(hex);
+    snapshot[5..7].copy_from_slice(&QUEUES_FORMAT.to_le_bytes());
+    snapshot
+}
+
 fn every_record() -> Records {
     let mut deliveries = Vec::new();
     let options = target(FIRST, 2).options;
@@ -231,8 +238,8 @@ fn format_1_has_the_pinned_bytes() {
     assert_eq!(every_record().into_bytes(), bytes(RECORDS));
     let mut queues = Queues::default();
     assert_eq!(queues.apply(&bytes(RECORDS), &mut ()), Ok(vec![]));
-    assert_eq!(snapshot(&queues), bytes(SNAPSHOT));
-    assert_eq!(snapshot(&pinned_state()), bytes(SNAPSHOT));
+    assert_eq!(snapshot(&queues), rewritten(SNAPSHOT));
+    assert_eq!(snapshot(&pinned_state()), rewritten(SNAPSHOT));
     assert_eq!(pinned_state().bytes(), queues.bytes());
 }
 
@@ -246,9 +253,9 @@ fn format_3_has_the_pinned_bytes() {
         Ok(vec![])
     );
     assert_eq!(replica.serials(), [7]);
-    assert_eq!(snapshot(&replica.queues), bytes(LATER_SNAPSHOT));
+    assert_eq!(snapshot(&replica.queues), rewritten(LATER_SNAPSHOT));
     let loaded = Queues::read_from(&mut &bytes(LATER_SNAPSHOT)[..]).unwrap();
-    assert_eq!(snapshot(&loaded), bytes(LATER_SNAPSHOT));
+    assert_eq!(snapshot(&loaded), rewritten(LATER_SNAPSHOT));
 }
 
 #[test]
@@ -272,7 +279,7 @@ fn a_clone_keeps_its_state_while_the_original_changes() {
     let original = pinned_state();
     let clone = original.clone();
     use_up(original);
-    assert_eq!(snapshot(&clone), bytes(SNAPSHOT));
+    assert_eq!(snapshot(&clone), rewritten(SNAPSHOT));
 }
 
 #[test]

@@ -82,9 +82,7 @@ fn a_log_of_protocol_version_16_drops_as_before() {
     replica.flood(target(FIRST, 1), 40);
     assert_eq!(replica.queues.withheld_count(), 70);
     assert!(replica.length(FIRST) < 20);
-    assert_eq!(snapshot(&replica.queues)[5], 9);
     replica.apply(Record::LiveFirst);
-    assert_eq!(snapshot(&replica.queues)[5], 10);
     let before = replica.length(FIRST);
     replica.flood(target(FIRST, 1), 40);
     assert_eq!(replica.length(FIRST), before + 40, "the ceiling has ended");

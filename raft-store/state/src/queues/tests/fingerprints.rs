@@ -44,20 +44,22 @@ fn an_identifier_keeps_the_fingerprint_of_the_message_that_has_counted() {
 
 /// A client can publish before the leader has recorded `LiveFirst`.
 #[test]
-fn only_a_fingerprint_needs_format_11_and_that_implies_no_other_rule() {
-    for (is_live_first, older_format) in [(false, 2), (true, 10)] {
+fn format_10_needs_live_first_and_no_fingerprint() {
+    for (is_live_first, plain_format) in [(false, 11), (true, 10)] {
         let mut replica = Replica::connected(ROOMY);
         if is_live_first {
             replica.apply(Record::LiveFirst);
         }
         replica.publish(source(1, 0), &[]);
-        assert_eq!(format(&replica), older_format);
+        assert_eq!(format(&replica), plain_format);
+        replica.reload();
+        assert_eq!(replica.queues.is_live_first(), is_live_first);
         replica.publish(source(2, 20), &[]);
         assert_eq!(format(&replica), 11);
         replica.reload();
         assert_eq!(replica.queues.is_live_first(), is_live_first);
         release(&mut replica, 2);
-        assert_eq!(format(&replica), older_format);
+        assert_eq!(format(&replica), plain_format);
     }
 }
 

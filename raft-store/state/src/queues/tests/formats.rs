@@ -329,7 +329,7 @@ fn assert_content(queues: &Queues, format: u8) {
         ("deliveries", 1, first.after(0).len() >= 4),
         ("orphan", 1, queues.orphans().count() == 1),
         ("carried", 1, queues.carried(4) == 6),
-        ("publisher", 2, !queues.publishers.is_empty()),
+        ("publisher", 2, !queues.publishers.generations[0].is_empty()),
         ("room", 3, queues.room().is_some()),
         ("quota", 4, queues.bytes_of_user("ann") > 0),
         ("booking", 5, reader(GROUP).is_some_and(has_booking)),
@@ -380,5 +380,29 @@ fn each_format_is_read_whole_and_survives_the_present_ones() {
 fn the_present_formats_have_the_pinned_bytes() {
     for format in [10, 11] {
         assert!(snapshot(&queues_of(format)) == pinned(format), "{format}");
+    }
+}
+
+/// The leader records no limits of spills while `mqtt.max_queued_disk` is 0, so this choice lasts.
+#[test]
+fn each_addition_of_format_11_selects_it() {
+    let covering = QueueLimits {
+        growth: Growth::CoversWindow,
+        ..ROOMY
+    };
+    let spills = SpillLimits {
+        disk_bytes: 1 << 20,
+        may_begin: true,
+        memory_bytes: ROOM_BYTES,
+    };
+    for record in [
+        Record::Claimed(owner(SECOND, covering)),
+        Record::Spill(SpillRecord::Limits(spills)),
+    ] {
+        let mut replica = Replica::connected(ROOMY);
+        replica.apply(Record::LiveFirst);
+        assert_eq!(snapshot(&replica.queues)[5], 10);
+        replica.apply(record);
+        assert_eq!(snapshot(&replica.queues)[5], 11);
     }
 }

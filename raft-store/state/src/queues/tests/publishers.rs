@@ -39,13 +39,11 @@ fn a_persistent_session_publishes_once_and_not_behind_the_next_session_of_its_cl
 }
 
 #[test]
-fn a_snapshot_keeps_both_generations_and_has_format_2_only_with_publishers() {
+fn a_snapshot_keeps_both_generations() {
     let mut replica = Replica::connected(ROOMY);
-    assert_eq!(snapshot(&replica.queues)[5], 1);
     let last = recent::GENERATION_MAX as u64;
     (0..=last).for_each(|client| replica.queues.publishers.insert(client, 20));
     let bytes = snapshot(&replica.queues);
-    assert_eq!(bytes[5], 2);
     assert!(Queues::knows_format(&mut &bytes[..]).unwrap());
     replica.queues = Queues::read_from(&mut &bytes[..]).unwrap();
     assert!(snapshot(&replica.queues) == bytes);

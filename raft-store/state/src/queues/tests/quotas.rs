@@ -92,16 +92,11 @@ fn room_returns_with_a_higher_quota_or_the_end_of_a_session() {
 }
 
 #[test]
-fn only_a_snapshot_with_a_quota_has_format_4() {
+fn a_snapshot_keeps_the_quotas() {
     let mut replica = two_sessions(DropPolicy::Newest);
     replica.fill(&[1, 1]);
     let bytes = snapshot(&replica.queues);
-    assert_eq!(bytes[5..7], [4, 0]);
     let loaded = Queues::read_from(&mut &bytes[..]).unwrap();
     assert_eq!(snapshot(&loaded), bytes);
     assert_eq!(loaded.bytes_of_user("u"), 2 * WEIGHT);
-    for claim in [FIRST, OTHER] {
-        set_quota(&mut replica, claim, "u", 0);
-    }
-    assert_eq!(snapshot(&replica.queues)[5..7], [1, 0]);
 }

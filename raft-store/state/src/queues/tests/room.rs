@@ -66,19 +66,15 @@ impl Replica {
 }
 
 #[test]
-fn the_first_room_makes_the_earlier_default_auto_and_changes_the_format() {
+fn the_first_room_makes_the_earlier_default_auto() {
     for (waiting_max, length) in [(999, 999), (1_000, 1_001)] {
         let mut replica = Replica::offline(limits(waiting_max, 2, Newest));
-        assert_eq!(snapshot(&replica.queues)[5], 1);
         replica.set_room(Room {
             bytes: 1 << 30,
             ..ROOM
         });
         replica.fill(&[1; 1_001]);
-        assert_eq!(
-            (replica.length(FIRST), snapshot(&replica.queues)[5]),
-            (length, 3)
-        );
+        assert_eq!(replica.length(FIRST), length);
     }
 }
 

@@ -249,7 +249,6 @@ proptest! {
 #[test]
 fn a_message_may_overtake_its_definition_but_never_revives_a_stream() {
     let mut replica = Replica::default();
-    assert_eq!(snapshot(&replica.queues)[5], 1);
     replica.publish(Source::Unchecked, &[Target::stream(ID, "")]);
     defined(&mut replica.queues, 6, &[], false);
     assert_eq!(stream(&replica.queues).next(), 2);
@@ -257,7 +256,6 @@ fn a_message_may_overtake_its_definition_but_never_revives_a_stream() {
     defined(&mut replica.queues, 7, &[ID], false);
     replica.publish(Source::Unchecked, &[Target::stream(ID, "")]);
     assert!(reloaded(&replica.queues).stream(ID).is_none());
-    assert_eq!(snapshot(&replica.queues)[5], 5);
 }
 
 #[test]

@@ -289,20 +289,6 @@ fn the_audit_trail_keeps_its_numbers_and_drops_the_oldest_entries() {
 }
 
 #[test]
-fn a_snapshot_has_the_older_format_until_the_cluster_uses_accounts() {
-    let file = |world: &World| {
-        let mut bytes = vec![];
-        world.table.freeze().write_to(&mut bytes).expect("memory");
-        bytes
-    };
-    assert_eq!(file(&World::formed(&[1]))[8], 3);
-    let mut bytes = file(&with_everything());
-    assert_eq!(bytes[8], 4);
-    bytes[8] = 3;
-    assert!(Table::read_from(&mut &bytes[..]).is_err());
-}
-
-#[test]
 fn a_backup_restores_accounts_before_their_sessions_and_replaces_nothing() {
     let mut old = with_everything();
     old.log_in(1, "c", "ann");

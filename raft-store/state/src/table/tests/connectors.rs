@@ -309,42 +309,25 @@ fn a_full_stream_keeps_the_unsent_messages_and_a_rewind_needs_no_runner() {
 }
 
 #[test]
-fn snapshots_have_the_connectors_and_a_new_format_only_then() {
-    let formats = |rig: &Rig| {
-        let (mut table, mut queues) = (vec![], vec![]);
-        rig.world
-            .table
-            .freeze()
-            .write_to(&mut table)
-            .expect("memory");
-        rig.queues.write_to(&mut queues).expect("memory");
-        let read = Queues::read_from(&mut &queues[..]).expect("a snapshot");
-        let ids = rig.world.table.connectors().map(|it| it.id);
-        assert!(
-            ids.into_iter()
-                .all(|id| read.connector(id) == rig.queues.connector(id))
-        );
-        assert_eq!(rig.world.restored().table.hash(), rig.world.table.hash());
-        (table[8], queues[5])
-    };
-    let mut rig = Rig {
-        world: World::formed(&[1]),
-        queues: Queues::default(),
-    };
-    rig.run(add_stream("s"));
-    assert_eq!(formats(&rig), (5, 5));
+fn snapshots_have_the_connectors_and_their_bookmarks() {
     let mut rig = Rig::new(own("c"));
     rig.fill();
     rig.advance(rig.state().revision, 10);
-    assert_eq!(formats(&rig), (6, 6));
+    assert_eq!(rig.world.restored().table.hash(), rig.world.table.hash());
+    let connector = rig.stored().id;
     let current = rig.state().revision;
-    for (revision, format) in [(current - 1, 6), (current, 10)] {
+    for revision in [current - 1, current] {
         rig.record(StreamRecord::ConnectorBookmarked {
-            connector: rig.stored().id,
+            connector,
             revision,
             bookmarks: b"{}",
         });
-        assert_eq!(formats(&rig), (6, format));
+        assert_eq!(rig.state().bookmarks.is_some(), revision == current);
+        let mut bytes = vec![];
+        rig.queues.write_to(&mut bytes).expect("memory");
+        let read = Queues::read_from(&mut &bytes[..]).expect("a snapshot");
+        assert_eq!(read.connector(connector), Some(&rig.state()));
+        assert!(!read.is_live_first());
     }
 }
 

@@ -182,6 +182,9 @@ fn each_format_is_read_whole_and_survives_the_present_one() {
             ..World::default()
         };
         assert_content(&world.table, format);
+        let mut again = vec![];
+        world.table.freeze().write_to(&mut again).expect("memory");
+        assert_eq!(again[8], 8);
         assert_content(&world.restored().table, format);
     }
 }

@@ -31,10 +31,8 @@ fn a_stream_keeps_its_id_through_changes_and_snapshots_and_matches_once() {
         assert_eq!(table.streams_matching("old").len(), 0);
     }
     world.run(1, Kind::DeleteStream(v1::DeleteStream { name: "s".into() }));
-    let mut bytes = vec![];
-    world.table.freeze().write_to(&mut bytes).expect("memory");
     let table = world.restored().table;
-    assert!(bytes[8] == 5 && !table.has_streams() && table.streams_version() > id.0);
+    assert!(!table.has_streams() && table.streams_version() > id.0);
 }
 
 #[test]
