@@ -6,10 +6,7 @@
 use super::streams::add_to_streams;
 use raftmq_api::{BackupFile, ImportError, ImportReport, SessionExpiry};
 use raftmq_engine::{Engine, inherited};
-use raftmq_proto::{
-    v1::{self, backup_item::Kind},
-    versions::{WITH_ACCOUNTS, WITH_CONNECTORS, WITH_RESTORE, WITH_STREAMS},
-};
+use raftmq_proto::v1::{self, backup_item::Kind};
 use raftmq_store::{
     Urgency,
     queues::{Claim, Owner, Records},
@@ -42,13 +39,6 @@ pub async fn import(
     let upload = checking.await.map_err(refused)?;
     let upload = upload.map_err(|error| ImportError::Invalid(error.to_string()))?;
     let mut reader = file::Decoder::open(BufReader::new(upload)).map_err(refused)?;
-    let protocol = match reader.format() {
-        file::Format::WithoutAccounts => WITH_RESTORE,
-        file::Format::WithAccounts => WITH_ACCOUNTS,
-        file::Format::WithStreams => WITH_STREAMS,
-        file::Format::WithConnectors => WITH_CONNECTORS,
-    };
-    engine.store.use_protocol(protocol).await.map_err(refused)?;
     let (mut report, mut items) = (ImportReport::default(), Vec::new());
     let (mut has_more, mut bytes) = (true, 0);
     while has_more {

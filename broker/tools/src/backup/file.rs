@@ -13,11 +13,11 @@ use raftmq_proto::versions::is_of_accounts;
 use raftmq_store::queues::{ImportedDelivery, QUEUES_FORMAT, Stage};
 use raftmq_store::stream_files::STREAM_SEGMENT_FORMAT;
 use raftmq_store::streams::{Entry, StreamId};
-use raftmq_store::table::{Frozen, check_connector};
+use raftmq_store::table::check_connector;
 use std::io::{self, Read};
 
 const MAGIC: [u8; 8] = *b"RAFTMQBK";
-/// The newest format.
+/// The format that this program writes. It also reads all earlier ones.
 const FORMAT_VERSION: u32 = 4;
 // The file contains frames, imported deliveries and entries of streams. A change of one of these layouts needs a new
 // format, and a reader for this one. All formats of the queues have the same deliveries.
@@ -30,28 +30,15 @@ pub(super) const ENTRIES_ID: StreamId = StreamId(0);
 
 /// The format of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u32)]
-pub enum Format {
-    /// Older versions can import it, too.
-    WithoutAccounts = 1,
+enum Format {
+    /// It can have sessions, their queues, retained and delayed messages, and bans.
+    WithoutAccounts,
     /// It can have accounts, sessions of their users, and owners of messages.
-    WithAccounts = 2,
+    WithAccounts,
     /// It can have streams, too.
-    WithStreams = 3,
+    WithStreams,
     /// It can have connectors, too.
-    WithConnectors = FORMAT_VERSION,
-}
-
-impl Format {
-    /// The oldest format for the backup of a table.
-    pub fn of(table: &Frozen) -> Format {
-        match table.has_accounts() {
-            _ if table.connectors().len() > 0 => Format::WithConnectors,
-            _ if table.streams().next().is_some() => Format::WithStreams,
-            true => Format::WithAccounts,
-            false => Format::WithoutAccounts,
-        }
-    }
+    WithConnectors,
 }
 
 /// Encodes a file.
@@ -63,9 +50,9 @@ pub struct Encoder {
 
 impl Encoder {
     /// A file with its header and no item.
-    pub fn begin(format: Format) -> Self {
+    pub fn begin() -> Self {
         Self {
-            bytes: [&MAGIC[..], &(format as u32).to_le_bytes()[..]].concat(),
+            bytes: [&MAGIC[..], &FORMAT_VERSION.to_le_bytes()[..]].concat(),
             crc: crc32fast::Hasher::new(),
         }
     }
@@ -139,11 +126,6 @@ impl<R: Read> Decoder<R> {
                 "the backup has format {other}, this version reads 1 to {FORMAT_VERSION}"
             ))),
         }
-    }
-
-    /// The format that the header names.
-    pub fn format(&self) -> Format {
-        self.format
     }
 
     /// The next item; `None` at the end of a complete file.
@@ -248,10 +230,11 @@ pub fn read(input: impl Read, mut visit: impl FnMut(Kind)) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backup::Contents;
     use raftmq_proto::v1::BackupQueue;
 
     fn file(deliveries: &'static str) -> Vec<u8> {
-        let mut writer = Encoder::begin(Format::WithoutAccounts);
+        let mut writer = Encoder::begin();
         let part = BackupQueue {
             client_id: "a".into(),
             deliveries: deliveries.into(),
@@ -261,33 +244,63 @@ mod tests {
         writer.finish()
     }
 
-    #[test]
-    fn only_the_newer_format_can_have_accounts() {
-        for (format, is_read) in [
-            (Format::WithoutAccounts, false),
-            (Format::WithAccounts, true),
-        ] {
-            let mut writer = Encoder::begin(format);
-            writer
-                .push(Kind::Account(Default::default()))
-                .expect("a small item");
-            assert_eq!(read(&writer.finish()[..], drop).is_ok(), is_read);
-        }
+    /// Whether a file of this format with this one item is accepted. No checksum covers the header.
+    fn is_read(format: u8, item: Kind) -> bool {
+        let mut writer = Encoder::begin();
+        writer.push(item).expect("a small item");
+        let mut file = writer.finish();
+        file[MAGIC.len()] = format;
+        read(&file[..], drop).is_ok()
+    }
+
+    fn stream_item(entries: &[u8]) -> Kind {
+        let part = Part::Entries(entries.to_vec().into());
+        raftmq_proto::v1::Stream::default().backup_item(part)
     }
 
     #[test]
-    fn only_the_newest_format_can_have_streams_and_their_messages_are_checked() {
-        let is_read = |format, entries: &[u8]| {
-            let (mut writer, part) = (
-                Encoder::begin(format),
-                Part::Entries(entries.to_vec().into()),
-            );
-            let item = raftmq_proto::v1::Stream::default().backup_item(part);
-            writer.push(item).expect("a small item");
-            read(&writer.finish()[..], drop).is_ok()
+    fn a_file_without_items_has_the_newest_format_too() {
+        assert_eq!(
+            Encoder::begin().finish(),
+            b"RAFTMQBK\x04\0\0\0\0\0\0\0\0\0\0\0"
+        );
+    }
+
+    /// The archives of the releases have only the formats 1 and 4. These files have items of the backup in
+    /// `3-features.tar.gz` of 0.6.0: its accounts and its session, and in format 3 also its stream, without messages.
+    #[test]
+    fn the_formats_2_and_3_are_read_whole() {
+        let contents = |file: &[u8]| Contents::read(file).expect("a valid backup");
+        let with_accounts = Contents {
+            sessions: 1,
+            accounts: 12,
+            ..Contents::default()
         };
-        assert!(is_read(Format::WithStreams, b""));
-        assert!(!is_read(Format::WithAccounts, b""));
+        assert_eq!(
+            contents(include_bytes!("pinned/format-2.bin")),
+            with_accounts
+        );
+        let with_streams = Contents {
+            streams: 1,
+            stream_readers: 2,
+            ..with_accounts
+        };
+        assert_eq!(
+            contents(include_bytes!("pinned/format-3.bin")),
+            with_streams
+        );
+    }
+
+    #[test]
+    fn an_item_that_its_format_cannot_have_is_refused() {
+        assert!(is_read(2, Kind::Account(Default::default())));
+        assert!(!is_read(1, Kind::Account(Default::default())));
+        assert!(is_read(3, stream_item(b"")));
+        assert!(!is_read(2, stream_item(b"")));
+    }
+
+    #[test]
+    fn the_messages_of_a_stream_are_checked() {
         let mut entries = Vec::new();
         let entry = Entry {
             sequence: 1,
@@ -296,8 +309,8 @@ mod tests {
             frame: b"",
         };
         entry.append_to(ENTRIES_ID, &mut entries);
-        assert!(!is_read(Format::WithStreams, &entries));
-        assert!(!is_read(Format::WithStreams, &entries[..9]));
+        assert!(!is_read(4, stream_item(&entries)));
+        assert!(!is_read(4, stream_item(&entries[..9])));
     }
 
     #[test]

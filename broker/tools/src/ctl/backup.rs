@@ -204,7 +204,7 @@ pub async fn import(server: &Server, wish: Import) -> Result<(), Failure> {
     let mut totals: BTreeMap<&str, ImportCounts> = BTreeMap::new();
     let mut has_more = true;
     while has_more {
-        let mut piece = Encoder::begin(reader.format());
+        let mut piece = Encoder::begin();
         // The tokens are the last items. The first one closes an open API, so they share a request.
         let mut has_tokens = false;
         while has_more && (has_tokens || piece.bytes.len() < PIECE_BYTES) {

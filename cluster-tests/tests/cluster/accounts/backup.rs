@@ -22,11 +22,7 @@ async fn a_backup_restores_logins_rules_tokens_and_the_sessions_of_users() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("backup");
     let file = path.to_str().unwrap();
-    let format = || std::fs::read(file).unwrap()[8];
-    assert_eq!(
-        (&ctl(&old, None, "export", file).await["accounts"], format()),
-        (&json!(0), 1)
-    );
+    assert_eq!(ctl(&old, None, "export", file).await["accounts"], 0);
 
     add_role(&old, "device", "dev/%u/#").await;
     let (ann, gone) = (
@@ -53,13 +49,8 @@ async fn a_backup_restores_logins_rules_tokens_and_the_sessions_of_users() {
 
     // The role, ann, the removed name, the policy and the token.
     let all = FLEET + 5;
-    assert_eq!(
-        (
-            &ctl(&old, Some(token), "export", file).await["accounts"],
-            format()
-        ),
-        (&json!(all), 2)
-    );
+    let exported = ctl(&old, Some(token), "export", file).await;
+    assert_eq!(exported["accounts"], all);
     let text = String::from_utf8_lossy(&std::fs::read(file).unwrap()).into_owned();
     assert!(!text.contains(&ann.password) && !text.contains(token));
     let first = ctl(&new, None, "import", file).await;

@@ -33,10 +33,6 @@ async fn on_dir(cluster: &Cluster, node: u64, arguments: &[&str]) -> String {
     ran.stdout
 }
 
-fn format_of(file: &str) -> u8 {
-    std::fs::read(file).expect("a backup")[8]
-}
-
 /// A valid backup with the first `count` items of another. The last record repeats the checksum of the one before.
 fn first_items(whole: &[u8], count: usize) -> Vec<u8> {
     let mut end = 12;
@@ -221,18 +217,6 @@ async fn the_cluster_keeps_its_own_stream_of_the_same_name() {
         wait_for_last(&new, 1, "s", 2).await["topics"],
         json!(["own"])
     );
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_a_backup_with_a_stream_has_the_new_format() {
-    let (cluster, (_folder, file)) = (Cluster::start(1).await, backup_file());
-    add_stream(&cluster, "s", "a").await;
-    ctl(&cluster, &["export", &file]).await;
-    assert_eq!(format_of(&file), 3);
-    cluster.node(1).http().delete(&format!("{STREAMS}/s")).await;
-    std::fs::remove_file(&file).expect("the first backup");
-    ctl(&cluster, &["export", "--with-messages", &file]).await;
-    assert_eq!(format_of(&file), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
