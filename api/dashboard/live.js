@@ -150,8 +150,8 @@ function merge(members, machines, stats, metrics) {
       const node = nodes.get(id) ?? { id, name: "", state: "", since: null, error: null, member: null, machine: null, stats: undefined, metrics: undefined };
       nodes.set(id, node);
       node.name ||= row.node_name ?? row.node?.name ?? "";
-      // In an upgrade, the load balancer can choose a node that reports no state.
-      node.state ||= row.state ?? (row.error ? "unreachable" : row.ready ? "serving" : "unknown");
+      // The rows of statistics and metrics have no state.
+      node.state ||= row.state ?? (row.error ? "unreachable" : "unknown");
       if (row.state === node.state) node.since ??= row.state_since_ms ?? null;
       if (row.error) node.error ??= row.error;
       else assign(node, row);

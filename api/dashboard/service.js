@@ -93,8 +93,7 @@ export function pulse(live) {
   if (isLost) return badge("bad", `No connection${answeredAt ? ` for ${span(Date.now() - answeredAt)}` : ""}`);
   if (!service) return problem ? badge("warn", problem) : "Connecting…";
   if (!service.available) return badge("bad", "Out of service");
-  // In an upgrade, the load balancer can choose a node that lacks this field.
-  const serving = service.taking_clients ?? service.serving;
+  const serving = service.taking_clients;
   const text = service.members === 1 ? "In service" : `${serving} of ${service.members} nodes in service`;
   const isLosing = Date.now() - (lastLossAt(live) ?? 0) < LOSING_MS;
   return [badge(serving < service.members || isLosing || stalls.length ? "warn" : "ok", text), isLosing && h("a", { href: LOSSES_PAGE }, badge("bad", "Losing messages"))];

@@ -29,20 +29,14 @@ const RECENT_MS = 24 * 3_600_000;
 /** The most rows on the page of a node. */
 const NODE_ROWS_MAX = 10;
 
-/** @typedef {{ incidents?: Episode[], episodes: Episode[], from_ms: number | null, complete_from_ms?: number | null, until_ms: number }} History */
-
-/**
- * In an upgrade, the load balancer can choose a node that makes no incidents.
- * @param {History} history
- */
-const incidentsOf = (history) => history.incidents ?? history.episodes;
+/** @typedef {{ incidents: Episode[], episodes: Episode[], from_ms: number | null, complete_from_ms?: number | null, until_ms: number }} History */
 
 /** @param {History} history */
-const recentCritical = (history) => incidentsOf(history).filter((row) => row.severity === "critical" && (row.end_ms ?? 0) > history.until_ms - RECENT_MS);
+const recentCritical = (history) => history.incidents.filter((row) => row.severity === "critical" && (row.end_ms ?? 0) > history.until_ms - RECENT_MS);
 
 /** @type {Map<string, { title: string, rows: (history: History) => Episode[] }>} By the parameter `show`. */
 const SELECTIONS = new Map([
-  ["", { title: "Incidents", rows: incidentsOf }],
+  ["", { title: "Incidents", rows: (history) => history.incidents }],
   ["critical", { title: "Critical, ended within 24 hours", rows: recentCritical }],
   ["all", { title: "Each observation", rows: (history) => history.episodes }],
 ]);
@@ -98,7 +92,7 @@ export function open(view, parameters) {
  */
 export function followNodeHistory(place, id) {
   keepFresh(place, PATH, ({ body }) => {
-    const rows = incidentsOf(body).filter((row) => row.node_id === id);
+    const rows = body.incidents.filter((row) => row.node_id === id);
     const more = rows.length > NODE_ROWS_MAX && h("p", { class: "caption" }, h("a", { href: "#/history" }, "Earlier events"));
     return rows.length > 0 && [h("h2", {}, "History"), episodeTable(rows.slice(0, NODE_ROWS_MAX), body), more];
   });

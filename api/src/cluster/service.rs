@@ -107,9 +107,12 @@ pub(crate) fn margin_warning(view: &ClusterView) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use super::super::doctor::testing::{healthy, node, silent, silent_because};
+    use super::super::doctor::testing::{
+        healthy, in_state, node, set_health, silent, silent_because,
+    };
     use super::super::evidence::SilenceCause;
     use super::*;
+    use raftmq_store::health::NodeHealth;
 
     fn told(nodes: &[NodeEvidence]) -> (bool, String) {
         let service = service(nodes);
@@ -131,7 +134,7 @@ mod tests {
     fn one_of_three_nodes_is_out_of_service() {
         let lost = "there is no contact with a majority";
         let nodes = [
-            node(1, |node| node.not_ready = lost.into()),
+            node(1, in_state(NodeState::NoQuorum, lost)),
             silent(2),
             silent(3),
         ];
@@ -154,7 +157,7 @@ mod tests {
         let nodes = [1, 2, 3].map(|id| node(id, |node| node.leader = 0));
         let expected = "Out of service: 3 of 3 nodes run, but none leads.";
         assert_eq!(told(&nodes), (false, expected.into()));
-        let nodes = [1, 2, 3].map(|id| node(id, |node| node.not_ready = "joining".into()));
+        let nodes = [1, 2, 3].map(|id| node(id, in_state(NodeState::Starting, "joining")));
         let expected = "Out of service: 0 of 3 nodes serve, 2 are needed.";
         assert_eq!(told(&nodes), (false, expected.into()));
     }
@@ -169,7 +172,8 @@ mod tests {
     #[test]
     fn a_node_outside_of_a_cluster_says_so_and_judges_no_other_node() {
         let outside = node(4, |node| {
-            node.not_ready = "it waits to join. Run a command".into();
+            let health = NodeHealth::new(NodeState::NotJoined, "it waits to join");
+            set_health(node, health.advising("Run a command"));
             (node.leader, node.members) = (0, Vec::new());
         });
         let nodes = [

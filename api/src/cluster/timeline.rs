@@ -187,7 +187,7 @@ impl Timelines {
             from_ms: complete_from_ms.map(|from_ms| from_ms.min(first_ms)),
             complete_from_ms,
             until_ms,
-            incidents: Some(incidents(&merged, until_ms.unwrap_or(0))),
+            incidents: incidents(&merged, until_ms.unwrap_or(0)),
             episodes: Vec::from_iter(merged.into_iter().rev().map(|known| known.row)),
         }
     }

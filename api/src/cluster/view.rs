@@ -2,12 +2,12 @@
 
 use raftmq_api_types::StateRow;
 use raftmq_proto::v1::HealthReport;
+use raftmq_proto::versions::REMEDY;
 use raftmq_store::health::{ClusterView, NodeHealth, NodeState, NodeView};
 
 use super::evidence::{self, NodeEvidence, SilenceCause, leadership, members};
 use super::queues::queues_group;
 use crate::api::Api;
-use crate::node::older;
 
 impl Api {
     /// Asks all nodes for their state.
@@ -45,28 +45,34 @@ fn voters(nodes: &[NodeEvidence]) -> Vec<u64> {
 }
 
 /// The health in a node's reply.
-pub(crate) fn reported(report: Option<&HealthReport>, not_ready: &str) -> NodeHealth {
-    match report {
-        Some(report) => NodeHealth {
-            state: NodeState::from_word(&report.state),
-            problem: report.problem.clone(),
-            advice: report.advice.clone(),
-        },
-        None => older::health(not_ready),
+pub(crate) fn reported(report: Option<&HealthReport>) -> NodeHealth {
+    let report = report.cloned().unwrap_or_default();
+    NodeHealth {
+        state: NodeState::from_word(&report.state),
+        problem: report.problem,
+        advice: report.advice,
     }
+}
+
+/// The health of a node that has no protocol version in common with this one. The advice in a refusal begins with
+/// [`REMEDY`].
+fn incompatible(refusal: &str) -> NodeHealth {
+    let (problem, more_advice) = refusal.split_once(REMEDY).unwrap_or((refusal, ""));
+    NodeHealth::new(NodeState::Incompatible, problem.trim_end_matches(". "))
+        .advising(format!("{REMEDY}{more_advice}"))
 }
 
 impl NodeEvidence {
     pub(crate) fn health(&self) -> NodeHealth {
         let silence = match &self.answer {
-            Ok(answer) => return reported(answer.health.as_ref(), &answer.not_ready),
+            Ok(answer) => return reported(answer.health.as_ref()),
             Err(silence) => silence,
         };
         let state = match silence.cause {
             SilenceCause::NoAnswer | SilenceCause::Tls => NodeState::Unreachable,
             SilenceCause::NotJoined => NodeState::NotJoined,
             SilenceCause::AskerNotJoined => NodeState::Unknown,
-            SilenceCause::OtherProtocol => return older::health(&silence.reason),
+            SilenceCause::OtherProtocol => return incompatible(&silence.reason),
         };
         NodeHealth::new(state, &silence.reason)
     }
@@ -87,5 +93,27 @@ impl NodeEvidence {
                     .or_else(|| api.timeline().state_since_ms(self.id, self.state())),
             },
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::doctor::testing::{node, of_another_version};
+    use raftmq_proto::versions::UPGRADE_OF_OLDER;
+
+    #[test]
+    fn a_node_without_a_common_protocol_is_incompatible_and_has_the_remedy() {
+        let health = of_another_version(3).health();
+        assert_eq!(health.state, NodeState::Incompatible);
+        assert!(health.problem.ends_with("speaks version 18"), "{health:?}");
+        let expected = format!("{REMEDY}. {UPGRADE_OF_OLDER}");
+        assert_eq!(health.advice, Some(expected));
+    }
+
+    #[test]
+    fn a_reply_without_health_does_not_count_as_serving() {
+        let node = node(1, |reply| reply.health = None);
+        assert_eq!(node.state(), NodeState::Unknown);
     }
 }

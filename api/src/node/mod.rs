@@ -8,7 +8,6 @@ mod client_order;
 mod episode_role;
 mod feed;
 mod history;
-pub mod older;
 mod order;
 mod page;
 mod peer;

@@ -155,8 +155,6 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn offline_with_old_password(&self, user: &str) -> usize;
     /// The number of subscriptions that the roles allow now, and that these accounts would deny.
     fn count_suspensions(&self, after: Accounts) -> BoxFuture<'_, u64>;
-    /// Whether a denial suspends. It deletes while a member runs version 0.3.0 or an earlier one.
-    fn can_suspend(&self) -> bool;
     /// Whether a backup file has users, groups, roles, tokens or a policy. Reads the file, so it blocks.
     fn holds_accounts(&self, file: &mut BackupFile) -> std::io::Result<bool>;
     /// The members by Raft's log, by id, and where this node reaches them; empty before this node is

@@ -56,7 +56,7 @@ fn tell_entry(exposition: &mut Exposition, node: &Labels, entry: &Value) {
             entry["stream_full_in_seconds"].as_u64(),
         ),
     ] {
-        // An older node does not report all values.
+        // Some values exist only for an entry with a stream.
         if let Some(value) = value {
             exposition.gauge(name, help, labels.clone(), value as f64);
         }

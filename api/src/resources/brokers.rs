@@ -44,7 +44,7 @@ struct Broker {
     node_name: String,
     node_status: &'static str,
     running: bool,
-    /// Version of the compiler that built the node; empty when the node does not say it.
+    /// Version of the compiler that built the node.
     rustc_version: String,
     sysdescr: String,
     uptime: String,

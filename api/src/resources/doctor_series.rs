@@ -19,7 +19,7 @@ pub(super) fn tell_findings(exposition: &mut Exposition, api: &Api) {
         let help = "Findings of the doctor about the whole cluster, as this node sees it.";
         exposition.gauge("raftmq_doctor_findings", help, labels, count as f64);
     }
-    // One series always exists, so that the alert can tell a healthy node from an older one.
+    // One series always exists, so that a healthy node has the metric, too.
     let mut critical = BTreeMap::from([("no_quorum", 0.0)]);
     for finding in findings
         .iter()

@@ -12,7 +12,7 @@ pub(super) fn tell_vitals(
     id: u64,
     vitals: &VitalsReply,
 ) {
-    let state = view::reported(vitals.health.as_ref(), &vitals.not_ready).state;
+    let state = view::reported(vitals.health.as_ref()).state;
     tell_state(exposition, node.clone(), state);
     for (name, help, value) in [
         (

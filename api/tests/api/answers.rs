@@ -38,7 +38,8 @@ async fn nodes_show_the_machine_of_each_node() {
         "memory_free": 300, "node_memory_budget": 0, "node_memory_used": 0, "ready": true,
         "memory_total": 1000, "memory_used": 700, "node_id": 1, "node_name": "1@n1:7000",
         "node_status": "Running", "running": true, "rustc_version": "1.88.0", "delay_ms": 0, "slow": false,
-        "uptime": "0 days 0 hours, 1 minutes, 1 seconds", "uptime_seconds": 61, "state": "serving", "version": "raftmq/0.1.0",
+        "uptime": "0 days 0 hours, 1 minutes, 1 seconds", "uptime_seconds": 61, "state": "serving",
+        "state_since_ms": 1_659_176_048_000_u64, "version": "raftmq/0.1.0",
     });
     assert_eq!(world.get("/api/v1/nodes/1").await.json(), expected);
     assert_eq!(world.get("/api/v1/nodes").await.json(), json!([expected]));

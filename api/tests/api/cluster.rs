@@ -99,6 +99,7 @@ async fn the_overview_shows_every_node_and_names_the_one_that_does_not_answer() 
         "role": "follower", "term": 3,
         "last_log_index": 42, "committed_index": 42, "applied_index": 41, "lag": 1,
         "last_contact_ms": 10, "incarnation": 7, "ready": true, "state": "serving", "can_be_spared": false,
+        "state_since_ms": 1_659_176_048_000_u64,
         "disk": {"free": 50u64 << 30, "total": 100u64 << 30, "log": 512},
         "flush": {"count": 9, "average_us": 800, "slowest_us": 4000},
         "links": [{

@@ -17,6 +17,7 @@ use raftmq_api::{
     ReplicationError, RetainedPiece, Subscribing, SubscriptionPiece, SubscriptionPlace,
     SubscriptionScope, TokenKnowledge, query_server, serve,
 };
+use raftmq_proto::v1::HealthReport;
 use raftmq_store::health::{NodeHealth, NodeState};
 use raftmq_store::table::{Ban, BanOf, Lists};
 use raftmq_store::{MembershipChange, MembershipError, Mode};
@@ -358,10 +359,6 @@ impl ReplicatedView for View {
         0
     }
 
-    fn can_suspend(&self) -> bool {
-        true
-    }
-
     fn count_suspensions(&self, _after: Accounts) -> BoxFuture<'_, u64> {
         Box::pin(async { 0 })
     }
@@ -532,6 +529,20 @@ impl ReplicatedView for View {
             (None, Some(_)) => NodeHealth::new(NodeState::Drained, "draining"),
             (None, None) => NodeHealth::serving(),
         }
+    }
+}
+
+/// The health of a node whose test gives it none: it serves, or starts if it has a problem.
+fn health_report(problem: &str) -> HealthReport {
+    let state = match problem {
+        "" => NodeState::Serving,
+        _ => NodeState::Starting,
+    };
+    HealthReport {
+        state: state.word().into(),
+        problem: problem.into(),
+        advice: None,
+        since_ms: CONNECTED_AT_MS,
     }
 }
 
@@ -764,7 +775,9 @@ impl Node for TestNode {
         now(Ok(self.metrics.clone()))
     }
     fn vitals(&self) -> Answer<'_, VitalsReply> {
-        now(Ok(self.vitals.clone()))
+        let mut reply = self.vitals.clone();
+        reply.health.get_or_insert(health_report(&reply.not_ready));
+        now(Ok(reply))
     }
     fn timeline(&self) -> Answer<'_, raftmq_api::node::Timeline> {
         now(Ok(crate::monitoring::timeline()))
@@ -850,7 +863,9 @@ impl Node for TestNode {
     }
 
     fn inspect(&self) -> Answer<'_, InspectReply> {
-        now(Ok(self.inspection.clone()))
+        let mut reply = self.inspection.clone();
+        reply.health.get_or_insert(health_report(&reply.not_ready));
+        now(Ok(reply))
     }
     fn drain(&self) -> Answer<'_, DrainReply> {
         now(Ok(self.drain.clone()))
@@ -890,7 +905,11 @@ impl Node for TestNode {
             "explain {topic} by '{publisher}'{who} limit {limit}{}",
             if as_routed { " as routed" } else { "" }
         ));
-        now(Ok(self.explanation.clone()))
+        let mut reply = self.explanation.clone();
+        if reply.topic.is_empty() {
+            reply.topic = topic;
+        }
+        now(Ok(reply))
     }
 }
 

@@ -27,12 +27,11 @@ pub struct AccountImportReport<'a> {
     pub created: ByKind<u64>,
     pub replaced: ByKind<u64>,
     pub kept: ByKind<u64>,
-    /// Absent in the answer of a node before 0.4.0, which knows neither `remove` nor `count_suspensions`.
-    pub removed: Option<ByKind<u64>>,
+    pub removed: ByKind<u64>,
     /// Only with `count_suspensions`: the subscriptions that the roles allow now, and would deny afterwards.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub suspended_subscriptions: Option<u64>,
-    /// Only with `count_suspensions`. `false` below protocol 16: those subscriptions and their messages end at once.
+    /// Only with `count_suspensions`, and always `true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub can_suspend: Option<bool>,
     /// The denials of the given roles that can never apply.

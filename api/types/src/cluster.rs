@@ -44,7 +44,7 @@ pub struct ClusterNode<'a> {
     pub version: &'a str,
     /// The newest version of the protocol between nodes that the node speaks.
     pub protocol_version: u32,
-    /// The version of that protocol which the node's data needs. Absent: the node is older than 0.5.0.
+    /// The version of that protocol which the node's data needs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub protocol_in_use: Option<u32>,
     pub role: &'a str,
@@ -71,11 +71,10 @@ pub struct ClusterNode<'a> {
     pub flush: Flush,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queues: Option<QueuesReplica>,
-    /// Absent: the node has an older version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory: Option<MemoryBudget<'a>>,
     pub links: Vec<LinkRow>,
-    /// Absent: the node uses no TLS, or has an older version.
+    /// Absent: the node uses no TLS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificates: Option<Vec<CertificateRow<'a>>>,
 }

@@ -38,7 +38,7 @@ pub struct Balance {
     /// The time that moving them takes.
     pub seconds: u64,
     pub nodes: Vec<NodeBalance>,
-    /// Nodes that take no part: they are silent, not ready, draining, or of an older version.
+    /// Nodes that take no part: they are silent, not ready or draining.
     pub left_out: Vec<u64>,
 }
 

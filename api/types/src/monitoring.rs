@@ -10,7 +10,7 @@ use crate::Severity;
 pub struct Latencies {
     /// Of all nodes that answer.
     pub cluster: Vec<LatencyRow>,
-    /// Of single nodes. Those older than 0.5.0 have no rows.
+    /// Of single nodes.
     pub nodes: Vec<LatencyRow>,
 }
 
@@ -42,8 +42,7 @@ pub struct ClusterHistory {
     /// The latest observation.
     pub until_ms: Option<u64>,
     /// One row for each outage, absence of a node, unexplained election or other finding. The latest start comes first.
-    /// A node older than 0.6.0 has none.
-    pub incidents: Option<Vec<EpisodeRow>>,
+    pub incidents: Vec<EpisodeRow>,
     /// The single observations from which the incidents are made. The latest start comes first.
     pub episodes: Vec<EpisodeRow>,
 }

@@ -112,7 +112,7 @@ pub struct NodeStatus<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     pub running: bool,
-    /// Version of the compiler that built the node; empty when the node does not say it.
+    /// Version of the compiler that built the node.
     pub rustc_version: String,
     /// Whether `delay_ms` is at least 10, and much higher than that of the majority.
     pub slow: bool,

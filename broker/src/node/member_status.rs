@@ -17,7 +17,6 @@ use raftmq_config::{Listeners, Loaded};
 use raftmq_engine::{Engine, LinkStatus};
 use raftmq_plugin_api::AccessDigest;
 use raftmq_plugins::PluginRegistry;
-use raftmq_proto::versions::WITH_FINGERPRINTS;
 use raftmq_store::{MemberStatus, Role};
 use raftmq_telemetry::machine;
 use serde_json::Value;
@@ -149,7 +148,7 @@ impl LocalNode {
             tls_usages: certificates::usages(),
             rpc_tls_required: engine.cluster_port.requires_tls(),
             plain_remote_peers: engine.cluster_port.remote_peers.ids(),
-            plugins: active_plugins(engine, &self.plugins).await,
+            plugins: active_plugins(&self.plugins).await,
             out_of_room: engine.is_disk_full(),
             plugin_notices: self.plugins.notices().await,
             access_fingerprints: self.access_fingerprints().await,
@@ -179,7 +178,7 @@ const OF_THE_NODE: &str = "rmqtt-http-api";
 
 /// The active plugins, each with a hash of its public settings. Secrets are excluded, so that they cannot be
 /// brute-forced from the hash.
-async fn active_plugins(engine: &Engine, plugins: &PluginRegistry) -> HashMap<String, u64> {
+async fn active_plugins(plugins: &PluginRegistry) -> HashMap<String, u64> {
     let mut hashes = HashMap::new();
     let rows = plugins.rows().await.into_iter();
     for row in rows.filter(|row| row.active) {
@@ -187,10 +186,7 @@ async fn active_plugins(engine: &Engine, plugins: &PluginRegistry) -> HashMap<St
         let hash = match plugins.config(&row.name).await {
             _ if has_own_settings => 0,
             Ok(config) => serde_json::from_str(&config).map_or(0, |mut config| {
-                match engine.store.uses_protocol(WITH_FINGERPRINTS) {
-                    true => remove_paths(&mut config),
-                    false => remove_later_settings(&mut config),
-                }
+                remove_paths(&mut config);
                 hash(&config.to_string())
             }),
             Err(_) => 0,
@@ -216,26 +212,6 @@ fn remove_paths(config: &mut Value) {
             }
         }
         Value::Array(items) => items.iter_mut().for_each(remove_paths),
-        _ => {}
-    }
-}
-
-/// Removes the settings that version 0.3.0 lacks. Its doctor compares the hashes of all nodes, whatever their version.
-fn remove_later_settings(config: &mut Value) {
-    const LATER: [&str; 6] = [
-        "allow_any_text",
-        "fall_through",
-        "exempt_wills",
-        "dialect",
-        "keep_ids_from",
-        "retry_dead_letters",
-    ];
-    match config {
-        Value::Object(fields) => {
-            fields.retain(|name, _| !LATER.contains(&name.as_str()));
-            fields.values_mut().for_each(remove_later_settings);
-        }
-        Value::Array(items) => items.iter_mut().for_each(remove_later_settings),
         _ => {}
     }
 }

@@ -242,12 +242,6 @@ impl ReplicatedView for TableView {
             .offline_with_old_password(user)
     }
 
-    fn can_suspend(&self) -> bool {
-        self.engine
-            .store
-            .uses_protocol(raftmq_proto::versions::WITH_SUSPENSION)
-    }
-
     fn count_suspensions(&self, after: Accounts) -> BoxFuture<'_, u64> {
         Box::pin(self.engine.count_suspensions(after))
     }

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn other_tokens_are_named_by_their_nodes_and_an_older_node_is_no_difference() {
+    fn other_tokens_are_named_by_their_nodes_and_a_node_without_a_fingerprint_is_no_difference() {
         assert_eq!(with_tokens([Some(7), Some(7), None]), []);
         let found = with_tokens([Some(9), Some(0), Some(7)]);
         assert_eq!(codes(&found), ["token_differs"]);

@@ -33,15 +33,16 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{codes, healthy_with};
+    use super::super::testing::{codes, healthy_with, set_health};
     use super::*;
+    use raftmq_store::health::{NodeHealth, NodeState};
 
     #[test]
     fn a_node_that_is_still_catching_up_is_no_finding() {
         let found = findings(&healthy_with(2, |node| {
             node.last_log_index = 5_000;
             node.applied_index = 0;
-            node.not_ready = "it catches up".into();
+            set_health(node, NodeHealth::new(NodeState::Behind, "it catches up"));
         }));
         assert!(
             found.iter().all(|finding| finding.node_id != Some(2)),

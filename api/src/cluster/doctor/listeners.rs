@@ -14,9 +14,8 @@ use crate::cluster::evidence::answered;
 type Properties<'a> = BTreeMap<&'a str, BTreeMap<u64, String>>;
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
-    // A node that is drained for good needs no listeners. An older node reports none.
-    let nodes = answered(&evidence.nodes)
-        .filter(|(_, answer)| answer.health.is_some() && answer.drain.is_none());
+    // A node that is drained for good needs no listeners.
+    let nodes = answered(&evidence.nodes).filter(|(_, answer)| answer.drain.is_none());
     let nodes = Vec::from_iter(nodes.map(|(node, answer)| (node.id, &answer.listeners[..])));
     let listeners = nodes.iter().flat_map(|(_, listeners)| *listeners);
     let mut findings = Vec::new();
@@ -86,7 +85,6 @@ mod tests {
     fn messages(change: fn(&mut InspectReply)) -> Vec<String> {
         let nodes = (1..=3).map(|id| {
             node(id, |node| {
-                node.health = Some(Default::default());
                 node.listeners = vec![ListenerReport {
                     name: "tls".into(),
                     port: 8883,
@@ -111,9 +109,8 @@ mod tests {
     }
 
     #[test]
-    fn only_an_older_or_a_drained_node_may_lack_a_listener() {
+    fn only_a_drained_node_may_lack_a_listener() {
         assert_eq!(messages(|node| node.listeners.clear()).len(), 1);
-        assert!(messages(|node| (node.listeners, node.health) = (Vec::new(), None)).is_empty());
         assert!(
             messages(|node| (node.listeners, node.drain) = (Vec::new(), Some(Default::default())))
                 .is_empty()

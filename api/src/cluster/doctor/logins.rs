@@ -16,7 +16,7 @@ const OLD_PASSWORDS_MAX: usize = 100_000;
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Logins {
     users: usize,
-    pub(super) are_required: bool,
+    are_required: bool,
     /// The users whose old password ends soon, and who have a client that has not used the new one.
     behind: usize,
 }

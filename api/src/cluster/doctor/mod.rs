@@ -178,8 +178,9 @@ pub(crate) fn diagnose(evidence: &Evidence) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::testing::{codes, healthy, healthy_with, silent};
+    use super::testing::{codes, healthy, healthy_with, in_state, set_health, silent};
     use super::*;
+    use raftmq_store::health::{NodeHealth, NodeState};
 
     #[test]
     fn a_healthy_cluster_has_no_findings() {
@@ -189,7 +190,7 @@ mod tests {
     #[test]
     fn every_finding_has_evidence_and_a_remedy() {
         let mut evidence = healthy_with(2, |node| {
-            node.not_ready = "x".into();
+            set_health(node, NodeHealth::new(NodeState::Starting, "x"));
             node.version = "0".into();
             node.disk_free_bytes = 0;
             node.applied_index = 0;
@@ -205,7 +206,7 @@ mod tests {
 
     #[test]
     fn an_outage_is_one_finding() {
-        let mut evidence = healthy_with(1, |node| node.not_ready = "cut off".into());
+        let mut evidence = healthy_with(1, in_state(NodeState::NoQuorum, "cut off"));
         (evidence.nodes[1], evidence.nodes[2]) = (silent(2), silent(3));
         evidence.tables = Err("no leader".into());
         assert_eq!(codes(&diagnose(&evidence)), ["no_quorum"]);

@@ -2,7 +2,6 @@
 
 use raftmq_api_types::Severity;
 use raftmq_mqtt::text::shell_word;
-use raftmq_proto::versions::REMEDY;
 use raftmq_store::health::{ClusterView, NodeState, Outage};
 
 use super::naming::capital;
@@ -62,7 +61,7 @@ fn missing(
         (SilenceCause::OtherProtocol, _) => (
             "protocol_differs",
             format!("{}.", capital(&node.health().problem)),
-            format!("{REMEDY}."),
+            format!("{}.", node.health().advice.unwrap_or_default()),
         ),
         (_, Some(host)) => (
             "name_unresolved",
@@ -158,9 +157,12 @@ fn draining(id: u64, progress: &DrainProgress) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::super::testing::{
-        codes, drained, healthy, healthy_with, node, of_another_version, silent, silent_because,
+        codes, drained, healthy, healthy_with, in_state, node, of_another_version, set_health,
+        silent, silent_because,
     };
     use super::*;
+    use raftmq_proto::versions::{REMEDY, UPGRADE_OF_OLDER};
+    use raftmq_store::health::NodeHealth;
 
     fn with_third(third: NodeEvidence) -> Finding {
         let mut evidence = healthy();
@@ -228,10 +230,10 @@ mod tests {
     fn a_node_with_another_protocol_is_not_called_unreachable() {
         let found = with_third(of_another_version(3));
         assert_eq!(found.code, "protocol_differs");
-        let expected = "Node 3 (RaftMQ 0.1.0) speaks version 1 of the protocol between nodes, and node 1 (RaftMQ 0.2.0) \
-                        speaks version 2. The next failure stops the service.";
+        let expected = "Node 3 (RaftMQ 0.5.0) speaks versions 4 to 17 of the protocol between nodes, and node 1 \
+                        (RaftMQ 0.7.0) speaks version 18. The next failure stops the service.";
         assert_eq!(found.message, expected);
-        assert_eq!(found.fix, format!("{REMEDY}."));
+        assert_eq!(found.fix, format!("{REMEDY}. {UPGRADE_OF_OLDER}."));
     }
 
     #[test]
@@ -247,7 +249,7 @@ mod tests {
 
     #[test]
     fn a_node_that_does_not_serve_is_named_with_its_reason_and_its_command() {
-        let found = with_third(node(3, |node| node.not_ready = "it catches up".into()));
+        let found = with_third(node(3, in_state(NodeState::Starting, "it catches up")));
         assert_eq!(
             (found.code, found.severity),
             ("node_not_ready", Severity::Critical)
@@ -259,8 +261,9 @@ mod tests {
             "{found:?}"
         );
         assert!(found.fix.starts_with("Wait"), "{}", found.fix);
-        let moved = "the leader does not reach it. If it has moved: raftmq ctl join 3 new:7000";
-        let found = with_third(node(3, |node| node.not_ready = moved.into()));
+        let moved = NodeHealth::new(NodeState::Isolated, "the leader does not reach it")
+            .advising("If it has moved: raftmq ctl join 3 new:7000");
+        let found = with_third(node(3, |node| set_health(node, moved)));
         assert!(
             found.fix.ends_with("raftmq ctl join 3 new:7000."),
             "{}",
@@ -280,7 +283,7 @@ mod tests {
     #[test]
     fn a_draining_node_is_only_a_notice() {
         let findings = findings(&healthy_with(3, |node| {
-            node.not_ready = "draining: by an operator".into();
+            set_health(node, NodeHealth::new(NodeState::Drained, "draining"));
             node.drain = Some(DrainProgress {
                 step: "sending_away".into(),
                 clients: 7,
@@ -294,7 +297,7 @@ mod tests {
 
     #[test]
     fn in_an_outage_no_node_has_a_finding_of_its_own() {
-        let mut evidence = healthy_with(1, |node| node.not_ready = "cut off".into());
+        let mut evidence = healthy_with(1, in_state(NodeState::NoQuorum, "cut off"));
         (evidence.nodes[1], evidence.nodes[2]) = (silent(2), silent(3));
         assert_eq!(findings(&evidence), []);
     }

@@ -108,18 +108,23 @@ fn removed(evidence: &Evidence, node: &NodeEvidence, answer: &InspectReply) -> F
 #[cfg(test)]
 mod tests {
     use super::super::diagnose;
-    use super::super::testing::{codes, healthy, healthy_with, node, silent_because};
+    use super::super::testing::{codes, healthy, healthy_with, node, set_health, silent_because};
     use super::*;
     use crate::cluster::evidence::SilenceCause;
+    use raftmq_store::health::NodeHealth;
 
-    fn waits(reason: &str, unresolved: Option<&str>) -> Finding {
+    fn not_joined(problem: &str) -> NodeHealth {
+        NodeHealth::new(NodeState::NotJoined, problem)
+    }
+
+    fn waits(health: NodeHealth, unresolved: Option<&str>) -> Finding {
         let cause = SilenceCause::AskerNotJoined;
         let mut evidence = healthy();
         evidence.nodes = vec![
             silent_because(1, cause, unresolved),
             silent_because(2, cause, None),
             node(4, |node| {
-                node.not_ready = reason.into();
+                set_health(node, health);
                 (node.leader, node.members) = (0, Vec::new());
             }),
         ];
@@ -132,7 +137,7 @@ mod tests {
     #[test]
     fn a_node_that_waits_to_join_reports_only_on_itself() {
         let found = waits(
-            "node 1 has a cluster. To add this node: raftmq ctl join 4 d:7",
+            not_joined("node 1 has a cluster").advising("To add this node: raftmq ctl join 4 d:7"),
             None,
         );
         assert_eq!(found.code, "node_not_ready");
@@ -143,13 +148,13 @@ mod tests {
             "{found:?}"
         );
         assert_eq!(found.fix, "To add this node: raftmq ctl join 4 d:7.");
-        let found = waits("node 2 does not answer", None);
+        let found = waits(not_joined("node 2 does not answer"), None);
         assert!(found.fix.starts_with("Start every node"), "{}", found.fix);
     }
 
     #[test]
     fn a_name_that_does_not_resolve_is_the_one_finding() {
-        let found = waits("node 1 (mq1:7000) does not answer", Some("mq1"));
+        let found = waits(not_joined("node 1 (mq1:7000) does not answer"), Some("mq1"));
         assert_eq!(found.code, "name_unresolved");
         assert!(found.message.contains("mq1 (node 1)"), "{}", found.message);
         assert!(found.fix.contains("getent hosts mq1"), "{}", found.fix);
@@ -158,7 +163,7 @@ mod tests {
     #[test]
     fn a_removed_node_is_to_be_stopped_and_says_nothing_of_the_others() {
         let mut evidence = healthy_with(3, |node| {
-            node.not_ready = "removed".into();
+            set_health(node, NodeHealth::new(NodeState::Removed, "removed"));
             node.links[0].up = false;
         });
         for node in &mut evidence.nodes {

@@ -10,17 +10,10 @@ use crate::cluster::evidence::answered;
 use crate::http::access::visible;
 use crate::node::{PluginNotice, PluginNoticeKind};
 
-/// The beginning of the notice that any password is admitted. Nodes before 0.5.0 send it despite the table's policy.
-const UNCHECKED_NAMES: &str = "allow_anonymous is false, but no login plugin is active";
-
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
-    let applies = |notice: &&PluginNotice| {
-        !(evidence.logins.are_required && notice.message.starts_with(UNCHECKED_NAMES))
-    };
     let nodes = answered(&evidence.nodes);
     let findings = nodes.flat_map(|(node, answer)| {
-        let notices = answer.plugin_notices.iter().filter(applies);
-        notices.filter_map(|notice| {
+        answer.plugin_notices.iter().filter_map(|notice| {
             Some(finding(notice, &evidence.words(Remedy::ReadLog(node.id)))?.at(node.id))
         })
     });

@@ -16,13 +16,12 @@ use crate::cluster::evidence::answered;
 type States = BTreeMap<u64, Option<u64>>;
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
-    // Every node loads some plugins, so an empty list comes from a version that does not report them.
-    let told = || answered(&evidence.nodes).filter(|(_, answer)| !answer.plugins.is_empty());
-    let names: BTreeSet<&String> = told()
+    let names: BTreeSet<&String> = answered(&evidence.nodes)
         .flat_map(|(_, answer)| answer.plugins.keys())
         .collect();
     let of_name = |name: &String| {
-        let states = told().map(|(node, answer)| (node.id, answer.plugins.get(name).copied()));
+        let states = answered(&evidence.nodes)
+            .map(|(node, answer)| (node.id, answer.plugins.get(name).copied()));
         let states: States = states.collect();
         let severity = match access::is_controlled_by(evidence, name) {
             true => Severity::Critical,
@@ -144,12 +143,6 @@ mod tests {
             node.version = "0.0.1".into();
             node.plugins.insert("rmqtt-retainer".into(), 8);
         });
-        assert_eq!(findings(&evidence), []);
-    }
-
-    #[test]
-    fn a_node_that_does_not_report_its_plugins_is_no_difference() {
-        let evidence = healthy_with(3, |node| node.plugins.clear());
         assert_eq!(findings(&evidence), []);
     }
 }

@@ -47,7 +47,7 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
 }
 
 fn filled(evidence: &Evidence, group: &QueuesGroup) -> Option<Finding> {
-    // The account also counts the queues themselves. Nodes of older versions report only the messages.
+    // The account also counts the queues themselves.
     let accounts = answered(&evidence.nodes)
         .filter_map(|(_, answer)| answer.memory.as_ref())
         .flat_map(|memory| &memory.parts)

@@ -2,7 +2,6 @@
 //! stands for all nodes that are missing.
 
 use raftmq_api_types::{Service, Severity};
-use raftmq_proto::versions::REMEDY;
 use raftmq_store::health::{ClusterView, NodeHealth, NodeState, Outage};
 use serde_json::{Value, json};
 
@@ -128,8 +127,9 @@ fn bring_back(
     dead.retain(|(_, silence)| matches!(silence.cause, SilenceCause::NoAnswer | SilenceCause::Tls));
     let mut steps = Vec::from_iter(starting(evidence, &dead, lacking));
     let is_foreign = |(_, silence): &(_, &Silence)| silence.cause == SilenceCause::OtherProtocol;
-    if missing.iter().any(is_foreign) {
-        steps.push(format!("{REMEDY}."));
+    let foreign = missing.iter().copied().find(is_foreign);
+    if let Some(advice) = foreign.and_then(|(node, _)| node.health().advice) {
+        steps.push(format!("{advice}."));
     }
     for (node, silence) in missing {
         if silence.cause == SilenceCause::NotJoined {
@@ -206,9 +206,11 @@ fn too_few_members(evidence: &Evidence, service: &Service) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::super::testing::{
-        codes, drained, healthy, node, of_another_version, silent, silent_because,
+        codes, drained, healthy, in_state, node, of_another_version, set_health, silent,
+        silent_because,
     };
     use super::*;
+    use raftmq_proto::versions::{REMEDY, UPGRADE_OF_OLDER};
 
     const CUT_OFF: &str = "this node has no contact with a majority";
 
@@ -226,7 +228,7 @@ mod tests {
 
     #[test]
     fn an_outage_names_the_dead_nodes_and_how_to_start_them() {
-        let last = node(1, |node| node.not_ready = CUT_OFF.into());
+        let last = node(1, in_state(NodeState::NoQuorum, CUT_OFF));
         let found = of(vec![last, silent(2), silent(3)]);
         assert_eq!(codes(&found), ["no_quorum"]);
         let expected = "Out of service: 1 of 3 nodes runs, 2 are needed. Node 2 (n2:7000) and \
@@ -272,7 +274,7 @@ mod tests {
     /// A single node was upgraded although the versions have to be the same.
     #[test]
     fn an_outage_from_a_version_mismatch_does_not_advise_starting_nodes() {
-        let upgraded = node(1, |node| node.not_ready = CUT_OFF.into());
+        let upgraded = node(1, in_state(NodeState::NoQuorum, CUT_OFF));
         let found = of(vec![upgraded, of_another_version(2), of_another_version(3)]);
         let expected = "Out of service: 1 of 3 nodes runs, 2 are needed. Node 2 (n2:7000) and \
              node 3 (n3:7000) run another version.";
@@ -280,12 +282,12 @@ mod tests {
             (codes(&found), &*found[0].message),
             (vec!["no_quorum"], expected)
         );
-        assert_eq!(found[0].fix, format!("{REMEDY}."));
+        assert_eq!(found[0].fix, format!("{REMEDY}. {UPGRADE_OF_OLDER}."));
     }
 
     #[test]
     fn an_outage_has_a_remedy_for_each_cause() {
-        let last = node(1, |node| node.not_ready = CUT_OFF.into());
+        let last = node(1, in_state(NodeState::NoQuorum, CUT_OFF));
         let empty = silent_because(2, SilenceCause::NotJoined, None);
         let unknown = silent_because(3, SilenceCause::NoAnswer, Some("mq3"));
         let fix = of(vec![last, empty, unknown])[0].fix.clone();
@@ -304,7 +306,7 @@ mod tests {
     fn nodes_without_a_leader_have_to_wait_or_to_reach_each_other() {
         let found = of((1..=3).map(|id| node(id, |node| node.leader = 0)).collect());
         assert_eq!(codes(&found), ["no_leader"]);
-        let waits = |id| node(id, |node| node.not_ready = "it catches up".into());
+        let waits = |id| node(id, in_state(NodeState::Starting, "it catches up"));
         let found = of((1..=3).map(waits).collect());
         assert_eq!(codes(&found), ["no_quorum"]);
         assert_eq!(found[0].evidence["reasons"][0]["reason"], "it catches up");
@@ -313,20 +315,17 @@ mod tests {
 
     #[test]
     fn a_copy_that_waits_for_another_node_is_named_instead_of_the_network() {
-        let down = |node: &mut crate::node::InspectReply, reason: String| {
-            node.not_ready = reason;
+        let down = |node: &mut crate::node::InspectReply, health| {
+            set_health(node, health);
             node.links.iter_mut().for_each(|link| link.up = false);
         };
+        let copy = NodeHealth::new(NodeState::Restored, "it is a copy").advising("Start node 1");
+        let waiting = NodeHealth::new(NodeState::Starting, "it waits for a leader");
         let mut evidence = healthy();
         evidence.nodes = vec![
             silent(1),
-            node(2, |node| {
-                down(
-                    node,
-                    "it is a copy, or has lost entries. Start node 1".into(),
-                )
-            }),
-            node(3, |node| down(node, "it waits for a leader".into())),
+            node(2, |node| down(node, copy)),
+            node(3, |node| down(node, waiting)),
         ];
         let fix = &findings(&evidence)[0].fix;
         assert!(

@@ -36,21 +36,14 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
 /// itself. But its old connection does not react, and it does not alternate between two addresses.
 fn contested(rows: &[&TakeoverCount]) -> u64 {
     let mut of_address = BTreeMap::new();
-    // An older node counts for the whole cluster.
-    let mut of_older = 0;
     for row in rows {
-        match &row.ip_address {
-            Some(address) => *of_address.entry(address).or_insert(0) += row.count,
-            None => of_older = row.count.max(of_older),
-        }
+        *of_address.entry(&row.ip_address).or_insert(0) += row.count;
     }
     let count: u64 = of_address.values().sum();
     let noticed: u64 = rows.iter().map(|row| row.noticed).sum();
     let usual_addresses = of_address.values().filter(|part| 3 * **part >= count);
-    match 2 * noticed >= count || usual_addresses.count() > 1 {
-        true => count.max(of_older),
-        false => of_older,
-    }
+    let is_contested = 2 * noticed >= count || usual_addresses.count() > 1;
+    if is_contested { count } else { 0 }
 }
 
 fn storm((client_id, count): (&str, u64)) -> Finding {
@@ -75,7 +68,8 @@ mod tests {
                 answer.takeovers.push(TakeoverCount {
                     client_id: (*client_id).into(),
                     count: *count,
-                    ..Default::default()
+                    ip_address: Some("192.0.2.1".into()),
+                    noticed: *count,
                 });
             }
         }
@@ -83,8 +77,8 @@ mod tests {
     }
 
     #[test]
-    fn a_storm_is_found_once_though_every_node_saw_it() {
-        let findings = with_takeovers(&[(0, "twin", 10), (1, "twin", 12), (2, "twin", 9)]);
+    fn a_storm_is_found_once_with_the_takeovers_of_all_nodes() {
+        let findings = with_takeovers(&[(0, "twin", 4), (1, "twin", 5), (2, "twin", 3)]);
         assert_eq!(codes(&findings), ["takeover_storm"]);
         assert_eq!(findings[0].evidence["takeovers"], 12);
     }

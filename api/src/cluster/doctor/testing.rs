@@ -1,7 +1,8 @@
 //! Test fixtures: a cluster of three healthy nodes, and variations of it.
 
+use raftmq_proto::v1::HealthReport;
 use raftmq_proto::versions::{Speaker, Spoken};
-use raftmq_store::health::NodeState;
+use raftmq_store::health::{NodeHealth, NodeState};
 
 use super::Evidence;
 use super::Finding;
@@ -20,7 +21,6 @@ pub(crate) fn node(id: u64, change: impl FnOnce(&mut InspectReply)) -> NodeEvide
         last_log_index: 50,
         committed_index: 50,
         applied_index: 50,
-        not_ready: String::new(),
         disk_total_bytes: 100 << 30,
         disk_free_bytes: 50 << 30,
         log_disk_bytes: 1 << 20,
@@ -47,6 +47,7 @@ pub(crate) fn node(id: u64, change: impl FnOnce(&mut InspectReply)) -> NodeEvide
         out_of_room: false,
         ..Default::default()
     };
+    set_health(&mut answer, NodeHealth::serving());
     change(&mut answer);
     NodeEvidence {
         id,
@@ -59,11 +60,27 @@ pub(crate) fn node(id: u64, change: impl FnOnce(&mut InspectReply)) -> NodeEvide
     }
 }
 
+/// Makes a node report this health.
+pub(crate) fn set_health(answer: &mut InspectReply, health: NodeHealth) {
+    answer.not_ready = health.to_string();
+    answer.health = Some(HealthReport {
+        state: health.state.word().into(),
+        problem: health.problem,
+        advice: health.advice,
+        ..Default::default()
+    });
+}
+
+/// The change that puts a node into this state, with a problem and without advice.
+pub(crate) fn in_state(state: NodeState, problem: &str) -> impl FnOnce(&mut InspectReply) {
+    move |answer| set_health(answer, NodeHealth::new(state, problem))
+}
+
 /// A drained node in this state.
 pub(crate) fn drained(id: u64, state: NodeState) -> NodeEvidence {
     node(id, |node| {
         node.drain = Some(Default::default());
-        node.health.get_or_insert_default().state = state.word().into();
+        set_health(node, NodeHealth::new(state, ""));
     })
 }
 
@@ -109,22 +126,19 @@ pub(crate) fn silent_because(
     }
 }
 
-/// A node that runs version 0.1.0, asked by node 1.
+/// A node that runs version 0.5.0, asked by node 1.
 pub(crate) fn of_another_version(id: u64) -> NodeEvidence {
-    let mut node = silent_because(id, SilenceCause::OtherProtocol, None);
-    let own = Speaker {
-        node_id: 1,
-        versions: Spoken {
-            oldest: 2,
-            newest: 2,
-        },
-        program: "0.2.0".into(),
+    let speaker = |node_id, program: &str, oldest, newest| Speaker {
+        node_id,
+        versions: Spoken { oldest, newest },
+        program: program.into(),
     };
-    if let (Err(silence), Err(reason)) = (&mut node.answer, Speaker::of_version_1(id).common(&own))
-    {
-        *silence = Silence::new(silence.cause, &reason);
+    let common = speaker(id, "0.5.0", 4, 17).common(&speaker(1, "0.7.0", 18, 18));
+    let refusal = common.expect_err("no common version");
+    NodeEvidence {
+        answer: Err(Silence::new(SilenceCause::OtherProtocol, &refusal)),
+        ..silent(id)
     }
-    node
 }
 
 /// Three healthy nodes.

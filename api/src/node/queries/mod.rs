@@ -75,10 +75,10 @@ expand::queries! {
         fn features() -> FeaturesReply = features(QueryOrigin) -> FeaturesReply;
 
         /// The findings, leaders and states of nodes that this node has observed.
-        fn timeline() -> Timeline = read_timeline(QueryOrigin) -> Timeline, client: ask_timeline;
+        fn timeline() -> Timeline = read_timeline(QueryOrigin) -> Timeline;
 
         /// The listeners and settings with which the node has started, without secrets.
-        fn settings() -> SettingsReply = settings(QueryOrigin) -> SettingsReply, client: ask_settings;
+        fn settings() -> SettingsReply = settings(QueryOrigin) -> SettingsReply;
 
         /// Past samples of the counters, in order of time.
         fn history(..query: HistoryQuery) -> Vec<Sample> = history(HistoryRequest) -> HistoryReply;

@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 
+use futures::TryStreamExt;
 use futures::stream::{self, BoxStream};
-use futures::{TryFutureExt, TryStreamExt};
 use prost::Message;
 use raftmq_proto::v1;
 use raftmq_telemetry::event::EventFilter;
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use crate::node::service::{QueryService, status};
 use crate::node::{
@@ -22,7 +22,7 @@ pub(super) type Replies<T> = BoxStream<'static, Result<T, Status>>;
 
 impl PeerNode {
     pub(super) async fn ask_clients(&self, query: ClientQuery) -> Result<ClientPage, NodeError> {
-        // Nodes of older versions know only the order of the table.
+        // In the order of the table, the client identifier alone is the position.
         let (sort, after, after_place) = match query.order.is_of_table() {
             true => (
                 String::new(),
@@ -50,17 +50,11 @@ impl PeerNode {
         request: v1::ClientsRequest,
     ) -> Result<Response<ClientPage>, Status> {
         let mut client = self.query_client();
-        let sort = request.sort.clone();
         let mut stream = client.clients(request).await?.into_inner();
         let mut page = ClientPage::default();
         while let Some(part) = stream.message().await? {
             page.rows.extend(part.rows);
             if let Some(more) = part.more {
-                if !sort.is_empty() && part.sort != sort {
-                    return Err(Status::unimplemented(
-                        "this node has an older version, which cannot sort clients",
-                    ));
-                }
                 (page.more, page.total) = (more, part.total);
                 return Ok(Response::new(page));
             }
@@ -80,17 +74,7 @@ impl PeerNode {
     pub(super) async fn ask_messages(&self, filter: String) -> Result<MessageFeed, NodeError> {
         let origin = Some(self.origin()?);
         let request = v1::MessagesRequest { origin, filter };
-        let mut client = self.query_client();
-        let call = client
-            .messages(request)
-            .map_err(|status| match status.code() {
-                // This code stands for `NodeError::NotServing`.
-                Code::Unimplemented if status.message().is_empty() => {
-                    Status::resource_exhausted("it runs an older version, which cannot send them")
-                }
-                _ => status,
-            });
-        let replies = self.ask(call).await?;
+        let replies = self.ask(self.query_client().messages(request)).await?;
         Ok(feed::replies(replies, self.name(), self.deadline))
     }
 }
@@ -161,6 +145,7 @@ fn parts(page: ClientPage, order: ClientOrder) -> impl Iterator<Item = v1::Clien
         Some(v1::ClientsReply {
             rows: part,
             more: done.then_some(page.more),
+            // Version 0.6.0 checks this against its request.
             sort: if done { order.name() } else { String::new() },
             total: page.total.filter(|_| done),
         })

@@ -158,11 +158,11 @@ impl Import {
             let change = plan.change_policy(policy);
             plan.record("policy", 0, "", change.map(Some));
         }
-        plan.report.removed = Some(ByKind {
+        plan.report.removed = ByKind {
             users: plan.remove_all::<User>(&self.remove.users),
             groups: plan.remove_all::<Group>(&self.remove.groups),
             roles: plan.remove_all::<Role>(&self.remove.roles),
-        });
+        };
         plan.try_out();
         plan
     }
@@ -455,7 +455,7 @@ async fn import(
         report.passwords.clear();
         if let Some(after) = plan.after.filter(|_| body.count_suspensions) {
             report.suspended_subscriptions = Some(api.replicated().count_suspensions(after).await);
-            report.can_suspend = Some(api.replicated().can_suspend());
+            report.can_suspend = Some(true);
         }
     } else {
         let importing = manager.change(|accounts| {

@@ -73,8 +73,9 @@ fn quorum_without(drained: u64, nodes: &[NodeEvidence]) -> Quorum {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::doctor::testing::{node, silent};
+    use crate::cluster::doctor::testing::{in_state, node, silent};
     use crate::replicated::KnownDrain;
+    use raftmq_store::health::NodeState;
 
     fn known(id: u64, is_up: bool, drain: Option<KnownDrain>) -> KnownNode {
         KnownNode {
@@ -90,7 +91,7 @@ mod tests {
         let nodes = [
             node(1, |_| {}),
             node(2, |_| {}),
-            node(3, |n| n.not_ready = "joining".into()),
+            node(3, in_state(NodeState::Starting, "joining")),
             silent(4),
             node(5, |_| {}),
         ];

@@ -5,7 +5,7 @@ use raftmq_api_types::Acl;
 use super::{Answers, publishers_own};
 use crate::node::{AclVerdict, ExplainReply};
 
-/// Also used when a node does not answer, or runs a version that reports no decision.
+/// Also used when a node does not answer.
 const NOT_CHECKED: &str = "not_checked";
 
 pub(super) fn acl<'a>(verdict: Option<&'a AclVerdict>) -> Acl<'a> {

@@ -182,8 +182,7 @@ async fn ask(
     let answers = ask_about(question.clone()).await;
     let told = publishers_own(&answers).map_or_else(|| view_of(&answers, from), Ok)?;
     let (topic, delay_seconds) = (told.topic.clone(), told.delay_seconds);
-    // A node of an earlier version reports no topic.
-    let topic = Some(topic).filter(|topic| !topic.is_empty() && *topic != question.topic);
+    let topic = Some(topic).filter(|topic| *topic != question.topic);
     let answers = match &topic {
         None => answers,
         Some(topic) => {

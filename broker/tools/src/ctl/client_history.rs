@@ -1,27 +1,14 @@
 //! The history of one client, for `clients CLIENTID`, and the former subscribers of a topic, for `explain`.
 
 use super::{
-    Failure,
     clients::time,
     encoding::query,
     output::{name, nodes, printable},
-    request::{Server, json},
 };
 use raftmq_api_types::{ClientHistory, PastEvent};
-use serde_json::Value;
 
 pub fn path(client_id: &str) -> String {
     format!("/client/history{}", query([("clientid", client_id)]))
-}
-
-/// `None`: the node is older, and keeps no history.
-pub async fn fetch(server: &Server, client_id: &str) -> Result<Option<Value>, Failure> {
-    let reply = server.try_get(&path(client_id)).await?;
-    match reply.status {
-        200 => json(&reply).map(Some),
-        404 => Ok(None),
-        _ => Err(server.refusal(&reply)),
-    }
 }
 
 pub fn text(history: &ClientHistory) -> String {

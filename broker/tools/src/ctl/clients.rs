@@ -4,7 +4,7 @@ use super::{
     Failure, Format, client_history,
     output::{cells, count, name, note, print, printable, shown_ms, table::Table, until},
     plan::{Listing, parameters, shown},
-    request::{Server, typed},
+    request::{Server, Verb, json, typed},
 };
 use raftmq_api_types::ClientJson;
 
@@ -100,7 +100,10 @@ pub async fn list(server: &Server, wish: Clients) -> Result<(), Failure> {
         && rustix::termios::isatty(std::io::stdout());
     let rows = wish.list.rows(server, "/clients", conditions).await?;
     let history = match one.as_deref().filter(|id| is_plain && !id.is_empty()) {
-        Some(client_id) => client_history::fetch(server, client_id).await?,
+        Some(client_id) => {
+            let path = client_history::path(client_id);
+            Some(json(&server.ask(Verb::Get, &path).await?)?)
+        }
         None => None,
     };
     if let (Some(client_id), true, Format::Text) = (&one, rows.is_empty(), server.format()) {
@@ -226,7 +229,7 @@ pub fn is_queue_known(row: &ClientJson<'_>) -> bool {
     State::of(row) != State::Unknown || row.mqueue_known
 }
 
-/// A time in the local zone. A node of version 0.1 has only the text.
+/// A time in the local zone. `text` stands for a time of 0.
 pub fn time(unix_ms: u64, text: &str) -> String {
     let time = Some(unix_ms).filter(|it| *it > 0).and_then(shown_ms);
     time.unwrap_or_else(|| text.to_owned())

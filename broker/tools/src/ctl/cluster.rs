@@ -3,10 +3,9 @@
 use super::{
     Detail, Failure, Server,
     missing_nodes::reason,
-    nodes::{gib, node_state},
+    nodes::gib,
     output::{Colour, Page, cells, shown_ms, table::Table},
     request::{Verb, json},
-    service,
 };
 use raftmq_api_types::{ClusterNode, Overview, QueuesGroup, Row, SilentClusterNode};
 use raftmq_mqtt::text::{Keep, shortened};
@@ -26,8 +25,9 @@ pub async fn cluster(server: &Server, detail: Detail) -> Result<(), Failure> {
 }
 
 fn text(cluster: &Overview<'_>, page: Page) -> String {
-    let (is_available, state) = service::state(cluster);
-    let mut text = page.paragraph("", &state);
+    let is_available = cluster.service.available;
+    let state = &cluster.service.text;
+    let mut text = page.paragraph("", state);
     if let Some((word, _)) = state.split_once(':') {
         let colour = if is_available {
             Colour::Green
@@ -119,7 +119,7 @@ fn queues(group: &QueuesGroup) -> String {
 }
 
 fn state(node: &ClusterNode<'_>) -> &'static str {
-    match node_state(&node.state, node.reason) {
+    match NodeState::from_word(&node.state.word) {
         NodeState::Serving => "serves",
         NodeState::Drained => "draining",
         NodeState::Behind => "behind",
@@ -131,7 +131,7 @@ fn problem(node: &Node<'_>) -> Option<String> {
     let why = |text: &str| reason(text.trim_end_matches('.')).to_owned();
     let (id, problem) = match node {
         Row::Missing(it) => (it.node_id, format!("does not answer: {}", why(it.error))),
-        Row::Answer(it) if !node_state(&it.state, it.reason).is_current() => {
+        Row::Answer(it) if !NodeState::from_word(&it.state.word).is_current() => {
             (it.node_id, format!("takes no clients: {}", why(it.reason)))
         }
         Row::Answer(it) => {
@@ -167,7 +167,7 @@ mod tests {
         let disk = json!({"free": 5_u64 << 30, "total": 1_u64 << 40, "log": 1});
         let node = |id: u64, role: &str| {
             json!({
-                "node_id": id, "node_name": format!("{id}@mq{id}:5363"), "role": role, "ready": true, "lag": 0,
+                "node_id": id, "node_name": format!("{id}@mq{id}:5363"), "role": role, "state": "serving", "lag": 0,
                 "disk": disk, "flush": {"count": 9, "average_us": 1_250, "slowest_us": 3_000},
                 "links": [{"peer": 3, "up": false}],
             })
@@ -200,7 +200,7 @@ Node 3 does not answer: tcp connect error.
     fn lines_fit_into_the_terminal_and_the_full_text_has_all_figures() {
         let mut overview = overview();
         overview["nodes"][0]["node_name"] = "x".repeat(90).into();
-        overview["nodes"][1]["ready"] = false.into();
+        overview["nodes"][1]["state"] = "behind".into();
         overview["nodes"][1]["reason"] = "it catches up ".repeat(9).into();
         overview["nodes"][1]["links"] = json!([{"peer": 1, "up": false}]);
         let short = text(&sample(&overview), Page::plain(80));

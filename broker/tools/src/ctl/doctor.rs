@@ -6,7 +6,6 @@ use super::{
     Detail, Failure, Format, Server,
     output::{Colour, Page, count, generic::cell, json_line, nodes, print, shown_ms},
     request::{Verb, json, typed},
-    service,
 };
 use raftmq_api_types::{Diagnosis, Finding, Overview, Severity};
 use serde_json::Value;
@@ -37,7 +36,7 @@ pub async fn doctor(server: &Server, detail: Detail) -> Result<(), Failure> {
         ))?;
         // A script that searches the text would take a past finding for a present one.
         let shows_history = detail.verbose || io::stdout().is_terminal();
-        // A node older than 0.5.0 has no history. The exit status depends on the findings alone.
+        // The exit status depends on the findings alone.
         if shows_history && let Ok(reply) = server.ask(Verb::Get, "/cluster/history").await {
             print(&history::text(
                 &typed(&json(&reply)?)?,
@@ -59,8 +58,7 @@ fn text(diagnosis: &Diagnosis<'_>, cluster: &Overview<'_>, detail: Detail, page:
     let findings = &diagnosis.findings;
     let mut text = String::new();
     if diagnosis.healthy {
-        let (_, state) = service::state(cluster);
-        let state = state.trim_start_matches("In service: ");
+        let state = cluster.service.text.trim_start_matches("In service: ");
         text += &page.paragraph("", &format!("Nothing is wrong: {state}"));
         if !findings.is_empty() {
             text.push('\n');

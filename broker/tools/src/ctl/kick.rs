@@ -4,7 +4,7 @@ use super::{
     Extent, Failure,
     clients::{State, is_queue_known, offline_since, suspended},
     confirmation::{self, Forecast, Yes},
-    encoding::{query, segment},
+    encoding::query,
     output::{count, name},
     request::{Server, Verb, typed},
 };
@@ -50,8 +50,7 @@ pub async fn kick(server: &Server, wish: Kick) -> Result<(), Failure> {
         }
     }
     let path = format!("/client{}", query([("clientid", client_id)]));
-    let older_path = format!("/clients/{}", segment(client_id));
-    let reply = server.delete_either(&path, &older_path).await?;
+    let reply = server.ask(Verb::Delete, &path).await?;
     let connection = String::from_utf8_lossy(&reply.body);
     server.show_text(&reply, &told(client_id, &connection))
 }

@@ -6,8 +6,7 @@ use super::{
     output::{cells, table::Table, warn},
     request::array,
 };
-use raftmq_api::node::older;
-use raftmq_api_types::{NodeStatus, Row, SilentNode, StateRow};
+use raftmq_api_types::{NodeStatus, Row, SilentNode};
 use raftmq_store::health::NodeState;
 
 const GIB: f64 = (1_u64 << 30) as f64;
@@ -81,27 +80,14 @@ fn table(rows: &[Row<NodeStatus<'_>, SilentNode>]) -> String {
 }
 
 fn state(node: &NodeStatus<'_>) -> NodeState {
-    match &node.reason {
-        // The oldest versions give no reason.
-        None if node.draining => NodeState::Drained,
-        reason => node_state(&node.state, reason.as_deref().unwrap_or_default()),
-    }
+    NodeState::from_word(&node.state.word)
 }
 
-/// The state of a node that answers. An older API has only the reason.
-pub fn node_state(row: &StateRow, reason: &str) -> NodeState {
-    match row.word.as_str() {
-        "" => older::health(reason).state,
-        word => NodeState::from_word(word),
-    }
-}
-
-/// The memory of the process, and its budget. Older versions do not report them.
+/// The memory of the process, and its budget.
 fn own_memory(node: &NodeStatus<'_>) -> String {
-    match node.node_memory_budget {
-        0 => String::new(),
-        budget => format!("{} of {}", node.node_memory_used >> 20, budget >> 20),
-    }
+    let used_mib = node.node_memory_used >> 20;
+    let budget_mib = node.node_memory_budget >> 20;
+    format!("{used_mib} of {budget_mib}")
 }
 
 /// Keeps the two most significant units: `5 days 23 hours, 16 minutes, 3 seconds` becomes `5 days 23 hours`.
@@ -138,7 +124,7 @@ mod tests {
 
     #[test]
     fn a_node_shows_its_own_memory_and_why_it_is_not_ready() {
-        let row = json!({"node_id": 1, "node_memory_used": 20 << 20, "node_memory_budget": 256 << 20, "reason": "no quorum"});
+        let row = json!({"node_id": 1, "node_memory_used": 20 << 20, "node_memory_budget": 256 << 20, "state": "no_quorum", "reason": "no quorum"});
         let text = table(&[sample(&row)]);
         for part in ["Not ready", "20 of 256", "\nNode 1 is not ready: no quorum"] {
             assert!(text.contains(part), "{text}");
@@ -148,7 +134,7 @@ mod tests {
     #[test]
     fn a_node_that_does_not_answer_has_its_row() {
         let rows = [
-            json!({"node_id": 1, "node_status": "Running", "memory_used": 0, "memory_total": 1}),
+            json!({"node_id": 1, "node_status": "Running", "state": "serving", "memory_used": 0, "memory_total": 1}),
             json!({"node_id": 2, "error": "gone"}),
         ];
         let text = table(&rows.each_ref().map(sample));

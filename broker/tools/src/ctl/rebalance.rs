@@ -116,7 +116,7 @@ fn state(balance: &Balance) -> Vec<String> {
     let mut sentences = vec![format!("Clients: {}.", counts.join(", "))];
     if !balance.left_out.is_empty() {
         sentences.push(format!(
-            "Left out as down, not ready, draining or of an older version: {}.",
+            "Left out as down, not ready or draining: {}.",
             nodes(&balance.left_out)
         ));
     }

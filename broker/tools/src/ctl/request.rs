@@ -7,7 +7,7 @@ use super::{
     output::{json_line, print, printable, warn},
 };
 use raftmq_api::client::{Client, Incoming, Reply};
-use raftmq_api_types::{Code, ErrorBody};
+use raftmq_api_types::ErrorBody;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -77,22 +77,6 @@ impl Server {
             Verb::Delete => "DELETE",
         };
         self.send(method, path, None).await
-    }
-
-    /// DELETE of `path`, or of `older_path` if the node is of a version without that endpoint.
-    pub async fn delete_either(&self, path: &str, older_path: &str) -> Result<Reply, Failure> {
-        let method = "DELETE".parse().map_err(|_| unreadable("the method"))?;
-        let reply = self
-            .client
-            .send(method, &format!("{BASE}{path}"), None)
-            .await?;
-        let lacks_path =
-            || json(&reply).is_ok_and(|error| error_of(&error).code == Code::UnknownPath.name());
-        match reply.status {
-            200..=299 => Ok(reply),
-            status if status == 405 || lacks_path() => self.ask(Verb::Delete, older_path).await,
-            _ => Err(self.refusal(&reply)),
-        }
     }
 
     /// POST of JSON.

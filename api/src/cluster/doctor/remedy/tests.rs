@@ -1,7 +1,8 @@
-use super::super::testing::{healthy, healthy_with, silent, silent_because};
+use super::super::testing::{healthy, healthy_with, in_state, silent, silent_because};
 use super::super::{Evidence, diagnose};
 use super::*;
 use crate::cluster::evidence::SilenceCause;
+use raftmq_store::health::NodeState;
 
 const OF_MACHINES: [&str; 6] = [
     "systemctl",
@@ -51,7 +52,7 @@ fn a_stopped_node_is_to_be_started_first_even_if_its_name_has_gone() {
 
 fn faults() -> impl Iterator<Item = Evidence> {
     let of_running_nodes = [
-        healthy_with(2, |node| node.not_ready = "it catches up".into()),
+        healthy_with(2, in_state(NodeState::Starting, "it catches up")),
         healthy_with(2, |node| node.version = "0".into()),
         healthy_with(2, |node| node.http_address = "0.0.0.0:6060".into()),
         healthy_with(2, |node| node.connections = node.connections_max),

@@ -8,7 +8,6 @@ use super::{
     wanted::{Kind, Wanted},
 };
 use crate::ctl::{
-    encoding::segment,
     output::warn,
     request::{Server, typed},
 };
@@ -119,12 +118,6 @@ fn step_of(difference: AccountDifference<'_>) -> Step {
     }
 }
 
-/// Whether the import can remove, count and take large steps. That of version 0.3.0 cannot.
-async fn has_full_import(server: &Server) -> Result<bool, Setback> {
-    let answer = call(server, "POST", IMPORT, Some(&json!({"dry_run": true}))).await?;
-    Ok(typed::<AccountImportReport<'_>>(&answer)?.removed.is_some())
-}
-
 /// Warns of the effects that the steps for accounts do not show.
 pub async fn forecast(
     server: &Server,
@@ -146,10 +139,7 @@ pub async fn forecast(
             ));
         }
     }
-    let mixes_rights = |large| imports::plan(wanted, steps, Limits::OF_API, large).mixes_rights;
-    if mixes_rights(Limits::OF_API)
-        && (mixes_rights(Limits::LARGE) || !has_full_import(server).await?)
-    {
+    if imports::plan(wanted, steps, Limits::OF_API, Limits::LARGE).mixes_rights {
         warn(
             "the changes of accounts exceed one step, so some users have a mix of old and new permissions during the run",
         );
@@ -157,19 +147,12 @@ pub async fn forecast(
     let Some(import) = imports::forecast(wanted, steps) else {
         return Ok(());
     };
-    if !has_full_import(server).await? {
-        return Ok(());
-    }
     let mut body = import.body();
     body["dry_run"] = true.into();
     body["count_suspensions"] = true.into();
     let answer = call(server, "POST", IMPORT, Some(&body)).await?;
     let forecast = typed::<AccountImportReport<'_>>(&answer)?;
-    let subscriptions = forecast.suspended_subscriptions.unwrap_or(0);
-    match forecast.can_suspend {
-        Some(false) => Report::warn_of_ends(subscriptions),
-        _ => report.suspends(subscriptions),
-    }
+    report.suspends(forecast.suspended_subscriptions.unwrap_or(0));
     Ok(())
 }
 
@@ -180,32 +163,13 @@ pub async fn change(
     steps: &[Step],
     report: &mut Report,
 ) -> Result<(), Setback> {
-    let can_remove = has_full_import(server).await?;
-    let large = if can_remove {
-        Limits::LARGE
-    } else {
-        Limits::OF_API
-    };
-    for import in imports::plan(wanted, steps, Limits::OF_API, large).all {
-        let mut body = import.body();
-        if !can_remove && let Some(fields) = body.as_object_mut() {
-            fields.remove("remove");
-        }
-        let answer = call(server, "POST", IMPORT, Some(&body)).await?;
+    for import in imports::plan(wanted, steps, Limits::OF_API, Limits::LARGE).all {
+        let answer = call(server, "POST", IMPORT, Some(&import.body())).await?;
         let answer: AccountImportReport<'_> = typed(&answer)?;
         for difference in answer.differences.into_iter().flatten() {
             report.made(&step_of(difference))?;
         }
         for step in import.removals() {
-            if !can_remove {
-                call(
-                    server,
-                    "DELETE",
-                    &format!("{}/{}", step.kind.path(), segment(&step.name)),
-                    None,
-                )
-                .await?;
-            }
             report.made(step)?;
         }
     }

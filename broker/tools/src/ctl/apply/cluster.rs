@@ -13,7 +13,7 @@ use crate::ctl::{
     request::{Server, error_of, json},
     streams::FRESH,
 };
-use raftmq_api_types::{Code, ErrorBody};
+use raftmq_api_types::Code;
 use raftmq_mqtt::text::shell_word;
 use serde_json::{Value, json as object};
 
@@ -47,14 +47,9 @@ pub async fn call(
     let reply = server.try_patiently(method, path, body.as_deref()).await;
     let reply = reply.map_err(Setback::Passing)?;
     let answer = json(&reply).unwrap_or_default();
-    let ErrorBody { code, message } = error_of(&answer);
+    let code = error_of(&answer).code;
     match reply.status {
         200..=299 => Ok(answer),
-        _ if code == Code::UnknownPath.name() || message.contains("unknown variant `update`") => {
-            Err(Setback::Passing(Failure::refused(
-                "the node has an older version: apply needs 0.3.0",
-            )))
-        }
         404 if method == "DELETE" => Ok(Value::Null),
         404 | 429 | 502..=504 => Err(Setback::Passing(server.refusal(&reply))),
         _ if code == Code::ChangeRefused.name() || code.ends_with("_exists") => {

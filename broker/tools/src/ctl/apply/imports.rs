@@ -21,7 +21,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// The API of every version takes 5,000 objects, 2 MiB and 100 chosen passwords. It may have to hash each of those three times.
+    /// The API takes 5,000 objects, 2 MiB and 100 chosen passwords. It may have to hash each of those three times.
     pub const OF_API: Limits = Limits {
         objects: 5_000,
         bytes: 2_000_000,

@@ -57,16 +57,6 @@ impl Report {
         }
     }
 
-    /// Replaces [`Report::suspends`] for a cluster that cannot suspend yet.
-    pub fn warn_of_ends(subscriptions: u64) {
-        if subscriptions > 0 {
-            let subscriptions = count(subscriptions, "subscription", "subscriptions");
-            warn(&format!(
-                "the new permissions end {subscriptions}, and delete the denied messages. Below protocol 16, that is final"
-            ));
-        }
-    }
-
     /// A step that is not made.
     pub fn planned(&mut self, step: &Step) -> Result<(), Failure> {
         self.planned.push(json!(step));

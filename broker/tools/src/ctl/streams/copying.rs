@@ -52,7 +52,7 @@ pub async fn with_copy_progress<T>(
     }
 }
 
-/// `None` also if the question fails: a node of an earlier version has no streams.
+/// `None` also if the question fails, which must not end the change.
 async fn progress(server: &Server, node: u64) -> Option<StreamCopy> {
     let reply = tokio::time::timeout(INTERVAL, server.try_get(STREAMS)).await;
     let answer = serde_json::from_slice(&reply.ok()?.ok()?.body).ok()?;
