@@ -59,8 +59,12 @@ impl Line {
             .parse(rest, report)
             .map_err(|why| format!("{name}: {why}"));
         line.value = report.or_stop(&line.place, value)?;
-        if line.directive.effect == Effect::Converted
-            && line.value.contains(char::REPLACEMENT_CHARACTER)
+        // The reader of a bridge's topic drops the comment.
+        let used = match line.directive.kind {
+            Kind::Verbatim => without_comment(&line.value),
+            _ => &line.value,
+        };
+        if line.directive.effect == Effect::Converted && used.contains(char::REPLACEMENT_CHARACTER)
         {
             line.stop(report, "the value is not UTF-8. Save the file as UTF-8");
         }
