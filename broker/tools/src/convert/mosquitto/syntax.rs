@@ -202,7 +202,7 @@ pub(crate) fn first_word(text: &str) -> (&str, &str) {
 }
 
 /// The text before the first `#` that follows a blank.
-pub(super) fn without_comment(text: &str) -> &str {
+pub(crate) fn without_comment(text: &str) -> &str {
     let end = [" #", "\t#"]
         .into_iter()
         .filter_map(|mark| text.find(mark))

@@ -155,7 +155,15 @@ impl Import {
         let text = text_file::decode(bytes)?;
         let kind = self.format.unwrap_or_else(|| Kind::of(&text.content));
         if matches!(kind, Kind::MosquittoPasswords | Kind::MosquittoAcl) {
-            text.check(syntax::lines(&text.content))?;
+            let used = syntax::lines(&text.content).map(|(number, line)| {
+                let is_rule = matches!(syntax::first_word(line).0, "topic" | "pattern");
+                if kind == Kind::MosquittoAcl && is_rule {
+                    (number, syntax::without_comment(line))
+                } else {
+                    (number, line)
+                }
+            });
+            text.check(used)?;
             return Ok((kind, text.content));
         }
         Ok((kind, text.checked()?))

@@ -115,7 +115,7 @@ fn a_list_is_the_same_however_a_spreadsheet_saves_it() {
 fn only_the_comments_of_mosquitto_may_have_another_encoding() {
     let passwords = |name: &[u8]| [b"# K\xfcche\n", name, b":", hash().as_bytes()].concat();
     let acl = |topic: &[u8]| [b"# K\xfcche\ntopic read ", topic].concat();
-    let catalog = good("", &[&passwords("böb".as_bytes()), &acl(b"a")]);
+    let catalog = good("", &[&passwords("böb".as_bytes()), &acl(b"a # K\xfcche")]);
     assert_eq!(names(&catalog), ["böb"]);
     for file in [passwords(b"b\xf6b"), acl(b"k\xfcche")] {
         let errors = read("", &[&file]).findings.errors();
