@@ -2,12 +2,19 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use raftmq_proto::versions::Spoken;
+
 use super::load::Layers;
 use super::types::{ByteCount, Peer};
 
 /// Heartbeats that must fit into the shortest election timeout. One lost and one late heartbeat must not start an
 /// election.
 const HEARTBEATS_MIN: u32 = 3;
+
+/// The remedy for a cluster that holds a protocol which this program does not speak.
+const END_THE_HOLD: &str = "Keep RaftMQ 0.6.0 (commit 1ad730dd), or reinstall it if a package has replaced it. \
+    Delete this setting on all nodes, restart them in turn, and then upgrade. \
+    This ends the way back to 0.5.0 and earlier";
 
 /// Fills in the values that follow from others.
 pub(super) fn complete(layers: &mut Layers) {
@@ -78,6 +85,7 @@ pub(super) fn contradictions(layers: &mut Layers) {
     reachable(layers);
     ports(layers);
     timing(layers);
+    held_protocol(layers);
     sizes(layers);
     sessions(layers);
     tls(layers);
@@ -194,6 +202,19 @@ fn timing(layers: &mut Layers) {
             "cluster.election_max: {high:?} must be greater than cluster.election_min ({low:?})"
         );
         layers.contradiction(&keys, message);
+    }
+}
+
+/// This is no range of the setting, because `raftmq ctl` reads the same settings to reach an older node that still runs.
+fn held_protocol(layers: &mut Layers) {
+    let key = "cluster.max_protocol_version";
+    let held = layers.config.cluster.max_protocol_version;
+    let oldest = Spoken::OWN.oldest;
+    if held < oldest {
+        let message = format!(
+            "{key}: this release speaks no protocol below {oldest}, so it cannot hold {held}. {END_THE_HOLD}"
+        );
+        layers.contradiction(&[key], message);
     }
 }
 

@@ -347,7 +347,8 @@ settings! {
         /// admits it with `raftmq ctl join`. `peers` must then name this node and at least one member, and can have
         /// any length. Once the node is a member, the membership stored in the cluster counts, whatever `peers` says.
         join: bool = false;
-        /// Interval at which the leader contacts the other nodes and renews their leases.
+        /// Interval at which the leader contacts the other nodes and renews their leases. Above 5s, the nodes do not
+        /// look for a slow node.
         heartbeat: Duration = millis(100), 10 => 10 * SECOND;
         /// Time without contact to the leader after which another node is elected, if the process of the leader has
         /// ended. At least 3 heartbeats.
@@ -385,7 +386,8 @@ settings! {
         stream_copy_rate: ByteCount = ByteCount(64 * MIB as usize), 64 * KIB => GIB;
         /// The newest version of the protocol between nodes that this node speaks, if the program knows it. The
         /// cluster uses no newer command while one member has this limit, so an upgrade can be rolled back.
-        max_protocol_version: u32 = 255, 4 => 255;
+        /// A node does not start with a limit below 18, the oldest version that it speaks.
+        max_protocol_version: u32 = 255;
     }
 
     /// Plugins, which can be loaded, unloaded and configured while the node runs.

@@ -1,6 +1,6 @@
 //! Settings that are valid alone but contradict each other.
 
-use super::{accepted, refused};
+use super::{accepted, given, refused};
 
 #[test]
 fn settings_that_contradict_each_other_are_refused() {
@@ -130,4 +130,16 @@ fn two_listeners_may_share_a_port_on_different_addresses_and_port_zero() {
         &[],
         &[("mqtt.addr", "127.0.0.1:0"), ("http.addr", "127.0.0.1:0")],
     );
+}
+
+#[test]
+fn a_hold_below_the_oldest_protocol_stops_a_node_but_not_ctl() {
+    const HOLD: &str = "RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION";
+    accepted("", &[(HOLD, "18")], &[]);
+    for held in ["17", "3"] {
+        let problems = refused("", &[(HOLD, held)], &[]);
+        assert_eq!(problems.len(), 1, "{problems:?}");
+        assert!(problems[0].contains("1ad730dd"), "{problems:?}");
+        crate::read(&given("", &[(HOLD, held)], &[]).sources).expect("the settings for ctl");
+    }
 }
