@@ -101,7 +101,7 @@ class Folder:
 
 
 class Checkout(Folder):
-    """A copy of the folder deploy, with ports and a project of its own. It begins with the released files."""
+    """A copy of the folder deploy, with ports and a project of its own. It begins with the files of 0.6.0."""
 
     def __init__(self, scratch: Path) -> None:
         super().__init__(scratch)
@@ -109,9 +109,6 @@ class Checkout(Folder):
         self.ports = dict(zip(PORTS, free_ports(), strict=False))
         self.words["haproxy/haproxy.cfg"] = "haproxy.cfg"
         shutil.copytree(HERE / "released", self.folder)
-        # That saves a second base image.
-        haproxy = re.findall(r"image: (haproxy:\S+)", (ROOT / "deploy/docker-compose.yml").read_text())[0]
-        self.run(f"sed -i 's/haproxy:2.6-bookworm/{haproxy}/' docker-compose.yml")
         services = {f"raftmq{node}": OVERRIDE for node in (1, 2, 3)}
         (self.folder / "docker-compose.override.yml").write_text(json.dumps({"services": services}))
         lines = [f"{name}_PORT={port}" for name, port in self.ports.items()]

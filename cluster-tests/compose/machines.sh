@@ -2,7 +2,7 @@
 # Runs docs/get-started/compose.md on three machines, with a spare one, while 60 devices publish. Each machine is a network and mount namespace with its
 # own Docker daemon, sshd and keepalived. They reach only each other, and end with this script. Arguments go to pytest.
 #
-# Environment: RAFTMQ_BIN (the program; it is built when not set), PREVIOUS_BIN (the program of 0.5.0).
+# Environment: RAFTMQ_BIN (the program; it is built when not set), PREVIOUS_BIN (the program of 0.6.0).
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Runs the commands of docs/get-started/compose.md on real containers, while 60 devices publish. Arguments go to pytest.
 #
-#   page.sh -k upgrade    only the roll-out from the compose file of 0.3.0, of which the folder `released` has a copy
+#   page.sh -k upgrade    only the roll-out from the compose file of 0.6.0, of which the folder `released` has a copy
 #   page.sh -k script     only the parts of cluster.sh and haproxy.cfg that need no container
 #   page.sh               the whole page
 #
-# Environment: RAFTMQ_BIN (the program), RELEASED_BIN (the program that makes the volumes; by default the same),
-# PREVIOUS_BIN (the program of 0.5.0), COMPOSE_PLUGIN (a program to use as `docker compose`).
+# Environment: RAFTMQ_BIN (the program), PREVIOUS_BIN (the program of 0.6.0; without it, RAFTMQ_BIN makes the volumes),
+# COMPOSE_PLUGIN (a program to use as `docker compose`).
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -17,9 +17,13 @@ need docker docker-compose python3-venv
 environment=$(python_environment "$here/../interop")
 binary=$(program)
 export RAFTMQ_BIN=$binary OLD_IMAGE=raftmq:page-old-$$ NEW_IMAGE=raftmq:page-new-$$
-trap 'docker rmi --no-prune "$OLD_IMAGE" "$NEW_IMAGE" ${PREVIOUS_IMAGE:-} >/dev/null' EXIT
+trap 'docker rmi --no-prune "$OLD_IMAGE" "$NEW_IMAGE" >/dev/null' EXIT
 "$here/base-images.sh" debian haproxy
 "$here/image.sh" "$binary" "$NEW_IMAGE" >/dev/null
-if [ -n "${RELEASED_BIN:-}" ]; then "$here/image.sh" "$RELEASED_BIN" "$OLD_IMAGE" >/dev/null; else docker tag "$NEW_IMAGE" "$OLD_IMAGE"; fi
-if [ -n "${PREVIOUS_BIN:-}" ]; then export PREVIOUS_IMAGE=raftmq:page-previous-$$ && "$here/image.sh" "$PREVIOUS_BIN" "$PREVIOUS_IMAGE" >/dev/null; fi
+if [ -n "${PREVIOUS_BIN:-}" ]; then
+    "$here/image.sh" "$PREVIOUS_BIN" "$OLD_IMAGE" >/dev/null
+    export PREVIOUS_IMAGE=$OLD_IMAGE
+else
+    docker tag "$NEW_IMAGE" "$OLD_IMAGE"
+fi
 PYTHONDONTWRITEBYTECODE=1 "$environment/bin/python" -m pytest -p no:cacheprovider -v -s --no-header --tb=short "$here"/test_{script,derived,haproxy,folder,way_back,backlog,page}.py "$@"

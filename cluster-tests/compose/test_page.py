@@ -10,10 +10,10 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
-from checkout import HERE, PAGE, Checkout, blocks
+from checkout import HERE, PAGE, Checkout
 from devices import DEVICES, Fleet, client, connack, enrol, soon
 
-EXPORTS = "export RAFTMQ_MQTT_REQUIRE_LOGIN=true RAFTMQ_HTTP_BEARER_TOKEN=token-of-the-first-day\n"
+PROTECTIONS = "RAFTMQ_MQTT_REQUIRE_LOGIN=true RAFTMQ_HTTP_BEARER_TOKEN=token-of-the-first-day"
 NOT_AUTHORIZED = 5
 CLIENTS = DEVICES + 1
 
@@ -47,7 +47,7 @@ def assert_rolled_out(deploy: Checkout, fleet: Fleet) -> None:
 def deploy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Checkout]:
     deploy = Checkout(tmp_path_factory.mktemp("checkout"))
     try:
-        print(deploy.run(EXPORTS + "docker compose version; docker compose up -d --no-build"))
+        print(deploy.run(f"export {PROTECTIONS}; docker compose version; docker compose up -d --no-build"))
         await_service(deploy)
         enrol(deploy.run, "docker compose exec -T raftmq1 raftmq ctl", deploy.ports["MQTT"], None)
         deploy.pull()
@@ -64,15 +64,12 @@ def fleet(deploy: Checkout) -> Iterator[Fleet]:
 
 
 def test_an_upgrade_loses_nothing_and_keeps_the_cluster_closed(deploy: Checkout) -> None:
-    variables, haproxy = blocks("A cluster of an earlier release")
     before = deploy.containers()
-    deploy.refuses("./cluster.sh rollout", "cluster.sh compose up -d haproxy")
     deploy.run("./cluster.sh backup before.backup; ./cluster.sh check-backup before.backup")
-    deploy.run(haproxy)
-    await_service(deploy)
     deploy.refuses("./cluster.sh rollout", "No node was touched")
+    deploy.refuses("./cluster.sh replace 2 --yes", "would start without it")
     assert deploy.containers() == before
-    deploy.run(EXPORTS + variables)
+    deploy.run(f"printf '%s\\n' {PROTECTIONS} >>.env")
     with closing(Fleet(deploy.ports["MQTT"], None)) as fleet:
         with fleet.publishing("new image"):
             deploy.follow("Change the image")
@@ -84,11 +81,17 @@ def test_an_upgrade_loses_nothing_and_keeps_the_cluster_closed(deploy: Checkout)
     assert sum(budgets) <= int(deploy.run("docker info -f '{{.MemTotal}}'"))
 
 
-@pytest.mark.skipif(not os.environ.get("RELEASED_BIN"), reason="needs an older program")
-def test_an_image_that_cannot_open_the_data_is_refused(deploy: Checkout) -> None:
-    soon("the new protocol", lambda: deploy.attempt("./cluster.sh ctl can-run 0.4.0").returncode == 3)
+def test_an_image_that_cannot_open_the_data_is_refused(deploy: Checkout, tmp_path) -> None:
+    # The tests build no release that is too old. The nodes judge an image by the version that it names.
+    (tmp_path / "raftmq").write_text('#!/bin/sh\n[ "$1" != --version ] || exec echo raftmq 0.5.0\nexec /usr/local/bin/raftmq "$@"\n')
+    (tmp_path / "raftmq").chmod(0o755)
+    (tmp_path / "Dockerfile").write_text(f"FROM {os.environ['OLD_IMAGE']}\nCOPY raftmq /usr/local/sbin/\n")
+    image = deploy.run(f"docker build -q {tmp_path}").strip()
     before = deploy.containers(), deploy.run("cat .env")
-    deploy.refuses(f"./cluster.sh rollout --image {os.environ['OLD_IMAGE']}", "is refused")
+    try:
+        deploy.refuses(f"./cluster.sh rollout --image {image}", "cannot open the cluster's data")
+    finally:
+        deploy.run(f"docker rmi --no-prune {image}")
     assert (deploy.containers(), deploy.run("cat .env")) == before
 
 

@@ -49,9 +49,14 @@ def program() -> Path:
     return Path(os.environ["RAFTMQ_BIN"])
 
 
-def small_program(folder: Path) -> Path:
+def previous_program() -> Path:
+    """The program of 0.6.0."""
+    return Path(os.environ["PREVIOUS_BIN"])
+
+
+def small_program(folder: Path, binary: Path | None = None) -> Path:
     """A copy of the program without symbols, which are most of its size."""
-    run("strip", "-o", folder / "raftmq", program())
+    run("strip", "-o", folder / "raftmq", binary or program())
     return folder / "raftmq"
 
 

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from commands import ROOT, program, run
+from commands import ROOT, run
 
 LAST_STAGE = "FROM " + (ROOT / "deploy/Dockerfile").read_text().rpartition("\nFROM ")[2]
 
@@ -12,10 +12,9 @@ def debian() -> str:
     return LAST_STAGE.split()[1]
 
 
-def node() -> str:
+def node(binary: Path, tag: str) -> str:
     """The last stage of deploy/Dockerfile, with the finished program in the place of the build."""
-    tag = "raftmq:pods-test"
-    run(ROOT / "cluster-tests/compose/image.sh", program(), tag)
+    run(ROOT / "cluster-tests/compose/image.sh", binary, tag)
     return tag
 
 

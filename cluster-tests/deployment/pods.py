@@ -69,11 +69,20 @@ class Pods:
     def start(self, pod: int, address: str | None = None) -> None:
         """Starts a new container on the pod's volume, by default with an address that no pod has had."""
         self.addresses[pod] = address or next(self.unused)
+        options = [f"--name={self.name(pod)}", f"--ip={self.addresses[pod]}", *self._options(pod, self.name(pod))]
+        run("docker", "run", "--detach", *options, self.image, *self.container["args"])
+
+    def run_hook(self, job: Json) -> str:
+        """Runs the command of a job that has the variables and files of the pods, and returns its output."""
+        (container,) = job["spec"]["template"]["spec"]["containers"]
+        program, *arguments = (word.replace("$$", "$") for word in container["command"])
+        return run("docker", "run", "--rm", f"--entrypoint={program}", *self._options(1, None), self.image, *arguments)
+
+    def _options(self, pod: int, data_volume: str | None) -> list[str]:
         user, limits = self.pod["securityContext"], self.container["securityContext"]
         options = [
-            f"--name={self.name(pod)}",
+            "--no-healthcheck",
             f"--network={self.network}",
-            f"--ip={self.addresses[pod]}",
             f"--user={user['runAsUser']}:{user['runAsGroup']}",
             f"--read-only={limits['readOnlyRootFilesystem']}",
             f"--stop-timeout={self.pod['terminationGracePeriodSeconds']}",
@@ -83,14 +92,15 @@ class Pods:
         ]
         (claim,) = self.set["volumeClaimTemplates"]
         for mount in self.container["volumeMounts"]:
-            source = self.name(pod) if mount["name"] == claim["metadata"]["name"] else self.folder / mount["name"]
-            options.append(f"--volume={source}:{mount['mountPath']}:{'ro' if mount.get('readOnly') else 'rw'}")
-        run("docker", "run", "--detach", "--no-healthcheck", *options, self.image, *self.container["args"])
+            source = data_volume if mount["name"] == claim["metadata"]["name"] else self.folder / mount["name"]
+            if source:
+                options.append(f"--volume={source}:{mount['mountPath']}:{'ro' if mount.get('readOnly') else 'rw'}")
+        return options
 
-    def delete(self, pod: int) -> None:
-        run("docker", "stop", self.name(pod))
-        assert run("docker", "wait", self.name(pod)) == "0"
-        self.kill(pod)
+    def delete(self, *pods: int) -> None:
+        run("docker", "stop", *map(self.name, pods))
+        assert set(run("docker", "wait", *map(self.name, pods)).split()) == {"0"}
+        self.kill(*pods)
 
     def kill(self, *pods: int) -> None:
         run("docker", "rm", "--force", *map(self.name, pods))

@@ -16,21 +16,21 @@ readonly here
 # shellcheck source=cluster-tests/prepare.sh
 . "$here/../prepare.sh"
 
-# The release from which `kubernetes` upgrades.
-export PREVIOUS_COMMIT=34d1315
+# The release from which the tests upgrade: 0.6.0.
+export PREVIOUS_COMMIT=1ad730dd
 
 case "${1:-}" in
     chart) need helm python3-venv ;;
     dockerfile) need docker python3-venv ;;
-    pods) need docker helm mosquitto_sub python3-venv readelf ;;
+    pods) need docker git helm mosquitto_sub python3-venv readelf ;;
     kubernetes) need ca-certificates cgroup-v1 conda docker git openssl python3-venv readelf root ;;
     archives) need dpkg-deb mandoc python3-venv readelf rpmbuild ;;
-    systemd) need docker dpkg-deb python3-venv readelf rpmbuild ;;
+    systemd) need docker dpkg-deb git python3-venv readelf rpmbuild ;;
     *) sed -n '2,11s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
 esac
 environment=$(python_environment "$here")
 if [ "$1" != chart ]; then RAFTMQ_BIN=$(program); fi
-if [ "$1" = kubernetes ]; then PREVIOUS_BIN=$("$here/../released-program.sh" "$PREVIOUS_COMMIT"); fi
+case "$1" in kubernetes | pods | systemd) PREVIOUS_BIN=$("$here/../released-program.sh" "$PREVIOUS_COMMIT") ;; esac
 export RAFTMQ_BIN PREVIOUS_BIN PYTHONDONTWRITEBYTECODE=1
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT

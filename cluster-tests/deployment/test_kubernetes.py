@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from commands import ROOT, VERSION, Failed, program, run
+from commands import ROOT, VERSION, Failed, previous_program, program, run
 from release import CHART, KUBERNETES, PAUSE_SECONDS_MAX, VALUES, Release, on_node
 
 OF_MACHINES = ["systemctl", "journalctl", "/etc/hosts", "http.addr"]
@@ -283,20 +283,26 @@ def test_a_volume_of_root_is_explained_with_the_uid(release):
     release.await_value(True, lambda: "chown -R 1883 " in release.log(1))
 
 
-def test_a_release_of_the_previous_chart_and_image_is_upgraded_and_gets_tls(release, tmp_path):
-    run("sh", "-c", 'git -C "$0" archive "$1" deploy | tar -C "$2" -x', ROOT, os.environ["PREVIOUS_COMMIT"], tmp_path)
-    load_image("previous", os.environ["PREVIOUS_BIN"], tmp_path / "deploy/Dockerfile")
-    run("sh", "-c", 'tar -C "$0" -c raftmq | "$1" run tar -C /tmp -x', tmp_path / "deploy/helm", KUBERNETES)
-    release.install("--set=image.tag=previous", chart="/tmp/raftmq")
+def install_previous(release, folder, *options, values=None):
+    """Installs the chart and the image of 0.6.0, and leaves a message for an offline session."""
+    run("sh", "-c", 'git -C "$0" archive "$1" deploy | tar -C "$2" -x', ROOT, os.environ["PREVIOUS_COMMIT"], folder)
+    load_image("previous", previous_program(), folder / "deploy/Dockerfile")
+    run("sh", "-c", 'tar -C "$0" -c raftmq | "$1" run tar -C /tmp -x', folder / "deploy/helm", KUBERNETES)
+    release.install("--set=image.tag=previous", *options, values=values, chart="/tmp/raftmq")
     address = release.mqtt_address()
-    on_node("mosquitto_sub", "-h", address, "-q", 1, "-c", "-i", "absent", "-t", "queued", "-E")
+    release.await_value("", on_node, "mosquitto_sub", "-h", address, "-q", 1, "-c", "-i", "absent", "-t", "queued", "-E")
     on_node("mosquitto_pub", "-h", address, "-q", 1, "-t", "queued", "-m", "before")
+
+
+def queued_message(release):
+    return on_node("mosquitto_sub", "-h", release.mqtt_address(), "-q", 1, "-c", "-i", "absent", "-t", "queued", "-C", 1, "-W", 30)
+
+
+def test_a_release_of_the_previous_chart_and_image_is_upgraded_and_gets_tls(release, tmp_path):
+    install_previous(release, tmp_path, "--set=cluster.generateCertificates=false")
     with release.load():
-        assert "unknown variable" in release.refusal()
         release.upgrade(f"--set=image.tag={VALUES['image']['tag']}")
         release.await_members(3)
-        nodes = json.loads(release.ctl("cluster", "--json"))["nodes"]
-        assert all(node["memory"]["budget_bytes"] > 256 << 20 for node in nodes)
         assert "cluster.generateCertificates=true" in release.advice()["cluster_without_tls"]
 
         assert "from off to required" in release.refusal("--set=cluster.generateCertificates=true")
@@ -305,4 +311,17 @@ def test_a_release_of_the_previous_chart_and_image_is_upgraded_and_gets_tls(rele
             release.await_members(3)
         release.upgrade("--set=replicas=5")
         release.await_members(5)
-    assert on_node("mosquitto_sub", "-h", address, "-q", 1, "-c", "-i", "absent", "-t", "queued", "-C", 1, "-W", 30) == "before"
+    assert queued_message(release) == "before"
+
+
+def test_a_release_that_holds_an_older_protocol_is_refused_and_upgraded_by_a_full_stop(release, tmp_path):
+    install_previous(release, tmp_path, values={"config": "cluster.max_protocol_version = 17"})
+    new_image = f"--set=image.tag={VALUES['image']['tag']}"
+    assert "Delete this setting on all nodes" in release.refusal(new_image)
+    refusal = release.refusal(new_image, "--set-string=config=")
+    scale, wait = (line.split()[1:] for line in refusal.splitlines() if line.startswith("    kubectl "))
+    release.kubectl(*scale)
+    release.kubectl(*wait)
+    release.upgrade(new_image, "--set-string=config=", "--force-conflicts")
+    release.await_members(3)
+    assert queued_message(release) == "before"

@@ -5,7 +5,7 @@ import trustme
 
 import images
 from chart import installed, render
-from commands import Failed, await_value, program, run
+from commands import Failed, await_value, previous_program, program, run
 from pods import Pods
 
 TOKEN = "the-token"
@@ -13,7 +13,14 @@ TOKEN = "the-token"
 
 @pytest.fixture(scope="module")
 def image():
-    tag = images.node()
+    tag = images.node(program(), "raftmq:pods-test")
+    yield tag
+    run("docker", "rmi", tag)
+
+
+@pytest.fixture
+def previous_image():
+    tag = images.node(previous_program(), "raftmq:pods-previous")
     yield tag
     run("docker", "rmi", tag)
 
@@ -150,3 +157,26 @@ def test_with_generated_certificates_pods_join_and_replace_each_other_by_the_lis
         pods.start(1)
         publish_names_and_await_service(pods)
         fetch_message(pods, 1, "before")
+
+
+def test_the_hook_refuses_pods_that_use_an_older_protocol_and_a_full_stop_keeps_their_data(image, previous_image, tmp_path):
+    held = render({"http": {"generateToken": True}, "env": [{"name": "RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION", "value": "17"}]}, cluster={})
+    upgraded = render({}, cluster=installed(held))
+    hook = upgraded["Job/raftmq-members"]
+    with Pods(previous_image, tmp_path, held, {"raftmq-api-token": {"token": TOKEN, "read-only-token": "for-reading"}}) as pods:
+        for pod in pods.ids:
+            pods.start(pod)
+        publish_names_and_await_service(pods)
+        leave_message(pods, 1, 2, "before")
+        pods.run_hook(hook)
+        pods.image = image
+        with pytest.raises(Failed, match=r"(?s)status 1\n.*--replicas=0.* pod/raftmq-1 pod/raftmq-2 pod/raftmq-3\n"):
+            pods.run_hook(hook)
+
+        pods.delete(*pods.ids)
+        pods.container["env"] = upgraded["StatefulSet/raftmq"]["spec"]["template"]["spec"]["containers"][0]["env"]
+        for pod in pods.ids:
+            pods.start(pod)
+        publish_names_and_await_service(pods)
+        fetch_message(pods, 3, "before")
+        pods.run_hook(hook)

@@ -4,7 +4,7 @@ import pytest
 import trustme
 
 import images
-from commands import Failed, await_value, make_packages, small_program
+from commands import VERSION, Failed, await_value, make_packages, previous_program, small_program
 from machine import booted, started
 
 # Debian's rpm does not know the packages that dpkg has installed.
@@ -22,6 +22,7 @@ def packages(tmp_path_factory):
     binary = small_program(folder)
     for revision in [1, 2]:
         make_packages(binary, folder / str(revision), revision)
+    make_packages(small_program(folder, previous_program()), folder / "previous", 1)
     return folder
 
 
@@ -78,6 +79,27 @@ def test_install_start_publish_upgrade_remove(machine, kind):
     assert machine.unit("LoadState") == "not-found"
     assert machine.shell("find /etc/systemd /usr/bin /usr/share -name '*raftmq*'") == ""
     machine.shell(f"test ! -e /proc/{new}; test -s /var/lib/raftmq/identity; grep -q edited /etc/raftmq/node.env*")
+
+
+@pytest.mark.parametrize("kind", ["deb", "rpm"])
+def test_a_node_that_uses_an_older_protocol_keeps_running_until_a_full_stop(machine, kind):
+    machine.shell(INSTALL[kind].format("previous"))
+    machine.shell("printf '%s\\n' RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION=17 RAFTMQ_HTTP_BEARER_TOKEN=the-token >>/etc/raftmq/node.env")
+    machine.shell("systemctl start raftmq")
+    machine.await_service()
+    await_value("", machine.shell, f"{SUBSCRIBE} -E; {PUBLISH}")
+    old = machine.unit("MainPID")
+
+    output = machine.shell(f"{INSTALL[kind].format(1)} 2>&1")
+    assert "systemctl stop raftmq" in output and "1ad730dd" in output
+    assert machine.unit("MainPID") == old
+    with pytest.raises(Failed, match=r"(?s)status 2.*reinstall"):
+        machine.shell("raftmq check")
+
+    machine.shell("sed -i /MAX_PROTOCOL/d /etc/raftmq/node.env; systemctl stop raftmq; systemctl start raftmq")
+    machine.await_service()
+    assert f'"version":"{VERSION}"' in machine.shell("raftmq ctl cluster --json")
+    await_value("hi", machine.shell, f"{SUBSCRIBE} -C 1")
 
 
 def test_credentials_pass_on_files_that_only_root_can_read(installed):
