@@ -38,6 +38,8 @@ const SETTINGS: [(&str, &str); 7] = [
     // Otherwise the allocator releases memory on a timer.
     ("MIMALLOC_PURGE_DELAY", "-1"),
     ("RAFTMQ_MQTT_SHARDS", "1"),
+    // With such a heartbeat the nodes send no pings. Those would find the counted nodes slow, come at a varying rate that
+    // cannot be subtracted, and move the leadership.
     ("RAFTMQ_CLUSTER_HEARTBEAT", "10s"),
     ("RAFTMQ_CLUSTER_ELECTION_MIN", "30s"),
     ("RAFTMQ_CLUSTER_ELECTION_MAX", "31s"),
@@ -140,7 +142,7 @@ impl CountedNodes {
     /// # Panics
     /// As [`CountedNodes::single`].
     pub async fn single_with(program: &Path, adjust: impl FnOnce(Setup) -> Setup) -> Self {
-        Self::start(program, adjust(Setup::nodes(1)), 1, vec![1]).await
+        Self::start(program, adjust(Setup::nodes(1)), vec![1]).await
     }
 
     /// Like [`CountedNodes::single`], for a cluster of three nodes. The third is not counted and must get no clients.
@@ -148,23 +150,17 @@ impl CountedNodes {
     /// # Panics
     /// As [`CountedNodes::single`].
     pub async fn two_of_three(program: &Path) -> Self {
-        let nodes = Self::start(program, Setup::nodes(3), 3, vec![1, 2]).await;
+        let nodes = Self::start(program, Setup::nodes(3), vec![1, 2]).await;
         nodes.cluster.links_up().await;
         nodes
     }
 
-    async fn start(program: &Path, setup: Setup, nodes: u64, counted: Vec<u64>) -> Self {
+    async fn start(program: &Path, setup: Setup, counted: Vec<u64>) -> Self {
         let setup = SETTINGS
             .iter()
             .fold(setup, |setup, (name, value)| setup.set(name, value));
-        // From version 16 on, nodes ping a slow peer at a varying rate, which cannot be subtracted.
-        let mut cluster = match nodes {
-            1 => setup.build(),
-            _ => setup
-                .set("RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION", "15")
-                .build(),
-        };
-        for id in 1..=nodes {
+        let mut cluster = setup.build();
+        for id in cluster.ids() {
             cluster.node_mut(id).set_program(program);
         }
         for &id in &counted {

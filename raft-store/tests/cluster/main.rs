@@ -10,6 +10,7 @@ mod leadership_transfer;
 mod leases;
 mod majority;
 mod membership;
+mod pings;
 mod queue_members;
 mod queue_storage;
 mod queues;
