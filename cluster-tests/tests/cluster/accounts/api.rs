@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 const ACCOUNTS: &str = "/api/v1/accounts";
 const USERS: &str = "/api/v1/accounts/users";
 const BACKUP: &str = "/api/v1/backup";
-const PINNED: &str = "RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION=8";
 
 async fn findings(http: &Http) -> Vec<Value> {
     let doctor = http.json("/api/v1/cluster/doctor").await;
@@ -18,33 +17,14 @@ async fn findings(http: &Http) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn accounts_wait_for_the_last_upgrade_and_then_every_node_reports_them() {
-    let mut cluster = Setup::nodes(3)
-        .set("RAFTMQ_MQTT_ALLOW_ANONYMOUS", "false")
-        .build();
-    cluster.node_mut(3).set_launcher(&["env", PINNED]);
-    cluster.start_all();
-    cluster.all_ready().await;
+async fn every_node_reports_the_accounts() {
+    let setup = Setup::nodes(3).set("RAFTMQ_MQTT_ALLOW_ANONYMOUS", "false");
+    let cluster = setup.start().await;
     let http = cluster.node(1).http().clone();
-    let user = json!({"name": "plant/7 ü"});
-    let refused = http.post(USERS, &user).await;
-    assert!(
-        refused.status == 409 && refused.body.contains("node 3"),
-        "{refused:?}"
-    );
     assert_eq!(http.json(USERS).await, json!([]));
-
-    cluster.node_mut(3).sigterm_and_wait(START).await;
-    cluster.node_mut(3).set_launcher(&[]);
-    cluster.node_mut(3).start();
-    cluster.all_ready().await;
-    let created = eventually("the first user", SOON, async || {
-        let answer = http.post(USERS, &user).await;
-        (answer.status == 200)
-            .then(|| answer.json())
-            .ok_or(answer.body)
-    })
-    .await;
+    let created = http.post(USERS, &json!({"name": "plant/7 ü"})).await;
+    assert_eq!(created.status, 200, "{created:?}");
+    let created = created.json();
     let login = cluster.connect(2, "device").username("plant/7 ü");
     let _device = login
         .password(created["password"].as_str().expect("a password"))

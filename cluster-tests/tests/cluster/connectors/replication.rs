@@ -1,41 +1,12 @@
-//! Connectors beside older members, and beside the commands and readers of ordinary streams.
+//! Connectors beside the commands and readers of ordinary streams.
 
 use std::assert_matches;
 
-use raftmq_cluster_tests::{Cluster, Filter, Setup};
+use raftmq_cluster_tests::{Cluster, Filter};
 use serde_json::json;
 
-use super::{CONNECTORS, add_connector, connector_when, http_target, numbers_taken};
+use super::{CONNECTORS, add_connector, connector_when, http_target};
 use crate::streams::{add_stream, publish_numbers};
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_refuses_connectors_until_all_its_members_know_them() {
-    const NEWEST: &str = "RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION";
-    let mut cluster = Setup::nodes(3).build();
-    cluster.node_mut(3).set(NEWEST, "10");
-    cluster.start_all();
-    cluster.all_ready().await;
-    add_stream(&cluster, "s", "a").await;
-    let (server, url) = http_target(&cluster).await;
-    let definition = json!({"name": "c", "url": url, "stream": "s"});
-    for node in [1, 3] {
-        let answer = cluster
-            .node(node)
-            .http()
-            .post(CONNECTORS, &definition)
-            .await;
-        assert!(
-            answer.status >= 400 && answer.body.contains("upgraded"),
-            "{answer:?}"
-        );
-    }
-    cluster.node_mut(3).set(NEWEST, "11");
-    cluster.node_mut(3).restart();
-    cluster.all_ready().await;
-    add_connector(&cluster, definition).await;
-    publish_numbers(&cluster.connect(3, "writer").open().await, "a", 1..=3).await;
-    numbers_taken(&server, 3).await;
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_commands_for_streams_reach_no_stream_or_position_of_a_connector() {

@@ -419,32 +419,3 @@ async fn a_disk_that_streams_cannot_relieve_refuses_and_costs_no_history() {
         1
     );
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_refuses_streams_until_all_its_members_know_them() {
-    const NEWEST: &str = "RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION";
-    let mut cluster = Setup::nodes(3).build();
-    cluster.node_mut(3).set(NEWEST, "9");
-    cluster.start_all();
-    cluster.all_ready().await;
-    let definition = json!({"name": "s", "topics": ["a"]});
-    for node in [1, 3] {
-        let answer = cluster.node(node).http().post(STREAMS, &definition).await;
-        assert!(
-            answer.status >= 400 && answer.body.contains("upgraded"),
-            "{answer:?}"
-        );
-    }
-    let publisher = cluster.connect(2, "publisher").open().await;
-    assert_eq!(
-        publisher.publish("a", 1, "x").await,
-        Ok(NO_MATCHING_SUBSCRIBERS)
-    );
-
-    cluster.node_mut(3).set(NEWEST, "10");
-    cluster.node_mut(3).restart();
-    cluster.all_ready().await;
-    add_stream_with(&cluster, definition).await;
-    publish_numbers(&cluster.connect(3, "later").open().await, "a", 1..=3).await;
-    wait_for_last(&cluster, 2, "s", 3).await;
-}

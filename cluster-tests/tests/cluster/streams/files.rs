@@ -1,4 +1,4 @@
-//! The files of streams on real nodes: restarts, dropped segments, full disks, and the formats of a cluster without streams.
+//! The files of streams on real nodes: restarts, dropped segments and full disks.
 
 use std::assert_matches;
 use std::collections::BTreeMap;
@@ -29,16 +29,9 @@ pub(super) async fn start_with(
     small: &[u64],
     disk_bytes: u64,
 ) -> Option<(TempDir, Vec<SmallDisk>, Cluster)> {
-    start_from(Setup::nodes(nodes), small, disk_bytes).await
-}
-
-async fn start_from(
-    setup: Setup,
-    small: &[u64],
-    disk_bytes: u64,
-) -> Option<(TempDir, Vec<SmallDisk>, Cluster)> {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let (mut cluster, mut disks) = (setup.build(), Vec::new());
+    let mut cluster = Setup::nodes(nodes).build();
+    let mut disks = Vec::new();
     for &id in small {
         let disk = SmallDisk::mount(&folder.path().join(id.to_string()), disk_bytes)?;
         cluster.node_mut(id).set_data_dir(&disk.path().join("node"));
@@ -74,8 +67,8 @@ async fn files_of_size(cluster: &Cluster, node: u64, bytes: u64) -> BTreeMap<Str
     .await
 }
 
-/// Fills the log of the table until both groups of node 1 have new snapshots. Returns that of the table and of the queues.
-async fn new_snapshots(cluster: &Cluster) -> [Vec<u8>; 2] {
+/// Fills the log of the table until both groups of node 1 have new snapshots.
+async fn new_snapshots(cluster: &Cluster) {
     let folder = cluster.node(1).data_dir().join("snapshots");
     let (old, client) = (files_in(&folder), cluster.connect(1, "filler").open().await);
     eventually("new snapshots", START, async || {
@@ -85,14 +78,13 @@ async fn new_snapshots(cluster: &Cluster) -> [Vec<u8>; 2] {
         }
         let mut new = files_in(&folder);
         new.retain(|name, _| name.starts_with("snapshot-") && !old.contains_key(name));
-        let [table, queues] = [0, 1].map(|group| {
+        let has_both = [0, 1].into_iter().all(|group| {
             let start = format!("snapshot-{group:08x}");
-            new.iter().find(|(name, _)| name.starts_with(&start))
+            new.keys().any(|name| name.starts_with(&start))
         });
-        let both = table.zip(queues).ok_or(format!("{:?}", new.keys()))?;
-        Ok([both.0.1.clone(), both.1.1.clone()])
+        has_both.then_some(()).ok_or(format!("{:?}", new.keys()))
     })
-    .await
+    .await;
 }
 
 /// Publishes a large message that begins with its number. Returns `false` if it is refused for lack of space.
@@ -364,37 +356,4 @@ async fn a_node_catches_up_with_a_log_that_is_larger_than_its_disk() {
     })
     .await;
     wait_for_last(&cluster, 3, "s", last).await;
-}
-
-/// The formats that the snapshots of the table and of the queues state.
-fn formats([table, queues]: [Vec<u8>; 2]) -> [u8; 2] {
-    let magic = table.windows(8).position(|bytes| bytes == b"RAFTMQTB");
-    // The file's magic, Raft's part and the last batches precede the first item, which has a length and a tag.
-    let raft_bytes = u32::from_be_bytes(queues[8..12].try_into().expect("4 bytes"));
-    let state = &queues[12 + raft_bytes as usize..];
-    let batch_bytes = u64::from_le_bytes(state[..8].try_into().expect("8 bytes"));
-    [
-        table[magic.expect("a table") + 8],
-        state[8 + batch_bytes as usize + 5],
-    ]
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_of_protocol_14_writes_the_earlier_formats_until_it_has_a_stream() {
-    let setup = Setup::nodes(1).set("RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION", "14");
-    let Some((_folder, _disks, cluster)) = start_from(setup, &[1], DISK_BYTES).await else {
-        return;
-    };
-    let session = cluster.connect(1, "session").persistent().open().await;
-    session.subscribed("a/#", 1).await;
-    publish_numbers(&session, "a/b", 1..=3).await;
-    let earlier = formats(new_snapshots(&cluster).await);
-    assert!(earlier.iter().all(|it| (1..5).contains(it)), "{earlier:?}");
-    assert!(!cluster.node(1).data_dir().join("streams").exists());
-
-    add_stream(&cluster, "s", "a/#").await;
-    // The first snapshots may have begun before the stream.
-    if formats(new_snapshots(&cluster).await) != [5, 5] {
-        assert_eq!(formats(new_snapshots(&cluster).await), [5, 5]);
-    }
 }

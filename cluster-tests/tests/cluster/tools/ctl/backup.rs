@@ -157,19 +157,15 @@ async fn a_backup_is_checked_without_a_cluster_and_no_empty_one_replaces_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_older_release_can_run_only_while_its_protocol_is_held() {
-    const HELD: &str = "RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION";
-    let mut cluster = Setup::nodes(1).set(HELD, "16").start().await;
-    shown(&cluster, 1, &["can-run", "raftmq 0.4.0"]).await;
-    assert_eq!(ctl(&cluster, 1, &["can-run", "0.3.0"]).await.code, Some(3));
+async fn a_release_can_run_only_if_it_speaks_the_protocol_in_use() {
+    let setup = Setup::nodes(1).set("RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION", "18");
+    let mut cluster = setup.start().await;
+    shown(&cluster, 1, &["can-run", "raftmq 0.6.0"]).await;
+    assert_eq!(ctl(&cluster, 1, &["can-run", "0.5.0"]).await.code, Some(3));
     assert_eq!(
         json(&cluster, 1, &["cluster"]).await["nodes"][0]["protocol_in_use"],
-        16
+        18
     );
-    cluster.node_mut(1).set(HELD, "255");
-    cluster.node_mut(1).restart();
-    cluster.all_ready().await;
-    assert_eq!(ctl(&cluster, 1, &["can-run", "0.4.0"]).await.code, Some(3));
     let own = run_program(&["--version"], &[]).await.stdout;
     shown(&cluster, 1, &["can-run", &own]).await;
     cluster.kill_all();
