@@ -131,8 +131,13 @@ impl Node {
 
     /// Sets an environment variable for the next start, for example `RAFTMQ_MQTT_SHARDS`.
     pub fn set(&mut self, variable: &str, value: &str) {
-        self.settings.retain(|(name, _)| name != variable);
+        self.unset(variable);
         self.settings.push((variable.into(), value.into()));
+    }
+
+    /// Removes an environment variable for the next start.
+    pub fn unset(&mut self, variable: &str) {
+        self.settings.retain(|(name, _)| name != variable);
     }
 
     /// Sets a wrapper command for the next start, such as valgrind with its arguments.

@@ -1,5 +1,5 @@
-//! Compatibility with released versions: their data directories and backups open without loss, and their clusters can
-//! be upgraded node by node. The input of the last release is still accepted.
+//! Compatibility with released versions: their data directories and backups open without loss. A cluster of the last
+//! release can be upgraded node by node, and its input is still accepted.
 //!
 //! `tests/released` holds their data, and the lists of that interface.
 
@@ -11,6 +11,8 @@ mod directories;
 mod everyday;
 mod features;
 mod import;
-pub(crate) mod long;
+mod long;
+mod majority;
+pub(crate) mod program;
 mod reference;
 mod settings;

@@ -8,6 +8,7 @@ use raftmq_cluster_tests::{Archive, Cluster, START, Setup};
 use serde::Deserialize;
 
 use super::directories::with_backup;
+use super::majority::{start_late_node, start_majority, vouch_for_directories};
 use super::reference::archives;
 
 const BODY_BYTES: usize = 32 << 10;
@@ -28,14 +29,11 @@ async fn the_data_directories_open_without_loss_on_two_of_three_nodes() {
         let setup = Setup::nodes(3).production_timing();
         let mut cluster = setup.set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "8MiB").build();
         archive.move_into(&cluster);
-        for id in [1, 3] {
-            // An unpacked directory is a copy, and waits for all nodes unless its operator vouches for it in this way.
-            let origin = cluster.node(id).data_dir().join("origin");
-            std::fs::remove_file(origin).expect("the file is there");
-            cluster.node_mut(id).start();
-        }
-        cluster.ready(&[1, 3]).await;
-        is_served(&cluster, 3, &archive.expected()).await;
+        vouch_for_directories(&cluster);
+        let http = cluster.node(1).http().clone();
+        start_majority(&mut cluster, &http).await;
+        is_served(&cluster, 2, &archive.expected()).await;
+        start_late_node(&mut cluster).await;
     }
 }
 

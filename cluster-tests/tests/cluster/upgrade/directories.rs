@@ -8,6 +8,7 @@ use raftmq_cluster_tests::{
     run_program,
 };
 
+use super::majority::{LATE, MAJORITY, start_late_node, start_majority, vouch_for_directories};
 use super::reference::{archives, versions};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -47,7 +48,7 @@ async fn the_backups_are_imported_without_loss() {
     for archive in unpacked {
         let released: Released = archive.expected();
         let cluster = with_backup(&archive).await;
-        has_table(&cluster, &released).await;
+        has_table(&cluster, &[1], &released).await;
         for (id, session) in &released.sessions {
             take_all(&cluster, 1, id, session, &session.messages).await;
         }
@@ -107,11 +108,16 @@ async fn open_whole(nodes: u64, signal: &str) {
         println!("{}", archive.display());
         let mut cluster = Setup::nodes(nodes).production_timing().build();
         let released = Released::unpack(&archive, &cluster);
-        let sessions = released.sessions.iter().enumerate();
-        let (early, late): (Vec<_>, Vec<_>) = sessions.partition(|(place, _)| place % 2 == 0);
+        let early = Vec::from_iter(released.sessions.iter().step_by(2));
+        let late = released.sessions.iter().skip(1).step_by(2);
 
-        start(&mut cluster, &released).await;
-        for (_, (id, session)) in &early {
+        let waiting = if nodes == 1 {
+            start(&mut cluster, &released).await;
+            early.clone()
+        } else {
+            start_two_first(&mut cluster, &released, &early).await
+        };
+        for (id, session) in waiting {
             take_all(&cluster, session.node + 1, id, session, &session.messages).await;
         }
         for node in cluster.nodes() {
@@ -132,27 +138,55 @@ async fn open_whole(nodes: u64, signal: &str) {
         }
 
         start(&mut cluster, &released).await;
-        for (_, (id, session)) in &late {
+        for (id, session) in late {
             // Use another node than the one that had the journal, if there is one.
             let node = (session.node + 1) % nodes + 1;
             take_all(&cluster, node, id, session, &session.messages).await;
         }
-        for (_, (id, session)) in &early {
+        for (id, session) in early {
             take_all(&cluster, session.node + 1, id, session, &[]).await;
         }
     }
+}
+
+/// Two nodes show the table, and serve the `clients`. Then the third joins. Returns the clients that must wait for it:
+/// 0.1.0 kept the messages of a session only in the journal of its node.
+async fn start_two_first<'a>(
+    cluster: &mut Cluster,
+    released: &Released,
+    clients: &[(&'a String, &'a ReleasedSession)],
+) -> Vec<(&'a String, &'a ReleasedSession)> {
+    let has_journals = cluster.node(LATE).data_dir().join("sessions").exists();
+    vouch_for_directories(cluster);
+    let http = cluster.node(1).http().clone();
+    start_majority(cluster, &http).await;
+    has_table(cluster, &MAJORITY, released).await;
+    let mut waiting = Vec::new();
+    for &(id, session) in clients {
+        let own_node = session.node + 1;
+        if own_node != LATE {
+            take_all(cluster, own_node, id, session, &session.messages).await;
+        } else if has_journals {
+            waiting.push((id, session));
+        } else {
+            take_all(cluster, 1, id, session, &session.messages).await;
+        }
+    }
+    start_late_node(cluster).await;
+    has_table(cluster, &[LATE], released).await;
+    waiting
 }
 
 /// Starts all nodes and checks the table of each.
 async fn start(cluster: &mut Cluster, released: &Released) {
     cluster.start_all();
     cluster.all_ready().await;
-    has_table(cluster, released).await;
+    has_table(cluster, &cluster.ids(), released).await;
 }
 
-async fn has_table(cluster: &Cluster, released: &Released) {
+async fn has_table(cluster: &Cluster, nodes: &[u64], released: &Released) {
     let mut missing = Vec::new();
-    for id in cluster.ids() {
+    for &id in nodes {
         let subscriptions = subscriptions(cluster, id).await;
         for (client, session) in &released.sessions {
             if subscriptions.get(client) != Some(&session.filters) {

@@ -12,6 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::directories::with_backup;
+use super::majority::{LATE, MAJORITY, start_late_node, start_majority, vouch_for_directories};
 use super::reference::archives;
 use crate::connectors::http_target;
 
@@ -42,7 +43,8 @@ struct Expected {
     dead: String,
 }
 
-/// The nodes start twice: on the released version's data while the target is down, and after SIGKILL.
+/// The nodes start twice: on the released version's data while the target is down, and after SIGKILL. Of three nodes, two
+/// start first.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_data_directories_open_without_loss() {
     let guard = eventually("the recorded target's port", START * 4, async || {
@@ -59,9 +61,18 @@ async fn the_data_directories_open_without_loss() {
             let mut cluster = Setup::nodes(nodes).build();
             archive.move_into(&cluster);
             target.answer(503);
-            cluster.start_all();
-            cluster.all_ready().await;
-            expected.is_shown(&cluster).await;
+            if nodes == 1 {
+                cluster.start_all();
+                cluster.all_ready().await;
+                expected.is_shown(&cluster, &[1]).await;
+            } else {
+                vouch_for_directories(&cluster);
+                let http = expected.http(&cluster, 1);
+                start_majority(&mut cluster, &http).await;
+                expected.is_shown(&cluster, &MAJORITY).await;
+                start_late_node(&mut cluster).await;
+                expected.is_shown(&cluster, &[LATE]).await;
+            }
 
             cluster.kill_all();
             let _of_the_outage = target.take_log();
@@ -82,7 +93,7 @@ async fn the_backup_is_imported_without_loss() {
         let archive = Archive::open(&file);
         let expected: Expected = archive.expected();
         let cluster = with_backup(&archive).await;
-        expected.is_shown(&cluster).await;
+        expected.is_shown(&cluster, &[1]).await;
 
         let http = expected.http(&cluster, 1);
         assert_eq!(http.json(CONNECTOR).await["state"], "paused");
@@ -99,11 +110,11 @@ impl Expected {
         cluster.node(node).http().clone().with_token(&self.token)
     }
 
-    /// Checks the API of each node, and consumes nothing.
-    async fn is_shown(&self, cluster: &Cluster) {
-        for node in cluster.nodes() {
-            assert_eq!(node.http().get(STREAM).await.status, 401);
-            let http = self.http(cluster, node.id());
+    /// Checks the API of these nodes, and consumes nothing.
+    async fn is_shown(&self, cluster: &Cluster, nodes: &[u64]) {
+        for &node in nodes {
+            assert_eq!(cluster.node(node).http().get(STREAM).await.status, 401);
+            let http = self.http(cluster, node);
             let stored = items(
                 &http,
                 &format!("{STREAM}/messages?from=earliest&limit=1000"),

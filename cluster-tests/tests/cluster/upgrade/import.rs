@@ -12,6 +12,8 @@ use raftmq_cluster_tests::{
 };
 use serde_json::json;
 
+use super::majority::{MAJORITY, start_majority};
+
 const COMPLETE: &str = "all sessions are imported";
 /// The packets for the session that has a state on node 3 and one on node 2.
 const MOVED: [&str; 6] = [
@@ -141,11 +143,11 @@ async fn nodes_that_die_in_the_middle_of_the_import_lose_and_repeat_nothing() {
 /// Starts nodes 1 and 2, and publishes one message for the session "idle" of node 3.
 async fn without_node_3() -> Cluster {
     let mut cluster = unpacked(3, "in-turn");
-    (1..=2).for_each(|id| cluster.node_mut(id).start());
-    for id in 1..=2 {
+    let http = cluster.node(1).http().clone();
+    start_majority(&mut cluster, &http).await;
+    for id in MAJORITY {
         logged(&cluster, id, "sessions wait for the journal of node 3").await;
     }
-    cluster.ready(&[1, 2]).await;
     let publisher = cluster.connect(1, "publisher").open().await;
     assert_eq!(publisher.publish("idle", 1, "new").await, Ok(0));
     cluster

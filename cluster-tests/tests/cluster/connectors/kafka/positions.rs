@@ -215,25 +215,21 @@ async fn a_deleted_topic_stops_no_other_and_is_read_whole_when_it_returns() {
 mod upgrade {
     mod long {
         use super::super::*;
-        use crate::upgrade::long::released_program;
-        use raftmq_cluster_tests::{Setup, raftmq_binary};
+        use crate::upgrade::program::Program;
+        use raftmq_cluster_tests::Setup;
 
+        /// Before protocol 17, a cluster stored no bookmarks.
         #[tokio::test]
         #[ignore = "long: scripts/test --long runs it"]
-        async fn a_released_connector_adopts_its_topic_without_a_replay() {
-            let mut cluster = Setup::nodes(1).build();
-            cluster
-                .node_mut(1)
-                .set_program(&released_program("af6ea831"));
-            cluster.start_all();
-            cluster.all_ready().await;
+        async fn a_connector_of_protocol_16_adopts_its_topic_without_a_replay() {
+            let cluster = Program::Held { protocol: 16 }.start(Setup::nodes(1)).await;
             let orders = json!([["create", "t", 1], ["write", "t", 0, 0, 50]]);
             let Some(mut scene) = Scene::beside(cluster, orders).await else {
                 return;
             };
             scene.read(json!({"topic": "t", "start": "earliest"})).await;
             scene.committed(&[50]).await;
-            scene.cluster.node_mut(1).set_program(raftmq_binary());
+            Program::Present.install(scene.cluster.node_mut(1));
             scene.while_down(json!([["write", "t", 0, 50, 60]])).await;
             expect_numbers(&mut scene.device, 50..60).await;
             // A finding shows that the cluster keeps bookmarks by now.

@@ -14,12 +14,12 @@ use super::checks::Traffic;
 use super::consumer::{Consumer, Subscription};
 use super::outcome::Outcome;
 use super::publisher::publish;
-use super::releases::Program;
 use super::repeaters::Repeaters;
 use super::scripted::Scripted;
 use super::site::Site;
 use super::table::{Row, Step};
 use super::targets::Targets;
+use crate::upgrade::program::Program;
 
 /// Rows mostly wait for timers, so this many take less than one core.
 const ROWS_AT_ONCE: usize = 6;
@@ -40,7 +40,7 @@ pub(super) enum Machine {
 
 /// Returns the outcome of each row, or its first step that has failed.
 pub(super) fn run_all(
-    program: &Program,
+    program: Program,
     rows: &[Row],
     machine: Machine,
 ) -> Vec<Result<Outcome, String>> {
@@ -63,7 +63,7 @@ pub(super) fn run_all(
 }
 
 /// Each row has its own runtime, so that its blocking calls do not change the timing of another row's clients.
-fn run_and_report(program: &Program, row: &Row, machine: Machine) -> Result<Outcome, String> {
+fn run_and_report(program: Program, row: &Row, machine: Machine) -> Result<Outcome, String> {
     let has_crowd = row.steps.iter().any(|step| step.verb() == "crowd");
     let _turn = has_crowd.then(|| ONE_CROWD_AT_ONCE.lock().expect("a row's panic is caught"));
     let mut builder = tokio::runtime::Builder::new_current_thread();
@@ -77,15 +77,14 @@ fn run_and_report(program: &Program, row: &Row, machine: Machine) -> Result<Outc
         Err(fault) => format!("FAILS at {fault}"),
     };
     println!(
-        "{} | {} | {:.1?} | {verdict}",
-        program.name,
+        "{program:?} | {} | {:.1?} | {verdict}",
         row.name,
         start.elapsed()
     );
     result
 }
 
-async fn run_row(program: &Program, row: &Row, machine: Machine) -> Result<Outcome, String> {
+async fn run_row(program: Program, row: &Row, machine: Machine) -> Result<Outcome, String> {
     let site = Site::start(program, row).await;
     let Some(targets) = Targets::start(&site, &row.steps).await else {
         return Ok(Outcome::LeftOut);
@@ -136,7 +135,7 @@ impl Run {
     async fn take(&mut self, step: &Step) -> Result<(), String> {
         match step.verb() {
             // These have taken effect at the start.
-            "set" | "old-node" | "slow-disk" | "mosquitto" => {}
+            "set" | "slow-disk" | "mosquitto" => {}
             "subscribe" => self.subscribe(step).await?,
             "sleep" => self.disconnect(step.word(1)).await,
             "wake" => self.connect(step.word(1)).await?,

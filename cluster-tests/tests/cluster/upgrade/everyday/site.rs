@@ -8,8 +8,8 @@ use raftmq_cluster_tests::{Cluster, START, Setup, slow_flushes};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::releases::{Program, Release};
 use super::table::{Row, Step};
+use crate::upgrade::program::Program;
 
 pub(super) struct Site {
     pub cluster: Cluster,
@@ -18,19 +18,16 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Starts the nodes, with the row's steps `set`, `old-node` and `slow-disk` applied.
-    pub async fn start(program: &Program, row: &Row) -> Self {
+    /// Starts the nodes, with the row's steps `set` and `slow-disk` applied.
+    pub async fn start(program: Program, row: &Row) -> Self {
         let mut setup = patient_setup(row.nodes);
-        if let Some(version) = program.max_protocol_version {
-            setup = setup.set("RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION", &version.to_string());
-        }
         for step in row.steps.iter().filter(|step| step.verb() == "set") {
             let name = step.word(1).replace('.', "_").to_uppercase();
             setup = setup.set(&format!("RAFTMQ_{name}"), step.word(2));
         }
         let mut site = Self {
-            cluster: setup.build(),
-            program: program.file.clone(),
+            cluster: program.build(setup),
+            program: program.file(),
             folder: tempfile::tempdir().expect("a temporary folder"),
         };
         for id in site.cluster.ids() {
@@ -38,11 +35,6 @@ impl Site {
             fs::create_dir(&folder).expect("a folder");
             let node = site.cluster.node_mut(id);
             node.set("RAFTMQ_PLUGINS_DIR", &folder.to_string_lossy());
-            let file = old_program_of(id, row).map_or(program.file.clone(), |old| old.file);
-            node.set_program(&file);
-            if row.nodes > 1 && has_auto_drain(&file).await {
-                node.set("RAFTMQ_CLUSTER_AUTO_DRAIN", "false");
-            }
         }
         for step in row.steps.iter().filter(|step| step.verb() == "slow-disk") {
             let id = step.argument(1);
@@ -155,7 +147,7 @@ impl Site {
     }
 }
 
-/// No row is about failure detection, so a busy machine must end no lease and cause no election.
+/// No row is about failure detection, so a busy machine must end no lease, and cause no election or drain.
 fn patient_setup(nodes: u64) -> Setup {
     let setup = Setup::nodes(nodes).set("RAFTMQ_CLUSTER_LEASE", "10s");
     // A single node has no rival, and would only start later.
@@ -163,21 +155,8 @@ fn patient_setup(nodes: u64) -> Setup {
         return setup;
     }
     setup
+        .set("RAFTMQ_CLUSTER_AUTO_DRAIN", "false")
         .set("RAFTMQ_CLUSTER_HEARTBEAT", "1s")
         .set("RAFTMQ_CLUSTER_ELECTION_MIN", "3s")
         .set("RAFTMQ_CLUSTER_ELECTION_MAX", "6s")
-}
-
-fn old_program_of(id: u64, row: &Row) -> Option<Program> {
-    let mut steps = row.steps.iter();
-    let step = steps.find(|step| step.verb() == "old-node" && step.argument::<u64>(1) == id)?;
-    Some(Program::released(Release::of(step.word(2))))
-}
-
-/// Whether the program drains a slow node by itself. Older releases do not know the setting that prevents it.
-async fn has_auto_drain(program: &Path) -> bool {
-    let mut command = Command::new(program);
-    command.args(["config", "--print-default"]).env_clear();
-    let output = command.output().await.expect("raftmq starts");
-    String::from_utf8_lossy(&output.stdout).contains("auto_drain")
 }

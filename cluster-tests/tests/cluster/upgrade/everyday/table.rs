@@ -6,16 +6,11 @@ use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::releases::Release;
-
 const FOLDER: &str = "tests/cluster/upgrade/everyday/uses";
 
 /// One use, which gets a cluster of its own.
 pub(super) struct Row {
     pub name: String,
-    /// The first release that has the features of the row.
-    pub since: Release,
-    pub fails_on: Vec<Release>,
     pub is_long: bool,
     pub nodes: u64,
     pub steps: Vec<Step>,
@@ -86,17 +81,12 @@ impl Row {
     fn new(name: String, lines: &[String]) -> Self {
         let mut row = Self {
             name,
-            since: Release::oldest(),
-            fails_on: Vec::new(),
             is_long: false,
             nodes: 1,
             steps: Vec::new(),
         };
         for step in lines.iter().map(|line| Step::parse(line)) {
-            let releases = step.words[1..].iter().map(|commit| Release::of(commit));
             match step.verb() {
-                "since" => row.since = Release::of(step.word(1)),
-                "fails-on" => row.fails_on.extend(releases),
                 "long" => row.is_long = true,
                 "nodes" => row.nodes = step.argument(1),
                 _ => row.steps.push(step),

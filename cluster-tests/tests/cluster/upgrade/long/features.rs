@@ -31,7 +31,7 @@ impl Features {
         let connector = json!({"name": "out", "url": url, "topics": [QOS_2, DEAD, "good"]});
         add_connector(cluster, connector).await;
         let publisher = cluster.connect(1, "first-publisher").open().await;
-        // Since 0.3.0, a message becomes a dead letter only if the target takes another one.
+        // A message becomes a dead letter only if the target takes another one.
         assert_eq!(publisher.publish("good", 1, "good").await, Ok(0));
         assert_eq!(publisher.publish(DEAD, 1, DEAD).await, Ok(0));
         assert_eq!(publisher.publish("good", 1, "good").await, Ok(0));

@@ -138,8 +138,8 @@ impl Load {
         goals[QOS_2] as u64
     }
 
-    /// Stops the publishers, and checks each promise. Returns the number of messages of [`QOS_2`].
-    pub async fn finish(mut self, cluster: &Cluster) -> u64 {
+    /// Stops the publishers, and checks each promise with the `running` nodes. Returns the number of messages of [`QOS_2`].
+    pub async fn finish(mut self, cluster: &Cluster, running: &[u64]) -> u64 {
         self.stop.store(true, SeqCst);
         for subscriber in std::mem::take(&mut self.offline) {
             self.connect(subscriber);
@@ -161,7 +161,7 @@ impl Load {
         for subscriber in &self.connected {
             subscriber.judge(counts[subscriber.topic] as u64);
         }
-        for node in cluster.ids() {
+        for &node in running {
             let mut reader = cluster.connect(node, "reader").open().await;
             for (topic, number) in [(UNCHANGED, 7), (RETAINED, counts[RETAINED] as u64 - 1)] {
                 reader.subscribed(topic, 1).await;
