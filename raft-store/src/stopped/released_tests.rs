@@ -42,7 +42,7 @@ fn import_log(dir: &Path, identity: &Identity) -> TestResult {
             node_id: identity.node_id,
             disk_id: identity.disk_id.clone(),
         },
-        segment_bytes: crate::segments::SEGMENT_BYTES,
+        segment_bytes: crate::storage::segments::SEGMENT_BYTES,
         reserve: Reserve::new(dir, 0),
         failure: Failure::new(),
     };

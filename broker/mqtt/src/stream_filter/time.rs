@@ -7,7 +7,6 @@ use jiff::{
     civil::{DateTime, date},
     fmt::temporal::{DateTimePrinter, Pieces},
 };
-use std::time::Duration;
 
 const UNIX_EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
 const PRINTER: DateTimePrinter = DateTimePrinter::new().precision(Some(3));
@@ -18,7 +17,7 @@ const MILLISECONDS_END: usize = "1970-01-01T00:00:00.000".len();
 
 /// Appends the time in UTC with milliseconds, such as `2022-07-24T15:01:31.999Z`. The year 9999 is the last.
 pub fn write_rfc3339(unix_ms: u64, out: &mut String) {
-    let time = UNIX_EPOCH.saturating_add(Duration::from_millis(unix_ms));
+    let time = UNIX_EPOCH.saturating_add(SignedDuration::from_millis_i128(unix_ms.into()));
     PRINTER
         .print_datetime(&time, &mut *out)
         .expect("a String takes any text");
