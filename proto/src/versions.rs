@@ -22,13 +22,26 @@ pub struct Version {
 }
 
 /// The versions that this program speaks, the latest last. The data of earlier ones is migrated.
-pub const VERSIONS: [Version; 1] = [Version {
-    number: 18,
-    since: "0.6.0",
-    changes: "a queue can cover the backlog behind a window that the node chooses; \
+pub const VERSIONS: [Version; 2] = [
+    Version {
+        number: 18,
+        since: "0.6.0",
+        changes: "a queue can cover the backlog behind a window that the node chooses; \
                   large queues spill to disk; a raised default extends sessions; nodes forecast the losses of backlogs; \
                   the queues keep a fingerprint with each QoS 2 identifier; plugins warn of access that may be meant",
-}];
+    },
+    Version {
+        number: 19,
+        since: "0.7.0",
+        changes: "the table has the plugins that were loaded at run time; \
+                  a bound client identifier is reserved, and a role can require a prefix of identifiers",
+    },
+];
+
+/// The version from which the table has the plugins that were loaded or unloaded at run time.
+pub const WITH_PLUGIN_LOADS: u32 = 19;
+/// The version from which a bound client identifier is reserved, and a role can require a prefix of identifiers.
+pub const WITH_OWNED_CLIENT_IDS: u32 = 19;
 
 /// The version that a node must speak to understand the command; 0 if the command is never held back.
 ///
@@ -100,7 +113,7 @@ impl Spoken {
     /// The versions that this program speaks.
     pub const OWN: Self = Self {
         oldest: 18,
-        newest: 18,
+        newest: 19,
     };
     /// The versions of a node that announces none. No node has one in common with it.
     pub const UNNAMED: Self = Self {
