@@ -5,6 +5,7 @@
 
 mod gate;
 mod judgement;
+mod local;
 mod login;
 pub mod placeholder;
 mod rules;
@@ -13,6 +14,7 @@ mod topics;
 
 pub use gate::{Admission, Basis, ClusterUser, Evidence, Gate, Rejection, basis_of};
 pub use judgement::Judgement;
+pub use local::is_local;
 pub use login::{
     AnonymousClients, Decision, Denial, Grant, LoginAttributes, LoginKind, LoginStamp, Logins,
 };
