@@ -83,6 +83,8 @@ macro_rules! settings {
         )+
             /// Listeners beside `mqtt.addr`, by name.
             pub listeners: Listeners,
+            /// Where Docker publishes the ports.
+            pub published: crate::PublishedPorts,
         }
 
         pub(super) static GROUPS: &[Group] = &[$(

@@ -6,6 +6,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use super::origin::{Origin, Problem, Problems};
+use super::published::PublishedPorts;
 use super::settings::{Config, Setting};
 use super::suggest::hint;
 use super::value::Input;
@@ -36,7 +37,8 @@ impl fmt::Debug for FlagValue {
 pub struct Sources {
     /// The TOML file that the command line names; without one, [`FILE_VARIABLE`] may name it.
     pub file: Option<PathBuf>,
-    /// The environment of the process. Only `RAFTMQ_*`, `RMQTT_*` and `CREDENTIALS_DIRECTORY` are read.
+    /// The environment of the process. Only `RAFTMQ_*`, `RMQTT_*`, `PUBLISHED_*_PORT` and `CREDENTIALS_DIRECTORY` are
+    /// read.
     pub environment: Vec<(OsString, OsString)>,
     /// The settings of the command line.
     pub flags: Vec<FlagValue>,
@@ -139,6 +141,7 @@ impl Layers {
         }
         credentials::read(&sources.environment, &mut layers);
         environment::read(&sources.environment, &mut layers);
+        layers.config.published = PublishedPorts::read(&sources.environment);
         layers.rmqtt_variables = rmqtt::variables(&sources.environment);
         layers.read_flags(&sources.flags);
         layers
