@@ -1,8 +1,9 @@
 //! The access decisions of RaftMQ, as pure functions: this crate has no socket, clock, disk or lock.
 //!
 //! [`Gate::admit`] decides on a CONNECT, [`TopicRules::decide`] on a PUBLISH or SUBSCRIBE, and [`Receiver::decide`] on a
-//! delivery. The engine calls them for connected and stored clients, and `raftmq check` for invented ones.
+//! delivery. The engine calls them for connected and stored clients.
 
+mod door;
 mod gate;
 mod judgement;
 mod local;
@@ -12,16 +13,17 @@ mod rules;
 mod topic_guard;
 mod topics;
 
-pub use gate::{Admission, Basis, ClusterUser, Evidence, Gate, Rejection, basis_of};
+pub use door::{Door, Welcome};
+pub use gate::{Admission, Basis, ClusterUser, Evidence, Gate, Rejection, Undecided};
 pub use judgement::Judgement;
 pub use local::is_local;
 pub use login::{
-    AnonymousClients, Decision, Denial, Grant, LoginAttributes, LoginKind, LoginStamp, Logins,
+    Decision, Denial, Grant, LoginAttributes, LoginKind, LoginStamp, Logins,
 };
 pub use rules::{
-    Access, AccessRequest, AccessRules, Action, NamePattern, Options, PasswordMark, Permission,
+    Access, AccessRequest, AccessRules, Action, MissingEnd, Name, NamePattern, Options, PasswordMark, Permission,
     Principal, ReadFilter, Rule, RuleIndex, Share, Subject, TopicPattern, Unmatched, Verdict,
-    most_general_name, sha256,
+    idle_grant_to_receive, most_general_name, sha256,
 };
 pub use topic_guard::TopicGuard;
 pub use topics::{

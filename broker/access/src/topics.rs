@@ -5,9 +5,14 @@
 //! | PUBLISH, will, SUBSCRIBE | a guard, the roles, the right of a superuser, the rules of the login, the access server, the file, `no_match` |
 //! | a delivery | the roles, the file's rules for `"receive"` |
 //!
+//! Without `no_match` or a final rule, grants deny the rest: those of the file, those of the login, and those of the
+//! access server. A topic is open only to a client for which nothing grants.
+//!
 //! A source that cannot be asked makes the result [`Ruling::Unknown`]. Each caller has its own policy for that.
 
-use crate::{Access, AccessRequest, AccessRules, Permission, Principal, ReadFilter, TopicGuard};
+use crate::{
+    Access, AccessRequest, AccessRules, Permission, Principal, ReadFilter, TopicGuard, Unmatched,
+};
 use raftmq_mqtt::codec::QoS;
 use raftmq_proto::v1::ClientAttributes;
 use std::sync::Arc;
@@ -19,8 +24,10 @@ pub enum ServerVerdict {
     Deny,
     /// The server has refused the question, as with 404. A rule of the node can allow the request, but no default.
     Declined,
-    /// The node's rules and their default decide.
+    /// The server has no opinion. A rule of the node can allow the request, and so can `no_match = "allow"`.
     Ignore,
+    /// No server has a say. The node's rules and their default decide.
+    Unasked,
     /// The request is allowed.
     Allow,
 }
@@ -47,6 +54,8 @@ pub enum Source {
     Superuser,
     /// This rule of the client's login.
     Login(usize),
+    /// The client's login grants other topics, and no later source decides.
+    GrantsOfLogin,
     /// The access server, with this answer.
     Server(ServerVerdict),
     /// This rule of the file.
@@ -120,7 +129,7 @@ pub trait Client {
     /// They are unknown.
     fn login_rules(&self) -> Result<Option<&AccessRules>, Doubt>;
 
-    /// The answer of its access server, or `None` if that is missing. Without a server it is [`ServerVerdict::Ignore`].
+    /// The answer of its access server, or `None` if that is missing. Without a server it is [`ServerVerdict::Unasked`].
     fn server(&self, request: &AccessRequest<'_>) -> Option<ServerVerdict>;
 }
 
@@ -162,7 +171,7 @@ impl Client for StoredClient<'_> {
     }
 
     fn server(&self, _: &AccessRequest<'_>) -> Option<ServerVerdict> {
-        (!self.has_server).then_some(ServerVerdict::Ignore)
+        (!self.has_server).then_some(ServerVerdict::Unasked)
     }
 }
 
@@ -191,13 +200,12 @@ impl TopicRules<'_> {
             return Ruling::Allowed(Source::Superuser);
         }
         let who = client.who();
-        match client.login_rules() {
-            Ok(rules) => {
-                if let Some((at, rule)) = rules.and_then(|rules| rules.deciding(&who, request)) {
-                    return Ruling::new(rule.permission == Permission::Allow, Source::Login(at));
-                }
-            }
+        let login = match client.login_rules() {
+            Ok(login) => login,
             Err(doubt) => return Ruling::Unknown(doubt),
+        };
+        if let Some((at, rule)) = login.and_then(|login| login.deciding(&who, request)) {
+            return Ruling::new(rule.permission == Permission::Allow, Source::Login(at));
         }
         let answer = match client.server(request) {
             Some(ServerVerdict::Allow) => {
@@ -212,12 +220,10 @@ impl TopicRules<'_> {
         let rule = self.file.and_then(|file| file.deciding(&who, request));
         let ruling = match rule {
             Some((at, rule)) => Ruling::new(rule.permission == Permission::Allow, Source::Rule(at)),
-            None if self.file.is_some_and(|file| file.unmatched.denies()) => {
-                Ruling::Denied(Source::NoMatch)
+            None if C::IS_STORED && self.needs_listener(&who) => {
+                return Ruling::Unknown(Doubt::Connection);
             }
-            None if answer == ServerVerdict::Declined => Ruling::Denied(Source::Server(answer)),
-            None if request.access.is_to_system() => Ruling::Denied(Source::Reserved),
-            None => Ruling::Allowed(Source::NoMatch),
+            None => self.undecided(&who, login, answer, request.access),
         };
         let is_in_doubt = |file: &AccessRules| {
             let first = file.first_possible(&who, request, |rule| {
@@ -229,6 +235,62 @@ impl TopicRules<'_> {
             true => Ruling::Unknown(Doubt::Connection),
             false => ruling,
         }
+    }
+
+    /// The ruling on a request that no rule matches, and that the server has neither allowed nor denied.
+    fn undecided(
+        &self,
+        who: &Principal<'_>,
+        login: Option<&AccessRules>,
+        answer: ServerVerdict,
+        access: Access<'_>,
+    ) -> Ruling {
+        if self.file.is_some_and(|file| file.unmatched.denies()) {
+            Ruling::Denied(Source::NoMatch)
+        } else if answer == ServerVerdict::Declined {
+            Ruling::Denied(Source::Server(answer))
+        } else if let Some(source) = self.denial_by_own_grants(who, login) {
+            Ruling::Denied(source)
+        } else if answer == ServerVerdict::Ignore && self.yields_to_grants() {
+            Ruling::Denied(Source::Server(answer))
+        } else if access.is_to_system() {
+            Ruling::Denied(Source::Reserved)
+        } else {
+            Ruling::Allowed(Source::NoMatch)
+        }
+    }
+
+    /// The source that denies undecided topics to this client, although the file leaves them to others: the grants for
+    /// its listener, or those of its login.
+    pub fn denial_by_own_grants(
+        &self,
+        who: &Principal<'_>,
+        login: Option<&AccessRules>,
+    ) -> Option<Source> {
+        if !self.yields_to_grants() {
+            return None;
+        }
+        if self
+            .file
+            .is_some_and(|file| file.unmatched.denies_on(who.listener))
+        {
+            return Some(Source::NoMatch);
+        }
+        login
+            .is_some_and(AccessRules::denies_ungranted)
+            .then_some(Source::GrantsOfLogin)
+    }
+
+    /// Whether a login or an access server that grants some topics thereby denies the undecided ones.
+    pub fn yields_to_grants(&self) -> bool {
+        self.file
+            .is_none_or(|file| file.unmatched.yields_to_grants())
+    }
+
+    /// Whether undecided topics depend on the listener, and that of the client is unknown.
+    fn needs_listener(&self, who: &Principal<'_>) -> bool {
+        let depends = |file: &AccessRules| matches!(file.unmatched, Unmatched::UngrantedOn(_));
+        who.listener.is_empty() && self.file.is_some_and(depends)
     }
 
     /// Like [`decide`](Self::decide). A request without a QoS gets the best result of any QoS, without RETAIN.

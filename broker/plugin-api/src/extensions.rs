@@ -4,12 +4,12 @@ use super::{
     Access, AccessRequest, AccessRules, Accounts, AuthenticationMethod, Authenticator,
     AutoSubscription, EventQueue, Fingerprint, FlappingDetector, Judgement, LoginStamp, Logins,
     NoticeListener, NoticeListeners, P2pMode, Principal, RewriteRules, Ruling, TopicGuard,
-    TopicRules,
+    TopicRules, Unmatched,
 };
 use parking_lot::RwLock;
 use raftmq_mqtt::share::ShareStrategy;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -32,12 +32,18 @@ pub struct Extensions {
     pub access_server: Option<Arc<dyn crate::AccessServer>>,
     /// Whether `access_server` is told the client's user name.
     pub server_gets_user_names: bool,
-    /// The sources that can grant some topics and leave the others undecided, in words for the operator.
-    pub partial_sources: Vec<&'static str>,
+    /// Whether `access_server` is told the client identifier.
+    pub server_gets_client_ids: bool,
+    /// Whether a token or a server can grant some topics, and leave the others undecided.
+    pub has_partial_grants: bool,
+    /// Set while `rmqtt-auth-jwt` is loaded.
+    pub tokens: Option<crate::TokenPolicy>,
     /// The rules of `access` for the other nodes.
     pub rule_text: Option<crate::RuleText>,
     /// The subjects whose rules are meant to admit clients without a login: `confirm_without_login` of `rmqtt-acl`.
-    pub confirmed_subjects: Vec<crate::Subject>,
+    pub confirmed_subjects: HashSet<crate::Subject>,
+    /// Whether a rule has a password, or an inactive login plugin has settings.
+    pub expects_logins: bool,
     /// Checks that can refuse a PUBLISH or SUBSCRIBE, whatever the access rules allow.
     pub guards: Vec<Arc<dyn TopicGuard>>,
     /// Topic rewrite rules.
@@ -71,6 +77,15 @@ impl Extensions {
         TopicRules {
             guards: &self.guards,
             file: self.access.as_ref(),
+        }
+    }
+
+    /// Whether grants deny other topics to some client, although no setting and no final rule says so.
+    pub fn implies_denial(&self) -> bool {
+        match self.access.as_ref().map(|file| &file.unmatched) {
+            Some(Unmatched::Ungranted | Unmatched::UngrantedOn(_)) => true,
+            Some(Unmatched::Denied | Unmatched::Chosen(_)) => false,
+            Some(Unmatched::Allowed) | None => self.has_partial_grants,
         }
     }
 
@@ -110,11 +125,9 @@ impl Extensions {
         }
     }
 
-    /// See [`Authenticator::may_refuse_all_anonymous`].
-    pub fn may_refuse_all_anonymous(&self) -> bool {
-        self.authenticators
-            .iter()
-            .any(|plugin| plugin.may_refuse_all_anonymous())
+    /// Whether the node's plugins make clients log in; see [`Door`](crate::Door).
+    pub fn has_authentication(&self) -> bool {
+        self.expects_logins || self.logins() != Logins::Absent
     }
 
     /// Whether the node has access rules or guards.

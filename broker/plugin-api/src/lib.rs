@@ -187,7 +187,7 @@ mod rmqtt_reasons;
 pub mod secret;
 mod test_host;
 pub mod token_name;
-mod ways_in;
+mod token_policy;
 
 pub use access_digest::AccessDigest;
 pub use access_server::{AccessServer, AskedClient, Outage, ServerAnswer};
@@ -222,4 +222,4 @@ pub use raftmq_access::*;
 pub use rewrite::{RewriteRule, RewriteRules, Rewritten};
 pub use rmqtt_reasons::worded;
 pub use test_host::{PublishedMessage, TestHost};
-pub use ways_in::{Entrance, WayIn};
+pub use token_policy::TokenPolicy;

@@ -22,6 +22,7 @@ pub(super) fn told(judgement: Judgement, what: &str) -> AclVerdict {
         Source::Roles => ("accounts", None),
         Source::Server(_) => ("rmqtt-auth-http", None),
         Source::Login(at) => ("client", Some(at)),
+        Source::GrantsOfLogin => ("client", None),
         Source::Rule(at) => ("rmqtt-acl", Some(at)),
         _ => ("", None),
     };
@@ -119,19 +120,17 @@ pub(super) fn of_absent_publisher(
 
 /// Corrects the verdict for an absent publisher that has no account. If logins are required, the real one has an account.
 pub(super) fn without_account(engine: &Engine, verdict: AclVerdict) -> AclVerdict {
-    let by_policy = engine
-        .store
-        .table()
-        .read()
-        .accounts()
-        .policy()
-        .requires_login;
-    match verdict.verdict == ALLOWED && (by_policy || engine.settings.requires_login) {
-        true => not_checked(
+    let table = engine.store.table().read();
+    let accounts = table.accounts();
+    let is_for_users = engine.settings.allow_anonymous != Some(true) && accounts.has_lasting_user();
+    let is_required =
+        engine.settings.requires_login || accounts.policy().requires_login || is_for_users;
+    if verdict.verdict == ALLOWED && is_required {
+        return not_checked(
             "logins are required, and the publisher's user is not known. Name a connected client, or an existing user",
-        ),
-        false => verdict,
+        );
     }
+    verdict
 }
 
 /// The verdict for an offline subscriber.

@@ -153,6 +153,7 @@ async fn the_plugins_of_a_killed_node_are_reported_as_missing() {
 }
 
 const RULES: &str = r##"
+no_match = "allow"
 rules = [
     ["allow", { user = "root" }],
     ["deny", "all", "publish", ["forbidden/#"]],

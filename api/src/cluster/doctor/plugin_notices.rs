@@ -29,7 +29,7 @@ fn finding(notice: &PluginNotice, log_command: &str) -> Option<Finding> {
             return Some(mistake(Severity::Critical, "access_mistake", notice));
         }
         PluginNoticeKind::AccessWarning => {
-            return Some(mistake(Severity::Warning, "topics_open", notice));
+            return Some(mistake(Severity::Warning, "access_warning", notice));
         }
         PluginNoticeKind::FeatureOff => {
             return Some(mistake(Severity::Warning, "feature_off", notice));

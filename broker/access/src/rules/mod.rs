@@ -9,15 +9,19 @@
 //!
 //! Rules also apply to the CONNECT of a client on which no login plugin has decided; see [`crate::Gate`].
 
+mod ending;
 mod index;
 mod name_pattern;
+mod names;
 mod read_filter;
 mod request;
 #[cfg(test)]
 mod tests;
 
+pub use ending::{MissingEnd, Unmatched, idle_grant_to_receive};
 pub use index::RuleIndex;
 pub use name_pattern::NamePattern;
+pub use names::Name;
 pub use read_filter::{ReadFilter, most_general_name};
 pub use request::{Access, AccessRequest, Options, Share};
 
@@ -64,7 +68,7 @@ impl<'a> Principal<'a> {
 }
 
 /// The hash by which rules compare a password, so that the plain text is not kept for the whole connection.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct PasswordMark([u8; 32]);
 
 impl PasswordMark {
@@ -121,29 +125,6 @@ pub struct AccessRules {
     pub index: Option<RuleIndex>,
 }
 
-/// The policy for a request that no rule matches. An unmatched PUBLISH below `$SYS` is always denied.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Unmatched {
-    /// The request is allowed.
-    #[default]
-    Allowed,
-    /// As in RMQTT.
-    Denied,
-    /// The operator has chosen, with `no_match`.
-    Chosen(Permission),
-}
-
-impl Unmatched {
-    /// Whether the request is denied.
-    #[inline]
-    pub fn denies(self) -> bool {
-        matches!(
-            self,
-            Unmatched::Denied | Unmatched::Chosen(Permission::Deny)
-        )
-    }
-}
-
 /// One rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
@@ -171,7 +152,7 @@ pub enum Permission {
 }
 
 /// The clients to which a rule applies. All given conditions must match.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Subject {
     /// The exact user name.
     pub user_name: Option<String>,
@@ -269,6 +250,12 @@ impl AccessRules {
     ) -> Option<&Rule> {
         let mut rules = self.candidates(who.client_id, who.user_name);
         rules.find(|rule| rule.is_for_connect() && rule.subject.matches(who) && counts(rule))
+    }
+
+    /// Whether a rule admits a client by a password.
+    pub fn has_passwords(&self) -> bool {
+        let mut rules = self.rules.iter();
+        rules.any(|rule| rule.admits_clients() && rule.subject.password.is_some())
     }
 
     /// Whether a rule admits a client by a password, or a named user by its address.

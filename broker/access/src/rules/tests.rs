@@ -59,7 +59,7 @@ fn a_judgement_names_the_rule_and_the_clients_own_rules_come_first() {
         rule(Permission::Allow, all(), Action::Both, "x"),
         rule(Permission::Deny, all(), Action::Both, "a/#"),
     ]);
-    let client = Connected(&own);
+    let client = Connected(Some(&own), ServerVerdict::Unasked);
     let rules = TopicRules {
         guards: &[],
         file: Some(&nodes),
@@ -67,12 +67,50 @@ fn a_judgement_names_the_rule_and_the_clients_own_rules_come_first() {
     let judged = |topic| rules.decide_for_any_qos(&client, Access::Publish(topic).into());
     assert_eq!(judged("a/b"), Ruling::Allowed(Source::Login(0)));
     assert_eq!(judged("a/c"), Ruling::Denied(Source::Rule(1)));
-    assert_eq!(judged("y"), Ruling::Allowed(Source::NoMatch));
-    assert_eq!(judged("$SYS/x"), Ruling::Denied(Source::Reserved));
+    assert_eq!(judged("y"), Ruling::Denied(Source::GrantsOfLogin));
+    let without_rules = Connected(None, ServerVerdict::Unasked);
+    assert_eq!(
+        rules.decide_for_any_qos(&without_rules, Access::Publish("$SYS/x").into()),
+        Ruling::Denied(Source::Reserved)
+    );
 }
 
-/// A client with these rules from its login.
-struct Connected<'a>(&'a AccessRules);
+#[test]
+fn grants_of_a_login_or_a_server_deny_the_rest_unless_the_file_allows_it() {
+    use ServerVerdict::{Ignore, Unasked};
+    let grant = rule(Permission::Allow, all(), Action::Publish, "a");
+    let denial = rule(Permission::Deny, all(), Action::Both, "b");
+    let by_login = Ruling::Denied(Source::GrantsOfLogin);
+    let open = Ruling::Allowed(Source::NoMatch);
+    let silent = rules(vec![rule(Permission::Allow, all(), Action::Both, "news")]);
+    let allowing = AccessRules {
+        unmatched: Unmatched::Chosen(Permission::Allow),
+        ..AccessRules::default()
+    };
+    for (login, answer, expected) in [
+        (Some(vec![grant.clone()]), Unasked, by_login),
+        (Some(vec![denial.clone(), grant]), Unasked, by_login),
+        (Some(Vec::new()), Unasked, by_login),
+        (Some(vec![denial]), Unasked, open),
+        (None, Unasked, open),
+        (None, Ignore, Ruling::Denied(Source::Server(Ignore))),
+    ] {
+        let login = login.map(rules);
+        let client = Connected(login.as_ref(), answer);
+        let ruling = |file, access: Access<'_>| {
+            TopicRules { guards: &[], file }.decide_for_any_qos(&client, access.into())
+        };
+        for access in [Access::Publish("t"), Access::Subscribe("t/#")] {
+            assert_eq!(ruling(None, access), expected, "{login:?} {answer:?}");
+            assert_eq!(ruling(Some(&silent), access), expected);
+            assert_eq!(ruling(Some(&allowing), access), open);
+        }
+        assert!(ruling(Some(&silent), Access::Subscribe("news")).is_allowed());
+    }
+}
+
+/// A client with these rules from its login, and this answer of its server.
+struct Connected<'a>(Option<&'a AccessRules>, ServerVerdict);
 
 impl Client for Connected<'_> {
     const IS_STORED: bool = false;
@@ -90,11 +128,11 @@ impl Client for Connected<'_> {
     }
 
     fn login_rules(&self) -> Result<Option<&AccessRules>, Doubt> {
-        Ok(Some(self.0))
+        Ok(self.0)
     }
 
     fn server(&self, _: &AccessRequest<'_>) -> Option<ServerVerdict> {
-        Some(ServerVerdict::Ignore)
+        Some(self.1)
     }
 }
 

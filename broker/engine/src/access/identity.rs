@@ -10,9 +10,9 @@ use crate::node::control_topics::is_control;
 use raftmq_mqtt::codec::{PayloadFormat, Publish};
 use raftmq_net::{connect_request::ConnectRequest, listener::Listener};
 use raftmq_plugin_api::{
-    Access, AccessRequest, AccessRules, Client, Doubt, Extensions, Grant, Judgement, LoginKind,
-    LoginStamp, Logins, PasswordMark, Principal, ReadFilter, Receiver, Ruling, ServerVerdict,
-    Source,
+    Access, AccessRequest, AccessRules, Client, Doubt, Extensions, Grant, Judgement,
+    LoginStamp, PasswordMark, Principal, ReadFilter, Receiver, Ruling, ServerVerdict,
+    Source, Undecided,
 };
 use raftmq_proto::v1::ClientAttributes;
 use raftmq_store::table::accounts::Request;
@@ -33,9 +33,8 @@ pub(crate) struct ClientIdentity {
     /// Set if one of the client's names has a token.
     pub(super) shown_names: Option<Box<ShownNames>>,
     pub(super) stamp: Option<LoginStamp>,
-    /// Set if no login plugin has admitted the client, but a rule or the default. A plugin that is loaded later revokes
-    /// no such login.
-    pub undecided_as: Option<(LoginKind, Logins)>,
+    /// Set if no login plugin has admitted the client, but a rule or the default.
+    pub undecided_as: Option<Undecided>,
     pub check: LoginCheck,
     /// The table's accounts have changed against the login.
     pub is_withdrawn: bool,
@@ -238,7 +237,7 @@ impl Client for Asking<'_> {
         match (self.assumed_answer, self.identity.server_access()) {
             (Some(answer), _) => answer,
             (None, Some(server)) => server.cache().verdict(request),
-            (None, None) => Some(ServerVerdict::Ignore),
+            (None, None) => Some(ServerVerdict::Unasked),
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use crate::node::engine::Engine;
 use parking_lot::Mutex;
-use raftmq_plugin_api::{Extensions, Fingerprint};
+use raftmq_plugin_api::{AccessRules, Extensions, Fingerprint, Permission, Unmatched};
 use raftmq_proto::v1;
 use raftmq_store::table::{NodeId, Table};
 use std::{collections::BTreeMap, sync::Arc};
@@ -25,7 +25,9 @@ struct NodeRules {
     report: RuleReport,
     /// The version of this node's extensions, whose guards and automatic subscriptions `extensions` has.
     own_version: u64,
-    /// Without access rules if they are unknown.
+    /// `false`: the node has rules, but this node cannot read them.
+    is_known: bool,
+    /// Without the node's rules, they allow every undecided topic. So no denial is confirmed on a guess.
     extensions: Arc<Extensions>,
 }
 
@@ -89,8 +91,14 @@ impl Engine {
         {
             return rules.clone();
         }
+        let access = text.and_then(|text| (own.rule_text.as_ref()?.parse)(text));
+        let is_known = report.hash.is_none() || access.is_some();
+        let allowing = || AccessRules {
+            unmatched: Unmatched::Chosen(Permission::Allow),
+            ..AccessRules::default()
+        };
         let extensions = Arc::new(Extensions {
-            access: text.and_then(|text| (own.rule_text.as_ref()?.parse)(text)),
+            access: Some(access.unwrap_or_else(allowing)),
             guards: own.guards.clone(),
             auto_subscriptions: own.auto_subscriptions.clone(),
             ..Extensions::default()
@@ -98,6 +106,7 @@ impl Engine {
         let rules = NodeRules {
             report,
             own_version,
+            is_known,
             extensions,
         };
         cache.insert(report.node, rules.clone());
@@ -146,8 +155,7 @@ impl OtherRules {
             .find(|rules| rules.report.node == node)
         {
             None => Some(own),
-            Some(rules) if rules.report.hash.is_some() && rules.extensions.access.is_none() => None,
-            Some(rules) => Some(&rules.extensions),
+            Some(rules) => rules.is_known.then_some(&rules.extensions),
         }
     }
 

@@ -112,7 +112,11 @@ impl Questioner<'_> {
             share: request.share.to_owned(),
             qos: request.qos,
             retain: request.retain,
-            needed: [ServerVerdict::Declined, ServerVerdict::Ignore]
+            needed: [
+                ServerVerdict::Declined,
+                ServerVerdict::Ignore,
+                ServerVerdict::Unasked,
+            ]
                 .into_iter()
                 .find(|answer| with(Some(*answer)).is_allowed())
                 .unwrap_or(ServerVerdict::Allow),

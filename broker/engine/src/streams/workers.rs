@@ -128,6 +128,9 @@ impl<'a> GroupRules<'a> {
                 }
             }
         }
+        let login = self.identity.rules.as_deref();
+        let denial = extensions.topic_rules().denial_by_own_grants(&who, login);
+        words.extend(denial.map(|_| "deny the rest"));
         Some(words)
     }
 }

@@ -4,8 +4,9 @@ use super::rig::*;
 use crate::session::memory::Weight;
 use futures::future::BoxFuture;
 use raftmq_plugin_api::{
-    AccessRequest, AccessServer, AskedClient, Extensions, Outage, ServerAnswer,
+    AccessRequest, AccessRules, AccessServer, AskedClient, Extensions, Outage, Permission, ServerAnswer,
     ServerVerdict::{self, Allow, Declined, Deny, Ignore},
+    Unmatched,
 };
 use std::{
     sync::{Arc, mpsc},
@@ -51,8 +52,13 @@ struct Server(mpsc::Receiver<Asked>);
 
 impl Server {
     fn load(rig: &Rig) -> Server {
+        Server::load_beside(rig, None)
+    }
+
+    fn load_beside(rig: &Rig, access: Option<AccessRules>) -> Server {
         let (sender, questions) = mpsc::channel();
         rig.engine().extensions.replace(Extensions {
+            access,
             access_server: Some(Arc::new(Forwarding(sender))),
             ..Extensions::default()
         });
@@ -113,9 +119,26 @@ fn a_cached_permission_bridges_an_outage_only_for_the_grace_time() {
 }
 
 #[test]
-fn a_new_answer_replaces_the_old_one_and_an_outage_is_never_a_denial() {
+fn neither_ignore_nor_a_tolerated_outage_opens_a_topic_by_default() {
     let rig = Rig::start();
     let server = Server::load(&rig);
+    let client = rig.client("a");
+    client.send(&publish_qos_1("t"));
+    server.asked("t")(Ok(Ignore));
+    assert_eq!(client.receive(PUBACK)[2], NOT_AUTHORIZED);
+    client.send(&publish_qos_1("other"));
+    server.asked("other")(Err(Outage::Tolerated));
+    assert_eq!(client.receive(DISCONNECT)[0], SERVER_BUSY);
+}
+
+#[test]
+fn a_new_answer_replaces_the_old_one_and_an_outage_is_never_a_denial() {
+    let rig = Rig::start();
+    let allowing = AccessRules {
+        unmatched: Unmatched::Chosen(Permission::Allow),
+        ..AccessRules::default()
+    };
+    let server = Server::load_beside(&rig, Some(allowing));
     let client = rig.client("a");
     for (verdict, code) in [
         (Allow, NO_SUBSCRIBERS),

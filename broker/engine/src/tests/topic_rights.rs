@@ -149,7 +149,7 @@ impl Sources {
     fn answer(&self, act: Act, name: &str) -> ServerVerdict {
         match (self.answers, TOPICS.iter().position(|topic| *topic == name)) {
             (Some(answers), Some(at)) => answers[usize::from(act == Act::Subscribe)][at],
-            _ => ServerVerdict::Ignore,
+            _ => ServerVerdict::Unasked,
         }
     }
 
@@ -165,9 +165,12 @@ impl Sources {
             ServerVerdict::Allow => (Some(true), None),
             ServerVerdict::Deny => (Some(false), None),
             ServerVerdict::Declined => (None, Some(false)),
-            ServerVerdict::Ignore => (None, None),
+            ServerVerdict::Ignore | ServerVerdict::Unasked => (None, None),
         };
-        let is_closed = self.file.is_some() && self.no_match == Some(Permission::Deny);
+        // Each login grants the topic `END`, and each server leaves some topics to the node.
+        let has_grants = self.login.is_some() || self.answers.is_some();
+        let no_match = self.file.as_ref().and(self.no_match);
+        let is_closed = no_match.map_or(has_grants, |rest| rest == Permission::Deny);
         let in_order = [
             (self.guarded == Some(name)).then_some(false),
             self.is_superuser.then_some(true),

@@ -7,7 +7,7 @@
 //!
 //! One reader takes the forms of RMQTT and of EMQX 5. A rule may also have `topics`, `qos` and `retain`. An object such
 //! as `{"pub": ["a"], "sub": ["b"]}` lists the allowed topics of each action, and denies all others. A client whose
-//! rules cannot be parsed is refused.
+//! rules cannot be parsed is refused. Unless a list has only denials, it also denies the topics on which nothing decides.
 
 use raftmq_config::Compatibility;
 use raftmq_mqtt::{codec::QoS, topic};

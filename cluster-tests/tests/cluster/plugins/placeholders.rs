@@ -85,7 +85,7 @@ async fn names_with_slashes_are_filled_in_everywhere() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_automatic_subscription_opens_no_share_group_on_its_filter() {
-    let rules = "rules = [['allow', { share = '%u' }, 'subscribe'], ['deny', 'all', 'subscribe']]";
+    let rules = "rules = [['allow', { share = '%u' }, 'subscribe'], ['allow', 'all', 'publish'], ['deny', 'all', 'subscribe']]";
     let files = [
         ("rmqtt-acl", rules),
         (
@@ -148,7 +148,7 @@ async fn a_denied_subscription_is_explained_in_the_log() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn in_rmqtt_compatibility_mode_access_without_a_matching_rule_is_denied() {
-    let rules = "## rmqtt-acl\nrules = [['allow', 'all', 'connect'], ['allow', 'all', 'pubsub', ['sensor/%c/#']]]";
+    let rules = "## rmqtt-acl\nrules = [['allow', 'all', 'connect'], ['deny', 'all', 'pubsub', ['locked']]]";
     // An empty value means unset.
     for (compatibility, is_open) in [("", true), ("rmqtt", false)] {
         let folder = tempfile::tempdir().expect("a temporary folder");
@@ -160,8 +160,7 @@ async fn in_rmqtt_compatibility_mode_access_without_a_matching_rule_is_denied() 
         let setup = setup.set("RAFTMQ_NODE_COMPATIBILITY", compatibility);
         let cluster = setup.start().await;
         let mut client = cluster.connect(1, "dev1").open().await;
-        assert!(granted(&client, "sensor/dev1/#").await);
-        assert_eq!(granted(&client, "#").await, is_open, "{compatibility}");
+        assert_eq!(granted(&client, "a/#").await, is_open, "{compatibility}");
         let http = cluster.node(1).http();
         let path = "/api/v1/routes/explain?topic=secret&clientid=dev1&from_node=1";
         let answer = http.json(path).await;

@@ -19,7 +19,6 @@ const HTTP: &str = "rmqtt-auth-http";
 
 const JWT_FILE: &str = r#"
 hmac_secret = "of the test"
-disconnect_if_expiry = true
 validate_claims.exp = true
 validate_claims.clientid = "${clientid}"
 "#;
@@ -85,10 +84,7 @@ const NOBODY_LISTENS: u8 = 0x10;
 async fn a_token_authenticates_and_authorizes_a_client() {
     let folder = plugins_folder(JWT, JWT_FILE);
     let cluster = setup(3, folder.path(), &startups(JWT)).start().await;
-    let acl = json!([
-        {"permission": "allow", "action": "all", "topic": "of/${clientid}/#"},
-        {"permission": "deny", "action": "all", "topic": "#"},
-    ]);
+    let acl = json!([{"permission": "allow", "action": "all", "topic": "of/${clientid}/#"}]);
     let good = good_token("c", &json!({ "acl": acl }));
     for node in cluster.ids() {
         let connect = with_password(&cluster, node, "c", &good);
@@ -113,6 +109,7 @@ async fn a_token_authenticates_and_authorizes_a_client() {
         ),
         ("c", token("of the test", &json!({"clientid": "c"}))),
         ("another", good.clone()),
+        ("c", good_token("c", &json!({"aud": "billing"}))),
     ] {
         let connect = with_password(&cluster, 2, id, &password);
         assert_eq!(refused(connect).await, BAD_CREDENTIALS, "{password}");
@@ -229,8 +226,7 @@ async fn answer_all(mut stream: TcpStream) -> Option<()> {
             (
                 "200 OK",
                 r##"{"result": "allow", "acl": [
-                    {"permission": "allow", "action": "all", "topic": "of/${username}/#"},
-                    {"permission": "deny", "action": "all", "topic": "#"}]}"##,
+                    {"permission": "allow", "action": "all", "topic": "of/${username}/#"}]}"##,
             )
         } else {
             ("200 OK", "deny")

@@ -320,7 +320,7 @@ async fn a_reload_disconnects_deleted_and_denied_users_without_their_wills() {
 async fn a_token_keeps_its_offline_session_by_its_own_rules_under_any_user_name() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let files = [
-        ("rmqtt-auth-jwt", "hmac_secret = 'of the test'"),
+        ("rmqtt-auth-jwt", "hmac_secret = 'of the test'\nvalidate_claims = { sub = '%u', id = '%c' }"),
         (ACL, ALL_TOPICS),
     ];
     let setup = Setup::nodes(1).plugins(folder.path(), "rmqtt-auth-jwt,rmqtt-acl", &files);
@@ -328,6 +328,8 @@ async fn a_token_keeps_its_offline_session_by_its_own_rules_under_any_user_name(
     let mut site = Site { cluster, folder };
     let by_token = |site: &Site, user: &str, client_id: &str, mut claims: Value| {
         claims["exp"] = json!(4_000_000_000_u64);
+        claims["sub"] = json!(user);
+        claims["id"] = json!(client_id);
         let key = EncodingKey::from_secret(b"of the test").expect("a key");
         let token = encode(&Header::default(), &claims, &key).expect("a token");
         site.by(1, user, client_id).password(&token).persistent()

@@ -64,8 +64,8 @@ fn a_first_rules_file_gets_no_word_about_rmqtt() {
     assert!(!checked(closed).contains("warning"), "{}", checked(closed));
     for (rules, words) in [
         (
-            "rules = [['allow', 'all', 'pubsub', ['of/%u/#']]]",
-            "what no rule matches is allowed",
+            "rules = [['deny', 'all', 'publish', ['of/a']], ['allow', 'all', 'pubsub', ['of/#']]]",
+            "no_match = \"deny\"",
         ),
         (
             "rules = [['allow', { user = 'a' }, 'connect'], ['deny', 'all', 'pubsub']]",

@@ -41,7 +41,7 @@ impl SessionEntry {
         for question in questioner.of_session(&table) {
             questioner
                 .server
-                .keep(&question, ServerVerdict::Ignore, now);
+                .keep(&question, ServerVerdict::Unasked, now);
         }
         if let Some(will) = table
             .session(&self.client_id)
@@ -50,7 +50,7 @@ impl SessionEntry {
             questioner
                 .server
                 .cache()
-                .pin_will(&will.topic, ServerVerdict::Ignore);
+                .pin_will(&will.topic, ServerVerdict::Unasked);
         }
     }
 }

@@ -213,7 +213,7 @@ impl Policy<'_> {
             ..self.extensions.topic_rules()
         };
         match rules.decide(&identity.asking(client_id), &request) {
-            Ruling::Denied(Source::Login(_)) => identity
+            Ruling::Denied(Source::Login(_) | Source::GrantsOfLogin) => identity
                 .rules
                 .as_ref()
                 .is_some_and(|rules| rules.disconnects_publishers),

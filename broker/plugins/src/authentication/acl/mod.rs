@@ -18,12 +18,14 @@
 //!
 //! | | `node.compatibility = "off"` | `"rmqtt"` |
 //! | --- | --- | --- |
-//! | `no_match` left out | a topic that no rule matches is allowed | it is denied |
+//! | `no_match` left out | [the rules say](Unmatched::of) whether other topics are denied | they are denied |
 //! | CONNECT with a user name that no rule matches | left to the default | refused |
 //! | `rules` left out | no rules | [`BUILT_IN`], unless `no_match` denies |
 //! | `disconnect_if_pub_rejected` left out | false | true |
 //! | the plugin | can be unloaded | is always active |
 
+#[cfg(test)]
+mod ending_tests;
 mod exchange;
 mod rule;
 #[cfg(test)]
@@ -31,12 +33,13 @@ mod tests;
 
 use raftmq_config::Compatibility;
 use raftmq_plugin_api::{
-    AccessDigest, AccessRules, Action, Extensions, Fingerprint, IgnoredSettings, Mistake,
-    Permission, Plugin, Prepared, Rule, RuleIndex, Subject, TopicPattern, Unmatched, file,
+    AccessDigest, AccessRules, Action, Extensions, Fingerprint, IgnoredSettings, MissingEnd,
+    Mistake, Permission, Plugin, Prepared, Rule, RuleIndex, Subject, TopicPattern, Unmatched, file,
+    idle_grant_to_receive,
 };
+use std::collections::HashSet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 
 pub(crate) struct AccessControl {
     pub compatibility: Compatibility,
@@ -83,8 +86,8 @@ struct Reading {
     shown: Vec<Value>,
     /// The first rule with a topic that cannot mean what it says.
     remark: Option<String>,
-    /// The line of the last rule.
-    last_line: usize,
+    /// The line of each rule.
+    lines: Vec<usize>,
 }
 
 impl Reading {
@@ -109,7 +112,7 @@ impl Reading {
             }
             reading.rules.push(rule);
             reading.shown.push(rule::without_password(&values));
-            reading.last_line = line;
+            reading.lines.push(line);
         }
         Ok(reading)
     }
@@ -125,71 +128,62 @@ impl Reading {
         })
     }
 
-    /// Whether the rules decide on all writing and reading, for the clients of one listener or of all.
-    fn is_closed(&self, listener: Option<&String>) -> bool {
-        let subjects = [
-            Subject::default(),
-            Subject {
-                listener: listener.cloned(),
-                ..Subject::default()
-            },
-        ];
-        let decides = |actions: &[Action]| {
-            self.rules.iter().any(|rule| {
-                actions.contains(&rule.action)
-                    && rule.topics.is_empty()
-                    && rule.options.qos.is_none()
-                    && rule.options.retain.is_none()
-                    && subjects.contains(&rule.subject)
-            })
-        };
-        decides(&[Action::All, Action::Both, Action::PublishAndReceive])
-            || (decides(&[Action::Publish]) && decides(&[Action::Subscribe, Action::Receive]))
+    fn last_line(&self) -> usize {
+        self.lines.last().copied().unwrap_or(1)
     }
 
-    /// Warns of a list that only allows, and so restricts nothing.
-    fn open_end(&self, no_match: Option<NoMatch>) -> Option<String> {
-        let allowing = || {
-            self.rules
-                .iter()
-                .filter(|rule| rule.permission == Permission::Allow)
-        };
-        let line = self.last_line;
-        let about_topics = allowing().filter(|rule| rule.action != Action::Connect);
-        let listeners: BTreeSet<_> = about_topics
-            .map(|rule| rule.subject.listener.as_ref())
-            .collect();
-        if no_match.is_none()
-            && !listeners
-                .into_iter()
-                .all(|listener| self.is_closed(listener))
-        {
-            return Some(format!(
-                "line {line}: what no rule matches is allowed. End the rules with [\"deny\", \"all\", \"pubsub\"], or \
-                 with [\"allow\", \"all\", \"pubsub\"] if that is meant"
+    /// The policy for other topics, if no setting gives one.
+    fn unmatched(&self) -> Result<Unmatched, String> {
+        if let Some(problem) = self.idle_grant() {
+            return Err(format!(
+                "{problem}. To keep the rules as they are, write no_match = \"allow\" or no_match = \"deny\" above them"
             ));
         }
-        (!self.decides_all(Action::Connect) && allowing().any(|rule| rule.action == Action::Connect)).then(|| {
+        Unmatched::of(&self.rules).map_err(|MissingEnd { listener }| {
+            let whose = listener.map_or_else(String::new, |name| format!(" of the listener {name}"));
             format!(
-                "line {line}: no rule covers CONNECT for all clients, so these rules refuse none that they do not \
-                 name. End them with [\"deny\", \"all\", \"connect\"], or with [\"allow\", \"all\", \"connect\"] if \
-                 that is meant"
+                "line {}: the rules{whose} both allow and deny topics, and none decides on all others. Write \
+                 no_match = \"deny\" or no_match = \"allow\" above the rules, or end them with \
+                 [\"deny\", \"all\", \"pubsub\"]",
+                self.last_line()
             )
         })
     }
 
+    /// Names a grant to receive that restricts nothing.
+    fn idle_grant(&self) -> Option<String> {
+        let line = self.lines[idle_grant_to_receive(&self.rules)?];
+        Some(format!(
+            "line {line}: this grant to receive does not narrow the grants to subscribe, because a message is \
+             delivered unless a rule denies it. Let [\"deny\", \"all\", \"pubrecv\"] follow the grants"
+        ))
+    }
+
+    /// Warns of grants for CONNECT that refuse no other client.
+    fn open_to_connect(&self) -> Option<String> {
+        let admits = |rule: &Rule| rule.action == Action::Connect && rule.admits_clients();
+        if self.decides_all(Action::Connect) || !self.rules.iter().any(admits) {
+            return None;
+        }
+        Some(format!(
+            "line {}: no rule covers CONNECT for all clients, so these rules refuse none that they do not name. End \
+             them with [\"deny\", \"all\", \"connect\"], or with [\"allow\", \"all\", \"connect\"] if that is meant",
+            self.last_line()
+        ))
+    }
+
     /// Lists the settings that RMQTT interprets differently.
-    fn differences(&self, settings: &File) -> Vec<String> {
+    fn differences(&self, settings: &File, unmatched: &Unmatched) -> Vec<String> {
         let mut differences = Vec::new();
-        let is_chosen = settings.no_match.is_some();
+        let is_alike = settings.no_match.is_some() || unmatched.denies();
         if settings.rules.is_none() && settings.no_match != Some(NoMatch::Deny) {
             differences.push(
                 "there are no rules, so everything is allowed; RMQTT then has rules of its own, which let only clients \
                  from 127.0.0.1 subscribe to # and $SYS/#. rules = [[\"allow\", \"all\"]] means the same to both"
                     .to_owned(),
             );
-        } else if !is_chosen && !self.decides_all(Action::Both) {
-            let line = self.last_line.max(1);
+        } else if !is_alike && !self.decides_all(Action::Both) {
+            let line = self.last_line();
             differences.push(format!(
                 "line {line}: what no rule matches is allowed; RMQTT denies it. End the rules with \
                  [\"deny\", \"all\", \"pubsub\"] or [\"allow\", \"all\", \"pubsub\"] to mean the same to both"
@@ -214,7 +208,7 @@ impl Reading {
 
 struct PreparedRules {
     rules: AccessRules,
-    confirmed_subjects: Vec<Subject>,
+    confirmed_subjects: HashSet<Subject>,
     config: Value,
     digest: AccessDigest,
     differences: Vec<String>,
@@ -251,12 +245,20 @@ impl Plugin for AccessControl {
             }
             None => Reading::default(),
         };
-        let differences = match as_in_rmqtt {
-            true => Vec::new(),
-            false => reading.differences(&settings),
+        let unmatched = match settings.no_match {
+            Some(NoMatch::Allow) => Unmatched::Chosen(Permission::Allow),
+            Some(NoMatch::Deny) => Unmatched::Chosen(Permission::Deny),
+            None if as_in_rmqtt => Unmatched::Denied,
+            None => reading.unmatched()?,
         };
+        let mut remarks = Vec::from_iter(reading.remark.clone());
+        remarks.extend(reading.idle_grant());
+        let mut differences = Vec::new();
+        if !as_in_rmqtt {
+            remarks.extend(reading.open_to_connect());
+            differences = reading.differences(&settings, &unmatched);
+        }
         let disconnects_publishers = settings.disconnect_if_pub_rejected.unwrap_or(as_in_rmqtt);
-        let open_end = reading.open_end(settings.no_match).filter(|_| !as_in_rmqtt);
         let (rules, shown) = (reading.rules, reading.shown);
         let written = settings.rules.iter().flatten().map(|parts| {
             let parts: Vec<_> = parts.iter().map(toml::Spanned::get_ref).collect();
@@ -269,12 +271,6 @@ impl Plugin for AccessControl {
         let confirmed_subjects = confirmed
             .collect::<Result<_, _>>()
             .map_err(|problem| Mistake::new("confirm_without_login", problem).render(text))?;
-        let unmatched = match settings.no_match {
-            Some(NoMatch::Allow) => Unmatched::Chosen(Permission::Allow),
-            Some(NoMatch::Deny) => Unmatched::Chosen(Permission::Deny),
-            None if as_in_rmqtt => Unmatched::Denied,
-            None => Unmatched::Allowed,
-        };
         // Nodes that decide alike have the same digest, also those of a version without the setting.
         let changed_default = (unmatched.denies() != as_in_rmqtt).then(|| "no_match".to_owned());
         let mut config = json!({
@@ -299,7 +295,7 @@ impl Plugin for AccessControl {
             },
             config,
             differences,
-            remarks: reading.remark.into_iter().chain(open_end).collect(),
+            remarks,
         }))
     }
 }
@@ -342,12 +338,14 @@ impl Prepared for PreparedRules {
         }
     }
 
+    /// The loader calls this after the other plugins, because their grants change the meaning of the rules.
     fn extend(&self, extensions: &mut Extensions) {
         extensions
             .confirmed_subjects
             .clone_from(&self.confirmed_subjects);
+        extensions.expects_logins |= self.rules.has_passwords();
         extensions.access = Some(self.rules.clone());
-        let rule_text = exchange::text_of(&self.config["rules"], self.rules.unmatched);
+        let rule_text = exchange::text_of(&self.config["rules"], extensions);
         let fingerprint = Fingerprint::of(&rule_text.text);
         extensions.rule_text = Some(rule_text);
         extensions

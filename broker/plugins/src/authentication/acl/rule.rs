@@ -94,7 +94,6 @@ fn check_conditions(rule: &Rule) -> Result<(), &'static str> {
     if options.retain == Some(true) && rule.permission == Permission::Allow {
         return Err("to allow only retained messages, deny retain = false first");
     }
-    // The search for ways in without a login tries single names.
     if (subject.user_pattern.is_some() || subject.client_pattern.is_some())
         && matches!(action, Action::Connect | Action::All)
     {

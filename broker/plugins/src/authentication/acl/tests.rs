@@ -2,9 +2,10 @@
 
 use super::*;
 use raftmq_plugin_api::{
-    Access, AccessRequest, AnonymousClients, Basis, Decision, Denial, Gate, LoginKind, Logins,
+    Access, AccessRequest, Basis, Decision, Denial, Door, Gate, LoginKind, Logins,
     PasswordMark, Principal, ReadFilter, Rejection, Verdict,
 };
+use std::sync::LazyLock;
 
 const OWN: AccessControl = AccessControl {
     compatibility: Compatibility::Off,
@@ -109,7 +110,7 @@ fn of_connecting(
     password: &str,
     logins: Logins,
 ) -> &'static str {
-    let rules = prepare(&format!("rules = [{rules}]")).expect(rules);
+    let rules = prepare(&format!("no_match = 'allow'\nrules = [{rules}]")).expect(rules);
     let who = Principal {
         listener: "mqtt",
         client_id: "c",
@@ -122,8 +123,13 @@ fn of_connecting(
 }
 
 fn gate(rules: &AccessRules, logins: Logins) -> Gate<'_> {
+    static CONFIRMED: LazyLock<HashSet<Subject>> = LazyLock::new(HashSet::new);
     Gate {
-        anonymous: AnonymousClients::Allowed,
+        door: Door {
+            allow_anonymous: Some(true),
+            ..Door::default()
+        },
+        confirmed: &CONFIRMED,
         requires_login: false,
         logins,
         follows_rmqtt: rules.unmatched == Unmatched::Denied,
@@ -196,24 +202,6 @@ fn only_a_password_or_certificate_admits_a_declined_client() {
             basis(Decision::Declined(Denial::NotAuthorized)),
             declined,
             "{who:?}"
-        );
-    }
-}
-
-#[test]
-fn rules_that_filter_at_delivery_have_no_open_end() {
-    for (last, warnings) in [
-        ("['deny', 'all', 'pubrecv']", 0),
-        ("['deny', { listener = 'a' }, 'pubrecv']", 0),
-        ("['deny', 'all', 'publish'], ['deny', 'all', 'receive']", 0),
-        ("['deny', { listener = 'b' }, 'pubrecv']", 1),
-        ("['deny', 'all', 'receive']", 1),
-    ] {
-        let text = format!("rules = [['allow', {{ listener = 'a' }}, 'pubrecv', ['t']], {last}]");
-        assert_eq!(
-            OWN.prepare(&text).expect(last).remarks().len(),
-            warnings,
-            "{last}"
         );
     }
 }
@@ -376,7 +364,7 @@ fn in_rmqtt_mode_unmatched_requests_are_denied() {
         )
     };
     assert_eq!(rules_of(&RMQTT, text).unmatched, Unmatched::Denied);
-    assert_eq!(rules_of(&OWN, text).unmatched, Unmatched::Allowed);
+    assert_eq!(rules_of(&OWN, text).unmatched, Unmatched::Ungranted);
     assert_eq!(connects(&RMQTT, Some("ann"), Logins::Absent), "deny");
     assert_eq!(connects(&OWN, Some("ann"), Logins::Absent), "pass");
     assert_eq!(connects(&RMQTT, None, Logins::Absent), "pass");
@@ -394,7 +382,7 @@ fn differences_from_rmqtt_are_reported_with_their_lines() {
         prepared.differences()
     };
     let open = "disconnect_if_pub_rejected = true\nrules = [\n  ['allow', 'all', 'connect'],\n  \
-                ['allow', 'all', 'pubsub', ['a/#']],\n]";
+                ['deny', 'all', 'pubsub', ['a/#']],\n]";
     let found = differences(&OWN, open);
     assert_eq!(found.len(), 1, "{found:?}");
     assert!(
@@ -477,7 +465,8 @@ fn a_rule_can_name_share_groups() {
     use Verdict::{Allowed, Denied, NoMatch};
     let rules = rules_of(
         &OWN,
-        "rules = [
+        "no_match = 'allow'
+        rules = [
             ['allow', { user = 'worker', share = 'g' }, 'subscribe', ['jobs/#']],
             ['allow', { share = 'of-%u' }, 'subscribe', ['jobs/#']],
             ['deny', { share = true }, 'subscribe', ['jobs/#']],
@@ -521,7 +510,8 @@ fn within_denies_only_the_subscriptions_that_it_covers() {
 
 #[test]
 fn another_node_gets_the_rules_without_passwords_and_assumes_that_a_client_has_them() {
-    let file = r#"rules = [
+    let file = r#"no_match = "allow"
+    rules = [
         ["deny", { protocol = 5 }, "subscribe", [{ eq = "a b" }]],
         ["allow", { user = "ann", password = "secret" }, "subscribe", ["own"]],
         ["allow", { user = "root", password = "secret", superuser = true }, "connect"],

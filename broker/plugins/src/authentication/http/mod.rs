@@ -29,7 +29,7 @@ use access::Authorizer;
 use login::Verifier;
 use raftmq_config::Compatibility;
 use raftmq_plugin_api::{
-    AUTHENTICATION_TIME_MAX, AnonymousClients, Extensions, IgnoredSettings, Mistake, Plugin,
+    AUTHENTICATION_TIME_MAX, Extensions, IgnoredSettings, Mistake, Name, Plugin,
     Prepared, file, ignored_settings,
 };
 use serde_json::Value;
@@ -39,7 +39,7 @@ use tokio::runtime::Handle;
 
 pub(crate) struct AuthHttp {
     pub compatibility: Compatibility,
-    pub anonymous: AnonymousClients,
+    pub allows_anonymous: bool,
 }
 
 const IGNORED: [IgnoredSettings; 2] = [
@@ -61,8 +61,9 @@ const ONLY_FOR_GO_AUTH: [IgnoredSettings; 1] = [IgnoredSettings {
 struct PreparedHttp {
     verifier: Option<Arc<Verifier>>,
     authorizer: Option<Arc<Authorizer>>,
-    dialect: Dialect,
-    sends_user_names: bool,
+    has_partial_grants: bool,
+    /// The names that the access server is told.
+    sent_names: Vec<Name>,
     ignored: Vec<String>,
     config: Value,
     differences: Vec<String>,
@@ -82,7 +83,7 @@ impl AuthHttp {
             "only the answer allow accepts a client, and 4xx refuses it; RMQTT accepts it with each 2xx answer but deny \
              and ignore, and takes 4xx and 5xx for ignore",
         )];
-        if self.anonymous == AnonymousClients::Allowed {
+        if self.allows_anonymous {
             differences.push(render(
                 "the server is asked about clients without a user name, too, and may refuse them; RMQTT accepts them \
                  without asking while mqtt.allow_anonymous is true",
@@ -112,6 +113,13 @@ impl Plugin for AuthHttp {
         // Plugins are prepared on the node's main runtime, at the start and by the HTTP API alike.
         let runtime = Handle::try_current().map_err(|error| error.to_string())?;
         let reader = settings.reader(self.compatibility);
+        let is_go_auth = settings.dialect == Dialect::GoAuth;
+        let is_sent = |name: &Name| {
+            let request = settings.http_acl_req.as_ref();
+            request.is_some_and(|request| is_go_auth || request.has_name(*name))
+        };
+        // go-auth has no rules in its logins, and decides on every topic as long as it answers.
+        let tolerates_outage = settings.http_acl_req.is_some() && !settings.deny_if_error;
         Ok(Box::new(PreparedHttp {
             verifier: Verifier::new(&settings, reader, &runtime)
                 .map_err(render)?
@@ -119,10 +127,8 @@ impl Plugin for AuthHttp {
             authorizer: Authorizer::new(&settings, reader, &runtime)
                 .map_err(render)?
                 .map(Arc::new),
-            dialect: settings.dialect,
-            sends_user_names: settings.http_acl_req.as_ref().is_some_and(|request| {
-                settings.dialect == Dialect::GoAuth || request.has_user_name()
-            }),
+            has_partial_grants: !is_go_auth || tolerates_outage,
+            sent_names: Name::ALL.into_iter().filter(is_sent).collect(),
             ignored: match settings.dialect {
                 Dialect::GoAuth => Vec::new(),
                 _ => ignored_settings::remarks(text, &ONLY_FOR_GO_AUTH),
@@ -173,14 +179,9 @@ impl Prepared for PreparedHttp {
         }
         if let Some(authorizer) = &self.authorizer {
             extensions.access_server = Some(authorizer.clone());
-            extensions.server_gets_user_names = self.sends_user_names;
+            extensions.server_gets_user_names = self.sent_names.contains(&Name::User);
+            extensions.server_gets_client_ids = self.sent_names.contains(&Name::Client);
         }
-        // A server for go-auth decides on every topic, and its logins have no rules.
-        if self.dialect != Dialect::GoAuth {
-            extensions.partial_sources.push(match self.authorizer {
-                Some(_) => "the access server",
-                None => "the acl of the login server",
-            });
-        }
+        extensions.has_partial_grants |= self.has_partial_grants;
     }
 }

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::loader::http_client::{self, Trust, read_headers, shown_url, without_values};
 use raftmq_http_client::RepeatingClient;
-use raftmq_plugin_api::Mistake;
+use raftmq_plugin_api::{Mistake, Name};
 use reqwest::{RequestBuilder, Url, header::CONTENT_TYPE};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -84,9 +84,9 @@ impl RequestSettings {
 
     /// The settings without possible secrets: header and parameter values, and the URL's credentials and query.
     /// Whether a placeholder stands for the user name.
-    pub fn has_user_name(&self) -> bool {
+    pub fn has_name(&self, name: Name) -> bool {
         let mut texts = self.params.values().chain([&self.url]);
-        texts.any(|text| text.contains("%u") || text.contains("${username}"))
+        texts.any(|text| text.contains(name.short_placeholder()) || text.contains(name.long_placeholder()))
     }
 
     pub fn shown(&self) -> Value {

@@ -3,6 +3,7 @@
 use super::{
     claims::{self, Expectations},
     jwks::{PublishedKeys, Unverified},
+    names,
     token::{Claims, Key},
 };
 use crate::authentication::granted_rules::{RuleReader, login_attributes};
@@ -11,7 +12,7 @@ use jsonwebtoken::{AlgorithmFamily, dangerous::insecure_decode};
 use raftmq_config::Compatibility;
 use raftmq_mqtt::text::{Keep, shortened};
 use raftmq_plugin_api::{
-    AccessRules, Authenticator, Credentials, Decision, Denial, Grant, LoginKind, Principal,
+    AccessRules, Authenticator, Credentials, Decision, Denial, Grant, LoginKind, Name,
 };
 use raftmq_telemetry::log_limit::LogLimit;
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,7 @@ use std::{
 const QUOTED_CHARACTERS_MAX: usize = 200;
 
 static REFUSALS: LogLimit = LogLimit::new(10);
+static UNUSABLE_RULES: LogLimit = LogLimit::new(10);
 
 /// The field of CONNECT that has the token.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -43,6 +45,7 @@ pub(super) struct TokenChecker {
     pub keys: Keys,
     pub carrier: Carrier,
     pub expectations: Expectations,
+    pub proved_names: Vec<Name>,
     pub disconnects_expired: bool,
     pub disconnects_publishers: bool,
     pub compatibility: Compatibility,
@@ -52,12 +55,6 @@ pub(super) struct TokenChecker {
 pub(super) struct Verifier(pub Arc<TokenChecker>);
 
 impl Authenticator for Verifier {
-    fn may_pass_on(&self, client: &Principal<'_>) -> bool {
-        let kind = LoginKind::new(false, client.user_name);
-        let has_token = kind == LoginKind::Named && matches!(self.0.carrier, Carrier::Username);
-        !has_token && !self.0.requires_token(kind)
-    }
-
     fn decide(&self, credentials: Arc<Credentials>) -> BoxFuture<'static, Decision> {
         let checker = self.0.clone();
         Box::pin(async move { checker.decide(&credentials).await })
@@ -88,15 +85,19 @@ impl TokenChecker {
             Keys::Published(keys) => self.verify(keys, token, of).await,
         };
         let claims = match claims {
-            Ok(claims) if self.expectations.are_met(&claims, of, SystemTime::now()) => claims,
-            Ok(_) => return Decision::Deny(Denial::BadCredentials),
+            Ok(claims) => claims,
             Err(denial) => return Decision::Deny(denial),
         };
+        if let Some(name) = self.expectations.unmet(&claims, of, SystemTime::now()) {
+            return Decision::Deny(log_refusal(of, &unmet(name, claims.get(name))));
+        }
         match self.grant(&claims, of) {
             Ok(grant) => Decision::Admit(grant),
             Err(problem) => {
-                let client_id = &of.client_id;
-                tracing::warn!(client_id, problem, "a token's acl cannot be kept");
+                if let Some(left_out) = UNUSABLE_RULES.admit(Instant::now()) {
+                    let client_id = &of.client_id;
+                    tracing::warn!(client_id, problem, left_out, "a token's acl cannot be kept");
+                }
                 Decision::Deny(Denial::NotAuthorized)
             }
         }
@@ -145,6 +146,10 @@ impl TokenChecker {
         };
         let rules = acl.map(|acl| reader.read(acl));
         let rules = rules.transpose()?;
+        let superuser = claims.get("superuser") == Some(&Value::Bool(true));
+        if !superuser && let Some(rules) = &rules {
+            names::check_token(rules, &self.proved_names, of)?;
+        }
         let rules = rules.map(|rules| AccessRules {
             rules,
             disconnects_publishers: self.disconnects_publishers,
@@ -153,7 +158,7 @@ impl TokenChecker {
         let expiry = claims.get("exp").and_then(claims::time);
         let expiry = expiry.map(|expiry| expiry + claims::leeway(self.compatibility));
         Ok(Grant {
-            superuser: claims.get("superuser") == Some(&Value::Bool(true)),
+            superuser,
             rules: rules.map(Arc::new),
             until: expiry.filter(|_| self.disconnects_expired),
             attributes: login_attributes(reader.attributes),
@@ -168,9 +173,12 @@ fn unmet(name: &str, claim: Option<&Value>) -> String {
         (_, None) => format!("it has no claim {name}"),
         ("exp", _) => "it has expired".to_owned(),
         ("nbf", _) => "it is not valid yet".to_owned(),
-        ("iss" | "aud", Some(claim)) => {
-            format!("validate_claims.{name} does not allow {}", quoted(claim))
-        }
+        ("iss", Some(claim)) => format!("validate_claims.iss does not allow {}", quoted(claim)),
+        ("aud", Some(claim)) => format!(
+            "validate_claims.aud does not allow {audience}. If this is the audience of the broker, write \
+             validate_claims.aud = {audience}",
+            audience = quoted(claim)
+        ),
         _ => format!("validate_claims.{name} does not allow its claim"),
     }
 }

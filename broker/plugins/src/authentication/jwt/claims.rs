@@ -1,7 +1,7 @@
 //! Validates the claims of a token.
 
 use raftmq_config::Compatibility;
-use raftmq_plugin_api::{Credentials, Mistake, placeholder};
+use raftmq_plugin_api::{Credentials, Mistake, Name, placeholder};
 use serde_json::{Map, Value};
 use std::{
     collections::BTreeMap,
@@ -28,7 +28,7 @@ pub(super) struct Expectations {
     compatibility: Compatibility,
     expiry: Attention,
     not_before: Attention,
-    /// `aud = false`: a token for any audience is refused (RFC 7519 §4.1.3).
+    /// Without an audience of the broker, a token for any audience is refused (RFC 7519 §4.1.3).
     refuses_audiences: bool,
     /// Required claims, each with its accepted values.
     values: Vec<(String, Vec<String>)>,
@@ -56,6 +56,7 @@ impl Expectations {
     ) -> Result<Expectations, Mistake> {
         let mut expectations = Expectations {
             compatibility,
+            refuses_audiences: true,
             ..Expectations::default()
         };
         for (name, value) in settings {
@@ -74,8 +75,9 @@ impl Expectations {
                         expectations.not_before = attention;
                     }
                 }
-                "aud" if value.as_bool() == Some(false) => expectations.refuses_audiences = true,
+                "aud" if value.as_bool() == Some(false) => {}
                 _ => {
+                    expectations.refuses_audiences &= name != "aud";
                     let values = texts_of_setting(value)
                         .ok_or_else(|| wrong("a text or a list of texts"))?;
                     expectations.values.push((name.clone(), values));
@@ -85,9 +87,18 @@ impl Expectations {
         Ok(expectations)
     }
 
-    /// Whether the claims meet all expectations for this client.
-    pub fn are_met(&self, claims: &Map<String, Value>, of: &Credentials, now: SystemTime) -> bool {
-        self.unmet(claims, of, now).is_none()
+    /// Whether a client must send the name that a claim has. Two names without a separator can be split at will.
+    pub fn proves(&self, name: Name) -> bool {
+        let has_name = |value: &String| {
+            let value = Name::ALL.iter().fold(value.clone(), |value, name| {
+                value.replace(name.long_placeholder(), name.short_placeholder())
+            });
+            value.contains(name.short_placeholder())
+                && !value.contains("%u%c")
+                && !value.contains("%c%u")
+        };
+        let mut claims = self.values.iter();
+        claims.any(|(_, accepted)| accepted.iter().all(has_name))
     }
 
     /// The name of the first claim that is missing or not as expected.
@@ -199,14 +210,18 @@ mod tests {
             Expectations::read(&settings, Compatibility::Off).expect("good settings");
         let claims = claims.as_object().expect("an object");
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(NOW_SECONDS);
-        expectations.are_met(claims, &credentials(Some("user"), None), now)
+        let client = credentials(Some("user"), None);
+        expectations.unmet(claims, &client, now).is_none()
     }
 
     #[test]
-    fn a_broker_without_an_audience_can_refuse_the_tokens_of_all_others() {
+    fn a_token_counts_only_for_its_audience() {
         let billing = json!({"aud": "billing"});
-        assert!(are_met("", &billing) && !are_met("aud = false", &billing));
-        assert!(are_met("aud = false", &json!({})));
+        for settings in ["", "aud = false", "aud = 'mqtt'"] {
+            assert!(!are_met(settings, &billing), "{settings}");
+        }
+        assert!(are_met("aud = 'billing'", &billing));
+        assert!(are_met("", &json!({})) && are_met("aud = false", &json!({})));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! The claims `superuser` and `acl` give the client's permissions, and `exp` their expiry. A client is refused if its
 //! token has a wrong signature, has expired or lacks an expected claim. A client without a token is passed on; if it
-//! has a user name, another login plugin must admit it.
+//! has a user name, another login plugin must admit it. `names` keeps a token from the topics of other users.
 //!
 //! A signature check takes well under a millisecond, once per CONNECT, so it runs on the shard's thread. The key is
 //! fixed, or one of those that the issuer publishes: see `jwks`.
@@ -10,6 +10,7 @@
 mod checker;
 mod claims;
 mod jwks;
+pub(crate) mod names;
 #[cfg(test)]
 mod test_keys;
 #[cfg(test)]
@@ -26,7 +27,7 @@ use raftmq_config::{
     text_file::{self, Text},
 };
 use raftmq_plugin_api::{
-    AccessDigest, Extensions, IgnoredSettings, Mistake, Plugin, Prepared, file,
+    AccessDigest, Extensions, IgnoredSettings, Mistake, Name, Plugin, Prepared, TokenPolicy, file,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -85,7 +86,7 @@ struct File {
     jwks_url: Option<String>,
     jwks_refresh: String,
     tls_ca: Option<PathBuf>,
-    disconnect_if_expiry: bool,
+    disconnect_if_expiry: Option<bool>,
     disconnect_if_pub_rejected: bool,
     validate_claims: BTreeMap<String, toml::Value>,
 }
@@ -101,7 +102,7 @@ impl Default for File {
             jwks_url: None,
             jwks_refresh: "5m".into(),
             tls_ca: None,
-            disconnect_if_expiry: false,
+            disconnect_if_expiry: None,
             disconnect_if_pub_rejected: true,
             validate_claims: BTreeMap::new(),
         }
@@ -123,6 +124,15 @@ impl File {
             Some(_) => Encryption::Jwks,
             None => Encryption::HmacBased,
         })
+    }
+
+    /// `validate_claims.exp = false` accepts expired tokens, so it also keeps their connections.
+    fn ignores_expiry(&self) -> bool {
+        self.validate_claims.get("exp") == Some(&toml::Value::Boolean(false))
+    }
+
+    fn disconnects_expired(&self) -> bool {
+        self.disconnect_if_expiry.unwrap_or(!self.ignores_expiry())
     }
 
     /// The keys, and the digest by which the doctor compares them between the nodes.
@@ -172,11 +182,17 @@ impl File {
     ) -> Result<(TokenChecker, AccessDigest), Mistake> {
         let expectations = Expectations::read(&self.validate_claims, compatibility);
         let (keys, digest) = self.keys()?;
+        let expectations = expectations.map_err(|mistake| mistake.within("validate_claims"))?;
+        let is_proved = |name: &Name| {
+            let is_token = *name == Name::User && matches!(self.from, Carrier::Username);
+            is_token || expectations.proves(*name)
+        };
         let checker = TokenChecker {
             keys,
             carrier: self.from,
-            expectations: expectations.map_err(|mistake| mistake.within("validate_claims"))?,
-            disconnects_expired: self.disconnect_if_expiry,
+            proved_names: Name::ALL.into_iter().filter(is_proved).collect(),
+            expectations,
+            disconnects_expired: self.disconnects_expired(),
             disconnects_publishers: self.disconnect_if_pub_rejected,
             compatibility,
         };
@@ -231,7 +247,6 @@ impl File {
 
     /// A missing check that lets strangers in. Only a warning, because existing tokens may not pass it.
     fn unchecked_claim(&self) -> Option<String> {
-        let checks = |name: &str| self.validate_claims.contains_key(name);
         // A placeholder accepts whatever the client says.
         let restricts = |name: &str| {
             let expected = self.validate_claims.get(name);
@@ -242,16 +257,10 @@ impl File {
             .get("iss")
             .map(|it| json!(it).to_string());
         let is_entra = issuers.is_some_and(|all| ENTRA_HOSTS.iter().any(|it| all.contains(it)));
-        let why = if !checks("aud") {
-            "validate_claims.aud is not set, so a token that was signed with this key for another service logs in, \
-             too; set it to the audience of the broker's tokens, or to false if they name none"
-        } else if is_entra && !ENTRA_RESTRICTIONS.into_iter().any(restricts) {
-            "Entra ID gives every application of the tenant a token for this audience, so each of them can log in; \
-             set validate_claims.roles to an app role of the broker, or validate_claims.azp to the allowed applications"
-        } else {
-            return None;
-        };
-        Some(why.to_owned())
+        let why = "Entra ID gives every application of the tenant a token for this audience, so each of them can log \
+                   in; set validate_claims.roles to an app role of the broker, or validate_claims.azp to the allowed \
+                   applications";
+        (is_entra && !ENTRA_RESTRICTIONS.into_iter().any(restricts)).then(|| why.to_owned())
     }
 
     fn shown(&self) -> Value {
@@ -264,7 +273,7 @@ impl File {
             "jwks_url": self.jwks_url.as_deref().and_then(shown_url),
             "jwks_refresh": self.jwks_refresh,
             "tls_ca": self.tls_ca,
-            "disconnect_if_expiry": self.disconnect_if_expiry,
+            "disconnect_if_expiry": self.disconnects_expired(),
             "disconnect_if_pub_rejected": self.disconnect_if_pub_rejected,
             "validate_claims": self.validate_claims,
         })
@@ -286,6 +295,7 @@ fn public_key(path: &Path) -> Result<(Key, AccessDigest), String> {
 
 struct PreparedJwt {
     checker: Arc<TokenChecker>,
+    policy: TokenPolicy,
     digest: AccessDigest,
     active: Arc<Mutex<Weak<PublishedKeys>>>,
     config: Value,
@@ -330,6 +340,12 @@ impl Plugin for AuthJwt {
             keys.inherit(&before);
         }
         Ok(Box::new(PreparedJwt {
+            policy: TokenPolicy {
+                proved_names: checker.proved_names.clone(),
+                is_audience_given: settings.validate_claims.contains_key("aud"),
+                is_expiry_given: settings.disconnect_if_expiry.is_some()
+                    || settings.ignores_expiry(),
+            },
             remarks: settings.remarks(text, &checker.keys),
             checker: Arc::new(checker),
             digest,
@@ -371,7 +387,8 @@ impl Prepared for PreparedJwt {
     fn extend(&self, extensions: &mut Extensions) {
         let verifier = Verifier(self.checker.clone());
         extensions.authenticators.push(Arc::new(verifier));
-        extensions.partial_sources.push("the acl of a token");
+        extensions.has_partial_grants = true;
+        extensions.tokens = Some(self.policy.clone());
     }
 
     fn begin(&self) {

@@ -185,13 +185,38 @@ async fn a_client_with_invalid_access_rules_is_refused() {
 }
 
 #[tokio::test]
-async fn the_grant_expires_with_the_token_if_configured() {
+async fn the_grant_expires_with_the_token_unless_a_setting_keeps_it() {
     let expiry = 4_000_000_000_u64;
     let claims = json!({ "exp": expiry });
-    assert_eq!(granted("", &claims).await.until, None);
-    let until = granted("disconnect_if_expiry = true", &claims).await.until;
     let expected = SystemTime::UNIX_EPOCH + Duration::from_secs(expiry);
-    assert_eq!(until, Some(expected));
+    assert_eq!(granted("", &claims).await.until, Some(expected));
+    for settings in [
+        "disconnect_if_expiry = false",
+        "validate_claims.exp = false",
+    ] {
+        assert_eq!(granted(settings, &claims).await.until, None, "{settings}");
+    }
+}
+
+#[tokio::test]
+async fn the_acl_of_a_token_may_rely_only_on_proved_names() {
+    let by_user = "validate_claims.sub = '%u'";
+    for (settings, user_name, topic, is_admitted) in [
+        ("", Some("ann"), "of/${username}/#", false),
+        ("", Some("ann"), "of/%c/#", false),
+        ("", Some("ann"), "of/eve/#", true),
+        ("", None, "of/${username}/#", true),
+        (by_user, Some("ann"), "of/${username}/#", true),
+        (by_user, Some("ann"), "of/${clientid}/#", false),
+        (by_user, Some("client"), "of/${clientid}/#", true),
+        ("validate_claims.id = '%c'", Some("ann"), "of/%c/#", true),
+    ] {
+        let acl = json!([{"permission": "allow", "topic": topic}]);
+        let token = token(&json!({"sub": user_name, "id": "client", "acl": acl}));
+        let decision = decide(settings, credentials(user_name, Some(&token))).await;
+        let found = matches!(decision, Decision::Admit(_));
+        assert_eq!(found, is_admitted, "{settings} {user_name:?} {topic}");
+    }
 }
 
 #[test]
@@ -221,20 +246,6 @@ fn a_public_key_is_read_from_its_file() {
     let path = path.display();
     let text = format!("encrypt = 'public-key'\npublic_key = '{path}'");
     assert!(own().prepare(&text).is_ok());
-}
-
-#[test]
-fn an_unchecked_audience_is_reported() {
-    for (setting, is_reported) in [
-        ("iss = 'a'", true),
-        ("aud = 'a'", false),
-        ("aud = false", false),
-    ] {
-        let prepared = own().prepare(&format!("hmac_secret = 'x'\nvalidate_claims.{setting}"));
-        let prepared = prepared.expect("good settings");
-        assert_eq!(prepared.trouble().is_some(), is_reported, "{setting}");
-        assert_eq!(prepared.remarks(), Vec::from_iter(prepared.trouble()));
-    }
 }
 
 #[test]

@@ -10,7 +10,12 @@ const FULL: &str = "the-full-token-of-this-test";
 const READING: &str = "the-read-only-token-of-this-test";
 /// The port of the listener with `user_name_as_client_id`.
 const PORT: u16 = 25_001;
-const RULES: &str = r##"rules = [["allow", "all", "pubsub", ["of/%u", "to/%c", "a"]], ["deny", "all", "pubsub", ["+/#"]]]"##;
+const RULES: &str = r##"no_match = "allow"
+rules = [
+    ["allow", "all", "pubsub", ["of/%u", "a"]],
+    ["allow", { listener = "named" }, "pubsub", ["to/%c"]],
+    ["deny", "all", "pubsub", ["+/#"]],
+]"##;
 
 async fn start() -> (Cluster, TempDir) {
     let folder = plugins_folder(JWT, "from = 'username'\nhmac_secret = 'of the test'");

@@ -25,7 +25,7 @@ fn open(setup: Setup) -> Setup {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn claiming_the_name_admin_does_not_authenticate_a_client() {
-    let folder = plugins_folder(JWT, JWT_FILE);
+    let folder = plugins_folder(JWT, &format!("{JWT_FILE}validate_claims.sub = '%u'"));
     let rules = r#"rules = [
         ["allow", { user = "admin" }, "pubsub", ["secret/#"]],
         ["deny", "all", "pubsub", ["secret/#"]],
@@ -38,7 +38,9 @@ async fn claiming_the_name_admin_does_not_authenticate_a_client() {
     let admin = || cluster.connect(1, "c").username("admin");
     assert_eq!(refused(admin().password("")).await, NOT_AUTHORIZED);
     assert_eq!(refused(admin().password("x")).await, BAD_CREDENTIALS);
-    admin().password(&good_token("c", &json!({}))).open().await;
+    let [of_eve, of_admin] = ["eve", "admin"].map(|user| good_token("c", &json!({"sub": user})));
+    assert_eq!(refused(admin().password(&of_eve)).await, BAD_CREDENTIALS);
+    admin().password(&of_admin).open().await;
     // Anonymous clients are admitted, also with an empty user name.
     cluster.connect(1, "c").open().await;
     assert_eq!(connack_for_an_empty_name(&cluster).await, 0);

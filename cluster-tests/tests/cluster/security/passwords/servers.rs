@@ -1,10 +1,10 @@
-//! The reports of the log and the doctor on login servers, web hooks and tokens.
+//! The reports of the log and the doctor on login servers and web hooks.
 
 use super::*;
 use tokio::{io::AsyncWriteExt, net::TcpListener};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn failing_servers_are_named_without_their_paths_and_an_unchecked_audience_is_reported() {
+async fn failing_servers_are_named_without_their_paths() {
     let server = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let host = format!("http://{}", server.local_addr().expect("an address"));
     tokio::spawn(async move {
@@ -23,7 +23,6 @@ async fn failing_servers_are_named_without_their_paths_and_an_unchecked_audience
             "rmqtt-auth-http",
             format!("http_auth_req.url = '{host}/s3cr3t'"),
         ),
-        ("rmqtt-auth-jwt", "hmac_secret = 'ours'".to_owned()),
         ("rmqtt-web-hook", hook),
     ];
     for (plugin, text) in &files {
@@ -34,13 +33,11 @@ async fn failing_servers_are_named_without_their_paths_and_an_unchecked_audience
     refused(by(&cluster, 1, "ann", "a")).await;
     reported(&cluster, &format!("the login server {host} ")).await;
     reported(&cluster, &format!("cannot deliver events to {host}: ")).await;
-    reported(&cluster, "validate_claims.aud is not set").await;
     let log = eventually("the warnings", SOON, async || {
         let log = cluster.node(1).log_text();
         let warnings = [
             "no valid answer",
             "does not accept events",
-            "validate_claims.aud",
         ];
         match warnings.iter().all(|warning| log.contains(warning)) {
             true => Ok(log),
