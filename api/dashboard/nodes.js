@@ -17,6 +17,7 @@ const down = (word) => ({ kind: "bad", id: "down", word });
 const STATES = {
   serving: { kind: "ok", id: "ready", word: "Ready" },
   drained: { kind: "warn", id: "draining", word: "Draining" },
+  locked: notReady("Locked"),
   starting: notReady("Starting"),
   behind: notReady("Behind"),
   stalled: notReady("Stalled"),

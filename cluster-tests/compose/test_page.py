@@ -211,11 +211,12 @@ def test_a_restore_brings_back_users_sessions_and_queues(deploy: Checkout) -> No
         soon("the queued message", lambda: b"queued" in fleet.received)
 
 
-def test_a_cluster_without_its_variables_raises_an_alert(deploy: Checkout) -> None:
+def test_a_cluster_without_its_variables_serves_nobody_and_raises_an_alert(deploy: Checkout) -> None:
     deploy.run("./cluster.sh ctl cluster; sed -i -E '/TOKEN|NODE_CONFIG|API_/d' .env; docker compose up -d")
-    await_service(deploy)
-    doctor = deploy.attempt("./cluster.sh ctl doctor --json")
-    assert doctor.returncode == 1 and doctor.stdout.count("cluster_opened") == 2, doctor
+    health = "docker compose exec -T raftmq1 raftmq health 2>&1"
+    soon("the lost logins", lambda: "mqtt.require_login is no longer set" in deploy.attempt(health).stdout)
+    doctor = deploy.attempt("./cluster.sh ctl doctor 2>&1")
+    assert doctor.returncode != 0 and "http.bearer_token is no longer set" in doctor.stdout, doctor
     deploy.follow("Monitor")
     soon("the pending alert", lambda: "RaftmqAccessMistake" in get(deploy.ports["PROMETHEUS"], "/api/v1/alerts"))
 

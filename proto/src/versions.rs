@@ -50,6 +50,14 @@ pub const WITH_OWNED_CLIENT_IDS: u32 = 19;
 pub fn needed_for(op: &v1::Op) -> u32 {
     match &op.kind {
         Some(v1::op::Kind::UseProtocol(op)) => op.version,
+        Some(v1::op::Kind::ReportPluginLoads(_)) => WITH_PLUGIN_LOADS,
+        Some(v1::op::Kind::Restore(v1::Restore {
+            item:
+                Some(v1::BackupItem {
+                    kind: Some(v1::backup_item::Kind::PluginLoads(_)),
+                }),
+            ..
+        })) => WITH_PLUGIN_LOADS,
         _ => 0,
     }
 }
@@ -63,7 +71,11 @@ pub fn is_of_accounts(item: &v1::backup_item::Kind) -> bool {
         Kind::Session(saved) => saved.attributes.as_ref().is_some_and(|it| it.is_table_user),
         Kind::Retained(message) => has_owner(message),
         Kind::Delayed(saved) => saved.message.as_ref().is_some_and(has_owner),
-        Kind::Ban(_) | Kind::Queue(_) | Kind::Stream(_) | Kind::Connector(_) => false,
+        Kind::Ban(_)
+        | Kind::Queue(_)
+        | Kind::Stream(_)
+        | Kind::Connector(_)
+        | Kind::PluginLoads(_) => false,
     }
 }
 
@@ -76,6 +88,14 @@ impl v1::Stream {
             created_at_ms: self.created_at_ms,
             part: Some(part),
         })
+    }
+}
+
+impl v1::BackupPluginLoads {
+    /// The number of commands, summed over the nodes.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.nodes.iter().map(|node| node.all.len() as u64).sum()
     }
 }
 

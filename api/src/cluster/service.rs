@@ -40,6 +40,12 @@ fn first_step(view: &ClusterView, nodes: &[NodeEvidence]) -> Option<String> {
     let missing = view.in_state(NodeState::Unreachable);
     let drained = view.in_state(NodeState::Drained);
     let remedy = match view.outage() {
+        Some(Outage::AllDrained) if drained.is_empty() => {
+            let locked = nodes
+                .iter()
+                .find(|node| node.state() == NodeState::Locked)?;
+            return Some(format!("{}.", locked.health().advice?));
+        }
         Some(Outage::AllDrained) => Remedy::Undrain(&drained),
         _ if missing.is_empty() => return None,
         _ => Remedy::Start(&missing),
@@ -81,7 +87,7 @@ fn sentence(view: &ClusterView) -> String {
             )
         }
     };
-    for state in [NodeState::Drained, NodeState::Behind] {
+    for state in [NodeState::Drained, NodeState::Locked, NodeState::Behind] {
         let ids = view.in_state(state);
         let verb = match ids.len() {
             0 => continue,

@@ -46,12 +46,7 @@ fn voters(nodes: &[NodeEvidence]) -> Vec<u64> {
 
 /// The health in a node's reply.
 pub(crate) fn reported(report: Option<&HealthReport>) -> NodeHealth {
-    let report = report.cloned().unwrap_or_default();
-    NodeHealth {
-        state: NodeState::from_word(&report.state),
-        problem: report.problem,
-        advice: report.advice,
-    }
+    NodeHealth::from_report(report.cloned().unwrap_or_default())
 }
 
 /// The health of a node that has no protocol version in common with this one. The advice in a refusal begins with

@@ -38,6 +38,7 @@ impl Role {
                 | "node_unreachable"
                 | "name_unresolved"
                 | "node_not_ready"
+                | "node_locked"
                 | "node_not_joined"
                 | "node_removed"
                 | "drained_node_behind"

@@ -209,6 +209,10 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn down_since_ms(&self, _node_id: u64) -> Option<u64> {
         None
     }
+    /// The refusal of each caller without a token, if this node has had `http.bearer_token` and now lacks it by accident.
+    fn lost_token(&self) -> Option<String> {
+        None
+    }
     /// Whether a rebalance wants load balancers to avoid this node, although it accepts clients.
     fn steers_clients_away(&self) -> bool {
         false

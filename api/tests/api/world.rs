@@ -541,8 +541,8 @@ fn health_report(problem: &str) -> HealthReport {
     HealthReport {
         state: state.word().into(),
         problem: problem.into(),
-        advice: None,
         since_ms: CONNECTED_AT_MS,
+        ..Default::default()
     }
 }
 

@@ -26,6 +26,8 @@ pub struct ImportReport {
     pub stream_messages: ImportCounts,
     /// Connectors. An imported one is paused, and lacks the secrets that its cluster had stored.
     pub connectors: ImportCounts,
+    /// Commands to load or unload a plugin, one for each node. An unload of access rules or of logins is left out.
+    pub plugin_loads: ImportCounts,
 }
 
 /// The items of one kind in a backup.

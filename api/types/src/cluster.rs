@@ -215,8 +215,9 @@ impl<'a> Finding<'a> {
 
     /// Whether the finding is a hole in logins, access rules or tokens.
     pub fn concerns_access(&self) -> bool {
-        const CODES: [&str; 6] = [
+        const CODES: [&str; 7] = [
             "access_mistake",
+            "node_locked",
             "cluster_opened",
             "token_differs",
             "plugin_differs",

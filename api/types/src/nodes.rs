@@ -34,7 +34,7 @@ pub struct SilentNode {
 #[serde(default)]
 #[schemars(!default)]
 pub struct StateRow {
-    /// `serving`, `drained`, `starting`, `behind`, `stalled`, `no_quorum`, `isolated`, `restored`, `not_joined`,
+    /// `serving`, `drained`, `locked`, `starting`, `behind`, `stalled`, `no_quorum`, `isolated`, `restored`, `not_joined`,
     /// `incompatible`, `stopping`, `removed`, `failed`, `unreachable` or `unknown`. Later versions may add states.
     #[serde(rename = "state")]
     pub word: String,

@@ -82,6 +82,7 @@ pub use node::{
     fatal::{end_at_panic, permanent, survive_panics},
     ids::shard_of,
     link::LinkStatus,
+    lockout::{Lockout, LockoutCause},
     router::{DryRun, Explained, ExplainedGroup, Explanation, explain},
 };
 pub use revoke::suspended::suspended_parts;

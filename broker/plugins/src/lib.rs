@@ -16,16 +16,18 @@ mod observers;
 pub mod passwords;
 pub mod scram;
 
+pub use authentication::jwt::names::TokenListener;
 pub use loader::{
     commands::FILE as COMMANDS_FILE,
     counterparts::{Counterpart, PATH_SETTINGS},
+    protection::{Gap, OwnProtection, Standing, controls_access},
     registry::{Command, CommandError, PluginRegistry},
     startup::Deployment,
 };
 
 pub use observers::web_hook::reserve_for_web_hook;
 use raftmq_config::Compatibility;
-use raftmq_plugin_api::{AnonymousClients, Host, Plugin};
+use raftmq_plugin_api::{Host, Plugin};
 use std::sync::Arc;
 
 /// The values that a node offers to the constructors of its plugins.
@@ -34,15 +36,15 @@ pub struct Setup {
     pub host: Arc<dyn Host>,
     /// See `node.compatibility`.
     pub compatibility: Compatibility,
-    /// See `mqtt.allow_anonymous`.
-    pub anonymous: AnonymousClients,
+    /// Whether `mqtt.allow_anonymous` is `true`.
+    pub allows_anonymous: bool,
     /// The configured members of the cluster, as `id@address`.
     pub members: Vec<String>,
 }
 
 /// Creates the plugins of this crate. A new plugin is registered by one more line in the list; the order has no effect.
 pub fn all(setup: &Setup) -> Vec<Box<dyn Plugin>> {
-    let (compatibility, anonymous) = (setup.compatibility, setup.anonymous);
+    let compatibility = setup.compatibility;
     vec![
         Box::new(authentication::acl::AccessControl { compatibility }),
         Box::new(authentication::password_file::AuthFile::new(
@@ -51,7 +53,7 @@ pub fn all(setup: &Setup) -> Vec<Box<dyn Plugin>> {
         )),
         Box::new(authentication::http::AuthHttp {
             compatibility,
-            anonymous,
+            allows_anonymous: setup.allows_anonymous,
         }),
         Box::new(authentication::jwt::AuthJwt::new(compatibility)),
         Box::new(authentication::scram::AuthScram),

@@ -31,6 +31,7 @@ mod machine;
 mod network;
 mod node;
 mod outages;
+mod plugin_loads;
 mod run;
 mod search;
 mod streams;

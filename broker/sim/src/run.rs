@@ -19,6 +19,7 @@ use crate::{
     machine::{self, CLOCK_ERRORS_MS, JUMP_MS, now_ms},
     node::{SMALL_QUEUE_MESSAGES, Setup},
     outages,
+    plugin_loads::PluginOperator,
     streams::{self, PresenceOperator, StreamOperator, StreamWatch},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -54,6 +55,7 @@ pub struct Run {
     seed: u64,
     stream_operator: Option<StreamOperator>,
     connector_operator: Option<ConnectorOperator>,
+    pub plugin_operator: Option<PluginOperator>,
     faults: Option<Faults>,
     administrator: Option<Administrator>,
     /// The clients wait for their users.
@@ -144,6 +146,7 @@ pub fn run(seed: u64) -> Report {
         presence_operator: None,
         stream_operator: None,
         connector_operator: None,
+        plugin_operator: None,
         faults: None,
         administrator: None,
         is_fleet_held: false,
@@ -228,6 +231,9 @@ impl Run {
         if self.seed % 4 == 1 {
             self.presence_operator = Some(PresenceOperator::new(&mut self.cluster));
         }
+        if self.seed % 5 == 3 {
+            PluginOperator::join(self)?;
+        }
         self.faults = Some(Faults::new(&mut self.cluster));
         let chaos_ms = self.cluster.dice.random_range(10_000..30_000);
         self.pass(chaos_ms)?;
@@ -250,6 +256,7 @@ impl Run {
         if let Some(operator) = &self.stream_operator {
             operator.letters.check(&mut self.cluster);
         }
+        PluginOperator::check(self);
         inspection::compare_nodes(self)
     }
 
@@ -452,6 +459,9 @@ impl Run {
             }
             if let Some(operator) = &mut self.presence_operator {
                 operator.step(&mut self.cluster);
+            }
+            if let Some(operator) = &mut self.plugin_operator {
+                operator.step(&mut self.cluster, self.fleet.is_calm);
             }
             if !self.is_fleet_held {
                 self.fleet.step(&mut self.cluster);

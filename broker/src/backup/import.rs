@@ -6,14 +6,17 @@
 use super::streams::add_to_streams;
 use raftmq_api::{BackupFile, ImportError, ImportReport, SessionExpiry};
 use raftmq_engine::{Engine, inherited};
-use raftmq_proto::v1::{self, backup_item::Kind};
+use raftmq_proto::{
+    v1::{self, backup_item::Kind},
+    versions::WITH_PLUGIN_LOADS,
+};
 use raftmq_store::{
     Urgency,
     queues::{Claim, Owner, Records},
     table::{Outcome, Refusal, Restored, is_default_expiry},
 };
 use raftmq_telemetry::clock::{calendar_offset_ms, steady_ms};
-use raftmq_tools::backup::{file, shift_times};
+use raftmq_tools::backup::{file, opening_warning, remove_openings, shift_times};
 use std::io::{self, BufReader};
 use std::sync::Arc;
 
@@ -53,6 +56,7 @@ pub async fn import(
             add_to_table(engine, &items, expiry, &mut report).await?;
             add_to_queues(engine, &items).await?;
             add_to_streams(engine, &items, &mut report).await?;
+            add_plugin_loads(engine, &items, &mut report).await?;
             items.clear();
             bytes = 0;
         }
@@ -89,7 +93,10 @@ async fn add_to_table(
 ) -> Result<(), ImportError> {
     let (now_ms, mut proposals) = (steady_ms(), Vec::new());
     for saved in items {
-        if !matches!(saved, Kind::Queue(_) | Kind::Stream(_) | Kind::Connector(_)) {
+        if !matches!(
+            saved,
+            Kind::Queue(_) | Kind::Stream(_) | Kind::Connector(_) | Kind::PluginLoads(_)
+        ) {
             let mut kind = saved.clone();
             if let Kind::Session(session) = &mut kind {
                 extend(session, engine.settings.session_expiry_default_seconds);
@@ -111,6 +118,7 @@ async fn add_to_table(
             Kind::Session(_) | Kind::Queue(_) => &mut report.sessions,
             Kind::Stream(_) => &mut report.streams,
             Kind::Connector(_) => &mut report.connectors,
+            Kind::PluginLoads(_) => &mut report.plugin_loads,
         };
         match proposal.await.map_err(refused)? {
             Outcome::Restored(Restored::Added) => counts.imported += 1,
@@ -124,6 +132,44 @@ async fn add_to_table(
                 };
                 return Err(refused(format!("there are too many {kind}")));
             }
+            other => return Err(refused(format!("the cluster state answered {other:?}"))),
+        }
+    }
+    Ok(())
+}
+
+async fn add_plugin_loads(
+    engine: &Engine,
+    items: &[Kind],
+    report: &mut ImportReport,
+) -> Result<(), ImportError> {
+    for item in items {
+        let Kind::PluginLoads(saved) = item else {
+            continue;
+        };
+        let mut saved = saved.clone();
+        for plugin in remove_openings(&mut saved) {
+            tracing::warn!("{}", opening_warning(&plugin));
+        }
+        let count = saved.count();
+        if count == 0 {
+            continue;
+        }
+        let raised = engine.store.use_protocol(WITH_PLUGIN_LOADS).await;
+        raised.map_err(|why| refused(format!("the backup has loaded plugins, but {why}")))?;
+        let kind = Some(Kind::PluginLoads(saved));
+        let kind = Some(v1::op::Kind::Restore(v1::Restore {
+            item: Some(v1::BackupItem { kind }),
+            now_ms: steady_ms(),
+        }));
+        let outcome = engine.store.propose(v1::Op { kind }).await;
+        match outcome.map_err(refused)? {
+            Outcome::Restored(Restored::Added) => {
+                report.plugin_loads.imported += count;
+                // The operator may admit clients as soon as the import has ended.
+                tokio::time::sleep(crate::node::PLUGIN_LOADS_APPLIED_AFTER).await;
+            }
+            Outcome::Restored(_) => report.plugin_loads.existing += count,
             other => return Err(refused(format!("the cluster state answered {other:?}"))),
         }
     }

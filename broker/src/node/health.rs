@@ -16,6 +16,9 @@ const LIMPING: &str = "draining: this node keeps the others waiting, so it takes
 pub(super) fn of_member(engine: &Engine) -> NodeHealth {
     let health = engine.store.health();
     if health.state.is_current() {
+        if let Some(locked) = engine.entrance.lockouts.health() {
+            return locked;
+        }
         return match engine.draining.order() {
             Some(order) if order.is_automatic => NodeHealth::new(NodeState::Drained, LIMPING),
             Some(_) => NodeHealth::new(NodeState::Drained, DRAINING),
@@ -41,6 +44,8 @@ pub(super) fn for_plugins(engine: &Engine) -> NodeStatus {
     match of_member(engine).state {
         _ if !engine.lease.is_held() => NodeStatus::Unavailable,
         _ if *engine.stopping.borrow() => NodeStatus::Leaving,
+        // The clients of its bridges could not connect.
+        _ if engine.entrance.lockouts.is_locked() => NodeStatus::Leaving,
         NodeState::Serving => NodeStatus::Serving,
         NodeState::Drained => NodeStatus::Leaving,
         // The state of a fault hides a drain.
@@ -70,12 +75,7 @@ impl HealthWatch {
         if latest.0 != health.state {
             *latest = (health.state, wall_clock_ms());
         }
-        let report = HealthReport {
-            state: health.state.word().to_owned(),
-            problem: health.problem.clone(),
-            advice: health.advice.clone(),
-            since_ms: latest.1,
-        };
+        let report = health.report(latest.1);
         (health, report)
     }
 }

@@ -5,6 +5,7 @@ use super::{
     connectors::NodeConnectors,
     example_commands::reachable,
     plugins::{HttpControl, HttpSettings, NodeHost},
+    protection_watch::ProtectionWatch,
     replicated::TableView,
     start_error::StartError,
 };
@@ -12,7 +13,6 @@ use futures::future::OptionFuture;
 use raftmq_api::{Api, ApiConfig, ApiParts, Identity, PeerNode, Phase};
 use raftmq_config::{Compatibility, Config, HttpConfig};
 use raftmq_engine::Engine;
-use raftmq_plugins::PluginRegistry;
 use raftmq_telemetry::platform::Platform;
 use raftmq_tls::{ServerFiles, Tls, TlsFiles};
 use raftmq_tools::own_node::Announcement;
@@ -54,8 +54,8 @@ pub(super) struct Http {
     pub later: mpsc::Receiver<TcpListener>,
     pub tls: Option<Arc<Tls>>,
     pub control: Arc<HttpControl>,
-    /// The API lists, loads and unloads them.
-    pub plugins: Arc<PluginRegistry>,
+    /// The API lists, loads and unloads the plugins through it.
+    pub protection: Arc<ProtectionWatch>,
     /// The plugins' way to the engine. It is attached once the node exists.
     pub host: Arc<NodeHost>,
 }
@@ -159,6 +159,7 @@ pub(super) fn api(
             engine.clone(),
             &config.node.data_dir,
             connectors,
+            local.protection.protections.clone(),
         )),
         peers: peers.collect::<Result<_, _>>()?,
         identity,
@@ -181,9 +182,11 @@ fn api_config(config: &Config, http: &HttpSettings) -> ApiConfig {
         .chain(config.mqtt.server_reference.clone())
         .chain([machine])
         .collect();
+    let users_require_login = !config.listeners_by_default().is_empty();
     let (requires_login, config) = (config.mqtt.require_login, &config.http);
     ApiConfig {
         requires_login,
+        users_require_login,
         host_names,
         rmqtt_answers,
         http_bearer_token: http.token.clone(),

@@ -5,7 +5,8 @@ mod clients;
 use super::watching;
 use super::{
     connectors::NodeConnectors, connectors_view, drain, latencies::Latencies,
-    member_status::Posture, plugins::HttpControl, sampling::Sampler, vitals,
+    member_status::Posture, plugins::HttpControl, protection_watch::ProtectionWatch,
+    sampling::Sampler, vitals,
 };
 use futures::{future::join_all, stream};
 use parking_lot::Mutex;
@@ -44,6 +45,7 @@ const LISTENER_EVENTS_PER_SECOND: u32 = 1_000;
 pub(super) struct LocalNode {
     pub(super) engine: Arc<Engine>,
     pub(super) plugins: Arc<PluginRegistry>,
+    pub(super) protection: Arc<ProtectionWatch>,
     pub(super) data_dir: PathBuf,
     pub(super) posture: Posture,
     started: Instant,
@@ -72,7 +74,7 @@ impl LocalNode {
 
     pub fn new(
         engine: Arc<Engine>,
-        plugins: Arc<PluginRegistry>,
+        protection: Arc<ProtectionWatch>,
         loaded: &Loaded,
         sampler: Arc<Sampler>,
         phase: watch::Receiver<Phase>,
@@ -82,7 +84,8 @@ impl LocalNode {
         LocalNode {
             settings: super::settings_view::report(loaded, &engine),
             engine,
-            plugins,
+            plugins: protection.plugins.clone(),
+            protection,
             data_dir: loaded.config.node.data_dir.clone(),
             posture: Posture::new(loaded, http),
             started: Instant::now(),
@@ -272,7 +275,7 @@ impl Node for LocalNode {
             PluginCommand::Reload => Command::Reload,
         };
         Box::pin(async move {
-            self.plugins
+            self.protection
                 .command(&plugin, command)
                 .await
                 .map_err(plugin_error)

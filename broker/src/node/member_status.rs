@@ -1,14 +1,8 @@
 //! This node's part of the responses of `/cluster` and `/cluster/doctor`.
 
 use super::{
-    budget_watch, certificates, drain,
-    fingerprints::Fingerprints,
-    listener_reports,
-    local::LocalNode,
-    longest_queues,
-    plugins::HttpControl,
-    protections::{OfAccounts, Protections},
-    queue_view,
+    budget_watch, certificates, drain, fingerprints::Fingerprints, listener_reports,
+    local::LocalNode, longest_queues, plugins::HttpControl, queue_view,
 };
 use raftmq_api::node::{
     CertificateState, ClientLoss, FlushState, InspectReply, LinkState, MemberState,
@@ -37,7 +31,6 @@ pub(super) struct Posture {
     http: Arc<HttpControl>,
     heartbeat: Duration,
     listeners: Listeners,
-    protections: Protections,
     fingerprints: Fingerprints,
 }
 
@@ -45,7 +38,6 @@ impl Posture {
     pub fn new(loaded: &Loaded, http: Arc<HttpControl>) -> Posture {
         let config = &loaded.config;
         Posture {
-            protections: Protections::new(loaded),
             shared_settings: config.shared_settings(),
             http,
             heartbeat: config.cluster.heartbeat,
@@ -66,38 +58,10 @@ impl LocalNode {
         self.posture.fingerprints.of(&cluster_id, digests).await
     }
 
-    async fn lost_protections(&self) -> Vec<raftmq_proto::v1::LostProtection> {
-        let requires_login = self
-            .engine
-            .store
-            .table()
-            .read()
-            .accounts()
-            .policy()
-            .requires_login;
-        let protections = self.posture.protections.clone();
-        let http = self.posture.http.clone();
-        let data_dir = self.data_dir.clone();
-        // Without a lease, the accounts may be outdated, and must not remove a marker.
-        let is_current = self.engine.lease.is_held();
-        let examining = tokio::task::spawn_blocking(move || {
-            let accounts = OfAccounts {
-                requires_login: requires_login && is_current,
-                has_tokens: super::api_tokens::existed(&data_dir),
-            };
-            protections.remember(&http, accounts);
-            protections.lost(&http, accounts)
-        });
-        // The task fails only while the node stops.
-        examining.await.unwrap_or_default()
-    }
-
     pub(super) async fn inspection(&self) -> InspectReply {
         let (engine, posture) = (&self.engine, &self.posture);
         let share_members = longest_queues::of_share_members(engine, &self.progress).await;
         let clients = engine.client_evidence().await;
-        let policy = engine.store.table().read().accounts().policy().clone();
-        self.plugins.follow_policy(&policy).await;
         let http = posture.http.settings();
         let has_tokens = super::api_tokens::remember(engine, &self.data_dir).await;
         let status = engine.store.status();
@@ -153,7 +117,7 @@ impl LocalNode {
             plugin_notices: self.plugins.notices().await,
             access_fingerprints: self.access_fingerprints().await,
             peers_outside: peers_outside(engine),
-            lost_protections: self.lost_protections().await,
+            lost_protections: Vec::from_iter(self.protection.protections.lost_token()),
             protocol_version: engine.store.peer_versions().own().newest_version,
             protocol_in_use: Some(protocol_in_use(engine)),
             queues: Some(queue_view::state(engine)),

@@ -9,6 +9,7 @@ mod certificates;
 mod cleanup;
 mod client_row;
 mod clock_source;
+mod closed_listeners;
 mod connectors;
 mod connectors_view;
 mod control;
@@ -35,6 +36,7 @@ mod plugins;
 mod preparation;
 pub(crate) mod private_files;
 mod progress;
+mod protection_watch;
 mod protections;
 mod query_threads;
 mod queue_view;
@@ -63,7 +65,8 @@ use tokio::{sync::watch, task::JoinHandle};
 
 pub(crate) use connectors::targets;
 pub use http::HttpEndpoint;
-pub use preparation::check;
+pub use preparation::{check, check_converted};
+pub(crate) use protection_watch::PLUGIN_LOADS_APPLIED_AFTER;
 pub use start_error::StartError;
 
 /// A running node.

@@ -6,14 +6,17 @@
 use super::{
     data_dir, http,
     plugins::{HttpControl, NodeHost},
+    protections::{Protections, Substitutes},
     start_error::StartError,
 };
-use raftmq_config::{Config, ListenerConfig, Loaded, Origin, Peer as Member, SocketKind};
+use raftmq_config::{
+    Config, ListenerConfig, Loaded, Origin, Peer as Member, PluginsConfig, SocketKind,
+};
 use raftmq_connector_rmqtt::RmqttBridges;
 use raftmq_engine::ClusterPort;
 use raftmq_engine::store_config;
 use raftmq_net::listener::{self, Listener};
-use raftmq_plugin_api::{Entrance, Note};
+use raftmq_plugin_api::Note;
 use raftmq_plugins::{Deployment, PluginRegistry, Setup};
 use raftmq_store::{Dialer, Identity, OpenError, Store};
 use raftmq_tls::Tls;
@@ -28,6 +31,7 @@ pub(super) struct Preparation {
     pub later_listeners: mpsc::Receiver<TcpListener>,
     pub host: Arc<NodeHost>,
     pub plugins: PluginRegistry,
+    pub protections: Arc<Protections>,
     pub bridges: RmqttBridges,
     pub listeners: Vec<Arc<Listener>>,
     pub notes: Vec<Note>,
@@ -69,7 +73,9 @@ impl Preparation {
             return Err(StartError::all(problems));
         };
         notes.extend(of_upgrade);
-        notes.extend(super::protections::Protections::new(loaded).notes(&http_control));
+        let protections = Arc::new(Protections::new(loaded, http_control.clone()));
+        let substitutes = Substitutes::of_plugins(&plugins.extensions().current());
+        notes.extend(protections.notes(substitutes));
         notes.extend(loaded.data_dir_warning().map(Note::warning));
         notes.extend(config.remarks().into_iter().map(Note::info));
         notes.extend(config.memory_warning().map(Note::warning));
@@ -80,6 +86,7 @@ impl Preparation {
             later_listeners,
             host,
             plugins,
+            protections,
             bridges,
             listeners,
             notes,
@@ -92,10 +99,29 @@ impl Preparation {
 /// # Errors
 /// Everything that would keep the node from starting.
 pub fn check(loaded: &Loaded) -> Result<Vec<Note>, StartError> {
+    notes_of(loaded, |preparation| preparation.notes)
+}
+
+/// Like [`check`], for the files that `raftmq convert` has made for a new cluster.
+///
+/// # Errors
+/// Everything that would keep the node from starting.
+pub fn check_converted(loaded: &Loaded) -> Result<Vec<Note>, StartError> {
+    notes_of(loaded, |preparation| {
+        let extensions = preparation.plugins.extensions().current();
+        let mut notes = preparation.notes;
+        notes.extend(super::closed_listeners::notes(&loaded.config, &extensions));
+        notes
+    })
+}
+
+fn notes_of(
+    loaded: &Loaded,
+    select: impl FnOnce(Preparation) -> Vec<Note>,
+) -> Result<Vec<Note>, StartError> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().map_err(StartError::Thread)?;
-    let mut notes = runtime
-        .block_on(async { Preparation::new(loaded).map(|preparation| preparation.notes) })?;
+    let mut notes = runtime.block_on(async { Preparation::new(loaded).map(select) })?;
     // A listener that starts logs its own.
     notes.extend(super::certificates::takeovers(&loaded.config));
     Ok(notes)
@@ -110,9 +136,9 @@ fn plugins(
     let beside = loaded.file.as_deref().and_then(std::path::Path::parent);
     let deployment = Deployment {
         dir: config.plugins.dir.clone(),
-        is_dir_given: loaded.origin("plugins.dir") != Origin::Default,
+        is_dir_required: config.plugins.dir != PluginsConfig::default().dir,
         wrong_dirs: beside.map_or(Vec::new(), |dir| vec![dir.join("plugins"), dir.to_owned()]),
-        entrances: Entrance::all(loaded),
+        token_listeners: raftmq_plugins::TokenListener::all(config),
         offers_retain: config.mqtt.retain_available,
         startups: config.plugins.default_startups.clone(),
         disabled: config.plugins.disabled_default_startups.clone(),
@@ -121,11 +147,10 @@ fn plugins(
         is_compatibility_given: loaded.origin("node.compatibility") != Origin::Default,
     };
     let members = config.members();
-    let anonymous = config.mqtt.allow_anonymous.into();
     let setup = Setup {
         host: host.clone(),
         compatibility: config.node.compatibility,
-        anonymous,
+        allows_anonymous: config.mqtt.allow_anonymous == Some(true),
         members: members.iter().map(|member| member.to_string()).collect(),
     };
     let (all, bridges) = super::plugins::all(&setup, http.clone());

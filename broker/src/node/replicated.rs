@@ -2,8 +2,8 @@
 
 use super::{
     accounts, api_tokens::TokenWatch, bans, cleanup, client_row, connectors::NodeConnectors,
-    connectors_view::NodeConnectorsView, drain, health, listing, offline_subscriptions, queue_view,
-    retained, sessions::TableSessions, streams::NodeStreams,
+    connectors_view::NodeConnectorsView, drain, health, listing, offline_subscriptions,
+    protections::Protections, queue_view, retained, sessions::TableSessions, streams::NodeStreams,
 };
 use futures::future::BoxFuture;
 use raftmq_accounts::{Accounts, Directory};
@@ -27,14 +27,21 @@ pub(super) struct TableView {
     engine: Arc<Engine>,
     directory: Arc<dyn Directory>,
     tokens: TokenWatch,
+    protections: Arc<Protections>,
     sessions: TableSessions,
     streams: NodeStreams,
     connectors: NodeConnectorsView,
 }
 
 impl TableView {
-    pub fn new(engine: Arc<Engine>, data_dir: &Path, connectors: NodeConnectors) -> TableView {
+    pub fn new(
+        engine: Arc<Engine>,
+        data_dir: &Path,
+        connectors: NodeConnectors,
+        protections: Arc<Protections>,
+    ) -> TableView {
         TableView {
+            protections,
             directory: accounts::directory(&engine),
             tokens: TokenWatch::start(&engine, data_dir),
             sessions: TableSessions(engine.clone()),
@@ -428,6 +435,11 @@ impl ReplicatedView for TableView {
         let table = self.engine.store.table().read();
         let (_, node) = table.nodes().find(|(id, _)| id.0 == node_id)?;
         (!node.is_up).then_some(node.since_ms)
+    }
+
+    fn lost_token(&self) -> Option<String> {
+        let lost = self.protections.lost_token()?;
+        Some(format!("{} {}", lost.message, lost.fix))
     }
 
     fn steers_clients_away(&self) -> bool {

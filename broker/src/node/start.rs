@@ -13,6 +13,7 @@ use super::{
     local::LocalNode,
     preparation::Preparation,
     private_files,
+    protection_watch::ProtectionWatch,
     query_threads::QueryThreads,
     sampling::Sampler,
     start_error::StartError,
@@ -41,6 +42,7 @@ impl Node {
             later_listeners,
             host,
             mut plugins,
+            protections,
             bridges,
             listeners,
             notes,
@@ -73,6 +75,7 @@ impl Node {
         // Queued messages that version 0.1.0 left on this node. `raftmq_legacy::run` imports them.
         let journal = raftmq_legacy::load(&config.node.data_dir, engine.store.identity()).await?;
         let plugins = Arc::new(plugins);
+        let protection = ProtectionWatch::new(engine.clone(), plugins.clone(), protections);
         for listener in &engine.listeners[1..] {
             tracing::info!(
                 listener = &*listener.name,
@@ -91,7 +94,7 @@ impl Node {
             later: later_listeners,
             tls,
             control: http_control,
-            plugins: plugins.clone(),
+            protection,
             host,
         };
         let http_endpoint = http.endpoint(&config.node.data_dir);
@@ -259,7 +262,7 @@ fn servers(
     ));
     let node = LocalNode::new(
         engine.clone(),
-        http.plugins.clone(),
+        http.protection.clone(),
         loaded,
         sampler.clone(),
         phase.clone(),
@@ -274,6 +277,10 @@ fn servers(
     let stopping = &engine.stopping;
     let periodic = [
         ("gauges", sampler.run().boxed()),
+        (
+            "the watch of the protections",
+            http.protection.clone().run().boxed(),
+        ),
         (
             "free memory",
             super::memory::give_back(super::memory::interval(config), engine.ended.clone()).boxed(),

@@ -333,8 +333,15 @@ impl Parts {
         queue: &ProposalQueue,
         mut formed: watch::Receiver<Formation>,
     ) -> [JoinHandle<()>; 3] {
+        // A recovered node has a report without a life. It shows which files the node has had, and must stay.
+        let own = self.local.node_id.into();
+        let has_report = self.followers.table.read().fingerprints_of(own).is_some();
         let life = LifeCycle {
-            fingerprints: self.config.fingerprints.clone(),
+            fingerprints: if has_report {
+                Vec::new()
+            } else {
+                self.config.fingerprints.clone()
+            },
             local: Arc::clone(&self.local),
             lives: self.followers.lives.clone(),
             queue: queue.clone(),

@@ -103,6 +103,12 @@ fn answering(
 ) -> Option<Finding> {
     let id = node.id;
     let health = node.health();
+    if health.state == NodeState::Locked {
+        let message = format!("Node {id} takes no clients: {}.", health.problem);
+        let finding = Finding::new(Severity::Critical, "node_locked", message).at(id);
+        let fix = format!("{}.", health.advice.unwrap_or_default());
+        return Some(finding.shown_by("reason", health.problem).fixed_by(fix));
+    }
     // Without a quorum no node serves, and a slow leader makes healthy nodes unready for moments.
     let is_victim = !view.has_quorum()
         || (answer.leader != id && super::slow_nodes::is_slow(evidence, answer.leader));
@@ -188,6 +194,18 @@ mod tests {
             "{}",
             found.fix
         );
+    }
+
+    #[test]
+    fn a_locked_node_is_reported_with_its_own_words() {
+        let health = NodeHealth::new(NodeState::Locked, "it has no rules").advising("Write them");
+        let found = with_third(node(3, |answer| set_health(answer, health.clone())));
+        assert_eq!(
+            (found.code, found.severity),
+            ("node_locked", Severity::Critical)
+        );
+        assert_eq!(found.message, "Node 3 takes no clients: it has no rules.");
+        assert_eq!(found.fix, "Write them.");
     }
 
     #[test]

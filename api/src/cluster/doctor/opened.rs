@@ -1,4 +1,5 @@
-//! Nodes that required authentication, and have started without it although no setting says so.
+//! Nodes whose API required a token, and that run without it although no setting says so. A node that has lost its logins
+//! is locked, which `nodes` reports.
 
 use std::collections::BTreeMap;
 

@@ -19,7 +19,7 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
         Some(Outage::TooFewCurrent | Outage::NoLeader) => Some(interruption(evidence, &service)),
         Some(Outage::AllDrained) => {
             let finding = Finding::new(Severity::Critical, "all_drained", &service.text);
-            Some(with_undrain(finding, evidence, &view))
+            with_undrain(finding, evidence, &view)
         }
         None => too_few_members(evidence, &service).or_else(|| last_taker(evidence, &view)),
     };
@@ -32,13 +32,17 @@ fn last_taker(evidence: &Evidence, view: &ClusterView) -> Option<Finding> {
     let id = view.voters.iter().find(is_last)?;
     let message = format!("Only node {id} takes clients: its failure stops the service.");
     let finding = Finding::new(Severity::Warning, "one_node_takes_clients", message);
-    Some(with_undrain(finding, evidence, view))
+    with_undrain(finding, evidence, view)
 }
 
-fn with_undrain(finding: Finding, evidence: &Evidence, view: &ClusterView) -> Finding {
+/// `None` if locked nodes are the only cause, because each has a finding of its own.
+fn with_undrain(finding: Finding, evidence: &Evidence, view: &ClusterView) -> Option<Finding> {
     let drained = view.in_state(NodeState::Drained);
+    if drained.is_empty() && !view.in_state(NodeState::Locked).is_empty() {
+        return None;
+    }
     let fix = evidence.words(Remedy::Undrain(&drained));
-    finding.shown_by("drained", drained).fixed_by(fix)
+    Some(finding.shown_by("drained", drained).fixed_by(fix))
 }
 
 fn counted(finding: Finding, service: &Service) -> Finding {

@@ -1,6 +1,5 @@
 //! Test fixtures: a cluster of three healthy nodes, and variations of it.
 
-use raftmq_proto::v1::HealthReport;
 use raftmq_proto::versions::{Speaker, Spoken};
 use raftmq_store::health::{NodeHealth, NodeState};
 
@@ -63,12 +62,7 @@ pub(crate) fn node(id: u64, change: impl FnOnce(&mut InspectReply)) -> NodeEvide
 /// Makes a node report this health.
 pub(crate) fn set_health(answer: &mut InspectReply, health: NodeHealth) {
     answer.not_ready = health.to_string();
-    answer.health = Some(HealthReport {
-        state: health.state.word().into(),
-        problem: health.problem,
-        advice: health.advice,
-        ..Default::default()
-    });
+    answer.health = Some(health.report(0));
 }
 
 /// The change that puts a node into this state, with a problem and without advice.

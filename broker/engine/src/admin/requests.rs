@@ -52,6 +52,10 @@ pub async fn publish(engine: &Arc<Engine>, admin: AdminPublication) -> Result<()
             "this node takes no messages (mqtt.closed)".to_owned(),
         ));
     }
+    if let Some(locked) = engine.entrance.lockouts.health() {
+        let why = format!("this node takes no messages: {locked}");
+        return Err(PublishError::NotServing(why));
+    }
     let properties = encode_properties(&admin).map_err(PublishError::Refused)?;
     let qos = u8::try_from(admin.qos).ok().and_then(QoS::from_number);
     let qos = qos.ok_or_else(|| PublishError::Refused("QoS above 2".to_owned()))?;

@@ -8,6 +8,7 @@ use super::{authorize::Refusal, handshake::receive};
 use crate::node::engine::Engine;
 use raftmq_mqtt::codec::Version;
 use raftmq_net::transport::Transport;
+use raftmq_store::health::NodeState;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -47,6 +48,12 @@ impl ServingWait {
         }
         if let Some(refusal) = redirect(engine, version) {
             return Err(refusal);
+        }
+        if let Some(locked) = engine.entrance.lockouts.health()
+            && locked.state == NodeState::Locked
+        {
+            let why = format!("this node takes no clients: {}", locked.problem);
+            return Err(Refusal::try_again(why));
         }
         let Ok(_place) = engine.entrance.held_connects.try_acquire() else {
             return Err(Refusal::try_again(

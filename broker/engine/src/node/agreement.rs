@@ -3,7 +3,7 @@
 //! Each node reports the fingerprints of its files to the table. A node compares its own present files with the reports
 //! of the others, so a reload closes the gate at once.
 
-use super::engine::Engine;
+use super::{engine::Engine, lockout::LockoutCause};
 use raftmq_plugin_api::{Agreement, Extensions, FileReport, Fingerprint};
 use raftmq_proto::v1;
 use raftmq_store::table::{NodeId, Table};
@@ -58,6 +58,18 @@ impl Engine {
         let is_due = text.len() <= RULE_TEXT_BYTES_MAX
             && others.any(|report| matches!(report, FileReport::Has(hash) if hash != *own));
         is_due.then_some(text)
+    }
+
+    /// Whether this node may have lost a plugin that its report names. The report is then the only memory of that plugin,
+    /// and the node's files must decide nothing. Locks the table.
+    pub(crate) fn may_have_lost_files(&self) -> bool {
+        let lockouts = &self.entrance.lockouts;
+        let is_in_doubt =
+            lockouts.has(LockoutCause::UncheckedPlugins) || lockouts.has(LockoutCause::LostPlugin);
+        is_in_doubt && {
+            let table = self.store.table().read();
+            table.fingerprints_of(NodeId(self.node_id)).is_some()
+        }
     }
 
     /// The command that brings this node's report up to date, if it needs one. Locks the table.

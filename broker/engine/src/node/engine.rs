@@ -101,7 +101,10 @@ impl Engine {
 
     /// Whether a CONNECT is handled now. Otherwise it is held or redirected.
     pub(crate) fn answers_connects(&self) -> bool {
-        self.lease.is_held() && self.draining.order().is_none() && !*self.stopping.borrow()
+        self.lease.is_held()
+            && self.draining.order().is_none()
+            && !*self.stopping.borrow()
+            && !self.entrance.lockouts.is_locked()
     }
 
     /// Whether this node is drained, and can name another one to MQTT 5 clients.

@@ -1,5 +1,6 @@
 //! The limits and checks that a connection passes before it has a session.
 
+use super::lockout::Lockouts;
 use raftmq_net::{
     connection_limit::ConnectionLimit,
     connection_memory::ConnectionMemory,
@@ -13,6 +14,8 @@ use tokio::sync::Semaphore;
 pub struct Entrance {
     /// Closed while the node takes no clients.
     pub ports: Ports,
+    /// The causes for which the node takes no clients at all.
+    pub lockouts: Lockouts,
     /// Limits the number of connections.
     pub admission: ConnectionLimit,
     /// Decide when a TLS handshake begins.

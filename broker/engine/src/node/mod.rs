@@ -11,6 +11,7 @@
 //! | `agreement` | keeps a node with other plugin files than the majority's from deleting data |
 //! | `account_news` | the changes of accounts that a shard has not applied yet |
 //! | `draining`, `entrance`, `disk_watch` | reasons to refuse a client: a drain, the limits on connections, a full disk |
+//! | `lockout` | keeps all clients out of a node that cannot protect them |
 //! | `moves` | the clients that have moved between nodes |
 //! | `strikes` | the connections that a questionable text has ended |
 //! | `visit_budget` | how much a thread may do for a shard that it does not run |
@@ -36,6 +37,7 @@ pub(crate) mod events;
 pub(crate) mod fatal;
 pub(crate) mod ids;
 pub(crate) mod link;
+pub(crate) mod lockout;
 pub(crate) mod mailbox;
 pub(crate) mod metrics;
 mod moves;

@@ -1,12 +1,17 @@
 //! Persists operators' load and unload commands across restarts.
 //!
 //! A command is stored with the plugin's configured state at that time. If the configured state changes later, the
-//! configuration wins and the command is deleted. A command that agrees with the configuration is not stored.
+//! configuration wins and the command is deleted. A command that agrees with the configuration is not stored, except the
+//! unload of a plugin that controls access: it says that the node is meant to do without.
+//!
+//! The table has the commands, too. The file serves the time before a node knows the table, and a cluster of protocol 18.
 
+use super::protection::controls_access;
 use crate::passwords::replace_file;
+use raftmq_proto::v1::{PluginConfigured, PluginLoad, ReportPluginLoads};
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     path::{Path, PathBuf},
 };
@@ -73,19 +78,57 @@ impl Kept {
         let is_newly_named = (self.configured, now) == (Configured::ByFile, Configured::ByName);
         self.configured.activity() != now.activity() || is_newly_named
     }
+
+    /// Reads the form of the table.
+    pub fn from_stored(load: &PluginLoad) -> Kept {
+        Kept {
+            wanted: if load.is_loaded {
+                Activity::Active
+            } else {
+                Activity::Inactive
+            },
+            configured: match load.configured() {
+                PluginConfigured::Unspecified => Configured::Inactive,
+                PluginConfigured::ByFile => Configured::ByFile,
+                PluginConfigured::ByName => Configured::ByName,
+            },
+        }
+    }
+
+    fn stored(self, plugin: &str) -> PluginLoad {
+        let configured = match self.configured {
+            Configured::Inactive => PluginConfigured::Unspecified,
+            Configured::ByFile => PluginConfigured::ByFile,
+            Configured::ByName => PluginConfigured::ByName,
+        };
+        PluginLoad {
+            plugin: plugin.to_owned(),
+            is_loaded: self.wanted.is_active(),
+            configured: configured.into(),
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
 struct Format {
     format_version: u32,
     plugins: BTreeMap<String, Kept>,
+    /// Without this field, the table has none of the commands.
+    unreported: Option<BTreeSet<String>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Content {
+    plugins: BTreeMap<String, Kept>,
+    /// The plugins whose last change the table does not have.
+    unreported: BTreeSet<String>,
 }
 
 /// The stored commands of a node.
 #[derive(Debug)]
 pub(crate) struct Commands {
     path: PathBuf,
-    plugins: BTreeMap<String, Kept>,
+    content: Content,
 }
 
 impl Commands {
@@ -98,16 +141,16 @@ impl Commands {
         let damaged = |why: String| {
             format!(
                 "{}: {why}. The file says which plugins were loaded and unloaded over the HTTP API: restore it, or \
-                 delete it and give these commands again",
+                 delete it and compare raftmq ctl plugins after the start",
                 path.display()
             )
         };
-        let plugins = match fs::read(&path) {
-            Ok(text) => plugins(&text).map_err(damaged)?,
-            Err(error) if is_absent(&error) => BTreeMap::new(),
+        let content = match fs::read(&path) {
+            Ok(text) => content(&text).map_err(damaged)?,
+            Err(error) if is_absent(&error) => Content::default(),
             Err(error) => return Err(format!("{}: cannot be read: {error}", path.display())),
         };
-        Ok(Commands { path, plugins })
+        Ok(Commands { path, content })
     }
 
     pub fn path(&self) -> &Path {
@@ -116,12 +159,12 @@ impl Commands {
 
     /// The last command for a plugin.
     pub fn about(&self, plugin: &str) -> Option<Kept> {
-        self.plugins.get(plugin).copied()
+        self.content.plugins.get(plugin).copied()
     }
 
     /// Names of all plugins with a command.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.plugins.keys().map(String::as_str)
+        self.content.plugins.keys().map(String::as_str)
     }
 
     /// Stores a command. It is on disk when this returns.
@@ -129,36 +172,80 @@ impl Commands {
     /// # Errors
     /// The write failed. The old commands remain.
     pub fn keep(&mut self, plugin: &str, kept: Kept) -> io::Result<()> {
-        let mut plugins = self.plugins.clone();
-        match kept.wanted == kept.configured.activity() {
-            true => plugins.remove(plugin),
-            false => plugins.insert(plugin.to_owned(), kept),
-        };
-        self.replace(plugins)
+        let mut content = self.content.clone();
+        let is_waiver = controls_access(plugin) && !kept.wanted.is_active();
+        if kept.wanted == kept.configured.activity() && !is_waiver {
+            content.plugins.remove(plugin);
+        } else {
+            content.plugins.insert(plugin.to_owned(), kept);
+        }
+        content.unreported.insert(plugin.to_owned());
+        self.replace(content)
     }
 
-    /// Deletes the commands for these plugins.
+    /// Deletes the commands for these plugins, here and with the next report in the table.
     ///
     /// # Errors
     /// As [`Self::keep`].
     pub fn forget(&mut self, forgotten: &[&str]) -> io::Result<()> {
-        let mut plugins = self.plugins.clone();
-        plugins.retain(|name, _| !forgotten.contains(&&**name));
-        self.replace(plugins)
+        let mut content = self.content.clone();
+        for plugin in forgotten {
+            content.plugins.remove(*plugin);
+            content.unreported.insert((*plugin).to_owned());
+        }
+        self.replace(content)
     }
 
-    fn replace(&mut self, plugins: BTreeMap<String, Kept>) -> io::Result<()> {
-        if plugins == self.plugins {
-            return Ok(());
+    /// Whether the table lacks the last change for a plugin.
+    pub fn is_unreported(&self, plugin: &str) -> bool {
+        self.content.unreported.contains(plugin)
+    }
+
+    /// For a table that knows nothing of this node's commands.
+    pub fn count_all_as_unreported(&mut self) {
+        let Content {
+            plugins,
+            unreported,
+        } = &mut self.content;
+        unreported.extend(plugins.keys().cloned());
+    }
+
+    /// The changes that the table lacks, if there are any.
+    pub fn due_report(&self) -> Option<ReportPluginLoads> {
+        let mut report = ReportPluginLoads::default();
+        for plugin in &self.content.unreported {
+            match self.about(plugin) {
+                Some(kept) => report.changed.push(kept.stored(plugin)),
+                None => report.forgotten.push(plugin.clone()),
+            }
         }
+        (!self.content.unreported.is_empty()).then_some(report)
+    }
+
+    /// Records that the table has the [`due_report`](Self::due_report). If the write fails, the next start repeats it.
+    pub fn mark_reported(&mut self) {
+        self.content.unreported.clear();
+        if let Err(error) = self.write(&self.content) {
+            tracing::warn!(%error, path = ?self.path, "cannot record that the cluster has the plugins' commands");
+        }
+    }
+
+    fn replace(&mut self, content: Content) -> io::Result<()> {
+        if content != self.content {
+            self.write(&content)?;
+            self.content = content;
+        }
+        Ok(())
+    }
+
+    fn write(&self, content: &Content) -> io::Result<()> {
         let format = Format {
             format_version: FORMAT_VERSION,
-            plugins,
+            plugins: content.plugins.clone(),
+            unreported: Some(content.unreported.clone()),
         };
         let text = serde_json::to_string_pretty(&format).map_err(io::Error::other)?;
-        replace_file(&self.path, &(text + "\n"))?;
-        self.plugins = format.plugins;
-        Ok(())
+        replace_file(&self.path, &(text + "\n"))
     }
 }
 
@@ -170,7 +257,7 @@ fn is_absent(error: &io::Error) -> bool {
     )
 }
 
-fn plugins(text: &[u8]) -> Result<BTreeMap<String, Kept>, String> {
+fn content(text: &[u8]) -> Result<Content, String> {
     #[derive(Deserialize)]
     struct Version {
         format_version: u32,
@@ -183,7 +270,11 @@ fn plugins(text: &[u8]) -> Result<BTreeMap<String, Kept>, String> {
         ));
     }
     let format: Format = serde_json::from_slice(text).map_err(damaged)?;
-    Ok(format.plugins)
+    let all = || format.plugins.keys().cloned().collect();
+    Ok(Content {
+        unreported: format.unreported.unwrap_or_else(all),
+        plugins: format.plugins,
+    })
 }
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
 //! One plugin of a node: its settings as they were read last, and whether it is active.
 
 use super::{
-    mistakes::controls_access,
     overlay::{self, Override},
+    protection::{self, controls_access},
     registry::CommandError,
-    startup::Deployment,
+    startup::{ACCESS_RULES, Deployment},
 };
-use raftmq_plugin_api::{Extensions, Plugin, Prepared, file, ignored_settings};
+use raftmq_plugin_api::{Extensions, Plugin, Prepared, Unmatched, file, ignored_settings};
 use raftmq_proto::v1::{PluginNotice, PluginNoticeKind, PluginRow};
 use std::collections::BTreeMap;
 
@@ -109,6 +109,34 @@ impl Entry {
         })
     }
 
+    /// As [`Self::read`], for a plugin that is to be active.
+    ///
+    /// # Errors
+    /// A setting is invalid, or the file of the access rules has none, as after a failed copy.
+    pub fn read_for_use(&self, deployment: &Deployment) -> Result<Reading, String> {
+        let reading = self.read(deployment)?;
+        self.check_rules(&reading, deployment)?;
+        Ok(reading)
+    }
+
+    fn check_rules(&self, reading: &Reading, deployment: &Deployment) -> Result<(), String> {
+        if self.plugin.name() != ACCESS_RULES || !reading.had_file {
+            return Ok(());
+        }
+        let mut extensions = Extensions::default();
+        reading.prepared.extend(&mut extensions);
+        let decides_nothing = extensions.access.is_some_and(|access| {
+            access.rules.is_empty() && access.unmatched == Unmatched::Allowed
+        });
+        if !reading.is_blank && !decides_nothing {
+            return Ok(());
+        }
+        Err(format!(
+            "{} has no rules. Write them or, to allow everything on purpose, write rules = [[\"allow\", \"all\"]]",
+            deployment.file_of(ACCESS_RULES).display()
+        ))
+    }
+
     pub fn keep(&mut self, reading: Reading) {
         self.own_remarks = reading.prepared.remarks();
         self.prepared = Some(reading.prepared);
@@ -119,11 +147,15 @@ impl Entry {
         self.is_emptied = false;
     }
 
-    /// Reads the file again, and applies it.
+    /// Reads the file again, and applies it. For an active plugin, `check` can refuse the new settings.
     ///
     /// # Errors
     /// The file is invalid or gone. Or it controls access and has become empty, as after a failed copy.
-    pub fn reload(&mut self, deployment: &Deployment) -> Result<(), String> {
+    pub fn reload(
+        &mut self,
+        deployment: &Deployment,
+        check: impl FnOnce(&Reading) -> Result<(), String>,
+    ) -> Result<(), String> {
         self.check_file(deployment)?;
         let (reading, name) = (self.read(deployment)?, self.plugin.name());
         if self.active && controls_access(name) && reading.is_blank && !self.is_blank {
@@ -133,6 +165,11 @@ impl Entry {
                 "{}: the file has no settings, so the old ones stay in effect",
                 file.display()
             ));
+        }
+        if self.active {
+            self.check_rules(&reading, deployment)
+                .inspect_err(|_| self.is_emptied = true)?;
+            check(&reading)?;
         }
         self.apply(reading);
         Ok(())
@@ -150,7 +187,7 @@ impl Entry {
         }
         let file = deployment.file_of(name);
         Err(format!(
-            "{}: the file is gone; put it back, or restart the node without it",
+            "{}: the file is gone; put it back, or unload the plugin",
             file.display()
         ))
     }
@@ -167,6 +204,7 @@ impl Entry {
     pub fn extend(&self, extensions: &mut Extensions) {
         if let (true, Some(prepared)) = (self.active, &self.prepared) {
             prepared.extend(extensions);
+            protection::report(self.plugin.name(), extensions);
         }
     }
 

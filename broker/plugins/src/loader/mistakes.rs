@@ -1,4 +1,4 @@
-//! Finds mistakes with which a node starts, but admits or allows more than its operator has meant to.
+//! Finds mistakes in the files of rules and logins. Some stop a start, and the node starts with the others.
 //!
 //! `raftmq check`, the log and the doctor all show this one list. A plugin that `plugins.disabled_default_startups`
 //! names is inactive on purpose, and causes no finding.
@@ -6,25 +6,19 @@
 use super::{
     commands::Commands,
     entry::{Entries, Entry},
-    open_topics,
-    startup::{ACCESS_RULES, Deployment, is_there},
+    protection::{checks_logins, controls_access},
+    startup::{ACCESS_RULES, Deployment, SERVER, is_there},
     unused_files,
 };
 use raftmq_mqtt::text::shell_word;
-use raftmq_plugin_api::{Extensions, Logins, Note, Unmatched, file};
+use raftmq_plugin_api::{Extensions, Note, Unmatched, file};
 use raftmq_proto::v1::{PluginNotice, PluginNoticeKind};
 use std::path::PathBuf;
 
 const PASSWORDS: &str = "rmqtt-auth-file";
-const SERVER: &str = "rmqtt-auth-http";
 /// The setting of [`SERVER`] that makes it decide on topics.
 const ACCESS_REQUEST: &str = "http_acl_req";
 const RETAINER: &str = "rmqtt-retainer";
-
-/// Whether the plugin decides who may connect, or what a client may do.
-pub(super) fn controls_access(plugin: &str) -> bool {
-    plugin == ACCESS_RULES || plugin.contains("-auth-")
-}
 
 /// The mistake as `raftmq check` prints it, and as the node logs it.
 pub(super) fn note(mistake: &PluginNotice) -> Note {
@@ -41,8 +35,6 @@ pub(super) struct Survey<'a> {
     pub entries: &'a Entries,
     pub commands: &'a Commands,
     pub extensions: &'a Extensions,
-    /// The unconfirmed ways in without a verified login.
-    pub ways_in: &'a [PluginNotice],
 }
 
 impl Survey<'_> {
@@ -50,7 +42,7 @@ impl Survey<'_> {
     pub fn mistakes(&self) -> Vec<PluginNotice> {
         let mut found = Vec::from_iter(self.missing_dir());
         for (name, entry) in self.entries {
-            if controls_access(name) && self.is_missed(name) {
+            if controls_access(name) && is_missed(self.deployment, self.entries, name) {
                 found.extend(self.unread_file(name));
                 found.extend(self.inactive(name, entry));
             } else if *name == SERVER && !self.deployment.is_disabled(name) {
@@ -58,38 +50,18 @@ impl Survey<'_> {
             }
         }
         found.extend(self.no_rules());
-        found.extend_from_slice(self.ways_in);
-        found.extend(open_topics::undecided(
-            &self.deployment.entrances,
-            self.extensions,
-        ));
         found.extend(self.no_retainer());
         found
     }
 
-    /// Whether it matters if the plugin's settings have no effect. While one login plugin is active, a further one only
-    /// admits more clients, so an example file of it opens nothing.
-    fn is_missed(&self, name: &str) -> bool {
-        let has_no_substitute =
-            [ACCESS_RULES, PASSWORDS].contains(&name) || self.extensions.logins() == Logins::Absent;
-        has_no_substitute && !self.deployment.is_disabled(name)
-    }
-
     fn missing_dir(&self) -> Option<PluginNotice> {
-        let dir = &self.deployment.dir;
-        (self.deployment.is_dir_given && !dir.exists()).then(|| {
-            let dir = dir.display();
-            critical(
-                "",
-                format!("plugins.dir names {dir}, which does not exist, so no logins or access rules come from it"),
-                "Correct plugins.dir, or create the directory. Then restart the node.".to_owned(),
-            )
-        })
+        let gap = self.deployment.missing_dir()?;
+        Some(critical("", gap.problem, format!("{}.", gap.advice)))
     }
 
     /// An access server restricts the clients of the other login plugins. Its file may also be an unused example.
     fn unasked_server(&self, entry: &Entry) -> Option<PluginNotice> {
-        let misplaced = self.misplaced_file(SERVER);
+        let misplaced = misplaced_file(self.deployment, self.entries, SERVER);
         let file = misplaced.unwrap_or_else(|| self.deployment.file_of(SERVER));
         let is_set = |text: String| {
             let mut lines = text
@@ -108,33 +80,12 @@ impl Survey<'_> {
         let found = self
             .unread_file(SERVER)
             .or_else(|| self.inactive(SERVER, entry))?;
-        let open = open_topics::open_to_any_client(&self.deployment.entrances, self.extensions);
-        let effect = open.map_or_else(String::new, |open| {
-            format!(", and every admitted client may {open}")
-        });
-        let message = format!("{}: its access server is not asked{effect}", found.message);
+        let message = format!("{}: its access server is not asked", found.message);
         Some(warning(SERVER, message, found.fix))
     }
 
-    /// A file that is meant for the plugin, but has a wrong name or is in a wrong directory.
-    fn misplaced_file(&self, name: &str) -> Option<PathBuf> {
-        let deployment = self.deployment;
-        if deployment.has_file(name) {
-            return None;
-        }
-        let places = deployment.wrong_dirs.iter();
-        let mut misplaced = places.map(|dir| dir.join(format!("{name}.toml")));
-        unused_files::misnamed(&deployment.dir, name)
-            .or_else(|| misplaced.find(|file| is_there(file)))
-    }
-
     fn unread_file(&self, name: &str) -> Option<PluginNotice> {
-        let found = self.misplaced_file(name)?;
-        let (found, wanted) = (found.display(), self.deployment.file_of(name));
-        let message = format!(
-            "{found} has no effect, because {name} reads {}",
-            wanted.display()
-        );
+        let message = why_unread(self.deployment, self.entries, name)?;
         let fix = format!(
             "Move the file there, and run raftmq ctl plugin load {name}. {}",
             way_out(name),
@@ -173,16 +124,11 @@ impl Survey<'_> {
         let access = self.extensions.access.as_ref()?;
         let has_file = self.deployment.has_file(ACCESS_RULES);
         let state = if access.rules.is_empty() && access.unmatched == Unmatched::Allowed {
-            match entry.had_file {
-                true => "has no rules, so everything is allowed",
-                false => "was not found, so everything is allowed",
-            }
-        } else if entry.had_file && entry.is_blank {
-            "is empty, so RMQTT's default rules apply, which allow nearly everything"
+            "was not found, so everything is allowed"
         } else if entry.had_file && !has_file {
-            "is gone, so the node loses its access rules when it restarts"
+            "is gone, so the node takes no clients after a restart"
         } else if entry.is_emptied {
-            "was empty at the last reload, so the node loses its access rules when it restarts"
+            "was empty at the last reload, so the node cannot restart"
         } else {
             return None;
         };
@@ -218,10 +164,58 @@ impl Survey<'_> {
     }
 
     fn is_unloaded(&self, name: &str) -> bool {
-        self.commands.about(name).is_some_and(|kept| {
-            !kept.wanted.is_active() && !kept.is_overruled(self.deployment.configured(name))
-        })
+        self.deployment.is_unloaded(name, self.commands)
     }
+}
+
+/// The files of rules or logins that have a wrong name or place. They stop a start, because the node would serve without
+/// them. A plugin that has variables, or was unloaded, has what its operator wants.
+pub(super) fn unread_files(
+    deployment: &Deployment,
+    entries: &Entries,
+    commands: &Commands,
+) -> Vec<String> {
+    let mut problems = Vec::new();
+    for (name, entry) in entries {
+        if controls_access(name)
+            && is_missed(deployment, entries, name)
+            && entry.overrides.is_empty()
+            && !deployment.is_unloaded(name, commands)
+            && let Some(why) = why_unread(deployment, entries, name)
+        {
+            problems.push(format!("{why}. Move the file there. {}", way_out(name)));
+        }
+    }
+    problems
+}
+
+/// Whether it matters if the plugin's settings have no effect. While one login plugin is active, a further one only
+/// admits more clients, so an example file of it opens nothing.
+fn is_missed(deployment: &Deployment, entries: &Entries, name: &str) -> bool {
+    let mut entries = entries.iter();
+    let has_logins = entries.any(|(name, entry)| entry.active && checks_logins(name));
+    let has_no_substitute = [ACCESS_RULES, PASSWORDS].contains(&name) || !has_logins;
+    has_no_substitute && !deployment.is_disabled(name)
+}
+
+/// A file that is meant for the plugin, but has a wrong name or is in a wrong directory.
+fn misplaced_file(deployment: &Deployment, entries: &Entries, name: &str) -> Option<PathBuf> {
+    if deployment.has_file(name) {
+        return None;
+    }
+    let plugins = Vec::from_iter(entries.keys().copied());
+    let places = deployment.wrong_dirs.iter();
+    let mut misplaced = places.map(|dir| dir.join(format!("{name}.toml")));
+    unused_files::misnamed(&deployment.dir, name, &plugins)
+        .or_else(|| misplaced.find(|file| is_there(file)))
+}
+
+fn why_unread(deployment: &Deployment, entries: &Entries, name: &str) -> Option<String> {
+    Some(format!(
+        "{} has no effect, because {name} reads {}",
+        misplaced_file(deployment, entries, name)?.display(),
+        deployment.file_of(name).display()
+    ))
 }
 
 fn way_out(name: &str) -> String {

@@ -4,17 +4,20 @@
 //! an invalid file leaves the old settings in effect. A command is on disk before it takes effect and is answered, so
 //! it survives a restart.
 
+mod cluster;
+
 use super::{
     commands::{Activity, Commands, Kept},
-    entry::{Entries, Entry},
+    entry::{Entries, Entry, Reading},
     mistakes::{self, Survey},
     overlay::Override,
+    protection::{Gap, controls_access},
     startup::{self, Deployment},
     unused_files,
-    ways_in::{LoginPolicy, WaysIn},
 };
+use crate::authentication::jwt;
 use raftmq_plugin_api::{AccessDigest, Extensions, ExtensionsCell, Note, Plugin};
-use raftmq_proto::v1::{AccountPolicy, PluginNotice, PluginNoticeKind, PluginRow};
+use raftmq_proto::v1::{PluginNotice, PluginNoticeKind, PluginRow};
 use std::sync::Arc;
 use tokio::{sync::Mutex, time::Instant};
 
@@ -48,6 +51,8 @@ pub struct PluginRegistry {
     deployment: Deployment,
     plugins: Mutex<Plugins>,
     cell: Arc<ExtensionsCell>,
+    /// Set if `plugins.dir` was missing at the start. Its files stay unread even if it appears later.
+    missing_dir: Option<Gap>,
 }
 
 struct Plugins {
@@ -55,39 +60,17 @@ struct Plugins {
     commands: Commands,
     /// The current mistakes that the log has reported.
     logged: Vec<PluginNotice>,
-    /// Cached, because the search takes time with thousands of rules.
-    ways_in: WaysIn,
-    searched: Option<SearchInput>,
-    policy: LoginPolicy,
-}
-
-/// All that the ways in depend on.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct SearchInput {
-    /// The version of the extensions.
-    version: u64,
-    policy: LoginPolicy,
-    may_refuse_all_anonymous: bool,
+    failures: cluster::Failures,
 }
 
 impl Plugins {
-    fn mistakes(&mut self, deployment: &Deployment, cell: &ExtensionsCell) -> Vec<PluginNotice> {
-        let version = cell.version();
+    fn mistakes(&self, deployment: &Deployment, cell: &ExtensionsCell) -> Vec<PluginNotice> {
         let extensions = cell.current();
-        let input = SearchInput {
-            version,
-            policy: self.policy,
-            may_refuse_all_anonymous: extensions.may_refuse_all_anonymous(),
-        };
-        if self.searched.replace(input) != Some(input) {
-            self.ways_in = WaysIn::new(&deployment.entrances, &extensions, self.policy);
-        }
         let survey = Survey {
             deployment,
             entries: &self.entries,
             commands: &self.commands,
             extensions: &extensions,
-            ways_in: &self.ways_in.mistakes,
         };
         survey.mistakes()
     }
@@ -119,19 +102,21 @@ impl PluginRegistry {
                 Err(found) => problems.extend(found),
             }
         }
+        problems.extend(mistakes::unread_files(&deployment, &entries, &commands));
         notes.extend(unused_variables(&deployment, &names));
         notes.extend(unused_files::notes(&deployment.dir, &names));
         if !problems.is_empty() {
             return Err(problems);
         }
-        let cell = Arc::new(ExtensionsCell::new(extensions_of(&entries)));
+        let extensions = extensions_of(entries.values(), &deployment);
+        jwt::names::check_configuration(&extensions, &deployment.token_listeners)
+            .map_err(|problem| vec![problem])?;
+        let cell = Arc::new(ExtensionsCell::new(extensions));
         let mut plugins = Plugins {
             entries,
             commands,
             logged: Vec::new(),
-            ways_in: WaysIn::default(),
-            searched: None,
-            policy: LoginPolicy::before_start(&deployment.data_dir),
+            failures: cluster::Failures::new(),
         };
         plugins.logged = plugins.mistakes(&deployment, &cell);
         for mistake in &plugins.logged {
@@ -139,9 +124,12 @@ impl PluginRegistry {
             let milder = format!("{} is inactive", mistake.plugin);
             notes.retain(|note| !note.text().starts_with(&milder));
         }
-        notes.append(&mut plugins.ways_in.notes);
+        let authenticators = cell.current().authenticators.clone();
+        let leniencies = authenticators.iter().filter_map(|plugin| plugin.leniency());
+        notes.extend(leniencies.map(Note::info));
         notes.extend(plugins.logged.iter().map(mistakes::note));
         let registry = PluginRegistry {
+            missing_dir: deployment.missing_dir(),
             deployment,
             cell,
             plugins: Mutex::new(plugins),
@@ -208,14 +196,6 @@ impl PluginRegistry {
         Ok(config.to_string())
     }
 
-    /// Takes the policy of the cluster's accounts into account in later [notices](Self::notices).
-    pub async fn follow_policy(&self, policy: &AccountPolicy) {
-        self.plugins.lock().await.policy = match policy.requires_login {
-            true => LoginPolicy::Required,
-            false => LoginPolicy::Optional,
-        };
-    }
-
     /// Mistakes in access control, and warnings about the plugins' files and about failing plugins. Logs new mistakes.
     pub async fn notices(&self) -> Vec<PluginNotice> {
         let mut plugins = self.plugins.lock().await;
@@ -230,6 +210,7 @@ impl PluginRegistry {
         let entries = plugins.entries.values();
         let notices = entries.flat_map(|entry| entry.notices(&self.deployment));
         let notices = notices.filter(|notice| !is_explained(notice));
+        let notices = notices.chain(cluster::notices(&plugins.failures));
         plugins.logged.iter().cloned().chain(notices).collect()
     }
 
@@ -247,7 +228,7 @@ impl PluginRegistry {
         let plugins = self.plugins.lock().await;
         let mut digests = Vec::new();
         for (name, entry) in &plugins.entries {
-            if entry.active && mistakes::controls_access(name) {
+            if entry.active && controls_access(name) {
                 digests.push((
                     *name,
                     entry.prepared.as_ref().and_then(|own| own.access_digest()),
@@ -296,6 +277,12 @@ impl PluginRegistry {
         let Plugins {
             entries, commands, ..
         } = plugins;
+        let others = entries.values().filter(|entry| entry.plugin.name() != name);
+        let mut extensions = extensions_of(others, &self.deployment);
+        let check_beside_others = |reading: &Reading| {
+            reading.prepared.extend(&mut extensions);
+            jwt::names::check_configuration(&extensions, &self.deployment.token_listeners)
+        };
         let entry = entries.get_mut(name).ok_or(CommandError::UnknownPlugin)?;
         if entry.plugin.is_immutable() {
             return Err(CommandError::Refused(format!(
@@ -308,10 +295,12 @@ impl PluginRegistry {
                     true => None,
                     false => Some(
                         entry
-                            .read(&self.deployment)
+                            .read_for_use(&self.deployment)
                             .map_err(CommandError::Refused)?,
                     ),
                 };
+                let checked = reading.as_ref().map_or(Ok(()), check_beside_others);
+                checked.map_err(CommandError::Refused)?;
                 self.keep(commands, entry, Activity::Active)?;
                 entry.active = true;
                 reading.map(|reading| entry.apply(reading)).is_some()
@@ -323,13 +312,14 @@ impl PluginRegistry {
             }
             Command::Reload => {
                 entry
-                    .reload(&self.deployment)
+                    .reload(&self.deployment, check_beside_others)
                     .map_err(CommandError::Refused)?;
                 entry.active
             }
         };
         if changed {
-            self.cell.replace(extensions_of(entries));
+            self.cell
+                .replace(extensions_of(entries.values(), &self.deployment));
             tracing::info!(plugin = name, ?command, "plugin changed");
             let entry = entries.get(name);
             if let Some((entry, prepared)) = entry.and_then(|e| Some((e, e.prepared.as_ref()?))) {
@@ -395,10 +385,10 @@ fn prepared(
     let mut entry = Entry::new(plugin, overrides);
     entry.active = verdict.active;
     if entry.active {
-        let reading = entry.read(deployment).map_err(|problem| {
+        let reading = entry.read_for_use(deployment).map_err(|problem| {
             let way_out = match verdict.by_command {
                 true => format!(
-                    " ({name} was loaded over the HTTP API: to start without it, delete its entry in {})",
+                    " ({name} was loaded over the HTTP API: to start without it, delete its entry in {}, and unload it after the start)",
                     commands.path().display()
                 ),
                 false => String::new(),
@@ -451,12 +441,28 @@ fn unused_variables(deployment: &Deployment, plugins: &[&'static str]) -> Vec<No
     unused.map(|variable| note(&variable.name)).collect()
 }
 
-fn extensions_of(entries: &Entries) -> Extensions {
+/// The access rules come last, because their text for the other nodes depends on the login plugins.
+fn extensions_of<'e>(
+    entries: impl Iterator<Item = &'e Entry>,
+    deployment: &Deployment,
+) -> Extensions {
+    let mut entries = Vec::from_iter(entries);
+    entries.sort_by_key(|entry| entry.plugin.name() == startup::ACCESS_RULES);
     let mut extensions = Extensions::default();
-    entries
-        .values()
-        .for_each(|entry| entry.extend(&mut extensions));
+    for entry in entries {
+        entry.extend(&mut extensions);
+        extensions.expects_logins |= has_unused_logins(entry, deployment);
+    }
     extensions
+}
+
+/// Whether a login plugin has settings, but is inactive. Its operator expects clients to log in.
+fn has_unused_logins(entry: &Entry, deployment: &Deployment) -> bool {
+    let name = entry.plugin.name();
+    !entry.active
+        && super::protection::checks_logins(name)
+        && !deployment.is_disabled(name)
+        && (deployment.has_file(name) || !entry.overrides.is_empty())
 }
 
 #[cfg(test)]

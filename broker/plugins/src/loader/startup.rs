@@ -7,8 +7,9 @@
 
 use super::commands::{Commands, Configured, Kept};
 use super::counterparts::Counterpart;
+use super::protection::Gap;
 use raftmq_config::RmqttVariable;
-use raftmq_plugin_api::{Entrance, Note, Plugin};
+use raftmq_plugin_api::{Note, Plugin};
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -19,18 +20,20 @@ const PREFIX: &str = "rmqtt-";
 
 /// The plugin that is active whenever its file exists.
 pub(super) const ACCESS_RULES: &str = "rmqtt-acl";
+/// The login plugin that can also ask an access server.
+pub(super) const SERVER: &str = "rmqtt-auth-http";
 
 /// The node's plugin configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Deployment {
     /// See `plugins.dir`.
     pub dir: PathBuf,
-    /// Whether `plugins.dir` is set explicitly. The default directory may be missing.
-    pub is_dir_given: bool,
+    /// Whether `plugins.dir` has another path than the default, which may be missing.
+    pub is_dir_required: bool,
     /// Directories into which an operator may have put the plugins' files by mistake.
     pub wrong_dirs: Vec<PathBuf>,
-    /// The listeners.
-    pub entrances: Vec<Entrance>,
+    /// The listeners on which a JSON Web Token can log in.
+    pub token_listeners: Vec<crate::TokenListener>,
     /// See `mqtt.retain_available`.
     pub offers_retain: bool,
     /// See `plugins.default_startups`.
@@ -75,6 +78,29 @@ impl Deployment {
     pub(super) fn is_disabled(&self, plugin: &str) -> bool {
         let names = |list: &[String]| list.iter().any(|name| name == plugin);
         names(&self.disabled) && !names(&self.startups)
+    }
+
+    /// Whether the last command for the plugin was to unload it, and still applies.
+    pub(super) fn is_unloaded(&self, plugin: &str, commands: &Commands) -> bool {
+        commands.about(plugin).is_some_and(|kept| {
+            !kept.wanted.is_active() && !kept.is_overruled(self.configured(plugin))
+        })
+    }
+
+    /// Whether the operator has said that this node is meant to do without the plugin.
+    pub(super) fn is_waived(&self, plugin: &str, commands: &Commands) -> bool {
+        self.is_disabled(plugin) || self.is_unloaded(plugin, commands)
+    }
+
+    /// A missing directory, as after a failed mount. Nobody can tell which rules and logins it had.
+    pub(super) fn missing_dir(&self) -> Option<Gap> {
+        (self.is_dir_required && !self.dir.is_dir()).then(|| Gap {
+            problem: format!(
+                "plugins.dir names {}, which does not exist, so no logins or access rules come from it",
+                self.dir.display()
+            ),
+            advice: "Correct plugins.dir, or create the directory. Then restart the node".to_owned(),
+        })
     }
 
     /// The plugin's configured state.
@@ -194,6 +220,7 @@ pub(super) fn judge(deployment: &Deployment, commands: &Commands, plugin: &dyn P
             "{name} is active because it has settings in {file} or in the environment"
         )),
         (true, false, _) => return verdict,
+        (false, true, Configured::Inactive) if !deployment.has_file(name) => return verdict,
         (false, true, _) => Note::warning(format!(
             "{name} is inactive because it was unloaded over the HTTP API; {remedy}"
         )),

@@ -1,6 +1,6 @@
 //! Files in `plugins.dir` that look like a plugin's and that no plugin reads.
 
-use raftmq_plugin_api::Note;
+use raftmq_plugin_api::{Note, file};
 use std::{
     io,
     path::{Path, PathBuf},
@@ -51,16 +51,35 @@ pub(super) fn notes(dir: &Path, plugins: &[&str]) -> Vec<Note> {
     notes
 }
 
-/// A file whose name resembles the plugin's, such as `acl.toml` or `rmqtt-acl.toml.txt`.
-pub(super) fn misnamed(dir: &Path, plugin: &str) -> Option<PathBuf> {
-    let resembles = |file: &String| {
-        let lower = file.trim().to_ascii_lowercase().replace(['_', ' '], "-");
+/// A file that none of the `plugins` reads, and that is meant for this one. Its name resembles the plugin's, as `acl.toml`
+/// and `rmqtt-acl.toml.txt` do, or it has the plugin's main setting.
+pub(super) fn misnamed(dir: &Path, plugin: &str, plugins: &[&str]) -> Option<PathBuf> {
+    let is_meant = |name: &String| {
+        let lower = name.trim().to_ascii_lowercase().replace(['_', ' '], "-");
+        if SET_ASIDE.iter().any(|ending| lower.ends_with(ending)) {
+            return false;
+        }
         let stem = lower.split('.').next().unwrap_or_default();
-        let is_like = without_family(stem) == without_family(plugin)
-            || strsim::damerau_levenshtein(stem, plugin) <= TYPOS_MAX;
-        is_like && !SET_ASIDE.iter().any(|ending| lower.ends_with(ending))
+        let is_unread_toml = lower.ends_with(".toml") && !plugins.contains(&stem);
+        without_family(stem) == without_family(plugin)
+            || strsim::damerau_levenshtein(stem, plugin) <= TYPOS_MAX
+            || (is_unread_toml && has_main_setting(&dir.join(name), plugin))
     };
-    Some(dir.join(names(dir).ok()?.into_iter().find(resembles)?))
+    Some(dir.join(names(dir).ok()?.into_iter().find(is_meant)?))
+}
+
+/// Whether the file has a setting that only this plugin has.
+fn has_main_setting(path: &Path, plugin: &str) -> bool {
+    let text = file::text(path).unwrap_or_default();
+    let settings = text.parse::<toml::Table>().unwrap_or_default();
+    let first_word_of_rules = || settings.get("rules")?.get(0)?.get(0)?.as_str();
+    match plugin {
+        "rmqtt-acl" => matches!(first_word_of_rules(), Some("allow" | "deny")),
+        "rmqtt-auth-file" => settings.contains_key("password_file"),
+        "rmqtt-auth-http" => settings.contains_key("http_auth_req"),
+        "rmqtt-auth-jwt" => settings.contains_key("hmac_secret"),
+        _ => false,
+    }
 }
 
 fn without_family(name: &str) -> &str {

@@ -34,6 +34,9 @@ pub struct Contents {
     /// Connectors. Their own streams count only in `stream_messages`.
     #[serde(skip_serializing_if = "is_zero")]
     pub connectors: u64,
+    /// Commands to load or unload a plugin. A command counts once for each node.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub plugin_loads: u64,
 }
 
 fn is_zero(count: &u64) -> bool {
@@ -79,6 +82,7 @@ impl Contents {
                 Some(Part::End(_)) | None => {}
             },
             Kind::Connector(saved) => self.connectors += u64::from(saved.is_end),
+            Kind::PluginLoads(saved) => self.plugin_loads += saved.count(),
             Kind::Queue(part) => {
                 let deliveries = ImportedDelivery::all_in(part);
                 self.queued_messages += deliveries.map_or(0, |all| all.len() as u64);
@@ -95,6 +99,9 @@ impl fmt::Display for Contents {
         writeln!(f, "delayed messages: {}", self.delayed_messages)?;
         writeln!(f, "bans: {}", self.bans)?;
         writeln!(f, "accounts: {}", self.accounts)?;
+        if self.plugin_loads > 0 {
+            writeln!(f, "plugin loads: {}", self.plugin_loads)?;
+        }
         if self.connectors > 0 {
             writeln!(f, "connectors: {}", self.connectors)?;
         }

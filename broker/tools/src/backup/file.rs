@@ -9,7 +9,7 @@
 use prost::Message as _;
 use raftmq_mqtt::publication::{FRAME_VERSION, Publication};
 use raftmq_proto::v1::{BackupItem, account_change, backup_item::Kind, backup_stream::Part};
-use raftmq_proto::versions::is_of_accounts;
+use raftmq_proto::versions::{WITH_PLUGIN_LOADS, is_of_accounts};
 use raftmq_store::queues::{ImportedDelivery, QUEUES_FORMAT, Stage};
 use raftmq_store::stream_files::STREAM_SEGMENT_FORMAT;
 use raftmq_store::streams::{Entry, StreamId};
@@ -17,8 +17,8 @@ use raftmq_store::table::check_connector;
 use std::io::{self, Read};
 
 const MAGIC: [u8; 8] = *b"RAFTMQBK";
-/// The format that this program writes. It also reads all earlier ones.
-const FORMAT_VERSION: u32 = 4;
+/// The newest format. This program also reads all earlier ones.
+const FORMAT_VERSION: u32 = 5;
 // The file contains frames, imported deliveries and entries of streams. A change of one of these layouts needs a new
 // format, and a reader for this one. All formats of the queues have the same deliveries.
 const _: () = assert!(FRAME_VERSION == 6 && QUEUES_FORMAT == 11 && STREAM_SEGMENT_FORMAT == 1);
@@ -30,15 +30,28 @@ pub(super) const ENTRIES_ID: StreamId = StreamId(0);
 
 /// The format of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Format {
+pub enum Format {
     /// It can have sessions, their queues, retained and delayed messages, and bans.
-    WithoutAccounts,
+    WithoutAccounts = 1,
     /// It can have accounts, sessions of their users, and owners of messages.
-    WithAccounts,
+    WithAccounts = 2,
     /// It can have streams, too.
-    WithStreams,
+    WithStreams = 3,
     /// It can have connectors, too.
-    WithConnectors,
+    WithConnectors = 4,
+    /// It can have the loads of plugins, reserved client identifiers and prefixes of roles, too.
+    WithPluginLoads = FORMAT_VERSION as isize,
+}
+
+impl Format {
+    /// The format of a cluster that uses this protocol version. Each program that could be its member reads it.
+    pub fn under(protocol: u32) -> Format {
+        if protocol >= WITH_PLUGIN_LOADS {
+            Format::WithPluginLoads
+        } else {
+            Format::WithConnectors
+        }
+    }
 }
 
 /// Encodes a file.
@@ -50,9 +63,9 @@ pub struct Encoder {
 
 impl Encoder {
     /// A file with its header and no item.
-    pub fn begin() -> Self {
+    pub fn begin(format: Format) -> Self {
         Self {
-            bytes: [&MAGIC[..], &FORMAT_VERSION.to_le_bytes()[..]].concat(),
+            bytes: [&MAGIC[..], &(format as u32).to_le_bytes()[..]].concat(),
             crc: crc32fast::Hasher::new(),
         }
     }
@@ -108,24 +121,24 @@ impl<R: Read> Decoder<R> {
                 "this is not a backup of RaftMQ. If it is compressed, unpack it first",
             ));
         }
-        match reader.number()? {
-            1 => Ok(reader),
-            2 => Ok(Self {
-                format: Format::WithAccounts,
-                ..reader
-            }),
-            3 => Ok(Self {
-                format: Format::WithStreams,
-                ..reader
-            }),
-            FORMAT_VERSION => Ok(Self {
-                format: Format::WithConnectors,
-                ..reader
-            }),
-            other => Err(io::Error::other(format!(
-                "the backup has format {other}, this version reads 1 to {FORMAT_VERSION}"
-            ))),
-        }
+        reader.format = match reader.number()? {
+            1 => Format::WithoutAccounts,
+            2 => Format::WithAccounts,
+            3 => Format::WithStreams,
+            4 => Format::WithConnectors,
+            FORMAT_VERSION => Format::WithPluginLoads,
+            other => {
+                return Err(io::Error::other(format!(
+                    "the backup has format {other}, this version reads 1 to {FORMAT_VERSION}"
+                )));
+            }
+        };
+        Ok(reader)
+    }
+
+    /// The format that the header names.
+    pub fn format(&self) -> Format {
+        self.format
     }
 
     /// The next item; `None` at the end of a complete file.
@@ -151,6 +164,7 @@ impl<R: Read> Decoder<R> {
         let fits = |kind: &Kind| match kind {
             Kind::Stream(_) => self.format >= Format::WithStreams,
             Kind::Connector(_) => self.format >= Format::WithConnectors,
+            Kind::PluginLoads(_) => self.format >= Format::WithPluginLoads,
             _ => self.format != Format::WithoutAccounts || !is_of_accounts(kind),
         };
         item.kind
@@ -231,10 +245,10 @@ pub fn read(input: impl Read, mut visit: impl FnMut(Kind)) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::backup::Contents;
-    use raftmq_proto::v1::BackupQueue;
+    use raftmq_proto::v1::{self, BackupQueue};
 
     fn file(deliveries: &'static str) -> Vec<u8> {
-        let mut writer = Encoder::begin();
+        let mut writer = Encoder::begin(Format::WithConnectors);
         let part = BackupQueue {
             client_id: "a".into(),
             deliveries: deliveries.into(),
@@ -246,7 +260,7 @@ mod tests {
 
     /// Whether a file of this format with this one item is accepted. No checksum covers the header.
     fn is_read(format: u8, item: Kind) -> bool {
-        let mut writer = Encoder::begin();
+        let mut writer = Encoder::begin(Format::WithConnectors);
         writer.push(item).expect("a small item");
         let mut file = writer.finish();
         file[MAGIC.len()] = format;
@@ -255,15 +269,33 @@ mod tests {
 
     fn stream_item(entries: &[u8]) -> Kind {
         let part = Part::Entries(entries.to_vec().into());
-        raftmq_proto::v1::Stream::default().backup_item(part)
+        v1::Stream::default().backup_item(part)
     }
 
     #[test]
-    fn a_file_without_items_has_the_newest_format_too() {
-        assert_eq!(
-            Encoder::begin().finish(),
-            b"RAFTMQBK\x04\0\0\0\0\0\0\0\0\0\0\0"
-        );
+    fn a_file_has_the_format_of_the_protocol_in_use() {
+        let empty = |protocol| Encoder::begin(Format::under(protocol)).finish();
+        assert_eq!(empty(18), b"RAFTMQBK\x04\0\0\0\0\0\0\0\0\0\0\0");
+        assert_eq!(empty(19), b"RAFTMQBK\x05\0\0\0\0\0\0\0\0\0\0\0");
+    }
+
+    #[test]
+    fn format_5_has_the_pinned_bytes() {
+        let load = v1::PluginLoad {
+            plugin: "rmqtt-acl".into(),
+            is_loaded: false,
+            configured: v1::PluginConfigured::ByFile.into(),
+        };
+        let of_node = |node_id, all| v1::PluginLoads { node_id, all };
+        let nodes = vec![of_node(1, vec![load]), of_node(2, Vec::new())];
+        let item = Kind::PluginLoads(v1::BackupPluginLoads { nodes });
+        let mut writer = Encoder::begin(Format::WithPluginLoads);
+        writer.push(item.clone()).expect("a small item");
+        let pinned = include_bytes!("pinned/format-5.bin");
+        assert_eq!(writer.finish(), pinned);
+        let mut items = Vec::new();
+        read(&pinned[..], |item| items.push(item)).expect("a valid backup");
+        assert_eq!(items, [item]);
     }
 
     /// The archives of the releases have only the formats 1 and 4. These files have items of the backup in
@@ -297,6 +329,8 @@ mod tests {
         assert!(!is_read(1, Kind::Account(Default::default())));
         assert!(is_read(3, stream_item(b"")));
         assert!(!is_read(2, stream_item(b"")));
+        assert!(is_read(5, Kind::PluginLoads(Default::default())));
+        assert!(!is_read(4, Kind::PluginLoads(Default::default())));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::{
     Contents,
-    file::{ENTRIES_ID, Encoder},
+    file::{ENTRIES_ID, Encoder, Format},
     shift_times,
 };
 use raftmq_api::BackupExtent;
@@ -45,7 +45,7 @@ pub struct Source<'a> {
 impl Source<'_> {
     /// Encodes the whole file, and passes it to `out` in chunks.
     pub fn write(&self, mut out: impl FnMut(Vec<u8>) -> io::Result<()>) -> io::Result<Contents> {
-        let mut writer = Encoder::begin();
+        let mut writer = Encoder::begin(Format::under(self.table.protocol_in_use()));
         let mut contents = Contents::default();
         let offset_ms = calendar_offset_ms();
         let mut push = |mut item: Kind| {

@@ -47,7 +47,11 @@ pub fn shift_times(item: &mut Kind, by_ms: i64) -> Result<(), Malformed> {
                 }
             }
         }
-        Kind::Stream(_) | Kind::Connector(_) | Kind::Account(_) | Kind::RemovedUser(_) => {}
+        Kind::Stream(_)
+        | Kind::Connector(_)
+        | Kind::Account(_)
+        | Kind::RemovedUser(_)
+        | Kind::PluginLoads(_) => {}
     }
     Ok(())
 }

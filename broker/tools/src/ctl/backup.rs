@@ -8,9 +8,11 @@ use super::{
 use crate::backup::{
     Contents, Partial,
     file::{Decoder, Encoder, is_token},
+    opening_warning, remove_openings,
 };
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use raftmq_api_types::{ImportCounts, ImportReport};
+use raftmq_proto::v1::backup_item::Kind;
 use std::{
     collections::BTreeMap,
     fs::File,
@@ -95,7 +97,7 @@ impl CheckBackup {
 }
 
 /// The counts of a report, in the order in which they are shown. The last four concern streams and connectors.
-fn by_kind(report: &ImportReport) -> [(&'static str, &ImportCounts); 9] {
+fn by_kind(report: &ImportReport) -> [(&'static str, &ImportCounts); 10] {
     [
         ("sessions", &report.sessions),
         ("retained_messages", &report.retained_messages),
@@ -106,6 +108,7 @@ fn by_kind(report: &ImportReport) -> [(&'static str, &ImportCounts); 9] {
         ("stream_readers", &report.stream_readers),
         ("stream_messages", &report.stream_messages),
         ("connectors", &report.connectors),
+        ("plugin_loads", &report.plugin_loads),
     ]
 }
 
@@ -195,6 +198,7 @@ pub async fn import(server: &Server, wish: Import) -> Result<(), Failure> {
     let contents = Contents::of(&input).map_err(about(path))?;
     let queued = contents.queued_messages;
     let shown = match (contents.connectors, contents.streams) {
+        _ if contents.plugin_loads > 0 => 10,
         (1.., _) => 9,
         (0, 1..) => 8,
         (0, 0) => 5,
@@ -204,13 +208,18 @@ pub async fn import(server: &Server, wish: Import) -> Result<(), Failure> {
     let mut totals: BTreeMap<&str, ImportCounts> = BTreeMap::new();
     let mut has_more = true;
     while has_more {
-        let mut piece = Encoder::begin();
+        let mut piece = Encoder::begin(reader.format());
         // The tokens are the last items. The first one closes an open API, so they share a request.
         let mut has_tokens = false;
         while has_more && (has_tokens || piece.bytes.len() < PIECE_BYTES) {
             match reader.item().map_err(about(path))? {
                 Some(item) => {
                     has_tokens = is_token(&item);
+                    if let Kind::PluginLoads(saved) = &item {
+                        for plugin in remove_openings(&mut saved.clone()) {
+                            warn(&opening_warning(&plugin));
+                        }
+                    }
                     piece.push(item)?;
                 }
                 None => has_more = false,

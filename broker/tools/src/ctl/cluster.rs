@@ -122,6 +122,7 @@ fn state(node: &ClusterNode<'_>) -> &'static str {
     match NodeState::from_word(&node.state.word) {
         NodeState::Serving => "serves",
         NodeState::Drained => "draining",
+        NodeState::Locked => "locked",
         NodeState::Behind => "behind",
         _ => "not ready",
     }
@@ -131,7 +132,7 @@ fn problem(node: &Node<'_>) -> Option<String> {
     let why = |text: &str| reason(text.trim_end_matches('.')).to_owned();
     let (id, problem) = match node {
         Row::Missing(it) => (it.node_id, format!("does not answer: {}", why(it.error))),
-        Row::Answer(it) if !NodeState::from_word(&it.state.word).is_current() => {
+        Row::Answer(it) if NodeState::from_word(&it.state.word).is_fault() => {
             (it.node_id, format!("takes no clients: {}", why(it.reason)))
         }
         Row::Answer(it) => {

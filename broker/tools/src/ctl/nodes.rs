@@ -52,6 +52,7 @@ fn table(rows: &[Row<NodeStatus<'_>, SilentNode>]) -> String {
                     NodeState::Serving if it.slow => "Slow",
                     NodeState::Serving => it.node_status,
                     NodeState::Drained => "Draining",
+                    NodeState::Locked => "Locked",
                     _ => "Not ready",
                 },
                 it.connections,
@@ -72,7 +73,7 @@ fn table(rows: &[Row<NodeStatus<'_>, SilentNode>]) -> String {
                 node.node_id, node.delay_ms
             );
         }
-        if let Some(reason) = node.reason.as_ref().filter(|_| !state(node).is_current()) {
+        if let Some(reason) = node.reason.as_ref().filter(|_| state(node).is_fault()) {
             text += &format!("Node {} is not ready: {reason}\n", node.node_id);
         }
     }

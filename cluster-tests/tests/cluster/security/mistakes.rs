@@ -12,7 +12,6 @@ const LOGINS: (&str, &str) = (
     "etc/plugins/rmqtt-auth-file.toml",
     "password_file = 'passwords'",
 );
-const AS_RMQTT: &str = "node.compatibility = 'rmqtt'\nmqtt.allow_anonymous = true\nplugins.default_startups = ['rmqtt-auth-http']";
 const SERVER: (&str, &str) = (
     "etc/plugins/rmqtt-auth-http.toml",
     "http_auth_req.url = 'http://127.0.0.1:1/'",
@@ -33,37 +32,6 @@ const CASES: &[Case] = &[
         "plugnis, which does not exist",
     ),
     (
-        CLOSED,
-        &[],
-        "any user name with any password is admitted (listener mqtt)",
-    ),
-    (
-        CLOSED,
-        &[(ACL, "rules = [['deny', 'all', 'publish']]")],
-        "any user name",
-    ),
-    (
-        "listener.web = { addr = '127.0.0.1:1', allow_anonymous = false }",
-        &[],
-        "(listener web)",
-    ),
-    (
-        CLOSED,
-        &[(
-            ACL,
-            "rules = [['deny', { anonymous = false }, 'connect'], ['allow', 'all', 'connect']]",
-        )],
-        "admits clients without a user name (listener mqtt)",
-    ),
-    ("", &[(ACL, "")], "rmqtt-acl.toml has no rules"),
-    (
-        "",
-        &[(ACL, "# rules = [['deny', 'all']]\r\n")],
-        "has no rules",
-    ),
-    ("", &[(ACL, "rules = []")], "has no rules"),
-    ("node.compatibility = 'rmqtt'", &[(ACL, "\n")], "is empty"),
-    (
         "plugins.default_startups = ['rmqtt-acl']",
         &[],
         "rmqtt-acl.toml was not found",
@@ -80,90 +48,12 @@ const CASES: &[Case] = &[
         "rmqtt-auth-http is inactive",
     ),
     (
-        "",
-        &[("etc/plugins/ACL.toml", RULES)],
-        "ACL.toml has no effect",
-    ),
-    (
-        "",
-        &[("etc/plugins/rmqt_acls.toml.txt", RULES)],
-        "txt has no effect",
-    ),
-    (
-        "",
-        &[("etc/plugins/raftmq-auth-file.toml", "")],
-        "because rmqtt-auth-file reads",
-    ),
-    ("", &[("rmqtt-acl.toml", RULES)], "because rmqtt-acl reads"),
-    (
         "plugins.default_startups = ['rmqtt-auth-http']",
         &[SERVER],
-        "",
-    ),
-    (
-        "plugins.default_startups = ['rmqtt-auth-http']",
-        &[(
-            SERVER.0,
-            "deny_if_error = false\nhttp_auth_req.url = 'http://127.0.0.1:1/'",
-        )],
-        "without a user name can connect",
-    ),
-    (
-        "",
-        &[(
-            ACL,
-            "rules = [['allow', { user = 'ops', password = 'right' }]]",
-        )],
-        "unverified user name",
-    ),
-    (
-        AS_RMQTT,
-        &[SERVER],
-        "rule 4 of rmqtt-acl admits clients with an unverified user name",
-    ),
-    (
-        AS_RMQTT,
-        &[SERVER, (ACL, "confirm_without_login = ['all']")],
-        "",
-    ),
-    (
-        AS_RMQTT,
-        &[SERVER, (ACL, "rules = [['allow', 'all', 'pubsub']]")],
-        "",
-    ),
-    (
-        WITH_LOGINS,
-        &[
-            LOGINS,
-            ("passwords", ANN),
-            (
-                ACL,
-                "confirm_without_login = ['all']\nrules = [['allow', { ipaddr = '10.0.0.1' }, 'all', ['a']]]",
-            ),
-        ],
-        "confirm_without_login = [{ ipaddr = \"10.0.0.1/32\" }]",
-    ),
-    (
-        WITH_LOGINS,
-        &[
-            LOGINS,
-            ("passwords", ANN),
-            (
-                ACL,
-                "confirm_without_login = [{ ipaddr = '10.0.0.1/32' }]\nrules = [['allow', { ipaddr = '10.0.0.1' }]]",
-            ),
-        ],
-        "",
-    ),
-    (
-        CLOSED,
-        &[(
-            ACL,
-            "rules = [['deny', { ipaddr = '0.0.0.0/1' }], ['deny', { ipaddr = '128.0.0.0/1' }]]",
-        )],
         "",
     ),
     ("", &[], ""),
+    (CLOSED, &[], ""),
     ("node.compatibility = 'rmqtt'", &[], ""),
     (CLOSED, &[(ACL, RULES)], ""),
     ("", &[("etc/plugins/rmqtt-acl.toml.example", "")], ""),
@@ -217,6 +107,26 @@ fn check_calls_each_opening_critical_and_accepts_the_configuration() {
 }
 
 #[test]
+fn an_empty_or_misplaced_file_of_rules_or_logins_stops_the_start() {
+    for (settings, name, text) in [
+        ("node.compatibility = 'rmqtt'", ACL, "\n"),
+        ("", "rmqtt-acl.toml", RULES),
+        ("", "etc/plugins/raftmq-auth-file.toml", ""),
+        ("", "etc/plugins/users.toml", LOGINS.1),
+    ] {
+        let folder = tempfile::tempdir().expect("a folder");
+        write(folder.path(), "raftmq.toml", settings);
+        write(folder.path(), name, text);
+        let mut check = program(&["check", "-f", "raftmq.toml"], &[]);
+        let checked = check.current_dir(folder.path()).output();
+        let checked = checked.expect("raftmq starts");
+        let told = String::from_utf8_lossy(&checked.stderr);
+        assert_eq!(checked.status.code(), Some(2), "{name}: {told}");
+        assert!(told.contains(&format!("{name} has no ")), "{told}");
+    }
+}
+
+#[test]
 fn check_fails_if_it_cannot_write_its_verdict() {
     for (settings, files, _) in CASES {
         let folder = tempfile::tempdir().expect("a folder");
@@ -261,28 +171,14 @@ pub(super) async fn found(http: &Http, severity: &str) -> String {
 async fn a_running_node_reports_its_mistakes_until_they_are_mended() {
     let folder = tempfile::tempdir().expect("a folder");
     let setup = Setup::nodes(1).plugins(folder.path(), "rmqtt-shared-subscription", &[]);
-    let cluster = setup
-        .set("RAFTMQ_MQTT_ALLOW_ANONYMOUS", "false")
-        .start()
-        .await;
+    let cluster = setup.start().await;
     let (node, http) = (cluster.node(1), cluster.node(1).http());
-    assert!(found(http, "critical").await.contains("any user name"));
-    assert!(
-        node.log_text()
-            .contains("critical: allow_anonymous is false")
-    );
     assert!(
         found(http, "warning")
             .await
             .contains("rmqtt-retainer is inactive")
     );
     assert!(node.log_text().contains("rmqtt-retainer is inactive"));
-    eventually("the finding is a metric", START, async || {
-        let metrics = http.get("/metrics").await.body;
-        let is_there = metrics.contains("raftmq_doctor_access_findings{node=\"1\"} 1");
-        is_there.then_some(()).ok_or(metrics)
-    })
-    .await;
 
     write(folder.path(), "rmqtt-acl.toml", RULES);
     let url = format!("http://{}", node.http_address());
@@ -293,6 +189,12 @@ async fn a_running_node_reports_its_mistakes_until_they_are_mended() {
     .await;
     assert!(reloaded.stdout.contains("is inactive"), "{reloaded:?}");
     assert!(node.log_text().contains("critical: rmqtt-acl is inactive"));
+    eventually("the finding is a metric", START, async || {
+        let metrics = http.get("/metrics").await.body;
+        let is_there = metrics.contains("raftmq_doctor_access_findings{node=\"1\"} 1");
+        is_there.then_some(()).ok_or(metrics)
+    })
+    .await;
     assert_eq!(
         http.put("/api/v1/plugins/1/rmqtt-acl/load").await.status,
         200

@@ -41,6 +41,7 @@ pub fn client_of(op: &Op) -> Option<&str> {
         | Kind::SetAutomaticDrain(_)
         | Kind::EnterStandby(_)
         | Kind::Fingerprints(_)
+        | Kind::ReportPluginLoads(_)
         | Kind::ForgetNode(_)
         | Kind::SetBan(_)
         | Kind::LiftBan(_)

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use raftmq_proto::v1::HealthReport;
+
 /// The state of a node. The node reports it, unless it cannot be asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeState {
@@ -9,6 +11,8 @@ pub enum NodeState {
     Serving,
     /// Takes no new clients only because of a drain. A drained node with a fault has the state of that fault.
     Drained,
+    /// Takes no new clients, because it cannot protect them: its access rules or its logins are missing. It has all data.
+    Locked,
     /// Waits for its listeners, for a leader, or for the entries that it has missed.
     Starting,
     /// Its copy of the queues or of the streams is not current.
@@ -39,9 +43,10 @@ pub enum NodeState {
 
 impl NodeState {
     /// Every state.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Serving,
         Self::Drained,
+        Self::Locked,
         Self::Starting,
         Self::Behind,
         Self::Stalled,
@@ -62,6 +67,7 @@ impl NodeState {
         match self {
             Self::Serving => "serving",
             Self::Drained => "drained",
+            Self::Locked => "locked",
             Self::Starting => "starting",
             Self::Behind => "behind",
             Self::Stalled => "stalled",
@@ -89,9 +95,14 @@ impl NodeState {
         self == Self::Serving
     }
 
+    /// Whether the node takes no clients, although nobody has ordered that.
+    pub fn is_fault(self) -> bool {
+        !matches!(self, Self::Serving | Self::Drained)
+    }
+
     /// Whether the node has all data, so that a quorum can rely on it at once.
     pub fn is_current(self) -> bool {
-        matches!(self, Self::Serving | Self::Drained)
+        matches!(self, Self::Serving | Self::Drained | Self::Locked)
     }
 }
 
@@ -118,6 +129,38 @@ impl NodeHealth {
             state,
             problem: problem.into(),
             advice: None,
+        }
+    }
+
+    /// The form for other nodes. The state began at `since_ms`.
+    pub fn report(&self, since_ms: u64) -> HealthReport {
+        let is_locked = self.state == NodeState::Locked;
+        // A node of protocol 18 would not count a state that it does not know for the quorum.
+        let state = if is_locked {
+            NodeState::Drained
+        } else {
+            self.state
+        };
+        HealthReport {
+            state: state.word().to_owned(),
+            problem: self.problem.clone(),
+            advice: self.advice.clone(),
+            since_ms,
+            is_locked,
+        }
+    }
+
+    /// The inverse of [`NodeHealth::report`].
+    pub fn from_report(report: HealthReport) -> Self {
+        let state = if report.is_locked {
+            NodeState::Locked
+        } else {
+            NodeState::from_word(&report.state)
+        };
+        Self {
+            state,
+            problem: report.problem,
+            advice: report.advice,
         }
     }
 

@@ -101,3 +101,14 @@ fn each_state_has_its_own_word_and_a_newer_one_is_unknown() {
     }
     assert_eq!(NodeState::from_word("hibernating"), NodeState::Unknown);
 }
+
+#[test]
+fn a_locked_node_counts_for_the_quorum_also_for_a_peer_that_reads_only_the_word() {
+    let health = NodeHealth::new(NodeState::Locked, "it has no rules").advising("Write them");
+    let report = health.report(1);
+    for state in [health.state, NodeState::from_word(&report.state)] {
+        assert!(state.is_current() && !state.takes_clients());
+    }
+    assert_eq!(report.state, "drained");
+    assert_eq!(NodeHealth::from_report(report), health);
+}

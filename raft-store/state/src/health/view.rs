@@ -23,7 +23,7 @@ pub enum Outage {
     TooFewCurrent,
     /// The nodes elect a leader.
     NoLeader,
-    /// The cluster has a quorum, but each current node is drained.
+    /// The cluster has a quorum, but each current node is drained or locked.
     AllDrained,
 }
 
@@ -164,7 +164,7 @@ impl ClusterView {
             let state = match node.state {
                 NodeState::Serving => return None,
                 NodeState::Unreachable => "down",
-                NodeState::Drained | NodeState::Behind => node.state.word(),
+                NodeState::Drained | NodeState::Locked | NodeState::Behind => node.state.word(),
                 _ => "not ready",
             };
             Some(format!("node {other} is {state}"))

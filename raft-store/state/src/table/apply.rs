@@ -147,6 +147,7 @@ impl Run<'_> {
             Some(Kind::Fingerprints(op)) if op.node_id == proposer.0 => {
                 self.table.set_fingerprints(op.clone())
             }
+            Some(Kind::ReportPluginLoads(op)) => self.table.report_plugin_loads(proposer, op),
             Some(Kind::SetDrain(op)) => self.set_drain(op),
             Some(Kind::SetAutomaticDrain(op)) => self.set_automatic_drain(op),
             Some(Kind::EnterStandby(op)) => self.enter_standby(proposer, op),

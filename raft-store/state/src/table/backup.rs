@@ -42,6 +42,16 @@ impl Frozen {
         self.sessions_in_order().any(|session| session.id == id)
     }
 
+    /// One item for all nodes, because a member that it does not name gets the commands that they share.
+    fn backup_of_plugin_loads(&self) -> Option<Kind> {
+        let mut loads = self.plugin_loads.clone();
+        loads.record_members(self.nodes.iter().map(|(id, _)| *id));
+        let nodes = loads.stored().collect();
+        loads
+            .has_any()
+            .then_some(Kind::PluginLoads(v1::BackupPluginLoads { nodes }))
+    }
+
     /// The items of a backup, made on demand. Connected clients count as disconnected at `now_ms`. Of the streams, they
     /// have only the positions of the readers, and of the queues only the heads.
     pub fn backup(&self, queues: &Queues, now_ms: u64) -> impl Iterator<Item = Kind> {
@@ -108,6 +118,8 @@ impl Frozen {
         let tokens = self.accounts.backup_of_tokens();
         // Delayed messages follow the sessions, so that their subscribers exist when they become due.
         let items = groups.chain(accounts).chain(bans).chain(retained);
-        items.chain(sessions).chain(delayed).chain(tokens)
+        let items = items.chain(sessions).chain(delayed);
+        // A plugin can create a stream or a connector, in whose place the backup's own would not be imported.
+        items.chain(self.backup_of_plugin_loads()).chain(tokens)
     }
 }

@@ -9,7 +9,7 @@
 //! | `clients`, `share_groups`, `sorted` | the subscribers and groups of a filter; the list for them and the indexes |
 //! | `connections` | the connected sessions of each node |
 //! | `streams`, `connectors` | the definitions of the streams; the connectors and their claims |
-//! | `fingerprints` | what each node's plugin files say |
+//! | `fingerprints`, `plugin_loads` | what each node's plugin files say; the plugins that were loaded at run time |
 //! | `suspensions` | subscriptions and wills that access rules deny at present |
 //! | `parts` | large commands that are not complete |
 //! | `attributes`, `reason`, `subscription` | the compact parts of a session |
@@ -52,6 +52,7 @@ mod outbox;
 mod outcome;
 mod parts;
 mod persistence;
+mod plugin_loads;
 mod presence;
 mod query;
 mod reason;
@@ -179,6 +180,7 @@ pub struct Table {
     /// changes only the list of clients in an event.
     stopped: BTreeSet<NodeId>,
     fingerprints: BTreeMap<NodeId, Arc<raftmq_proto::v1::Fingerprints>>,
+    plugin_loads: plugin_loads::PluginLoads,
     sessions: sessions::Sessions,
     subscribers: subscribers::Subscribers,
     /// Shared with frozen tables until it is changed.

@@ -45,8 +45,10 @@ impl Table {
         if self.streams.version != 0 {
             Arc::make_mut(&mut self.streams).version = Epoch::last_of(recovery.index).0;
         }
+        self.plugin_loads.record_members(self.nodes.keys().copied());
         self.nodes.clear();
-        self.fingerprints.clear();
+        // By its report, the node notices a loss of its access rules.
+        self.fingerprints.retain(|node, _| *node == recovery.node);
         self.removed.extend(old.into_iter().filter(|id| *id != 0));
         self.removed.remove(&recovery.raft_id);
         let sessions = self.sessions_from(None);

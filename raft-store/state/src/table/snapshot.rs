@@ -16,6 +16,7 @@ use raftmq_proto::v1::{
     self, Message, TableDelayed, TableHead, TableNode, TableOutgoing, TablePart, TableSession,
     TableSubscriptions,
 };
+use raftmq_proto::versions::WITH_PLUGIN_LOADS;
 
 use super::{
     DelayedMessage, Drain, Epoch, NodeEntry, NodeId, Outgoing, QueuesFormed, Session, Table,
@@ -24,8 +25,9 @@ use super::{
     connectors::Connectors,
     outbox::Outbox,
     parts::Parts,
+    plugin_loads::PluginLoads,
     sessions::{FrozenSessions, SessionLoader},
-    snapshot_format::{self, FORMAT_VERSION, read_section, section},
+    snapshot_format::{self, FORMAT_VERSION, WITHOUT_PLUGIN_LOADS, read_section, section},
     snapshot_rows::{session_of, stored_node, stored_session, stored_subscriptions},
     streams::Streams,
     suspensions::Suspensions,
@@ -48,15 +50,17 @@ mod kind {
     pub const CONNECTORS: u8 = 16;
     pub const FINGERPRINTS: u8 = 17;
     pub const SUSPENSIONS: u8 = 18;
+    pub const PLUGIN_LOADS: u8 = 19;
 }
 
 /// A point-in-time view of a table. It shares unchanged data with the live table.
 pub struct Frozen {
     applied_index: u64,
     protocol_in_use: u32,
-    nodes: Vec<(NodeId, NodeEntry)>,
+    pub(super) nodes: Vec<(NodeId, NodeEntry)>,
     removed: Vec<u64>,
     fingerprints: Vec<Arc<v1::Fingerprints>>,
+    pub(super) plugin_loads: PluginLoads,
     sessions: FrozenSessions,
     pub(super) suspensions: Arc<Suspensions>,
     pub(super) retained: Paged<super::retained::Stored>,
@@ -104,6 +108,7 @@ impl Table {
                 .collect(),
             removed: self.removed.iter().copied().collect(),
             fingerprints: self.fingerprints.values().cloned().collect(),
+            plugin_loads: self.plugin_loads.clone(),
             sessions: self.sessions.freeze(),
             suspensions: self.suspensions.clone(),
             retained: self.retained.unordered().clone(),
@@ -136,6 +141,7 @@ impl Table {
                 kind::STREAMS if version < 5 => Some("streams"),
                 kind::CONNECTORS if version < 6 => Some("connectors"),
                 kind::FINGERPRINTS if version < 7 => Some("fingerprints"),
+                kind::PLUGIN_LOADS if version < 9 => Some("plugin loads"),
                 _ => None,
             };
             if let Some(part) = lacking {
@@ -222,6 +228,10 @@ impl Table {
             kind::SUSPENSIONS => {
                 self.restore_suspension(v1::TableSuspension::decode(record).map_err(damaged)?);
             }
+            kind::PLUGIN_LOADS => {
+                let stored = v1::PluginLoads::decode(record).map_err(damaged)?;
+                self.plugin_loads.restore(stored);
+            }
             other => return Err(RestoreError::Record(format!("unknown section {other}"))),
         }
         Ok(())
@@ -291,6 +301,11 @@ impl Frozen {
         self.applied_index
     }
 
+    /// The protocol version that every member must speak.
+    pub fn protocol_in_use(&self) -> u32 {
+        self.protocol_in_use
+    }
+
     /// Parts of commands that are not complete.
     pub(super) fn parts(&self) -> impl Iterator<Item = TablePart> {
         self.parts.stored()
@@ -350,6 +365,9 @@ impl Frozen {
         for suspension in self.suspensions.stored() {
             visit(kind::SUSPENSIONS, &suspension.encode_to_vec());
         }
+        for loads in self.plugin_loads.stored() {
+            visit(kind::PLUGIN_LOADS, &loads.encode_to_vec());
+        }
         for part in self.parts() {
             visit(kind::PARTS, &part.encode_to_vec());
         }
@@ -364,7 +382,12 @@ impl Frozen {
     /// # Errors
     /// Any error from `out`.
     pub fn write_to(&self, out: &mut impl Write) -> io::Result<()> {
-        snapshot_format::write(out)?;
+        let format = if self.protocol_in_use >= WITH_PLUGIN_LOADS {
+            FORMAT_VERSION
+        } else {
+            WITHOUT_PLUGIN_LOADS
+        };
+        snapshot_format::write(out, format)?;
         let head = self.head();
         section(out, kind::HEAD, [head].into_iter())?;
         section(out, kind::NODES, self.nodes.iter().map(stored_node))?;
@@ -390,6 +413,9 @@ impl Frozen {
         let reports = self.fingerprints.iter().map(|report| (**report).clone());
         section(out, kind::FINGERPRINTS, reports)?;
         section(out, kind::SUSPENSIONS, self.suspensions.stored())?;
+        if format > WITHOUT_PLUGIN_LOADS {
+            section(out, kind::PLUGIN_LOADS, self.plugin_loads.stored())?;
+        }
         section(out, kind::END, std::iter::empty::<TableHead>())
     }
 }

@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use super::{RestoreError, Table};
 
 const MAGIC: &[u8; 8] = b"RAFTMQTB";
-/// The format that this program writes. It reads all earlier ones.
+/// The newest format. This program reads all earlier ones.
 ///
 /// | format | adds |
 /// | --- | --- |
@@ -16,14 +16,17 @@ const MAGIC: &[u8; 8] = b"RAFTMQTB";
 /// | 6 | connectors |
 /// | 7 | fingerprints, suspensions, presence, and the state of drains |
 /// | 8 | the undrains of operators |
-pub(super) const FORMAT_VERSION: u32 = 8;
+/// | 9 | the loads of plugins, reserved client identifiers, and the prefixes of roles |
+pub(super) const FORMAT_VERSION: u32 = 9;
+/// The format that is written until protocol version 19 is in use.
+pub(super) const WITHOUT_PLUGIN_LOADS: u32 = 8;
 const END_OF_SECTION: u32 = u32::MAX;
 /// Limit on the length of a record.
 const RECORD_BYTES_MAX: u32 = 512 << 20;
 
-pub(super) fn write(out: &mut impl Write) -> io::Result<()> {
+pub(super) fn write(out: &mut impl Write, format: u32) -> io::Result<()> {
     out.write_all(MAGIC)?;
-    out.write_all(&FORMAT_VERSION.to_le_bytes())
+    out.write_all(&format.to_le_bytes())
 }
 
 /// Returns the format, if this program can read it.

@@ -25,6 +25,7 @@ mod outbox;
 mod parts;
 mod permissions;
 mod persistence;
+mod plugin_loads;
 mod presence;
 mod restore;
 mod room;

@@ -21,7 +21,7 @@ pub(super) struct FileWatch {
 impl Shard {
     /// Called at each tick of the timer.
     pub(super) fn watch_files(&mut self) {
-        if !self.engine.lease.is_held() {
+        if !self.engine.lease.is_held() || self.engine.may_have_lost_files() {
             return;
         }
         if self.id.index() == 0 && !self.timers.files.is_reporting {

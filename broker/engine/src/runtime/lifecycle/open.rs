@@ -124,6 +124,7 @@ impl Lifecycle {
             observed,
             entrance: Entrance {
                 ports: Default::default(),
+                lockouts: Default::default(),
                 admission: ConnectionLimit::new(connections_max(config)),
                 gates: Gates::new(shards),
                 connection_memory: ConnectionMemory::new(&budget, &listeners),

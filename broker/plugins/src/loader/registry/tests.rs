@@ -4,16 +4,18 @@ use std::assert_matches;
 
 use super::*;
 use crate::{
-    authentication::acl::AccessControl, limits::shared_subscription::SharedSubscription,
-    loader::built_in::BuiltIn,
+    authentication::acl::AccessControl,
+    limits::shared_subscription::SharedSubscription,
+    loader::{built_in::BuiltIn, protection::Standing},
 };
 use raftmq_config::{Compatibility, RmqttVariable};
 use raftmq_mqtt::share::ShareStrategy;
-use raftmq_proto::v1::PluginNoticeKind;
+use raftmq_proto::v1::{self, PluginNoticeKind};
 
 const NAME: &str = "rmqtt-shared-subscription";
 
 const RULES: &str = "rmqtt-acl";
+const ALLOW_ALL: &str = "rules = [['allow', 'all']]";
 
 struct Fixture {
     dir: tempfile::TempDir,
@@ -171,8 +173,8 @@ fn all_startup_errors_are_reported_at_once() {
 #[tokio::test]
 async fn only_the_acl_plugin_is_activated_by_its_file_alone() {
     let dir = tempfile::tempdir().expect("a folder");
-    for name in [RULES, NAME] {
-        std::fs::write(dir.path().join(format!("{name}.toml")), "").expect("a file");
+    for (name, text) in [(RULES, ALLOW_ALL), (NAME, "")] {
+        std::fs::write(dir.path().join(format!("{name}.toml")), text).expect("a file");
     }
     let f = start_in(dir, &[], &[]).expect("good files");
     assert!(f.is_active(RULES).await && !f.is_active(NAME).await);
@@ -195,7 +197,7 @@ async fn only_the_acl_plugin_is_activated_by_its_file_alone() {
 #[tokio::test]
 async fn the_last_command_survives_restarts_until_the_configuration_changes() {
     let f = start(&[], "strategy = \"random\"").expect("good files");
-    std::fs::write(f.dir.path().join("rmqtt-acl.toml"), "").expect("a file");
+    std::fs::write(f.dir.path().join("rmqtt-acl.toml"), ALLOW_ALL).expect("a file");
     let f = f.restart(&[]);
     assert_eq!(f.registry.command(NAME, Command::Load).await, Ok(true));
     assert_eq!(f.registry.command(RULES, Command::Unload).await, Ok(true));
@@ -333,4 +335,123 @@ fn a_dangling_symlink_is_not_treated_as_a_missing_file() {
         problems[0].contains("a link to a file that is not there"),
         "{problems:?}"
     );
+}
+
+fn folder_with(name: &str, text: &str) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().expect("a folder");
+    std::fs::write(dir.path().join(name), text).expect("a file");
+    dir
+}
+
+#[test]
+fn a_misnamed_or_empty_file_of_rules_stops_the_start_unless_the_plugin_is_disabled() {
+    for (name, text) in [
+        ("rmqtt-acl.toml", ""),
+        ("rmqtt-acl.toml", "# rules = [['deny', 'all']]\r\n"),
+        ("rmqtt-acl.toml", "rules = []"),
+        ("rmqtt-acl.toml", "exempt_wills = true"),
+        ("ACL.toml", ALLOW_ALL),
+        ("rmqt_acls.toml.txt", ALLOW_ALL),
+        ("topics.toml", ALLOW_ALL),
+    ] {
+        for startups in [&[][..], &[RULES]] {
+            let problems = start_in(folder_with(name, text), startups, &[]).err();
+            assert_matches!(problems.as_deref(), Some([problem]) if problem.contains(name));
+        }
+        let dir = folder_with(name, text);
+        let deployment = Deployment {
+            dir: dir.path().to_owned(),
+            disabled: vec![RULES.to_owned()],
+            ..Deployment::default()
+        };
+        assert!(prepare_and_begin(dir, deployment).is_ok(), "{name}");
+    }
+    for (name, text) in [
+        ("rmqtt-acl.toml", "no_match = 'allow'"),
+        ("rmqtt-acl.toml.example", ALLOW_ALL),
+        ("topics.toml", "rules = ['allow']"),
+    ] {
+        assert!(
+            start_in(folder_with(name, text), &[], &[]).is_ok(),
+            "{name}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_directory_that_is_missing_at_the_start_locks_the_node_until_a_restart() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let missing = dir.path().join("plugins");
+    let deployment = Deployment {
+        dir: missing.clone(),
+        is_dir_required: true,
+        ..Deployment::default()
+    };
+    let f = prepare_and_begin(dir, deployment).expect("a start");
+    std::fs::create_dir(missing).expect("a folder");
+    let standing = f.registry.protection().await.standing(&[], &[]);
+    assert_matches!(standing, Standing::Lost(gap) if gap.problem.contains("plugins.dir"));
+}
+
+fn stored_load(plugin: &str) -> v1::PluginLoad {
+    v1::PluginLoad {
+        plugin: plugin.to_owned(),
+        is_loaded: true,
+        ..v1::PluginLoad::default()
+    }
+}
+
+#[tokio::test]
+async fn the_file_of_an_older_release_is_reported_once_and_then_the_table_decides() {
+    let file = format!(
+        r#"{{"format_version": 1, "plugins": {{"{NAME}": {{"wanted": "active", "configured": "inactive"}}}}}}"#
+    );
+    let f = start_in(folder_with(crate::COMMANDS_FILE, &file), &[], &[]).expect("good files");
+    let report = f.registry.follow_table(Some(&[])).await.expect("a report");
+    assert_eq!(report.changed, [stored_load(NAME)]);
+    f.registry.reported().await;
+    let f = f.restart(&[]);
+    assert_eq!(f.registry.follow_table(Some(&report.changed)).await, None);
+    assert!(f.is_active(NAME).await);
+    // As on an old copy of the data directory.
+    f.registry.follow_table(Some(&[])).await;
+    assert!(!f.is_active(NAME).await);
+}
+
+#[tokio::test]
+async fn a_new_disk_gets_the_commands_of_the_table_but_a_later_command_wins() {
+    let f = start(&[], "").expect("good files");
+    let stored = [stored_load(NAME)];
+    f.registry.follow_table(Some(&stored)).await;
+    f.registry.reported().await;
+    let f = f.restart(&[]);
+    assert!(f.is_active(NAME).await);
+    // Without a quorum.
+    assert_eq!(f.registry.command(NAME, Command::Unload).await, Ok(true));
+    let f = f.restart(&[]);
+    let report = f.registry.follow_table(Some(&stored)).await;
+    assert_eq!(report.expect("a report").forgotten, [NAME]);
+    assert!(!f.is_active(NAME).await);
+}
+
+#[tokio::test]
+async fn only_a_failing_load_of_a_protection_locks_the_node() {
+    let f = start(&[], "strategy = 1").expect("an inactive file");
+    let standing = async || f.registry.protection().await.standing(&[], &[]);
+    f.registry.follow_table(Some(&[stored_load(NAME)])).await;
+    assert_eq!(standing().await, Standing::Protected);
+    let notices = f.registry.notices().await;
+    let is_trouble = |notice: &PluginNotice| notice.kind() == PluginNoticeKind::Trouble;
+    assert!(notices.iter().any(is_trouble), "{notices:?}");
+
+    std::fs::write(f.dir.path().join("rmqtt-acl.toml"), "rules = 1").expect("a file");
+    let stored = [v1::PluginLoad {
+        configured: v1::PluginConfigured::ByFile.into(),
+        ..stored_load(RULES)
+    }];
+    f.registry.follow_table(Some(&stored)).await;
+    assert_matches!(standing().await, Standing::Lost(_));
+    assert_eq!(f.registry.command(RULES, Command::Unload).await, Ok(false));
+    f.registry.follow_table(Some(&stored)).await;
+    assert_eq!(standing().await, Standing::Protected);
 }

@@ -72,6 +72,7 @@ impl Run<'_> {
         self.is_restart = false;
         self.table.stopped.remove(&node);
         self.replace_directory(node, op.raft_id);
+        self.table.inherit_plugin_loads(node);
         let known = self.table.nodes.get(&node);
         let entry = NodeEntry {
             raft_id: op.raft_id,
@@ -212,6 +213,7 @@ impl Run<'_> {
         }
         self.table.stopped.remove(&node);
         self.table.fingerprints.remove(&NodeId(op.node_id));
+        self.table.plugin_loads.forget(node);
         self.table.nodes.remove(&node);
         self.applied.changed.everything = true;
         Outcome::NodeForgotten

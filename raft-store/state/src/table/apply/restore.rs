@@ -35,6 +35,7 @@ impl Run<'_> {
                 let imported = self.table.accounts.import_removed(saved, epoch.0);
                 imported.map_err(|_| Refusal::Malformed)
             }
+            Some(Kind::PluginLoads(saved)) => Ok(self.table.restore_plugin_loads(saved)),
             Some(Kind::Queue(_) | Kind::Stream(_) | Kind::Connector(_)) | None => {
                 Err(Refusal::Malformed)
             }

@@ -1,9 +1,10 @@
-//! Snapshots in the formats 3 to 8, as the writer of 0.6.0 made them. The files never change.
+//! Snapshots in the formats 3 to 8, as the writer of 0.6.0 made them, and in format 9. The file of a released format
+//! never changes.
 
 use super::accounts::{Change, group, links, policy, role, rule, token, user};
 use super::*;
 
-const FORMATS: std::ops::RangeInclusive<u8> = 3..=8;
+const FORMATS: std::ops::RangeInclusive<u8> = 3..=9;
 
 fn pinned(format: u8) -> Vec<u8> {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/table/tests/snapshots");
@@ -13,13 +14,14 @@ fn pinned(format: u8) -> Vec<u8> {
 
 /// The table in the file of this format. It has everything of the earlier formats.
 fn world_of(format: u8) -> World {
-    let additions: [fn(&mut World); 6] = [
+    let additions: [fn(&mut World); 7] = [
         add_outbox_and_part,
         add_accounts,
         add_stream,
         add_connector,
         add_everything_of_format_7,
         add_undrain,
+        add_plugin_load,
     ];
     let mut world = snapshots::everything();
     for (_, add) in (3..=format).zip(additions) {
@@ -142,6 +144,11 @@ fn add_undrain(world: &mut World) {
     world.run(1, Kind::SetDrain(undrain));
 }
 
+fn add_plugin_load(world: &mut World) {
+    use_protocol(world, 19);
+    world.run(1, plugin_loads::load("rmqtt-auth-file"));
+}
+
 #[track_caller]
 fn assert_content(table: &Table, format: u8) {
     let accounts = table.accounts();
@@ -162,6 +169,7 @@ fn assert_content(table: &Table, format: u8) {
         ("presence", 7, table.outbox_after(0).any(is_presence)),
         ("index of a drain", 7, drain.index > 0),
         ("undrain", 8, table.nodes[&NodeId(1)].is_kept_in_service),
+        ("plugin load", 9, table.plugin_loads_of(NodeId(1)).is_some()),
     ];
     for (fact, since, is_there) in facts {
         assert_eq!(is_there, format >= since, "{fact} in format {format}");
@@ -171,7 +179,7 @@ fn assert_content(table: &Table, format: u8) {
     assert_eq!(table.hash(), expected.hash(), "format {format}");
 }
 
-/// All these tables have a protocol below 18, as those that a recovery writes can.
+/// The tables up to format 8 have a protocol below 18, as those that a recovery writes can.
 #[test]
 fn each_format_is_read_whole_and_survives_the_present_one() {
     for format in FORMATS {
@@ -190,17 +198,19 @@ fn each_format_is_read_whole_and_survives_the_present_one() {
 }
 
 #[test]
-fn the_present_format_has_the_pinned_bytes() {
-    let mut bytes = vec![];
-    let frozen = world_of(8).table.freeze();
-    frozen.write_to(&mut bytes).expect("memory");
-    assert!(bytes == pinned(8));
+fn the_formats_of_protocols_18_and_19_have_the_pinned_bytes() {
+    for format in [8, 9] {
+        let mut bytes = vec![];
+        let frozen = world_of(format).table.freeze();
+        frozen.write_to(&mut bytes).expect("memory");
+        assert!(bytes == pinned(format), "format {format}");
+    }
 }
 
 /// No checksum covers the number of the format.
 #[test]
 fn a_section_of_a_later_format_is_refused() {
-    for format in 3..=7 {
+    for format in (3..=7).chain([9]) {
         let mut bytes = pinned(format);
         bytes[8] = format - 1;
         let read = Table::read_from(&mut &bytes[..]);
