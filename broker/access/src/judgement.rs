@@ -7,7 +7,8 @@ const UNKNOWN_LOGIN: &str = "an authentication plugin is active: it adds rules w
     does not ask it. Name a connected client";
 const UNKNOWN_CONNECTION: &str = "the access rules depend on the password, the listener or the version of MQTT. Name a \
     connected client";
-const RESERVED: &str = "only the broker publishes below $SYS, unless an access rule names the topic";
+const RESERVED: &str =
+    "only the broker publishes below $SYS, unless an access rule names the topic";
 const DENIED_AS_IN_RMQTT: &str =
     "no rule matches, and node.compatibility = \"rmqtt\" denies what no rule allows";
 /// The line that opens the topics which grants have closed.

@@ -117,9 +117,9 @@ impl Questioner<'_> {
                 ServerVerdict::Ignore,
                 ServerVerdict::Unasked,
             ]
-                .into_iter()
-                .find(|answer| with(Some(*answer)).is_allowed())
-                .unwrap_or(ServerVerdict::Allow),
+            .into_iter()
+            .find(|answer| with(Some(*answer)).is_allowed())
+            .unwrap_or(ServerVerdict::Allow),
         })
     }
 

@@ -4,7 +4,8 @@ use super::rig::*;
 use crate::session::memory::Weight;
 use futures::future::BoxFuture;
 use raftmq_plugin_api::{
-    AccessRequest, AccessRules, AccessServer, AskedClient, Extensions, Outage, Permission, ServerAnswer,
+    AccessRequest, AccessRules, AccessServer, AskedClient, Extensions, Outage, Permission,
+    ServerAnswer,
     ServerVerdict::{self, Allow, Declined, Deny, Ignore},
     Unmatched,
 };

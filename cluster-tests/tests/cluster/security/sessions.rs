@@ -51,7 +51,7 @@ impl Site {
         let settings = format!("password_file = {:?}", folder.path().join("passwords"));
         let files = [(PASSWORDS, &*settings), (ACL, rules)];
         let setup = setup.plugins(folder.path(), &format!("{PASSWORDS},{ACL}"), &files);
-        let cluster = setup.start().await;
+        let cluster = setup.allow_anonymous().start().await;
         Site { cluster, folder }
     }
 
@@ -320,7 +320,10 @@ async fn a_reload_disconnects_deleted_and_denied_users_without_their_wills() {
 async fn a_token_keeps_its_offline_session_by_its_own_rules_under_any_user_name() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let files = [
-        ("rmqtt-auth-jwt", "hmac_secret = 'of the test'\nvalidate_claims = { sub = '%u', id = '%c' }"),
+        (
+            "rmqtt-auth-jwt",
+            "hmac_secret = 'of the test'\nvalidate_claims = { sub = '%u', id = '%c' }",
+        ),
         (ACL, ALL_TOPICS),
     ];
     let setup = Setup::nodes(1).plugins(folder.path(), "rmqtt-auth-jwt,rmqtt-acl", &files);

@@ -90,7 +90,10 @@ fn a_mixed_list_must_say_how_it_ends() {
         ("['allow', 'all', 'pubsub']", true),
         ("['deny', 'all', 'pubrecv']", true),
         ("['deny', { listener = 'a' }, 'pubrecv']", true),
-        ("['allow', 'all', 'publish'], ['deny', 'all', 'receive']", true),
+        (
+            "['allow', 'all', 'publish'], ['deny', 'all', 'receive']",
+            true,
+        ),
         ("", false),
         ("['deny', 'all', 'connect']", false),
         ("['deny', 'all', 'subscribe']", false),
@@ -99,7 +102,10 @@ fn a_mixed_list_must_say_how_it_ends() {
         ("['deny', { qos = 0 }, 'pubsub']", false),
         ("['deny', { anonymous = true }]", false),
         ("['deny', { listener = 'b' }, 'pubsub']", false),
-        ("['deny', 'all', 'publish'], ['deny', { share = true }, 'subscribe']", false),
+        (
+            "['deny', 'all', 'publish'], ['deny', { share = true }, 'subscribe']",
+            false,
+        ),
     ] {
         let rules = format!("['allow', {{ listener = 'a' }}, 'pubsub', ['t']], {DENIAL}, {last}");
         let problem = with_rules(&rules).err();
@@ -120,7 +126,10 @@ fn a_grant_to_receive_must_not_seem_to_narrow_a_subscription() {
         ("['allow', 'all']", false),
         ("['allow', 'all', 'subscribe', ['of/%u/#', 'news/#']]", true),
         ("['allow', 'all', 'subscribe', ['of/%u/a/#']]", true),
-        ("['allow', 'all', 'subscribe'], ['deny', 'all', 'pubrecv']", true),
+        (
+            "['allow', 'all', 'subscribe'], ['deny', 'all', 'pubrecv']",
+            true,
+        ),
     ] {
         let found = with_rules(&format!("{own}, {others}"));
         assert_eq!(found.is_ok(), is_accepted, "{others}");

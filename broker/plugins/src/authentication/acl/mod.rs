@@ -33,11 +33,10 @@ mod tests;
 
 use raftmq_config::Compatibility;
 use raftmq_plugin_api::{
-    AccessDigest, AccessRules, Action, Extensions, Fingerprint, IgnoredSettings, MissingEnd,
-    Mistake, Permission, Plugin, Prepared, Rule, RuleIndex, Subject, TopicPattern, Unmatched, file,
-    idle_grant_to_receive,
+    AccessDigest, AccessRules, Action, ConfirmedSubjects, Extensions, Fingerprint, IgnoredSettings,
+    MissingEnd, Mistake, Permission, Plugin, Prepared, Rule, RuleIndex, Subject, TopicPattern,
+    Unmatched, file, idle_grant_to_receive,
 };
-use std::collections::HashSet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -208,7 +207,7 @@ impl Reading {
 
 struct PreparedRules {
     rules: AccessRules,
-    confirmed_subjects: HashSet<Subject>,
+    confirmed_subjects: ConfirmedSubjects,
     config: Value,
     digest: AccessDigest,
     differences: Vec<String>,

@@ -2,8 +2,8 @@
 
 use super::*;
 use raftmq_plugin_api::{
-    Access, AccessRequest, Basis, Decision, Denial, Door, Gate, LoginKind, Logins,
-    PasswordMark, Principal, ReadFilter, Rejection, Verdict,
+    Access, AccessRequest, Basis, Decision, Denial, Door, Gate, LoginKind, Logins, PasswordMark,
+    Principal, ReadFilter, Rejection, Verdict,
 };
 use std::sync::LazyLock;
 
@@ -123,7 +123,7 @@ fn of_connecting(
 }
 
 fn gate(rules: &AccessRules, logins: Logins) -> Gate<'_> {
-    static CONFIRMED: LazyLock<HashSet<Subject>> = LazyLock::new(HashSet::new);
+    static CONFIRMED: LazyLock<ConfirmedSubjects> = LazyLock::new(Default::default);
     Gate {
         door: Door {
             allow_anonymous: Some(true),

@@ -29,8 +29,8 @@ use access::Authorizer;
 use login::Verifier;
 use raftmq_config::Compatibility;
 use raftmq_plugin_api::{
-    AUTHENTICATION_TIME_MAX, Extensions, IgnoredSettings, Mistake, Name, Plugin,
-    Prepared, file, ignored_settings,
+    AUTHENTICATION_TIME_MAX, Extensions, IgnoredSettings, Mistake, Name, Plugin, Prepared, file,
+    ignored_settings,
 };
 use serde_json::Value;
 use settings::{Dialect, File};

@@ -86,7 +86,9 @@ impl RequestSettings {
     /// Whether a placeholder stands for the user name.
     pub fn has_name(&self, name: Name) -> bool {
         let mut texts = self.params.values().chain([&self.url]);
-        texts.any(|text| text.contains(name.short_placeholder()) || text.contains(name.long_placeholder()))
+        texts.any(|text| {
+            text.contains(name.short_placeholder()) || text.contains(name.long_placeholder())
+        })
     }
 
     pub fn shown(&self) -> Value {

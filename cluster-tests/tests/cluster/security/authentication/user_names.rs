@@ -18,9 +18,8 @@ async fn connack_for_an_empty_name(cluster: &Cluster) -> u8 {
     connack.connack_code()
 }
 
-/// With `mqtt.allow_anonymous` at its default.
 fn open(setup: Setup) -> Setup {
-    setup.set("RAFTMQ_MQTT_ALLOW_ANONYMOUS", "true")
+    setup.allow_anonymous()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -57,12 +56,13 @@ async fn a_name_that_only_enhanced_authentication_can_prove_is_refused_without_i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_login_plugins_a_name_is_enough_and_an_empty_name_is_anonymous() {
+async fn without_anonymous_access_neither_a_made_up_nor_an_empty_name_is_enough() {
     let cluster: Cluster = Setup::nodes(1)
         .set("RAFTMQ_MQTT_ALLOW_ANONYMOUS", "false")
         .start()
         .await;
-    cluster.connect(1, "c").username("ann").open().await;
+    let eve = cluster.connect(1, "c").username("eve").password("x");
+    assert_eq!(refused(eve).await, NOT_AUTHORIZED);
     assert_eq!(refused(cluster.connect(1, "c")).await, NOT_AUTHORIZED);
     assert_eq!(connack_for_an_empty_name(&cluster).await, 5);
 }

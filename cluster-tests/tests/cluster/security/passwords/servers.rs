@@ -35,10 +35,7 @@ async fn failing_servers_are_named_without_their_paths() {
     reported(&cluster, &format!("cannot deliver events to {host}: ")).await;
     let log = eventually("the warnings", SOON, async || {
         let log = cluster.node(1).log_text();
-        let warnings = [
-            "no valid answer",
-            "does not accept events",
-        ];
+        let warnings = ["no valid answer", "does not accept events"];
         match warnings.iter().all(|warning| log.contains(warning)) {
             true => Ok(log),
             false => Err(log),

@@ -110,12 +110,12 @@ pub struct Settings {
     pub compatibility: &'static str,
     pub require_login: bool,
     /// For each listener.
-    pub allow_anonymous: [bool; 2],
+    pub allow_anonymous: [Option<bool>; 2],
     pub check_logins: [bool; 2],
 }
 
 impl Settings {
-    /// The environment of the node and of `raftmq check`.
+    /// The environment of the node.
     pub fn variables(&self, folder: &Path, addresses: [SocketAddr; 2]) -> Vec<(String, String)> {
         let mut variables = Vec::new();
         let mut set = |name: &str, value: &dyn ToString| {
@@ -127,10 +127,9 @@ impl Settings {
         for (at, name) in LISTENERS.iter().enumerate() {
             set(&format!("listener_{name}_addr"), &addresses[at]);
             set(&format!("listener_{name}_proxy_protocol"), &"v1");
-            set(
-                &format!("listener_{name}_allow_anonymous"),
-                &self.allow_anonymous[at],
-            );
+            if let Some(allows) = self.allow_anonymous[at] {
+                set(&format!("listener_{name}_allow_anonymous"), &allows);
+            }
             set(
                 &format!("listener_{name}_check_logins"),
                 &self.check_logins[at],
@@ -190,14 +189,14 @@ impl Plugins {
         let rules = Vec::from_iter(self.rules.iter().map(Rule::text)).join(", ");
         let passwords = folder.join("passwords");
         write("passwords", ANN);
-        write("rmqtt-acl.toml", &format!("rules = [{rules}]"));
+        write("rmqtt-acl.toml", &format!("no_match = 'allow'\nrules = [{rules}]"));
         write(
             "rmqtt-auth-file.toml",
             &format!("password_file = {passwords:?}\nunknown_users = '{unknown_users}'"),
         );
         write(
             "rmqtt-auth-jwt.toml",
-            &format!("hmac_secret = 'of the test'\nfrom = '{token_from}'"),
+            &format!("hmac_secret = 'of the test'\nfrom = '{token_from}'\nvalidate_claims.sub = '%u/%c'"),
         );
         let http = format!(
             "dialect = '{dialect}'\ndeny_if_error = {deny_if_error}\nfall_through = {fall_through}\n\

@@ -2,7 +2,7 @@
 
 use crate::{Command, CommandError, Deployment, PluginRegistry, Setup, TokenListener};
 use raftmq_config::{Compatibility, ListenerConfig, Sources};
-use raftmq_plugin_api::{TestHost};
+use raftmq_plugin_api::TestHost;
 use std::path::Path;
 
 const JWT: &str = "rmqtt-auth-jwt";
