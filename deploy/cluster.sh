@@ -45,6 +45,7 @@ partial=''  # a file to remove at the end
 . lib/haproxy.sh
 . lib/settings.sh
 . lib/ports.sh
+. lib/published.sh
 . lib/addresses.sh
 . lib/logs.sh
 . lib/backups.sh
@@ -131,6 +132,7 @@ resume_node() { # <node> [option of docker compose up]
 
 start_haproxy() { # <node>
     [ -z "$(container "$1" haproxy)" ] || return 0
+    need_informed_nodes
     copy_files "$1" haproxy
     copy_files "$1" monitoring
     quietly compose_on "$1" up -d --no-deps haproxy
@@ -196,7 +198,15 @@ certificate_options() { # [--days N] [host]...
     done
 }
 
-# Takes the secrets and settings of a new folder. The variables of .env and of the shell stay.
+# These lines of .env would open the cluster again, because they have priority over the settings of init.
+forget_waivers() {
+    local waivers='^ *(export +)?RAFTMQ_((RPC_TLS_REQUIRED|MQTT_REQUIRE_LOGIN) *= *.?false|(MQTT_ALLOW_ANONYMOUS|HTTP_ALLOW_WITHOUT_TOKEN) *= *.?true)'
+    grep -iE "$waivers" .env | sed 's/^/Removed from .env: /' || return 0
+    rewrite .env grep -viE "$waivers"
+    collect_settings
+}
+
+# Takes the secrets and settings of a new folder. The other variables of .env and of the shell stay.
 init() { # [--days N] [host]...
     local node name value is_new=yes
     certificate_options "$@" localhost
@@ -209,7 +219,7 @@ init() { # [--days N] [host]...
         # Only a new cluster gets a name of its own. An override may name the project or its volumes.
         if has_volume "$node" || grep -qs . docker-compose.override.y*ml; then is_new=''; fi
     done
-    if grep -qsE '^[[:space:]]*[^#[:space:]]' config/raftmq.toml; then
+    if grep -qsvE '^[[:space:]]*(#|$|\[(mqtt|rpc)\]|(proxy_trusted|tls_required|allow_anonymous) )' config/raftmq.toml; then
         say "warning: config/raftmq.toml no longer applies. Copy your settings to site/config/raftmq.toml, and roll them out." >&2
     fi
     find_image
@@ -223,6 +233,7 @@ init() { # [--days N] [host]...
             *) [ "$name$is_new" != COMPOSE_PROJECT_NAME ] || value=''; store_default "$name" "${value//\'/}" ;;
         esac
     done <"$scratch/.env"
+    forget_waivers
     mv "$scratch/site" site
     find_project
     start
@@ -298,7 +309,10 @@ ctl() { # <argument>...
 compose() { # [node] <argument>...
     local machine node
     if [[ " $* " =~ \ (down|rm|up|create)\  ]]; then for node in "${nodes[@]}"; do save_log "$node"; done; fi
-    if [[ " $* " =~ \ (up|create)\  ]]; then warn_of_idle_settings; fi
+    if [[ " $* " =~ \ (up|create)\  ]]; then
+        warn_of_idle_settings
+        if [[ " $* " == *" haproxy "* ]]; then need_informed_nodes; elif [[ " $* " =~ \ raftmq[0-9]+\  ]]; then need_closed_haproxy; fi
+    fi
     if [[ " ${nodes[*]} " == *" ${1:-} "* ]]; then compose_on "$@"; return; fi
     for machine in $machines; do
         is_one_machine || say "--- node $machine, ${hosts[machine]}" >&2
@@ -346,4 +360,6 @@ if [ -w . ]; then collect_settings || fail "the settings of .env cannot be copie
 discover
 follow_names_in_env
 case "$1" in init | check-backup) ;; *) need_own_containers ;; esac
+case "$1" in start | check | rollout | compose | restore | replace | recover) keep_ports_of_older_trial ;; esac
+case "$1" in start | restore | replace | recover) need_closed_haproxy ;; esac
 "${task[@]}"

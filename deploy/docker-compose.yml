@@ -2,11 +2,11 @@
 #
 #   docker compose -f deploy/docker-compose.yml up --build --wait
 #
-# MQTT is on port 1883 and the HTTP API on port 6060, each for the whole cluster. On the loopback address:
-# HAProxy's statistics on 8404, and the HTTP API of the single nodes on 6061, 6062 and 6063.
+# All ports are on the loopback address: MQTT on 1883 and the HTTP API on 6060, each for the whole cluster, HAProxy's
+# statistics on 8404, and the HTTP API of the single nodes on 6061, 6062 and 6063.
 # Also works with docker-compose 1.29 (without --wait: `docker-compose -f ... up --build -d`).
 #
-# That trial allows anonymous access. `raftmq init --compose` writes a folder for a cluster with authentication, on one machine
+# That trial serves only this machine. `raftmq init --compose` writes a folder for a cluster with authentication, on one machine
 # or on three. cluster.sh changes a running cluster node by node, whereas `up` restarts all nodes together. Keep the variables
 # below in the file .env beside this one. See docs/get-started/compose.md.
 
@@ -31,6 +31,9 @@ x-node: &node
     RAFTMQ_MQTT_PROXY_PROTOCOL: ${RAFTMQ_MQTT_PROXY_PROTOCOL:-any}
     # The same for HTTP (X-Forwarded-For): limits of rates count each client, not the load balancer.
     RAFTMQ_HTTP_PROXY_TRUSTED: ${RAFTMQ_HTTP_PROXY_TRUSTED:-10.0.0.0/8,172.16.0.0/12,192.168.0.0/16}
+    # While a PUBLISHED_ variable names a loopback address, the callers of its port are local. Keep both equal to HAProxy's ports.
+    PUBLISHED_MQTT_PORT: ${MQTT_PORT:-127.0.0.1:1883}
+    PUBLISHED_HTTP_PORT: ${HTTP_PORT:-127.0.0.1:6060}
     # An empty variable is a setting that is not given.
     RAFTMQ_LOG_FILTER: ${RAFTMQ_LOG_FILTER:-}
     RAFTMQ_MQTT_REQUIRE_LOGIN: ${RAFTMQ_MQTT_REQUIRE_LOGIN:-}
@@ -98,11 +101,11 @@ services:
       HAPROXY_ALL_LISTENERS: "1"
       HAPROXY_API_SCHEME: ${API_SCHEME:-http}
     ports:
-      - "${MQTT_PORT:-1883}:1883"
+      - "${MQTT_PORT:-127.0.0.1:1883}:1883"
       # Without their variables, these two take any free port of the loopback address.
       - "${MQTTS_PORT:-127.0.0.1:}:8883"
       - "${WEBSOCKET_PORT:-127.0.0.1:}:8083"
-      - "${HTTP_PORT:-6060}:6060"
+      - "${HTTP_PORT:-127.0.0.1:6060}:6060"
       - "127.0.0.1:${STATISTICS_PORT:-8404}:8404"
     # The folder, because the mount of a single file keeps the old content when an editor replaces the file. The user of
     # HAProxy cannot read the secrets that cluster.sh writes.

@@ -1,5 +1,5 @@
 //! `raftmq init`: writes the folder of a new cluster, for systemd or Docker compose. The cluster has TLS on every port,
-//! and a token for its HTTP API.
+//! a token for its HTTP API, and requires a login of every client.
 
 mod files;
 mod haproxy;
@@ -37,9 +37,6 @@ const SYSTEMD_FILES: &str = "\
   ca.crt       devices and browsers must trust it
   ca.key       keep it safe: only --renew needs it";
 
-const OPEN: &str = "warning: anyone can connect to these nodes until you run 'raftmq ctl accounts require'. With \
-    --require-login, they require a login from their first second.";
-
 const AFTER_RENEWAL: &str = "Copy the *.crt and *.key files of each machine to it. The nodes load them within seconds, without a restart.
   --renew has changed neither the nodes' settings nor haproxy.cfg.";
 
@@ -73,9 +70,6 @@ fn create(request: &Request, plan: &Plan, out: &Path) -> Outcome<()> {
     }
     files::create_folder(out, files::PRIVATE_FOLDER_MODE)?;
     eprint!("{}", secrets::create(request, plan, out)?);
-    if !plan.require_login {
-        eprintln!("{OPEN}\n");
-    }
     update::create(plan, out)
 }
 

@@ -12,7 +12,7 @@ set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 readonly here
 . "$here/../prepare.sh"
-need docker docker-compose python3-venv
+need curl docker docker-compose mosquitto_sub python3-venv
 
 environment=$(python_environment "$here/../interop")
 binary=$(program)
@@ -26,4 +26,4 @@ if [ -n "${PREVIOUS_BIN:-}" ]; then
 else
     docker tag "$NEW_IMAGE" "$OLD_IMAGE"
 fi
-PYTHONDONTWRITEBYTECODE=1 "$environment/bin/python" -m pytest -p no:cacheprovider -v -s --no-header --tb=short "$here"/test_{script,derived,haproxy,folder,way_back,backlog,page}.py "$@"
+PYTHONDONTWRITEBYTECODE=1 "$environment/bin/python" -m pytest -p no:cacheprovider -v -s --no-header --tb=short "$here"/test_{script,derived,haproxy,folder,way_back,trial,backlog,page}.py "$@"

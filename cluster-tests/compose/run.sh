@@ -27,7 +27,8 @@ else
     readonly tool=(docker-compose)
 fi
 
-compose() { "${tool[@]}" -p "$project" -f "$compose_file" "$@"; }
+# On loopback, as by default: the trial then needs neither a login nor a token.
+compose() { MQTT_PORT=127.0.0.1:$MQTT_PORT HTTP_PORT=127.0.0.1:$HTTP_PORT "${tool[@]}" -p "$project" -f "$compose_file" "$@"; }
 container() { compose ps -q "$1"; }
 say() { printf '\n== %s (%d s)\n' "$*" "$SECONDS"; }
 

@@ -102,6 +102,53 @@ def test_script_lets_a_port_come_and_go_with_its_listener(tmp_path, machines, ad
     assert texts(plant) == before
 
 
+# The output of `config` in docker-compose 1.29 and in Compose 2.
+COMPOSE_1 = """services:
+  haproxy:
+    ports:
+    - published: 1883
+      target: 1883
+    - 127.0.0.1::8883/tcp
+    - 127.0.0.1:16060:6060/tcp
+    restart: always
+  other:
+    ports:
+    - 0.0.0.0:1:6060/tcp
+"""
+COMPOSE_2 = """services:
+  haproxy:
+    ports:
+      - mode: ingress
+        target: 1883
+        published: "1883"
+        protocol: tcp
+      - mode: ingress
+        host_ip: 127.0.0.1
+        target: 8883
+        protocol: tcp
+      - mode: ingress
+        host_ip: 127.0.0.1
+        target: 6060
+        published: "16060"
+  other:
+    ports:
+      - target: 6060
+"""
+
+
+@pytest.mark.parametrize("config", [COMPOSE_1, COMPOSE_2])
+def test_script_finds_a_port_that_is_wider_than_the_nodes_believe(tmp_path, config):
+    (tmp_path / "config").write_text(config)
+    mappings = "wanted_mappings haproxy <config"
+    assert shell(tmp_path, mappings) == "0.0.0.0 1883 1883\n127.0.0.1 0 8883\n127.0.0.1 16060 6060\n"
+    for variables, expected in [
+        ("PUBLISHED_MQTT_PORT=127.0.0.1:1883", "0.0.0.0 1883 1883\n"),
+        ('PUBLISHED_MQTT_PORT: "[::1]:1883"', "0.0.0.0 1883 1883\n"),
+        ("PUBLISHED_MQTT_PORT=1883 PUBLISHED_HTTP_PORT=127.0.0.1:16060", ""),
+    ]:
+        assert shell(tmp_path, f"{mappings} | exposed '{variables}'") == expected
+
+
 def test_the_http_port_follows_node_by_node(tmp_path):
     plant = init(tmp_path, MACHINES.format("10.0.0.2"))
     before = texts(plant)

@@ -37,7 +37,7 @@ def plant(tmp_path_factory):
 
 def test_the_image_reads_the_files_of_a_machine_or_fails(tmp_path):
     home = Folder(tmp_path)
-    home.run(f"docker run --rm {IMAGE} init m1 m2 m3 --require-login --out plant --tar | tar -xk")
+    home.run(f"docker run --rm {IMAGE} init m1 m2 m3 --out plant --tar | tar -xk")
     assert home.run('. plant/ctl.env; echo "$RAFTMQ_CA"') == f"{tmp_path}/plant/ca.crt\n"
     node = f"timeout 60 docker run --rm --network none -v $PWD/plant/m2:/etc/raftmq:ro {IMAGE}"
     assert "Permission denied" in home.attempt(node).stderr

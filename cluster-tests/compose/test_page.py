@@ -98,10 +98,11 @@ def test_an_image_that_cannot_open_the_data_is_refused(deploy: Checkout, tmp_pat
 def test_init_keeps_the_data_and_any_terminal_keeps_the_cluster_closed(deploy: Checkout) -> None:
     deploy.follow("Verify")
     deploy.refuses("./cluster.sh init", "stop them first")
-    deploy.run("docker compose down; sed -i /REQUIRE_LOGIN/d .env")
+    deploy.run("docker compose down; sed -i /REQUIRE_LOGIN/d .env; echo RAFTMQ_RPC_TLS_REQUIRED=false >>.env")
     deploy.refuses("./cluster.sh init https://mqtt.example.org", "Nothing has changed")
     deploy.follow("A cluster in a checkout", 0)
     deploy.refuses("./cluster.sh init", "exists already")
+    assert "\ntls_required = false" not in deploy.run("docker compose exec -T raftmq1 raftmq config --id 1")
     deploy.follow("Add a device", 0)
     deploy.run("cd ..; docker compose -f deploy/docker-compose.yml -f deploy/docker-compose.override.yml up -d")
     await_service(deploy)
@@ -226,7 +227,6 @@ def test_init_makes_the_tokens_of_a_new_cluster(deploy: Checkout) -> None:
     deploy.follow("A cluster in a checkout", 0)
     assert len(set(re.findall(r"TOKEN='(.{20,})'", (deploy.folder / ".env").read_text()))) == 2
     assert connack(deploy.ports["MQTTS"], deploy.ca, login=()) == NOT_AUTHORIZED
-    assert "http_without_token" not in str(deploy.ctl("doctor"))
 
 
 def test_the_cluster_moves_out_of_the_checkout(deploy: Checkout) -> None:

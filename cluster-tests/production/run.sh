@@ -134,7 +134,6 @@ for host in mqtt.example.org m3; do
     soon says 'not authorised' mosquitto_pub -h "$host" -p 8883 --cafile plant/ca.crt -t a -m b
 done
 says 'Every client needs a login' raftmq ctl accounts status >/dev/null || fail 'logins are required'
-says 'anyone can connect' raftmq init m1 --out open >/dev/null || fail 'init warns of an open cluster'
 says token env RAFTMQ_TOKEN= raftmq ctl user list >/dev/null || fail 'the API needs a token'
 
 # The nodes see the client's own address. mosquitto_sub ends when its TLS connection breaks, so a loop reconnects it.

@@ -22,6 +22,10 @@ x-central: &central
   environment:
     <<: *token
     RAFTMQ_CLUSTER_PEERS: 1@raftmq1:5363,2@raftmq2:5363,3@raftmq3:5363
+    # These nodes publish no port. So only the containers of this file reach them, and the plant needs no login.
+    RAFTMQ_RPC_TLS_REQUIRED: "false"
+    RAFTMQ_MQTT_ALLOW_ANONYMOUS: "true"
+    RAFTMQ_MQTT_PROXY_TRUSTED: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
     RAFTMQ_MQTT_PROXY_PROTOCOL: v2
     RAFTMQ_CLUSTER_AUTO_DRAIN: "true"
     DB_PASSWORD: ${DB_PASSWORD:-password-for-a-trial-only}
@@ -37,6 +41,8 @@ services:
         CARGO_PROFILE: ${CARGO_PROFILE:-release}
     environment:
       <<: *token
+      # As in `ports`. On a loopback address, the clients are local and need no login.
+      PUBLISHED_MQTT_PORT: 127.0.0.1:${MQTT_PORT:-1883}
       RAFTMQ_PLUGINS_DIR: /etc/raftmq/plugins
       RAFTMQ_PLUGINS_DEFAULT_STARTUPS: rmqtt-retainer,rmqtt-shared-subscription,rmqtt-bridge-egress-mqtt
     ports: ["127.0.0.1:${MQTT_PORT:-1883}:1883", "127.0.0.1:${HTTP_PORT:-6060}:6060"]

@@ -82,38 +82,6 @@ derive_ports() { # <node with a preview>
     if is_one_machine; then rewrite docker-compose.yml without_other_derived_ports "$wanted"; fi
 }
 
-# Prints [ADDRESS:]PORT for each fixed port of the machine that the compose files give to HAProxy.
-wanted_host_ports() {
-    compose_on 1 config | tr -d "\"'" | awk '
-        /^  [^ ]/ { is_haproxy = $1 == "haproxy:" }
-        /^    [a-z]/ { is_ports = is_haproxy && $1 == "ports:" }
-        !is_ports { next }
-        $1 == "-" { address = ""; $1 = ""; $0 = $0 }
-        $1 == "host_ip:" { address = $2 ":" }
-        $1 == "published:" && $2 ~ /^[0-9]+$/ { print address $2 }
-        $1 ~ /[0-9]:[0-9]+(\/tcp)?$/ && $1 !~ /::[0-9]+(\/tcp)?$/ { sub(/:[^:]*$/, "", $1); print $1 }'
-}
-
-# Docker cannot add a port to a container. The old one stays until the new ports have proved to be free.
-publish_ports() {
-    local port present new=''
-    present=$(docker port "$(container 1 haproxy)" | sed 's/.*://')
-    for port in $(wanted_host_ports); do
-        if grep -qx "${port##*:}" <<<"$present"; then continue; fi
-        quietly docker run --rm -p "$port:1" --entrypoint true "$image" ||
-            fail "port $port of this machine is not free. Give its variable of docker-compose.yml another value in .env. No node was touched."
-        new+="${new:+,} $port"
-    done
-    [ -n "$new" ] || return 0
-    if agrees "HAProxy needs a new container for port$new, and all clients reconnect. Go on?"; then
-        say "HAProxy: restarting, for port$new."
-        quietly compose_on 1 up -d --no-deps haproxy
-        await ask_haproxy 1 'show proc' || fail "HAProxy has not started. See: ./cluster.sh compose logs haproxy"
-    else
-        say "warning: port$new stays closed. This opens it, and all clients reconnect: ./cluster.sh compose up -d haproxy" >&2
-    fi
-}
-
 follow_listeners() { # <node that runs and has a preview>
     local file machine
     file=$(haproxy_file)
@@ -126,7 +94,7 @@ follow_listeners() { # <node that runs and has a preview>
         (load_haproxy) || for machine in $machines; do copy_files "$machine" haproxy; done
         fail "HAProxy cannot open the ports of the listeners. No node was touched."
     fi
-    if is_one_machine; then publish_ports; fi
+    if is_one_machine; then publish_before_nodes; fi
 }
 
 # --- the HTTP port --------------------------------------------------------------------------------

@@ -61,7 +61,8 @@ check_image() {
 check_configuration() { # <node>
     local report
     report=$(in_new_container "$1" check --id "$1" --exit-code 2>&1) ||
-        fail "$report"$'\n'"The configuration of node $1 has a mistake. No node was touched."
+        fail "$report"$'\n'"The configuration of node $1 has a mistake. No node was touched.
+The settings are in $(variable NODE_CONFIG ./config)/raftmq.toml and .env."
     sed -n "s/^warning:/& node $1:/p" <<<"$report" >&2
     preview "$1"
 }
@@ -163,6 +164,7 @@ roll() { # [node that is new already]
         for node; do uninterrupted restart "$@"; shift; done
     fi
     finish_move
+    publish_after_nodes
     say "All nodes run with the present settings and image."
     ctl_on "$node" rebalance --clients-per-second "$pace" </dev/null || say "warning: the clients were not rebalanced" >&2
 }

@@ -8,6 +8,9 @@ x-node: &node
   environment:
     RAFTMQ_CLUSTER_PEERS: 1@raftmq1:5363,2@raftmq2:5363,3@raftmq3:5363
     RAFTMQ_MQTT_REQUIRE_LOGIN: "true"
+    # The nodes publish no port, so only the containers of this file reach them.
+    RAFTMQ_RPC_TLS_REQUIRED: "false"
+    RAFTMQ_MQTT_PROXY_TRUSTED: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
     RAFTMQ_MQTT_PROXY_PROTOCOL: v2
     RAFTMQ_CLUSTER_AUTO_DRAIN: "true"
     # Connectors need a token. `raftmq ctl` reads the second variable.

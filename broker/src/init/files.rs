@@ -25,7 +25,7 @@ const PROMETHEUS: &str = include_str!("deploy/monitoring/https.yml");
 const NO_SETTINGS: &str = "lib/no-settings.env";
 
 /// The files that `cluster.sh` loads.
-const SCRIPT_PARTS: [(&str, &str); 10] = [
+const SCRIPT_PARTS: [(&str, &str); 11] = [
     ("addresses", include_str!("deploy/lib/addresses.sh")),
     ("backups", include_str!("deploy/lib/backups.sh")),
     ("docker", include_str!("deploy/lib/docker.sh")),
@@ -33,6 +33,7 @@ const SCRIPT_PARTS: [(&str, &str); 10] = [
     ("haproxy", include_str!("deploy/lib/haproxy.sh")),
     ("logs", include_str!("deploy/lib/logs.sh")),
     ("ports", include_str!("deploy/lib/ports.sh")),
+    ("published", include_str!("deploy/lib/published.sh")),
     ("repair", include_str!("deploy/lib/repair.sh")),
     ("rollout", include_str!("deploy/lib/rollout.sh")),
     ("settings", include_str!("deploy/lib/settings.sh")),
@@ -81,19 +82,23 @@ pub(super) fn of(plan: &Plan) -> Files {
     files
 }
 
-/// Leaves out the parts that need a checkout: the first paragraph, and the build.
+/// Leaves out the parts of the checkout's trial: the first paragraph, the build, and the callers that count as local.
+/// This cluster is for other machines, so its ports are on all addresses.
 fn compose_on_one_machine(plan: &Plan) -> String {
     let lines = include_str!("deploy/docker-compose.yml").split_inclusive('\n');
     let mut text = "# Three RaftMQ nodes behind HAProxy, on one machine. cluster.sh operates them, and .env has the variables.\n".to_owned();
     let mut is_build = false;
     for line in lines.skip_while(|line| line.starts_with('#')) {
         is_build = line.trim() == "build:" || is_build && line.starts_with("      ");
-        let is_omitted = plan.omits_plain_port && line.contains("${MQTT_PORT");
+        let is_plain_port = line.contains("${MQTT_PORT");
+        let is_omitted = line.contains("PUBLISHED_") || plan.omits_plain_port && is_plain_port;
         if !is_build && !is_omitted {
             text += line;
         }
     }
     text.replace("config/no-settings.env", NO_SETTINGS)
+        .replace("${MQTT_PORT:-127.0.0.1:", "${MQTT_PORT:-")
+        .replace("${HTTP_PORT:-127.0.0.1:", "${HTTP_PORT:-")
 }
 
 fn prometheus_on_each_machine(plan: &Plan) -> String {

@@ -74,6 +74,7 @@ pub(super) struct Plan {
     pub hosts: Vec<String>,
     pub load_balancers: Vec<LoadBalancer>,
     pub shared_address: Option<SharedAddress>,
+    /// False only in the plan of an earlier release, whose operator decides on logins in the settings.
     pub require_login: bool,
     pub port_offset: u16,
     /// The folder does not publish port 1883, until `cluster.sh` finds a listener for it. Older folders keep that port.
@@ -109,7 +110,7 @@ impl Plan {
             hosts,
             load_balancers,
             shared_address: shared.map(|(address, interface)| SharedAddress { address, interface }),
-            require_login: request.require_login || request.compose,
+            require_login: true,
             port_offset: request.port_offset,
             omits_plain_port: request.compose,
         };

@@ -13,7 +13,7 @@ const DOCKER: &str = "Docker compose";
 /// The arguments of the command.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
-    raftmq init m1 m2 m3 --require-login --out plant\n  \
+    raftmq init m1 m2 m3 --out plant\n  \
     docker run --rm raftmq:local init --compose --out plant --tar | tar -xk\n  \
     docker run --rm raftmq:local init --compose 10.0.0.11 10.0.0.12 10.0.0.13 --out plant --tar | tar -xk")]
 pub struct Request {
@@ -38,18 +38,18 @@ pub struct Request {
     /// Network interface for the shared address, such as eth0
     #[arg(long, value_name = "NAME", requires = "shared_address", value_parser = word)]
     pub(super) interface: Option<String>,
-    /// Require a login of every client from the first start
-    #[arg(long)]
-    pub(super) require_login: bool,
+    /// Has no effect: every cluster requires logins
+    #[arg(long = "require-login", hide = true)]
+    _require_login: bool,
     #[command(flatten)]
     pub(super) lifetime: Lifetime,
     /// Replace only the certificates and their keys, with the CA in the directory
     #[arg(long)]
     pub(super) renew: bool,
     /// Bring the files in the directory up to this release, and keep your changes to them
-    #[arg(long, conflicts_with_all = ["machines", "names", "load_balancers", "shared_address", "require_login", "days", "renew", "compose"])]
+    #[arg(long, conflicts_with_all = ["machines", "names", "load_balancers", "shared_address", "days", "renew", "compose"])]
     pub(super) update: bool,
-    /// Write files for Docker instead of systemd: a node and HAProxy on each MACHINE, or three nodes on one machine if none is named. Implies --require-login
+    /// Write files for Docker instead of systemd: a node and HAProxy on each MACHINE, or three nodes on one machine if none is named
     #[arg(long, conflicts_with_all = ["load_balancers", "renew"], help_heading = DOCKER)]
     pub(super) compose: bool,
     /// Image of the nodes

@@ -42,6 +42,11 @@ dir = "{folder}/plugins"
 [cluster]
 {cluster}"#;
 
+/// Docker chooses HAProxy's address, from one of the private networks.
+const DOCKER_PROXIES: &str = r#"# HAProxy has an address of Docker's network. The nodes publish no MQTT port, so no other machine can send a PROXY header.
+proxy_trusted = ["127.0.0.0/8", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"]
+"#;
+
 pub(super) fn text(plan: &Plan) -> String {
     let (folder, usage) = match plan.layout {
         Layout::Systemd => (
@@ -66,6 +71,9 @@ fn mqtt(plan: &Plan) -> String {
     let mut lines = String::new();
     if plan.require_login {
         lines += "require_login = true\n";
+    }
+    if plan.layout == Layout::ComposeOnOneMachine {
+        lines += DOCKER_PROXIES;
     }
     if !plan.load_balancers.is_empty() {
         // Tools on a node's machine, such as `raftmq verify`, have HAProxy's address and send no header.

@@ -84,7 +84,8 @@ fn each_layout_has_valid_settings_and_drains_by_itself_only_behind_a_load_balanc
         let config = config(&out, node);
         assert_eq!(config.cluster.auto_drain, auto_drain, "{arguments}");
         assert_eq!(config.http.addr.port(), http_port, "{arguments}");
-        assert_eq!(config.mqtt.require_login, arguments.contains("--compose"));
+        assert!(config.mqtt.require_login, "{arguments}");
+        assert_eq!(config.rpc.tls_required, None, "{arguments}");
         assert_eq!(
             config.mqtt.session_expiry_default,
             config.mqtt.max_session_expiry
@@ -129,6 +130,25 @@ fn only_a_folder_of_an_earlier_release_publishes_the_plain_port() {
         init(out.path(), "--update").unwrap();
         assert!(text(&out, file).contains(words), "{file}");
     }
+}
+
+#[test]
+fn a_folder_on_one_machine_trusts_its_haproxy_and_takes_no_caller_for_local() {
+    let out = folder("--compose --require-login");
+    let compose = text(&out, "docker-compose.yml");
+    assert!(!compose.contains("PUBLISHED_"), "{compose}");
+    assert!(compose.contains("${HTTP_PORT:-6060}:6060"), "{compose}");
+    assert!(text(&out, "site/config/raftmq.toml").contains("\"172.16.0.0/12\""));
+}
+
+#[test]
+fn an_update_leaves_the_decision_on_logins_to_the_operator_of_an_open_cluster() {
+    let out = folder("a");
+    let plan = text(&out, ".init/plan.json");
+    let open = plan.replace("\"require_login\": true", "\"require_login\": false");
+    fs::write(out.path().join(".init/plan.json"), open).unwrap();
+    init(out.path(), "--update").unwrap();
+    assert!(!config(&out, "a").mqtt.require_login);
 }
 
 #[test]
