@@ -20,12 +20,15 @@ FIND = """{{- define "raftmq.find" -}}
 
 Json = dict[str, Any]
 
+# The decisions without which `helm template` stops: no TLS between the nodes, no token, and logins as the nodes decide.
+PLAIN: Json = {"cluster": {"tlsRequired": False}, "http": {"generateToken": False}, "mqtt": {"requireLogin": False}}
 
-def render(values: Json, release: str = "raftmq", cluster: dict[str, Json] | None = None) -> dict[str, Json]:
+
+def render(values: Json, release: str = "raftmq", cluster: dict[str, Json] | None = None, source: Path = CHART) -> dict[str, Json]:
     """The objects, by `kind/name`. With `cluster`, the chart finds these objects, as in an install or an upgrade."""
     options = ["--namespace", NAMESPACE, "--kube-version", OLDEST_KUBERNETES, "--values", "-"]
     with tempfile.TemporaryDirectory() as folder:
-        chart = shutil.copytree(CHART, Path(folder, "raftmq"))
+        chart = shutil.copytree(source, Path(folder, "raftmq"))
         if cluster is not None:
             sets = [each for name, each in cluster.items() if name.startswith("StatefulSet/")]
             (chart / "cluster.json").write_text(json.dumps(cluster | {"StatefulSet/": {"items": sets}}))

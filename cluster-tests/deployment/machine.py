@@ -1,4 +1,4 @@
-"""A container in the place of a machine, without a network. It has the packages in /packages."""
+"""A container in the place of a machine, by default without a network. It has the packages in /packages."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -38,9 +38,9 @@ class Machine:
 
 
 @contextmanager
-def started(image: str, packages: Path, script: str, *options: str) -> Iterator[Machine]:
+def started(image: str, packages: Path, script: str, *options: str, network: str = "none") -> Iterator[Machine]:
     mount = f"--volume={packages}:/packages:ro"
-    container = run("docker", "run", "--detach", "--tty", "--network=none", mount, *options, image, "sh", "-ec", script)
+    container = run("docker", "run", "--detach", "--tty", f"--network={network}", mount, *options, image, "sh", "-ec", script)
     try:
         yield Machine(container)
     finally:
@@ -49,8 +49,8 @@ def started(image: str, packages: Path, script: str, *options: str) -> Iterator[
 
 
 @contextmanager
-def booted(image: str, packages: Path) -> Iterator[Machine]:
-    with started(image, packages, BOOT, *BOOT_OPTIONS) as machine:
+def booted(image: str, packages: Path, network: str = "none") -> Iterator[Machine]:
+    with started(image, packages, BOOT, *BOOT_OPTIONS, network=network) as machine:
         await_value("active", machine.shell, "systemctl is-active basic.target")
         try:
             yield machine

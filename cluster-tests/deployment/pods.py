@@ -52,16 +52,35 @@ class Pods:
 
     def upgrade(self, objects: dict[str, Json]) -> None:
         """Follows an upgrade that changes only the files and the number of the pods."""
+        template = self.set["template"]
+        self.follow(objects)
+        assert self.set["template"] == template
+
+    def follow(self, objects: dict[str, Json]) -> None:
+        """Takes the objects of a new revision. A pod gets its variables when it starts."""
         # Helm deletes the objects that the new revision lacks, but a secret from a hook belongs to no revision.
         kept = {
             name: each
             for name, each in self.objects.items()
             if each["kind"] == "Secret" and "helm.sh/hook" in each["metadata"].get("annotations", {})
         }
-        self.objects, upgraded = kept | objects, objects["StatefulSet/raftmq"]["spec"]
-        assert upgraded["template"] == self.set["template"]
-        self.ids = list(range(1, upgraded["replicas"] + 1))
+        self.objects, self.set = kept | objects, objects["StatefulSet/raftmq"]["spec"]
+        self.pod = self.set["template"]["spec"]
+        (self.container,) = self.pod["containers"]
+        self.ids = list(range(1, self.set["replicas"] + 1))
         self._write_volumes()
+
+    def check_settings(self, objects: dict[str, Json], image: str) -> str:
+        """Runs the job that checks a new revision, with its own variables and files."""
+        job = objects["Job/raftmq-settings"]
+        pod = job["spec"]["template"]["spec"]
+        files = [volume for volume in pod["volumes"] if "emptyDir" not in volume]
+        as_pods = self.set | {"template": {"spec": pod | {"volumes": files, "terminationGracePeriodSeconds": 0}}}
+        folder = self.folder / uuid.uuid4().hex
+        folder.mkdir()
+        beside = Pods(image, folder, self.objects | objects | {"StatefulSet/raftmq": {"spec": as_pods}}, self.secrets)
+        beside.network = self.network
+        return beside.run_hook(job)
 
     def name(self, pod: int) -> str:
         return f"{self.network}-{pod}"
@@ -151,11 +170,17 @@ class Pods:
                 case {"fieldRef": {"fieldPath": path}}:
                     value = fields[path]
                 case {"secretKeyRef": {"name": name, "key": key}}:
-                    value = self.secrets[name][key]
+                    value = self.secret(name)[key]
                 case _:
                     value = re.sub(r"\$\((\w+)\)", lambda found: values[found[1]], variable["value"])
             values[variable["name"]] = value
         return values
+
+    def secret(self, name: str) -> dict[str, str]:
+        """The texts of a secret of the test, or else of the chart."""
+        if name in self.secrets:
+            return self.secrets[name]
+        return {key: base64.b64decode(text).decode() for key, text in self.objects[f"Secret/{name}"].get("data", {}).items()}
 
     def _write_volumes(self) -> None:
         for volume in self.pod["volumes"]:
@@ -164,10 +189,8 @@ class Pods:
             elif "projected" in volume:
                 found = (self.objects.get(f"Secret/{source['secret']['name']}", {}) for source in volume["projected"]["sources"])
                 files = {key: base64.b64decode(text).decode() for secret in found for key, text in secret.get("data", {}).items()}
-            elif (name := volume["secret"]["secretName"]) in self.secrets:
-                files = self.secrets[name]
             else:
-                files = {key: base64.b64decode(text).decode() for key, text in self.objects[f"Secret/{name}"].get("data", {}).items()}
+                files = self.secret(volume["secret"]["secretName"])
             (self.folder / volume["name"]).mkdir(exist_ok=True)
             (self.folder / volume["name"]).chmod(0o755)
             for file, text in files.items():

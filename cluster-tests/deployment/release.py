@@ -24,7 +24,11 @@ TIMERS = {"HEARTBEAT": "300ms", "ELECTION_MIN": "1500ms", "ELECTION_MAX": "3s", 
 VALUES: Json = {
     "image": {"tag": "kubernetes-test"},
     "resources": {"requests": {"cpu": "50m"}},
-    "env": [{"name": f"RAFTMQ_CLUSTER_{name}", "value": value} for name, value in TIMERS.items()],
+    "env": [
+        *({"name": f"RAFTMQ_CLUSTER_{name}", "value": value} for name, value in TIMERS.items()),
+        # For the clients of load.py. mqtt.requireLogin=true has priority.
+        {"name": "RAFTMQ_MQTT_ALLOW_ANONYMOUS", "value": "true"},
+    ],
 }
 
 

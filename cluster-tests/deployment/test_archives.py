@@ -30,8 +30,7 @@ def tree(packages, tmp_path_factory):
 def test_the_deb_has_program_unit_examples_and_completions(tree):
     assert run(tree / "usr/bin/raftmq", "--version") == f"raftmq {VERSION}"
     assert "\nExecStart=/usr/bin/raftmq " in (tree / "usr/lib/systemd/system/raftmq.service").read_text()
-    assert (tree / "etc/raftmq/node.env").stat().st_mode & 0o777 == 0o600
-    for file in ["etc/raftmq/raftmq.toml", "usr/share/raftmq/examples/raftmq.toml"]:
+    for file in ["usr/share/raftmq/initial/raftmq.toml", "usr/share/raftmq/examples/raftmq.toml"]:
         run(program(), "config", "-f", tree / file)
     assert (tree / "usr/share/raftmq/examples/plugins/rmqtt-acl.toml").is_file()
     for file in ["bash-completion/completions/raftmq", "fish/vendor_completions.d/raftmq.fish", "zsh/vendor-completions/_raftmq"]:
@@ -48,7 +47,7 @@ def test_the_rpm_and_the_archive_have_the_files_of_the_deb(packages, tree, tmp_p
     files = {f"/{file.relative_to(tree)}".replace("vendor-completions", "site-functions") for file in tree.rglob("*") if file.is_file()}
     query = ["rpm", "--dbpath", tmp_path, "--query", "--package", packages[".rpm"]]
     assert files <= set(run(*query, "--list").split())
-    assert run(*query, "--configfiles") == run("dpkg-deb", "--info", packages[".deb"], "conffiles")
+    assert run(*query, "--configfiles") == "/etc/raftmq/node.env\n/etc/raftmq/raftmq.toml"
     assert "libc.so.6" in run(*query, "--requires")
     archived = {"/usr/" + name.partition("/")[2] for name in run("tar", "-tf", packages[".gz"]).split()}
     assert {file for file in files if file.startswith(("/usr/bin", "/usr/share"))} <= archived

@@ -6,7 +6,7 @@ import pytest
 import yaml
 from kubernetes_validate.utils import ValidationError, latest_version, validate
 
-from chart import CHART, OLDEST_KUBERNETES, installed, render
+from chart import CHART, OLDEST_KUBERNETES, PLAIN, installed, render
 from commands import ROOT, VERSION, Failed, run
 
 AWKWARD_TEXT = '  # {{ .Release.Name }} "ä" \\n\r\n---\n\tkind: Pod\n'
@@ -41,7 +41,7 @@ EVERYTHING = {
     "podAnnotations": {"a": "1"},
     "podLabels": {"team": "iot", "app.kubernetes.io/name": "other"},
 }
-SINGLE = {"replicas": 1, "affinity": {"nodeAffinity": {}}, "cluster": {"networkPolicy": False}}
+SINGLE = PLAIN | {"replicas": 1, "affinity": {"nodeAffinity": {}}, "cluster": {"networkPolicy": False, "tlsRequired": False}}
 
 
 def check_schemas(objects):
@@ -63,7 +63,7 @@ def test_the_chart_fits_the_schemas(values):
 
 def test_the_schemas_refuse_an_unknown_field():
     with pytest.raises(ValidationError):
-        check_schemas(render({"securityContext": {"readOnlyRoot": True}}).values())
+        check_schemas(render(PLAIN | {"securityContext": {"readOnlyRoot": True}}).values())
 
 
 def test_the_manifests_are_those_of_the_chart_and_fit_the_schemas(tmp_path):
@@ -75,7 +75,7 @@ def test_the_manifests_are_those_of_the_chart_and_fit_the_schemas(tmp_path):
 
 
 def test_pods_find_each_other_before_they_are_ready_and_are_evicted_one_by_one():
-    objects = render({})
+    objects = render(PLAIN)
     pods = objects["StatefulSet/raftmq"]["spec"]
     names = objects[f"Service/{pods['serviceName']}"]["spec"]
     assert pods["podManagementPolicy"] == "Parallel"
@@ -83,7 +83,7 @@ def test_pods_find_each_other_before_they_are_ready_and_are_evicted_one_by_one()
     assert objects["PodDisruptionBudget/raftmq"]["spec"] == {"maxUnavailable": 1, "selector": pods["selector"]}
 
 
-@pytest.mark.parametrize(("values", "mqtt"), [({}, {1883}), (EVERYTHING, {8883, 14567})])
+@pytest.mark.parametrize(("values", "mqtt"), [(PLAIN, {1883}), (EVERYTHING, {8883, 14567})])
 def test_services_and_the_network_policy_lead_to_the_ports_of_the_pods(values, mqtt):
     objects = render(values)
     pod = objects["StatefulSet/raftmq"]["spec"]["template"]
@@ -106,18 +106,22 @@ def test_files_arrive_unchanged_and_a_change_restarts_the_pods():
 
 
 def test_the_longest_release_name_gives_valid_names():
-    objects = render({}, release="a." + "b" * 51)
-    assert len(objects) == len(render({}))
+    objects = render(PLAIN, release="a." + "b" * 51)
+    assert len(objects) == len(render(PLAIN))
     assert all(len(each["metadata"]["name"]) <= 63 and "." not in key for key, each in objects.items())
 
 
 @pytest.mark.parametrize(
     ("values", "named"),
-    [({"replicas": 2}, "replicas"), ({"cluster": {"tlsSecrets": "a"}}, "tlsSecrets"), ({"mqtt": {"plain": False}}, "no port for clients")],
+    [
+        ({"replicas": 2}, "replicas"),
+        ({"cluster": {"tlsSecrets": "a"}}, "tlsSecrets"),
+        ({"mqtt": {"plain": False, "requireLogin": True}}, "no port for clients"),
+    ],
 )
 def test_wrong_values_are_refused(values, named):
     with pytest.raises(Failed, match=named):
-        render(values)
+        render(PLAIN | values)
 
 
 def variables(objects):
@@ -137,15 +141,15 @@ def members_arguments(objects):
 
 
 def test_replicas_change_the_list_of_peers_and_not_the_pods():
-    three, five = render({}), render({"replicas": 5})
+    three, five = render(PLAIN), render(PLAIN | {"replicas": 5})
     assert three["StatefulSet/raftmq"]["spec"]["template"] == five["StatefulSet/raftmq"]["spec"]["template"]
     assert five["ConfigMap/raftmq"]["data"]["peers"].split()[4] == "5@raftmq-5.raftmq-nodes.iot.svc.cluster.local:5363"
 
 
 def test_an_install_generates_secrets_that_belong_to_no_revision():
     generated = {"Secret/raftmq-node-certificates", "Secret/raftmq-api-token"}
-    first, other = (render({"http": {"generateToken": True}}, cluster={}) for _ in range(2))
-    assert variables(first)["CLUSTER_MANAGE_MEMBERS"] == "true"
+    first, other = (render({}, cluster={}) for _ in range(2))
+    assert variables(first)["CLUSTER_MANAGE_MEMBERS"] == variables(first)["MQTT_REQUIRE_LOGIN"] == "true"
     assert hooks(first, "pre-install") == generated and not generated & hooks(first, "pre-rollback")
     assert all(first[name]["data"] != other[name]["data"] for name in generated)
     second = render({"replicas": 5}, cluster=installed(first))
@@ -163,11 +167,14 @@ def test_an_install_without_hooks_has_certificates_and_an_upgrade_keeps_them() -
     assert second["Secret/raftmq-node-certificates"]["data"] == first["Secret/raftmq-first-certificates"]["data"]
     assert "Secret/raftmq-node-certificates" not in hooks(second, "pre-upgrade")
     assert second["StatefulSet/raftmq"] == first["StatefulSet/raftmq"]
+    # The pods start without the token that only a hook generates.
+    (container,) = first["StatefulSet/raftmq"]["spec"]["template"]["spec"]["containers"]
+    assert all(each["valueFrom"]["secretKeyRef"]["optional"] for each in container["env"] if each["name"].endswith("TOKEN"))
 
 
 def test_the_generated_secret_of_an_older_chart_stays_and_a_rollback_cannot_change_it(tmp_path):
-    older = render({"http": {"generateToken": True}})
-    objects = render({}, cluster=installed(older))
+    older = render(PLAIN | {"http": {"generateToken": True}})
+    objects = render({"cluster": {"tlsRequired": False}}, cluster=installed(older))
     check_schemas(objects.values())
     data = older["Secret/raftmq-api-token"]["data"]
     assert objects["Secret/raftmq-api-token"]["data"] == data
@@ -183,7 +190,7 @@ def test_the_generated_secret_of_an_older_chart_stays_and_a_rollback_cannot_chan
 
 def test_definitions_need_a_token_restart_no_pod_and_reach_the_jobs():
     with pytest.raises(Failed, match="needs a token"):
-        render({"definitions": "[roles.a]"})
+        render(PLAIN | {"definitions": "[roles.a]"})
     objects, other = render(EVERYTHING), render(EVERYTHING | {"definitions": AWKWARD_TEXT})
     assert objects["StatefulSet/raftmq"] == other["StatefulSet/raftmq"]
     assert base64.b64decode(other["Secret/raftmq-definitions"]["data"]["definitions"]).decode() == AWKWARD_TEXT
@@ -195,9 +202,46 @@ def test_definitions_need_a_token_restart_no_pod_and_reach_the_jobs():
 
 def test_an_existing_release_and_helm_template_get_no_tls_unasked():
     own_tls = {"config": '[rpc]\ntls_ca = "/etc/raftmq/secrets/nodes/ca.crt"'}
-    for objects in [render({}), render({}, cluster=installed(render({}))), render(own_tls, cluster={})]:
+    for objects in [render(PLAIN), render(PLAIN, cluster=installed(render(PLAIN))), render(own_tls, cluster={})]:
         assert not {"RPC_TLS_CA", "CLUSTER_MANAGE_MEMBERS"} & variables(objects).keys()
-    assert not [name for name in render({}) if name.startswith("Job/")]
+    assert not [name for name in render(PLAIN) if name.startswith("Job/")]
+
+
+def check_of(objects):
+    (container,) = objects["Job/raftmq-settings"]["spec"]["template"]["spec"]["containers"]
+    return container["command"][-1], {variable["name"]: variable.get("value") for variable in container["env"]}
+
+
+def test_helm_template_names_each_value_that_it_cannot_choose():
+    with pytest.raises(Failed, match=r"(?s)http\.tokenSecret.*mqtt\.requireLogin=true.*cluster\.tlsRequired=false"):
+        render({})
+    assert variables(render(PLAIN))["RPC_TLS_REQUIRED"] == "false"
+
+
+def test_an_install_leaves_a_decision_to_the_settings_that_have_it():
+    opened = "mqtt.allow_anonymous = true\nhttp.allow_without_token = true\n"
+    chosen = {"MQTT_REQUIRE_LOGIN", "HTTP_BEARER_TOKEN"}
+    assert not chosen & variables(render({"config": opened}, cluster={})).keys()
+    assert chosen <= variables(render({"config": "# mqtt.allow_anonymous = true\n# bearer_token"}, cluster={})).keys()
+
+
+def test_a_waiver_of_tls_does_not_weaken_the_certificates_of_the_settings():
+    assert "RPC_TLS_REQUIRED" not in variables(render(PLAIN | {"config": 'rpc.tls_ca = "ca.crt"'}))
+
+
+@pytest.mark.parametrize(("chart", "tag"), [("0.6.0", "latest"), (VERSION, "0.6.0")])
+def test_an_upgrade_from_an_older_release_chooses_nothing_and_tells_its_check(chart, tag):
+    older = installed(render(PLAIN | {"image": {"tag": tag}}))
+    older["StatefulSet/raftmq"]["metadata"]["labels"]["helm.sh/chart"] = f"raftmq-{chart}"
+    with pytest.raises(Failed, match=r"(?s)http\.generateToken=true.*allow_without_token = true.*cluster\.tlsRequired=false"):
+        render({}, cluster=older)
+    objects = render({"http": {"generateToken": True}, "cluster": {"generateCertificates": True, "tlsRequired": False}}, cluster=older)
+    assert "MQTT_REQUIRE_LOGIN" not in variables(objects)
+    command, environment = check_of(objects)
+    assert "--exit-code" in command and environment["UPGRADE_FROM_VERSION"] == "0.6.0"
+    # Both secrets are still to be generated.
+    assert environment["RAFTMQ_HTTP_BEARER_TOKEN"] and environment["RAFTMQ_RPC_TLS_REQUIRED"] == "false"
+    assert "UPGRADE_FROM_VERSION" not in check_of(render(PLAIN, cluster=installed(render(PLAIN))))[1]
 
 
 @pytest.mark.parametrize(
@@ -215,29 +259,29 @@ def test_an_existing_release_and_helm_template_get_no_tls_unasked():
     ],
 )
 def test_the_budgets_fit_request_and_volume_unless_they_are_set(values, memory, queues):
-    found = variables(render(values))
+    found = variables(render(PLAIN | values))
     assert (found.get("NODE_MAX_MEMORY"), found.get("MQTT_MAX_QUEUED_BYTES")) == (memory, queues)
 
 
 def test_an_upgrade_does_not_lower_the_budget_of_a_release_that_had_its_machine_to_the_request():
-    assert variables(render({}, cluster=installed(render({}))))["NODE_MAX_MEMORY"] == "256MiB"
-    earlier = installed(render({"config": "node.max_memory = 'auto'"}))
-    assert "NODE_MAX_MEMORY" not in variables(render({}, cluster=earlier))
+    assert variables(render(PLAIN, cluster=installed(render(PLAIN))))["NODE_MAX_MEMORY"] == "256MiB"
+    earlier = installed(render(PLAIN | {"config": "node.max_memory = 'auto'"}))
+    assert "NODE_MAX_MEMORY" not in variables(render(PLAIN, cluster=earlier))
 
 
 def test_the_cluster_is_named_after_its_release_unless_it_has_a_name():
-    assert variables(render({}))["CLUSTER_NAME"] == "$(NAMESPACE)/raftmq"
-    assert "CLUSTER_NAME" not in variables(render({"config": "[cluster]\nname = 'plant'"}))
+    assert variables(render(PLAIN))["CLUSTER_NAME"] == "$(NAMESPACE)/raftmq"
+    assert "CLUSTER_NAME" not in variables(render(PLAIN | {"config": "[cluster]\nname = 'plant'"}))
 
 
 def test_slow_nodes_are_drained_unless_the_settings_forbid_it():
-    assert variables(render({}))["CLUSTER_AUTO_DRAIN"] == "true"
-    assert "CLUSTER_AUTO_DRAIN" not in variables(render({"config": "cluster.auto_drain = false"}))
+    assert variables(render(PLAIN))["CLUSTER_AUTO_DRAIN"] == "true"
+    assert "CLUSTER_AUTO_DRAIN" not in variables(render(PLAIN | {"config": "cluster.auto_drain = false"}))
 
 
 @pytest.mark.parametrize(("grace", "wait"), [(600, "580s"), (30, "10s"), (6, "0s")])
 def test_a_node_waits_as_long_as_its_grace_period_allows(grace, wait):
-    assert variables(render({"terminationGracePeriodSeconds": grace}))["NODE_STOP_WAIT"] == wait
+    assert variables(render(PLAIN | {"terminationGracePeriodSeconds": grace}))["NODE_STOP_WAIT"] == wait
 
 
 @pytest.mark.parametrize(
@@ -251,10 +295,10 @@ def test_a_node_waits_as_long_as_its_grace_period_allows(grace, wait):
     ],
 )
 def test_a_dangerous_upgrade_is_refused_unless_the_checks_are_skipped(change, values, reason):
-    cluster = installed(render({})) | change
+    cluster = installed(render(PLAIN)) | change
     with pytest.raises(Failed, match=reason):
-        render(values, cluster=cluster)
-    left = hooks(render(values | {"skipChecks": True}, cluster=cluster), "pre-upgrade")
+        render(PLAIN | values, cluster=cluster)
+    left = hooks(render(PLAIN | values | {"skipChecks": True}, cluster=cluster), "pre-upgrade")
     assert all(name.startswith("Secret/") for name in left)
 
 
@@ -272,7 +316,7 @@ def test_the_hooks_fit_the_schemas_check_the_new_files_and_get_no_clients():
 
 
 def test_claims_are_deleted_only_after_a_removal_that_has_to_succeed():
-    managed, plain = installed(render({"replicas": 5}, cluster={})), installed(render({"replicas": 5}))
+    managed, plain = installed(render({"replicas": 5}, cluster={})), installed(render(PLAIN | {"replicas": 5}))
     objects = render({}, cluster=managed)
     check_schemas(objects.values())
     assert members_arguments(objects) == ["3", "remove", "stop", "64", "check"]
@@ -280,7 +324,7 @@ def test_claims_are_deleted_only_after_a_removal_that_has_to_succeed():
     for values, cluster, arguments in [
         ({"replicas": 5}, managed, ["5", "remove", "warn", "64", "check"]),
         ({"skipChecks": True}, managed, ["3", "remove", "warn", "0", "skip"]),
-        ({}, plain, ["3", "refuse", "stop", "64", "check"]),
+        (PLAIN, plain, ["3", "refuse", "stop", "64", "check"]),
     ]:
         objects = render(values, cluster=cluster)
         assert (members_arguments(objects), hooks(objects, "post-upgrade")) == (arguments, set())
@@ -306,7 +350,7 @@ def test_values_that_are_empty_or_absent_after_an_older_chart_work():
 
 
 def test_the_pod_monitor_selects_the_nodes_and_names_their_cluster() -> None:
-    assert "PodMonitor/raftmq" not in render({"podMonitor": None})
+    assert "PodMonitor/raftmq" not in render(PLAIN | {"podMonitor": None})
     objects = render(EVERYTHING | {"podMonitor": {"enabled": True}}, "north")
     monitor = objects["PodMonitor/north-raftmq"]["spec"]
     assert monitor["selector"] == objects["StatefulSet/north-raftmq"]["spec"]["selector"]

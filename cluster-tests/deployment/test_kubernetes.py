@@ -48,9 +48,9 @@ def assert_fits_a_pod(advice):
 
 
 def test_a_new_install_has_tls_a_token_and_budgets_and_upgrades_keep_them(release):
-    release.install("--set=http.generateToken=true")
+    release.install()
     secrets = {name: release.get(f"secret/raftmq-{name}")["data"] for name in ["node-certificates", "api-token"]}
-    assert not {"http_without_token", "cluster_without_tls", "cluster_tls_not_required"} & release.advice().keys()
+    assert "cluster_tls_not_required" not in release.advice()
     url = f"http://{release.get('service/raftmq-http')['spec']['clusterIP']}:6060/api/v1/cluster"
     with pytest.raises(Failed, match="401"):
         on_node("curl", "-sSf", url)
@@ -60,7 +60,6 @@ def test_a_new_install_has_tls_a_token_and_budgets_and_upgrades_keep_them(releas
 
     before = release.pods()
     with release.load():
-        # This upgrade does not repeat http.generateToken.
         release.helm("upgrade", "raftmq", CHART, "--values=-", "--set=podLabels.x=y", stdin=json.dumps(VALUES))
         release.await_members(3)
     assert not set(before.values()) & set(release.pods().values())
@@ -174,10 +173,8 @@ def test_the_plain_manifest_runs_in_any_namespace(release):
 
 
 def test_without_tls_too_few_replicas_are_refused_until_the_nodes_are_removed(release):
-    release.install("--set=cluster.generateCertificates=false")
-    advice = release.advice()
-    assert "http.generateToken" in advice["http_without_token"]
-    assert_fits_a_pod(advice)
+    release.install("--set=cluster.generateCertificates=false,cluster.tlsRequired=false")
+    assert_fits_a_pod(release.advice())
     first = release.pods()[1]
     with release.load():
         assert "raftmq ctl remove 3" in release.refusal("--set=replicas=1")
@@ -301,11 +298,14 @@ def queued_message(release):
 def test_a_release_of_the_previous_chart_and_image_is_upgraded_and_gets_tls(release, tmp_path):
     install_previous(release, tmp_path, "--set=cluster.generateCertificates=false")
     with release.load():
-        release.upgrade(f"--set=image.tag={VALUES['image']['tag']}")
+        new_image = f"--set=image.tag={VALUES['image']['tag']}"
+        lines = ["http.generateToken=true", "cluster.tlsRequired=false"]
+        refusal = release.refusal(new_image)
+        assert all(line in refusal for line in lines)
+        release.upgrade(new_image, f"--set={','.join(lines)}")
         release.await_members(3)
-        assert "cluster.generateCertificates=true" in release.advice()["cluster_without_tls"]
 
-        assert "from off to required" in release.refusal("--set=cluster.generateCertificates=true")
+        assert "from off to required" in release.refusal("--set=cluster.generateCertificates=true,cluster.tlsRequired=true")
         for step in ["cluster.generateCertificates=true,cluster.tlsRequired=false", "cluster.tlsRequired=true"]:
             release.upgrade(f"--set={step}")
             release.await_members(3)
@@ -315,7 +315,7 @@ def test_a_release_of_the_previous_chart_and_image_is_upgraded_and_gets_tls(rele
 
 
 def test_a_release_that_holds_an_older_protocol_is_refused_and_upgraded_by_a_full_stop(release, tmp_path):
-    install_previous(release, tmp_path, values={"config": "cluster.max_protocol_version = 17"})
+    install_previous(release, tmp_path, "--set=http.generateToken=true", values={"config": "cluster.max_protocol_version = 17"})
     new_image = f"--set=image.tag={VALUES['image']['tag']}"
     assert "Delete this setting on all nodes" in release.refusal(new_image)
     refusal = release.refusal(new_image, "--set-string=config=")

@@ -1,14 +1,18 @@
 """The broker in the conditions of Kubernetes. No test gives a command to the cluster: it has to recover by itself."""
 
+import os
+
 import pytest
 import trustme
 
 import images
-from chart import installed, render
-from commands import Failed, await_value, previous_program, program, run
+from chart import PLAIN, installed, render
+from commands import ROOT, Failed, await_value, previous_program, program, run
 from pods import Pods
 
 TOKEN = "the-token"
+# For the pods, the test's own clients are on another machine.
+OPEN = {"config": "mqtt.allow_anonymous = true\nhttp.allow_without_token = true\n"}
 
 
 @pytest.fixture(scope="module")
@@ -28,7 +32,7 @@ def previous_image():
 @pytest.fixture
 def pods(image, tmp_path):
     """Three pods that run, and whose names do not exist yet."""
-    with Pods(image, tmp_path, render({}), {}) as pods:
+    with Pods(image, tmp_path, render(PLAIN | OPEN), {}) as pods:
         for pod in reversed(pods.ids):
             pods.start(pod)
         yield pods
@@ -117,7 +121,7 @@ def test_secrets_give_tls_on_all_ports_a_token_and_passwords(image, tmp_path):
     }
     values = {
         "cluster": {"tlsSecret": "nodes"},
-        "mqtt": {"tlsSecret": "public", "plain": False},
+        "mqtt": {"tlsSecret": "public", "plain": False, "requireLogin": True},
         "http": {"tlsSecret": "public", "tokenSecret": "api"},
         "secrets": ["users"],
         "config": '[plugins]\ndefault_startups = ["rmqtt-auth-file"]\n',
@@ -143,12 +147,12 @@ def test_secrets_give_tls_on_all_ports_a_token_and_passwords(image, tmp_path):
 
 
 def test_with_generated_certificates_pods_join_and_replace_each_other_by_the_list(image, tmp_path):
-    objects = render({"replicas": 1}, cluster={})
+    objects = render(OPEN | {"replicas": 1}, cluster={})
     with Pods(image, tmp_path, objects, {}) as pods:
         pods.start(1)
         pods.publish_names()
         leave_message(pods, 1, 1, "before")
-        pods.upgrade(render({}, cluster=installed(objects)))
+        pods.upgrade(render(OPEN, cluster=installed(objects)))
         pods.start(2)
         pods.start(3)
         publish_names_and_await_service(pods)
@@ -160,8 +164,9 @@ def test_with_generated_certificates_pods_join_and_replace_each_other_by_the_lis
 
 
 def test_the_hook_refuses_pods_that_use_an_older_protocol_and_a_full_stop_keeps_their_data(image, previous_image, tmp_path):
-    held = render({"http": {"generateToken": True}, "env": [{"name": "RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION", "value": "17"}]}, cluster={})
-    upgraded = render({}, cluster=installed(held))
+    values = {"config": "mqtt.allow_anonymous = true"}
+    held = render(values | {"env": [{"name": "RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION", "value": "17"}]}, cluster={})
+    upgraded = render(values, cluster=installed(held))
     hook = upgraded["Job/raftmq-members"]
     with Pods(previous_image, tmp_path, held, {"raftmq-api-token": {"token": TOKEN, "read-only-token": "for-reading"}}) as pods:
         for pod in pods.ids:
@@ -180,3 +185,55 @@ def test_the_hook_refuses_pods_that_use_an_older_protocol_and_a_full_stop_keeps_
         publish_names_and_await_service(pods)
         fetch_message(pods, 3, "before")
         pods.run_hook(hook)
+
+
+def test_a_release_of_the_previous_chart_upgrades_with_the_printed_lines_and_is_closed(image, previous_image, tmp_path):
+    run("sh", "-c", 'git -C "$0" archive "$1" deploy/helm | tar -C "$2" -x', ROOT, os.environ["PREVIOUS_COMMIT"], tmp_path)
+    run(program(), "passwd", tmp_path / "passwords", "sensor", stdin="right\n")
+    secrets = {"users": {"passwords": (tmp_path / "passwords").read_text()}, "api": {"token": TOKEN, "read-only-token": "for-reading"}}
+    values = {
+        "cluster": {"generateCertificates": False},
+        "secrets": ["users"],
+        "config": 'plugins.default_startups = ["rmqtt-retainer", "rmqtt-auth-file"]\n',
+        "plugins": {
+            "rmqtt-auth-file": 'password_file = "/etc/raftmq/secrets/users/passwords"\n',
+            "rmqtt-acl": 'rules = [["allow", { user = "sensor" }, "pubsub", ["before"]]]\n',
+        },
+    }
+    previous = render(values, cluster={}, source=tmp_path / "deploy/helm/raftmq")
+    cluster = installed(previous) | {f"Secret/{name}": {"data": {}} for name in secrets}
+    login = ["-u", "sensor", "-P", "right"]
+    with Pods(previous_image, tmp_path, previous, secrets) as pods:
+        for pod in pods.ids:
+            pods.start(pod)
+        publish_names_and_await_service(pods)
+        leave_message(pods, 1, 2, "before", *login)
+        client("pub", pods, 1, "-t", "before", "-m", "before", "-r", *login)
+        assert client("sub", pods, 1, "-t", "#", "-C", 1) == "before"
+
+        with pytest.raises(Failed, match=r"(?s)Set http\.tokenSecret.*cluster\.tlsRequired=false alone"):
+            render(values, cluster=cluster)
+        values |= {"http": {"tokenSecret": "api"}, "cluster": {"generateCertificates": False, "tlsRequired": False}}
+        with pytest.raises(Failed) as refusal:
+            pods.check_settings(render(values, cluster=cluster), image)
+        print(refusal.value)
+        logins, topics = "mqtt.require_login = true", 'no_match = "deny"'
+        assert logins in str(refusal.value) and topics in str(refusal.value)
+        values["config"] += f"{logins}\n"
+        values["plugins"]["rmqtt-acl"] += f"{topics}\n"
+        objects = render(values, cluster=cluster)
+        pods.check_settings(objects, image)
+        # The way back: 0.6.0 accepts these values.
+        pods.check_settings(objects, previous_image)
+
+        pods.follow(objects)
+        pods.image = image
+        for pod in reversed(pods.ids):
+            pods.delete(pod)
+            pods.start(pod)
+            publish_names_and_await_service(pods)
+        fetch_message(pods, 3, "before", *login)
+        for stranger in [[], ["-u", "eve", "-P", "made-up"]]:
+            with pytest.raises(Failed, match="Refused"):
+                client("sub", pods, 1, "-t", "#", "-C", 1, *stranger)
+        assert pods.api(1, "/api/v1/clients", "made-up")[0] == 401

@@ -1,10 +1,12 @@
 """The packages and their unit on Debian, with a real systemd."""
 
+import uuid
+
 import pytest
 import trustme
 
 import images
-from commands import VERSION, Failed, await_value, make_packages, previous_program, small_program
+from commands import VERSION, Failed, await_value, make_packages, previous_program, run, small_program
 from machine import booted, started
 
 # Debian's rpm does not know the packages that dpkg has installed.
@@ -43,6 +45,15 @@ def installed(machine):
     return machine
 
 
+@pytest.fixture
+def network():
+    """A network without a way out."""
+    name = f"raftmq-systemd-{uuid.uuid4().hex[:8]}"
+    run("docker", "network", "create", "--internal", name)
+    yield name
+    run("docker", "network", "rm", name)
+
+
 def test_the_deb_needs_nothing_beyond_a_bare_debian(packages):
     with started(images.debian(), packages, "exec sleep infinity") as bare:
         bare.shell(INSTALL["deb"].format(1))
@@ -58,6 +69,7 @@ def test_the_deb_needs_nothing_beyond_a_bare_debian(packages):
 def test_install_start_publish_upgrade_remove(machine, kind):
     assert "systemctl enable --now raftmq" in machine.shell(INSTALL[kind].format(1))
     assert machine.unit("ActiveState") == "inactive"
+    assert machine.shell("stat -c %a /etc/raftmq/node.env") == "600"
     assert machine.shell("systemd-analyze verify --man=no raftmq.service 2>&1") == ""
     machine.shell("echo RAFTMQ_NODE_NAME=edited >>/etc/raftmq/node.env")
     # The start returns only when the port is open.
@@ -100,6 +112,40 @@ def test_a_node_that_uses_an_older_protocol_keeps_running_until_a_full_stop(mach
     machine.await_service()
     assert f'"version":"{VERSION}"' in machine.shell("raftmq ctl cluster --json")
     await_value("hi", machine.shell, f"{SUBSCRIBE} -C 1")
+
+
+@pytest.mark.parametrize("kind", ["deb", "rpm"])
+def test_a_node_of_the_previous_release_keeps_running_until_it_has_the_printed_lines(image, packages, network, kind):
+    with booted(image, packages, network) as machine, started(image, packages, "exec sleep infinity", network=network) as other:
+        machine.shell(INSTALL[kind].format("previous"))
+        settings = 'rpc.addr = "0.0.0.0:5363"\nplugins.dir = "/etc/raftmq/plugins"\n'
+        settings += 'plugins.default_startups = ["rmqtt-retainer", "rmqtt-auth-file"]\n'
+        machine.write(CONFIG, settings)
+        machine.write("/etc/raftmq/plugins/rmqtt-auth-file.toml", 'password_file = "/run/credentials/raftmq.service/passwords"\n')
+        # Only the unit knows the token, and the place of the data.
+        credentials = "LoadCredential=http.bearer_token:/etc/raftmq/token\nLoadCredential=passwords:/etc/raftmq/passwords\n"
+        machine.write("/etc/systemd/system/raftmq.service.d/own.conf", f"[Service]\n{credentials}")
+        machine.shell("cd /etc/raftmq; echo the-token >token; echo right | raftmq passwd passwords sensor")
+        machine.shell("systemctl daemon-reload; systemctl start raftmq")
+        machine.await_service()
+        await_value("", machine.shell, f"{PUBLISH} -r -u sensor -P right")
+        read = f"timeout 30 mosquitto_sub -h {machine.shell('hostname -i')} -t '#' -C 1"
+        assert other.shell(read) == "hi"
+        old = machine.unit("MainPID")
+
+        output = machine.shell(f"{INSTALL[kind].format(1)} 2>&1")
+        print(output)
+        lines = ["rpc.tls_required = false", "mqtt.require_login = true"]
+        assert all(line in output for line in [*lines, "NOT RESTARTED"]) and "allow_without_token" not in output
+        assert machine.unit("MainPID") == old
+        machine.write(CONFIG, settings + "\n".join(lines))
+        assert "NOT RESTARTED" not in machine.shell(f"{INSTALL[kind].format(2)} 2>&1")
+        machine.await_service()
+        assert machine.unit("MainPID") != old
+        await_value("hi", other.shell, f"{read} -u sensor -P right")
+        for stranger in ["", "-u eve -P made-up"]:
+            with pytest.raises(Failed, match="Refused"):
+                other.shell(f"{read} {stranger}")
 
 
 def test_credentials_pass_on_files_that_only_root_can_read(installed):

@@ -219,7 +219,9 @@ spec:
               valueFrom:
                 secretKeyRef: {name: "raftmq-token", key: read-only-token, optional: true}
             # For `raftmq ctl --url` inside the pod.
-            - {name: RAFTMQ_TOKEN, value: $(RAFTMQ_HTTP_BEARER_TOKEN)}
+            - name: RAFTMQ_TOKEN
+              valueFrom:
+                secretKeyRef: {name: "raftmq-token", key: token}
           ports:
             - {name: "mqtt", containerPort: 1883, protocol: TCP}
             - {name: "mqtts", containerPort: 8883, protocol: TCP}

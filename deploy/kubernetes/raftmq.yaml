@@ -1,4 +1,4 @@
-# Three RaftMQ nodes.
+# Three RaftMQ nodes without TLS or a token, for a closed network.
 # scripts/release/manifests.sh writes this file from the Helm chart. docs/tasks/kubernetes.md explains it.
 ---
 # Only the nodes reach port 5363. The ports for clients and operators are open to all.
@@ -199,6 +199,7 @@ spec:
             - {name: RAFTMQ_CLUSTER_AUTO_DRAIN, value: "true"}
             - {name: RAFTMQ_NODE_MAX_MEMORY, value: "256MiB"}
             - {name: RAFTMQ_NODE_STOP_WAIT, value: "580s"}
+            - {name: RAFTMQ_RPC_TLS_REQUIRED, value: "false"}
           ports:
             - {name: "mqtt", containerPort: 1883, protocol: TCP}
             - {name: http, containerPort: 6060}

@@ -11,7 +11,7 @@ Release: %{raftmq_revision}
 Summary: %{raftmq_summary}
 License: MIT OR Apache-2.0
 Packager: %{raftmq_packager}
-Requires(post): coreutils, /usr/sbin/useradd
+Requires(post): coreutils, findutils, sed, /usr/sbin/useradd
 Recommends: ca-certificates
 
 %description

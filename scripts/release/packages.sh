@@ -57,6 +57,7 @@ make_tree() {
     chmod 755 "$tree/usr/bin/raftmq"
     install -m 644 deploy/package/raftmq.toml "$tree/etc/raftmq"
     install -m 600 deploy/package/node.env "$tree/etc/raftmq"
+    install -D -m 644 -t "$share/raftmq/initial" deploy/package/{raftmq.toml,node.env}
     sed 's|/usr/local/bin/|/usr/bin/|' deploy/raftmq.service | put usr/lib/systemd/system/raftmq.service
 
     "$program" completions bash | put usr/share/bash-completion/completions/raftmq
@@ -100,7 +101,8 @@ make_deb() (
     install deploy/package/after-remove.sh "$scratch/deb/DEBIAN/postrm"
     cd "$scratch/deb"
     mv usr/share/zsh/{site-functions,vendor-completions}
-    find etc -type f -printf '/%p\n' | sort >DEBIAN/conffiles
+    # postinst writes these files once.
+    rm etc/raftmq/{raftmq.toml,node.env}
     find usr -type f -exec md5sum {} + | sort -k 2 >DEBIAN/md5sums
     cat >DEBIAN/control <<END
 Package: raftmq

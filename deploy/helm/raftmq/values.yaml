@@ -17,8 +17,9 @@ mqtt:
   tlsSecret: ""
   # Whether port 1883, without TLS, is reachable from outside the pod.
   plain: true
-  # Whether every client needs a login, from the first start on.
-  requireLogin: false
+  # Whether every client needs a login. Unset, `helm install` requires it, and an upgrade keeps the state of the release.
+  # To admit everybody, put `mqtt.allow_anonymous = true` into `config`.
+  requireLogin:
   # Ports of the listeners in `config`, such as {name: ws, port: 8083} or {name: quic, port: 14567, protocol: UDP}.
   extraPorts: []
   service:
@@ -30,9 +31,10 @@ mqtt:
 http:
   # Secret with tls.crt and tls.key. Port 6060 then accepts only TLS.
   tlsSecret: ""
-  # Secret with the key `token`, and optionally `read-only-token`. Without a token, anyone who reaches port 6060 controls the cluster.
+  # Secret with the key `token`, and optionally `read-only-token`. Without a token, the API of a pod serves only that pod.
   tokenSecret: ""
-  # Without tokenSecret, true generates both tokens in the secret <name>-api-token. Unset, a release keeps generated tokens.
+  # Without tokenSecret, true generates both tokens in the secret <name>-api-token. Unset, `helm install` generates them,
+  # and an upgrade keeps the state of the release.
   generateToken:
   service:
     type: ClusterIP
@@ -45,7 +47,7 @@ cluster:
   # Without tlsSecret, true generates the certificates in the secret <name>-node-certificates. Unset, `helm install` generates
   # them, an upgrade keeps the state of the release, and `helm template` generates none.
   generateCertificates:
-  # Set to false only while a running cluster changes to TLS.
+  # false lets the nodes talk without TLS: on a closed network without certificates, or while a running cluster changes to TLS.
   tlsRequired: true
   # Whether the cluster admits new and emptied pods, and removes surplus ones. It does so only while TLS is required.
   manageMembers: true

@@ -99,7 +99,7 @@ remove() { # <node>
 
 is_member() { [[ $cluster == *"\"node_name\":\"$1@$name-$1."* ]]; }
 
-find_cluster || give_up 'No pod reports a cluster that serves, so its members are unknown.'
+find_cluster || give_up 'No pod reports a cluster that serves, so its members are unknown. Without a token, the API does not answer this job.'
 if [ "$on_image" = check ]; then check_image; fi
 check_queues
 surplus=()

@@ -55,8 +55,10 @@
 {{- if $state.managesMembers }}
 - {name: RAFTMQ_CLUSTER_MANAGE_MEMBERS, value: "true"}
 {{- end }}
+{{- else if $state.waivesTls }}
+- {name: RAFTMQ_RPC_TLS_REQUIRED, value: "false"}
 {{- end }}
-{{- if .Values.mqtt.requireLogin }}
+{{- if $state.requiresLogin }}
 - {name: RAFTMQ_MQTT_REQUIRE_LOGIN, value: "true"}
 {{- end }}
 {{- if .Values.mqtt.tlsSecret }}
@@ -70,14 +72,18 @@
 - {name: RAFTMQ_HTTP_TLS_KEY, value: /etc/raftmq/tls/http/tls.key}
 {{- end }}
 {{- with $state.token.name }}
+{{- /* `--no-hooks` generates no token. The API of each pod then serves only that pod. */}}
+{{- $optional := ternary ", optional: true" "" (not (empty $state.token.isGenerated)) }}
 - name: RAFTMQ_HTTP_BEARER_TOKEN
   valueFrom:
-    secretKeyRef: {name: {{ quote . }}, key: token}
+    secretKeyRef: {name: {{ quote . }}, key: token{{ $optional }}}
 - name: RAFTMQ_HTTP_READ_ONLY_TOKEN
   valueFrom:
     secretKeyRef: {name: {{ quote . }}, key: read-only-token, optional: true}
 # For `raftmq ctl --url` inside the pod.
-- {name: RAFTMQ_TOKEN, value: $(RAFTMQ_HTTP_BEARER_TOKEN)}
+- name: RAFTMQ_TOKEN
+  valueFrom:
+    secretKeyRef: {name: {{ quote . }}, key: token{{ $optional }}}
 {{- end }}
 {{- with .Values.env }}
 {{ toYaml . }}

@@ -3,7 +3,7 @@ A hook creates each generated secret once. So it belongs to no revision, and no 
 Helm would delete a secret that leaves its revisions, so that of an older chart stays in them, guarded by a job.
 
 A template cannot see `--no-hooks`. So the revision that generates certificates also has other ones, as a fallback that
-the pods use only without the secret of the hook. A token has none: it must be found under its name.
+the pods use only without the secret of the hook. A token has none: without its secret, the API serves only its own pod.
 */}}
 {{- $state := include "raftmq.state" . | fromJson }}
 {{- range $purpose := list "certificates" "token" }}

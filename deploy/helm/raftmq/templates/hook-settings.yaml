@@ -8,11 +8,22 @@ Helm also keeps a refused upgrade as a revision, so the check runs again before 
 {{- $copies := dict "config" (dict "raftmq.toml" (.Values.config | default "") "peers" (include "raftmq.peers" (list . .Release.Namespace))) "plugins" $plugins }}
 
 {{- $check := "raftmq check" }}
+{{- $variables := list }}
 
-{{- /* Secrets that this upgrade generates do not exist yet. */}}
-{{- range $purpose := list "certificates" "token" }}
-{{- $secret := get $state $purpose }}
-{{- if and $secret.isGenerated (not $secret.data) }}{{ $_ := set $state $purpose dict }}{{ end }}
+{{- /* The job has no data, so this variable tells `check` that the pods have older data. */}}
+{{- with $state.olderVersion }}
+{{- $check = print $check " --exit-code" }}
+{{- $variables = append $variables (dict "name" "UPGRADE_FROM_VERSION" "value" .) }}
+{{- end }}
+
+{{- /* Secrets that this upgrade generates do not exist yet, so the job gets settings that stand for them. */}}
+{{- if and $state.token.isGenerated (not $state.token.data) }}
+{{- $_ := set $state "token" dict }}
+{{- $variables = append $variables (dict "name" "RAFTMQ_HTTP_BEARER_TOKEN" "value" "stands-for-the-token-that-this-upgrade-generates") }}
+{{- end }}
+{{- if and $state.certificates.isGenerated (not $state.certificates.data) }}
+{{- $_ := set $state "certificates" dict }}
+{{- $_ := set $state "waivesTls" (not $state.hasOwnTlsWaiver) }}
 {{- end }}
 {{- $files := include "raftmq.files" (list . $state) | fromJson }}
 {{- $volumes := list }}
@@ -46,7 +57,7 @@ data:
 {{- end }}
 {{- end }}
 ---
-{{- $script := print $check " || { echo 'Helm has stopped before any change, because these values have a mistake.'; exit 1; }" }}
+{{- $script := print $check " || { echo 'Helm has stopped before any change, because these values have a mistake. Settings belong into the value config, and the files of plugins into plugins.'; exit 1; }" }}
 {{- include "raftmq.job" (dict "root" . "name" "settings" "hook" "pre-upgrade,pre-rollback" "weight" 1 "command" (list "sh" "-c" $script)
-  "env" (include "raftmq.environment" (list . $state) | fromYamlArray) "volumes" $volumes "mounts" $files.mounts) }}
+  "env" (concat (include "raftmq.environment" (list . $state) | fromYamlArray) $variables) "volumes" $volumes "mounts" $files.mounts) }}
 {{- end }}

@@ -19,8 +19,9 @@
 {{- else if gt $wanted 1 }}
 {{- $podTls := "off" }}
 {{- range $pod.spec.containers }}
+{{- $hasCertificates := contains "RAFTMQ_RPC_TLS_CA" (toJson .env) }}
 {{- range .env }}
-{{- if eq .name "RAFTMQ_RPC_TLS_REQUIRED" }}{{ $podTls = ternary "optional" "required" (eq (toString .value) "false") }}{{ end }}
+{{- if and $hasCertificates (eq .name "RAFTMQ_RPC_TLS_REQUIRED") }}{{ $podTls = ternary "optional" "required" (eq (toString .value) "false") }}{{ end }}
 {{- end }}
 {{- end }}
 {{- if and (not $state.hasOwnTls) (has (print $podTls " " $tls) (list "off required" "required off")) }}
