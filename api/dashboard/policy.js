@@ -12,7 +12,7 @@ import { field, select, valuesOf } from "./search.js";
 import { table } from "./table.js";
 
 /** @typedef {import("./accounts.js").Say} Say */
-/** @typedef {{ require_login: boolean, require_login_by_setting?: boolean, anonymous_group: string | null, defaults: Record<string, string>, counts: Record<string, number> }} Policy */
+/** @typedef {{ require_login: boolean, require_login_by_setting?: boolean, require_login_by_users?: boolean, anonymous_group: string | null, defaults: Record<string, string>, counts: Record<string, number> }} Policy */
 /** @typedef {{ clientid: string, username: string | null, ip_address: string, listener: string, node_id: number }} Client */
 
 /** Clients that the forecast names. */
@@ -76,9 +76,11 @@ export function open(view) {
  * @param {Policy} policy
  * @param {Say} say
  */
-function requirement({ require_login: isRequired, require_login_by_setting: isSet, counts }, say) {
+function requirement({ require_login: isRequired, require_login_by_setting: isSet, require_login_by_users: hasUsers, counts }, say) {
   const [state, effect] = isRequired || isSet
     ? [badge("ok", "Authentication is required"), "A client needs a user of the cluster, an authentication plugin or a certificate."]
+    : hasUsers
+    ? [badge("ok", "New connections need a login"), "The cluster has users. Only allow_anonymous and the anonymous group admit other clients."]
     : [badge("warn", "Authentication is not required"), "The cluster's users need their passwords. Each node's own settings decide about all other clients."];
   const act = isRequired
     ? adminButton("Stop requiring…", () => askToOpen(say), { class: "danger", "data-action": "unrequire" })
@@ -114,7 +116,7 @@ async function askToRequire(say) {
 function askToOpen(say) {
   confirm({
     title: "Stop requiring authentication?",
-    content: notice("warn", "A node without an authentication plugin will admit clients with any unknown user name, also the names of removed users."),
+    content: notice("warn", "A listener with allow_anonymous = true will admit clients without a login, also under the names of removed users."),
     verb: "Stop requiring authentication",
     act: () => change({ require_login: false }),
     done: () => say("Authentication is no longer required."),

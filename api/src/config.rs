@@ -1,5 +1,6 @@
 //! The settings of the HTTP API.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -9,11 +10,15 @@ use raftmq_mqtt::budget::{Budget, Part};
 /// Limits and the token. The defaults serve a cluster on one local network.
 #[derive(Debug, Clone)]
 pub struct ApiConfig {
-    /// The token that every request below `/api/v1` must carry. Default: none needed.
+    /// The token that every request below `/api/v1` must carry. Default: none.
     pub http_bearer_token: Option<String>,
     /// A second token, which may only read. It has no effect without the first one. Default: none.
     pub http_read_only_token: Option<String>,
-    /// Whether only this machine reaches the API. Without a token, accounts are managed only then. Default: false.
+    /// Whether other machines are served while there is no token. Default: false.
+    pub allows_without_token: bool,
+    /// Whether Docker publishes the port only on the host's loopback address, so that its callers are local. Default: false.
+    pub is_published_on_loopback: bool,
+    /// Whether the API listens on a loopback address. Default: false.
     pub listens_on_loopback: bool,
     /// Maximum rows in one response, at least 1. Default 10,000.
     pub max_row_limit: u32,
@@ -51,6 +56,8 @@ pub struct ApiConfig {
     pub cluster_name: Option<String>,
     /// This node's `mqtt.require_login`.
     pub requires_login: bool,
+    /// Whether the first user makes the clients of one of this node's listeners log in.
+    pub users_require_login: bool,
     /// How long a client may take to send a body. A whole request may take this plus `peer_timeout`. Default 30 s.
     pub request_timeout: Duration,
     /// How long requests in flight may take when the server stops. Default 5 s.
@@ -67,6 +74,12 @@ pub struct ApiConfig {
 }
 
 impl ApiConfig {
+    /// Whether `peer` may name its client, for rate limits and logs.
+    pub(crate) fn trusts_proxy(&self, peer: IpAddr) -> bool {
+        let mut trusted = self.proxy_trusted.iter();
+        trusted.any(|network| network.contains(&peer.to_canonical()))
+    }
+
     /// A page of messages takes no further one once it has this size. Each list reserves as much while it is read.
     pub(crate) fn message_page_bytes(&self) -> usize {
         (self.budget.of(Part::Http).limit_bytes() / 8).min(16 << 20) as usize
@@ -83,6 +96,8 @@ impl Default for ApiConfig {
         Self {
             http_bearer_token: None,
             http_read_only_token: None,
+            allows_without_token: false,
+            is_published_on_loopback: false,
             listens_on_loopback: false,
             max_row_limit: 10_000,
             peer_timeout: Duration::from_secs(5),
@@ -100,6 +115,7 @@ impl Default for ApiConfig {
             rmqtt_answers: false,
             cluster_name: None,
             requires_login: false,
+            users_require_login: false,
             request_timeout: Duration::from_secs(30),
             drain_timeout: Duration::from_secs(5),
             max_listeners: 64,

@@ -27,14 +27,19 @@ fn main() -> ExitCode {
         Ok(Job::Print(text)) => cli::show(&text),
         Ok(Job::Manual(manual)) => report(manual.write()),
         Ok(Job::Develop(plan)) => report(dev::run(&plan)),
-        Ok(Job::Health(question, demand)) => report(health::run(&question, demand)),
-        Ok(Job::Control(plan)) => report_status(ctl::run(*plan, cli::check_connector)),
+        Ok(Job::Health(question, demand)) => {
+            report(naming_skipped_parts(health::run(&question, demand)))
+        }
+        Ok(Job::Control(plan)) => {
+            report_status(naming_skipped_parts(ctl::run(*plan, cli::check_connector)))
+        }
         Ok(Job::CheckBackup(check)) => report_status(check.run()),
-        Ok(Job::Verify(plan)) => report(verify::run(*plan)),
+        Ok(Job::Verify(plan)) => report(naming_skipped_parts(verify::run(*plan))),
         Ok(Job::Export(export)) => report(export.run()),
         Ok(Job::Recover(recover)) => report(recover.run()),
         Ok(Job::Convert(request)) => {
-            let check = |loaded: &_| node::check(loaded).map_err(|error| error.to_string());
+            let check =
+                |loaded: &_| node::check_converted(loaded).map_err(|error| error.to_string());
             let outcome = convert::run(&request, check);
             let shown = cli::show(&outcome.output);
             outcome.failure.map_or(shown, |why| report(Err(why)))
@@ -48,7 +53,7 @@ fn main() -> ExitCode {
             Ok(text) => cli::show(&text),
             Err(error) => report(Err(error)),
         },
-        Ok(Job::Serve(serve)) => report(run(*serve)),
+        Ok(Job::Serve(serve)) => run(*serve).map_or_else(report_failed_run, |()| ExitCode::SUCCESS),
         Ok(Job::Check(loaded, if_critical)) => match node::check(&loaded) {
             Err(error) => Refusal::Start(error).report(),
             Ok(notes) => {
@@ -73,6 +78,14 @@ fn main() -> ExitCode {
     }
 }
 
+/// A command has no log, so this names the parts of its PEM files that it has not used.
+fn naming_skipped_parts<T>(result: T) -> T {
+    for part in raftmq_tls::skipped_parts() {
+        eprintln!("raftmq: warning: {part}");
+    }
+    result
+}
+
 fn report<E: std::fmt::Display>(result: Result<(), E>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -80,6 +93,14 @@ fn report<E: std::fmt::Display>(result: Result<(), E>) -> ExitCode {
             eprintln!("raftmq: {error}");
             ExitCode::FAILURE
         }
+    }
+}
+
+fn report_failed_run(error: Box<dyn std::error::Error>) -> ExitCode {
+    match error.downcast::<node::StartError>() {
+        Ok(error) if error.is_wrong_configuration() => Refusal::Start(*error).report(),
+        Ok(error) => report(Err(error)),
+        Err(error) => report(Err(error)),
     }
 }
 

@@ -55,7 +55,7 @@ impl Case {
 
     /// The output, without the folder's path.
     fn run(&self) -> Result<String, String> {
-        let check = |loaded: &_| node::check(loaded).map_err(|error| error.to_string());
+        let check = |loaded: &_| node::check_converted(loaded).map_err(|error| error.to_string());
         let outcome = convert::run(&self.request, check);
         let prefix = format!("{}/", self.folder.path().display());
         let told = |last: &str| format!("{}{last}", outcome.output).replace(prefix.as_str(), "");
@@ -123,7 +123,7 @@ fn automatic_subscriptions_of_rmqtt_get_a_remark_about_access() {
 fn without_a_listener_only_this_machine_is_served() {
     let config = Case::of("").config();
     assert_eq!(config.mqtt.addr.to_string(), "127.0.0.1:1883");
-    assert!(config.mqtt.allow_anonymous);
+    assert_eq!(config.mqtt.allow_anonymous, Some(true));
     assert!(config.http.addr.ip().is_loopback() && config.http.bearer_token.is_some());
     assert_eq!(
         config.mqtt.session_expiry_default.as_secs(),
@@ -135,7 +135,7 @@ fn without_a_listener_only_this_machine_is_served() {
 fn a_listener_without_users_admits_nobody() {
     let case = Case::of("listener 1999");
     let config = case.config();
-    assert!(!config.mqtt.allow_anonymous);
+    assert_eq!(config.mqtt.allow_anonymous, Some(false));
     assert_has(&config.plugins.default_startups.concat(), "rmqtt-auth-file");
     assert_eq!(case.text("passwords"), "");
 }
@@ -158,7 +158,7 @@ fn files_are_read_as_people_save_them() {
         assert_has(&output, part);
     }
     let mqtt = case.load("raftmq.toml").mqtt;
-    assert_eq!((mqtt.addr.port(), mqtt.allow_anonymous), (1999, true));
+    assert_eq!((mqtt.addr.port(), mqtt.allow_anonymous), (1999, Some(true)));
     assert_eq!(mqtt.max_session_expiry.as_secs(), 60 * 86_400);
     assert_eq!(
         (mqtt.max_queued_messages, mqtt.max_payload_size.get()),
@@ -568,11 +568,30 @@ fn of_rmqtt(main: &str) -> Case {
 }
 
 #[test]
+fn each_listener_and_rule_that_admits_nobody_is_reported() {
+    let main = "plugins.dir = 'plugins'\n\
+                listener.tcp.closed = { addr = '0.0.0.0:1883', allow_anonymous = false }\n\
+                listener.tcp.open = { addr = '0.0.0.0:1884', allow_anonymous = true }\n";
+    let by_address = "['allow', { ipaddr = '10.0.0.1' }, 'connect']";
+    let by_password = "['allow', { user = 'ann', password = 'secret' }, 'connect']";
+    for (rule, is_reported) in [(by_address, true), (by_password, false)] {
+        let rules = format!("rules = [{rule}, ['allow', 'all']]");
+        let case = Case::new(&[("rmqtt.toml", main), ("plugins/rmqtt-acl.toml", &rules)]);
+        let output = case.run().expect("converted");
+        for text in ["tcp-closed admits nobody", "check no password: 1."] {
+            assert_eq!(output.contains(text), is_reported, "{output}");
+        }
+        assert!(!output.contains("tcp-open admits nobody"), "{output}");
+    }
+}
+
+#[test]
 fn a_node_of_rmqtt_keeps_its_cluster_its_units_and_its_active_plugins() {
     let case = of_rmqtt(RMQTT);
     let output = case.run().expect("converted");
     assert_has(&output, "note rmqtt.toml:2: task.exec_workers");
     assert_has(&output, "out_side.addr: allow_anonymous is not set");
+    assert_has(&output, "raftmq cluster-ca");
     let config = case.load("raftmq.toml");
     assert_eq!(
         (

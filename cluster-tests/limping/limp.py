@@ -192,6 +192,8 @@ class Cluster:
         (self.folder / f"disk{i}").write_bytes(bytes(4))
         command = ["ip", "netns", "exec", f"{NAME}-{i}", "env", f"LD_PRELOAD={self.shim}", f"LIMP_DISK=disk{i}"]
         command += [os.path.abspath(os.environ["RAFTMQ"]), "run", "--id", str(i), "--data-dir", str(i)]
+        command += ["--set=rpc.tls_required=false", "--set=http.allow_without_token=true"]
+        command += ["--set=mqtt.allow_anonymous=true"]
         command += ["--peers", ",".join(f"{k}@{host(k)}:5363" for k in IDS), *(f"--set={it}" for it in self.settings)]
         with open(self.folder / f"{i}.log", "ab") as log:
             self.processes[i] = subprocess.Popen(command, stdout=log, stderr=log, cwd=self.folder, start_new_session=True)

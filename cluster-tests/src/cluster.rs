@@ -50,6 +50,12 @@ impl Setup {
         self
     }
 
+    /// Admits clients without a login beside users and login plugins, and from the addresses that a proxy names.
+    #[must_use]
+    pub fn allow_anonymous(self) -> Self {
+        self.set("RAFTMQ_MQTT_ALLOW_ANONYMOUS", "true")
+    }
+
     /// Every node reaches every other through a [`Link`] of its own.
     #[must_use]
     pub fn linked(mut self) -> Self {

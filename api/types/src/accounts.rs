@@ -109,6 +109,10 @@ pub struct Policy {
     /// Only if true: this node's `mqtt.require_login` requires logins, regardless of `require_login`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub require_login_by_setting: Option<bool>,
+    /// Only if true: new connections need a login, because there are users, and this node has a listener without
+    /// `allow_anonymous`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub require_login_by_users: Option<bool>,
     /// The group whose roles apply to clients without a user name.
     pub anonymous_group: Option<String>,
     #[serde(deserialize_with = "known_fields")]

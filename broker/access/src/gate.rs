@@ -1,19 +1,18 @@
 //! Decides whether a CONNECT is admitted, and on what basis.
 //!
-//! [`Gate::admit`] is a pure function of the settings, the rules and the [`Evidence`] of the login. The engine
-//! calls it for real clients. `Entrance::ways_in` calls it for invented ones, on behalf of `raftmq check`,
-//! `raftmq convert` and the doctor. `docs/internals/authentication.md` shows the decision as a table.
+//! [`Gate::admit`] is a pure function of the settings, the rules and the [`Evidence`] of the login. The [`Door`] decides
+//! on clients without any evidence. `docs/internals/authentication.md` shows the decision as a table.
 
 use crate::{
-    AccessRules, Action, AnonymousClients, Decision, Denial, Grant, LoginKind, Logins, Permission,
-    Principal, Rule, Subject,
+    AccessRules, Action, ConfirmedSubjects, Decision, Denial, Door, Grant, LoginKind, Logins,
+    Permission, Principal, Rule, Subject,
 };
 
 /// The settings and rules that decide on the clients of one listener.
 #[derive(Clone, Copy)]
 pub struct Gate<'a> {
-    /// The listener's `allow_anonymous`.
-    pub anonymous: AnonymousClients,
+    /// Decides on a client without a verified login.
+    pub door: Door,
     /// Whether `mqtt.require_login` or the cluster's accounts require a verified login.
     pub requires_login: bool,
     /// The login plugins that check this listener.
@@ -22,6 +21,8 @@ pub struct Gate<'a> {
     pub follows_rmqtt: bool,
     /// The rules of `rmqtt-acl`.
     pub rules: Option<&'a AccessRules>,
+    /// The subjects whose rules need no password.
+    pub confirmed: &'a ConfirmedSubjects,
     /// The state of the client's user name in the cluster's accounts.
     pub user: ClusterUser,
 }
@@ -78,9 +79,20 @@ pub struct Admission<'a> {
     pub grant: Grant,
     /// The rule that has admitted the client, if any.
     pub rule: Option<&'a Rule>,
-    /// Set if a rule or the default has admitted the client. With it as [`Gate::logins`], and [`Decision::Pass`], a gate
-    /// judges the same login under other rules.
-    pub undecided: Option<Logins>,
+    /// Set if a rule or the default has admitted the client.
+    pub undecided: Option<Undecided>,
+}
+
+/// The facts under which a rule or the default has admitted a client. With them and [`Decision::Pass`], a gate judges the
+/// same login under other rules. So a later user or login plugin disconnects nobody.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Undecided {
+    /// How the client has identified itself.
+    pub kind: LoginKind,
+    /// See [`Gate::logins`].
+    pub logins: Logins,
+    /// See [`Gate::door`].
+    pub door: Door,
 }
 
 /// The reason why a client is refused.
@@ -96,6 +108,10 @@ pub enum Rejection {
     UnknownUser,
     /// Logins are required, and nothing has verified this one.
     Unverified,
+    /// Nothing has verified the login, there is authentication, and no setting admits clients without it.
+    BesideAuthentication,
+    /// There is no authentication, the client is on another machine, and no setting admits it.
+    NotLocal,
     /// The name is that of a user of the cluster, and something other than its account has checked the client.
     NameOfClusterUser,
     /// See [`ClusterUser::Removed`].
@@ -111,7 +127,7 @@ impl<'a> Gate<'a> {
     pub fn asks_plugins(&self, kind: LoginKind, password: Option<&[u8]>) -> bool {
         let needs_no_login = self.follows_rmqtt
             && kind == LoginKind::Anonymous
-            && self.anonymous == AnonymousClients::Allowed
+            && self.door.allow_anonymous == Some(true)
             && password.is_none();
         self.logins != Logins::Absent && !needs_no_login
     }
@@ -184,23 +200,14 @@ impl<'a> Gate<'a> {
         who: &Principal<'_>,
         kind: LoginKind,
     ) -> Result<Admission<'a>, Rejection> {
-        let rule = match self.deciding_rule(who, kind) {
-            None if kind == LoginKind::Named && self.has_rules_of_rmqtt() => {
-                return Err(Rejection::ByRules);
-            }
-            Some(rule) if rule.permission == Permission::Deny => return Err(Rejection::ByRules),
-            rule => rule.filter(|rule| !self.leaves_to_default(rule, kind)),
-        };
+        let rule = self.admitting_rule(who, kind)?;
         let basis = match (kind, rule) {
             (LoginKind::Certified, _) => Basis::Certificate,
             (_, Some(rule)) => basis_of(rule),
-            (LoginKind::Anonymous, None) if self.anonymous == AnonymousClients::Refused => {
-                return Err(Rejection::Anonymous);
+            (_, None) => {
+                self.check_default(kind)?;
+                Basis::Nothing
             }
-            (LoginKind::Named, None) if self.logins != Logins::Absent => {
-                return Err(Rejection::UnknownUser);
-            }
-            (_, None) => Basis::Nothing,
         };
         let is_verified = matches!(basis, Basis::Secret | Basis::Certificate);
         if !is_verified && (self.requires_login || self.logins == Logins::Declined) {
@@ -213,15 +220,83 @@ impl<'a> Gate<'a> {
                 ..Grant::default()
             },
             rule,
-            undecided: Some(self.logins),
+            undecided: Some(Undecided {
+                kind,
+                logins: self.logins,
+                door: self.door,
+            }),
         })
     }
 
-    /// The first rule for CONNECT that matches the client, and either denies or has enough evidence to admit it.
-    pub fn deciding_rule(&self, who: &Principal<'_>, kind: LoginKind) -> Option<&'a Rule> {
+    /// Decides on a client that no certificate, plugin or rule has admitted.
+    fn check_default(&self, kind: LoginKind) -> Result<(), Rejection> {
+        if kind == LoginKind::Named && self.logins != Logins::Absent {
+            return Err(Rejection::UnknownUser);
+        }
+        if self.requires_login {
+            return Err(Rejection::Unverified);
+        }
+        self.door.welcome(kind).map(drop)
+    }
+
+    /// The rule for CONNECT that admits the client. `None` leaves the client to the default.
+    fn admitting_rule(
+        &self,
+        who: &Principal<'_>,
+        kind: LoginKind,
+    ) -> Result<Option<&'a Rule>, Rejection> {
+        let admits = |rule: &&Rule| {
+            rule.permission == Permission::Allow && !self.leaves_to_default(rule, kind)
+        };
+        let Some(first) = self.deciding_rule(who, kind, |_| true) else {
+            if kind == LoginKind::Named && self.has_rules_of_rmqtt() {
+                return Err(Rejection::ByRules);
+            }
+            return Ok(None);
+        };
+        if first.permission == Permission::Deny {
+            return Err(Rejection::ByRules);
+        }
+        let is_welcome = kind == LoginKind::Certified
+            || self.door.trusts_clients
+            || self.door.welcome(kind).is_ok();
+        if is_welcome {
+            return Ok(Some(first).filter(admits));
+        }
+        // The default refuses this client, and says why.
+        let is_trusted =
+            |rule: &Rule| basis_of(rule) == Basis::Secret || self.confirmed.contains(&rule.subject);
+        Ok(self.deciding_rule(who, kind, is_trusted).filter(admits))
+    }
+
+    /// The first rule for CONNECT that matches the client, and either denies, or counts and has enough evidence.
+    fn deciding_rule(
+        &self,
+        who: &Principal<'_>,
+        kind: LoginKind,
+        counts: impl Fn(&Rule) -> bool,
+    ) -> Option<&'a Rule> {
         self.rules?.first_for_connect(who, |rule| {
-            rule.permission == Permission::Deny || self.suffices(basis_of(rule), kind)
+            rule.permission == Permission::Deny
+                || (self.suffices(basis_of(rule), kind) && counts(rule))
         })
+    }
+
+    /// The rule that would have admitted a refused client if `confirm_without_login` named its subject.
+    pub fn unconfirmed_rule(
+        &self,
+        who: &Principal<'_>,
+        kind: LoginKind,
+        rejection: Rejection,
+    ) -> Option<&'a Rule> {
+        use Rejection::{Anonymous, BesideAuthentication, NotLocal, UnknownUser, Unverified};
+        let (Anonymous | BesideAuthentication | NotLocal | UnknownUser | Unverified) = rejection
+        else {
+            return None;
+        };
+        let mut open = *self;
+        open.door.allow_anonymous = Some(true);
+        open.admit_undecided(who, kind).ok()?.rule
     }
 
     /// Beside a login plugin, a rule needs more than a user name, because any client can send that name.
@@ -256,7 +331,7 @@ fn verified<'a>(basis: Basis, grant: Grant) -> Admission<'a> {
 }
 
 /// The evidence on which an allow rule for CONNECT admits its clients.
-pub fn basis_of(rule: &Rule) -> Basis {
+fn basis_of(rule: &Rule) -> Basis {
     match (&rule.subject.password, rule.subject.network) {
         (Some(_), _) => Basis::Secret,
         (None, Some(_)) => Basis::Address,
@@ -265,59 +340,4 @@ pub fn basis_of(rule: &Rule) -> Basis {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::TEST_CLIENT;
-
-    #[test]
-    fn each_kind_of_evidence_meets_each_state_of_the_user() {
-        use Rejection::{
-            BoundElsewhere, ByPlugin, DisabledUser, NameOfClusterUser, RemovedUser, UnknownUser,
-        };
-        let secret = Ok(Basis::Secret);
-        let taken = Err(NameOfClusterUser);
-        for (user, expected) in [
-            (
-                ClusterUser::Absent,
-                [Err(UnknownUser), secret, secret, Ok(Basis::Certificate)],
-            ),
-            (
-                ClusterUser::Removed,
-                [Err(UnknownUser), Err(RemovedUser), secret, Err(RemovedUser)],
-            ),
-            (ClusterUser::Active, [secret, taken, taken, taken]),
-            (
-                ClusterUser::Disabled,
-                [Err(DisabledUser), taken, taken, taken],
-            ),
-            (
-                ClusterUser::BoundElsewhere,
-                [Err(BoundElsewhere), taken, taken, taken],
-            ),
-        ] {
-            let gate = Gate {
-                anonymous: AnonymousClients::Allowed,
-                requires_login: false,
-                logins: Logins::PassedOn,
-                follows_rmqtt: false,
-                rules: None,
-                user,
-            };
-            let basis = |kind, evidence: Evidence| {
-                gate.admit(&TEST_CLIENT, kind, evidence)
-                    .map(|admission| admission.basis)
-            };
-            let found = [
-                basis(LoginKind::Named, Evidence::OfAccount(Some(Basis::Secret))),
-                basis(LoginKind::Named, Evidence::OfMethod(Grant::default())),
-                basis(LoginKind::Named, Decision::Admit(Grant::default()).into()),
-                basis(LoginKind::Certified, Decision::Pass.into()),
-            ];
-            assert_eq!(found, expected, "{user:?}");
-            assert_eq!(
-                basis(LoginKind::Named, Evidence::OfAccount(None)),
-                Err(ByPlugin(Denial::BadCredentials))
-            );
-        }
-    }
-}
+mod tests;

@@ -13,17 +13,15 @@ mod rules;
 mod topic_guard;
 mod topics;
 
-pub use door::{Door, Welcome};
+pub use door::{ConfirmedSubjects, Door, Welcome};
 pub use gate::{Admission, Basis, ClusterUser, Evidence, Gate, Rejection, Undecided};
 pub use judgement::Judgement;
 pub use local::is_local;
-pub use login::{
-    Decision, Denial, Grant, LoginAttributes, LoginKind, LoginStamp, Logins,
-};
+pub use login::{Decision, Denial, Grant, LoginAttributes, LoginKind, LoginStamp, Logins};
 pub use rules::{
-    Access, AccessRequest, AccessRules, Action, MissingEnd, Name, NamePattern, Options, PasswordMark, Permission,
-    Principal, ReadFilter, Rule, RuleIndex, Share, Subject, TopicPattern, Unmatched, Verdict,
-    idle_grant_to_receive, most_general_name, sha256,
+    Access, AccessRequest, AccessRules, Action, MissingEnd, Name, NamePattern, Options,
+    PasswordMark, Permission, Principal, ReadFilter, Rule, RuleIndex, Share, Subject, TopicPattern,
+    Unmatched, Verdict, idle_grant_to_receive, most_general_name, sha256,
 };
 pub use topic_guard::TopicGuard;
 pub use topics::{

@@ -43,24 +43,6 @@ pub enum Logins {
     Declined,
 }
 
-/// `mqtt.allow_anonymous`
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AnonymousClients {
-    /// Clients without a user name may connect.
-    Allowed,
-    /// Only a plugin or a rule can admit a client without a user name.
-    Refused,
-}
-
-impl From<bool> for AnonymousClients {
-    fn from(allowed: bool) -> Self {
-        match allowed {
-            true => AnonymousClients::Allowed,
-            false => AnonymousClients::Refused,
-        }
-    }
-}
-
 /// The decision of an authenticator.
 pub enum Decision {
     /// No decision: the next authenticator is called.

@@ -16,6 +16,7 @@ mod check_listeners;
 mod check_rpc;
 mod credentials;
 mod description;
+mod doors;
 mod environment;
 mod file;
 mod foreign_file;

@@ -125,7 +125,8 @@ listener_settings! {
     certificate_use: CertificateUse = CertificateUse::UserName;
     /// Replaces `mqtt.allow_anonymous` for this listener.
     allow_anonymous: Option<bool> = None;
-    /// Whether authentication plugins check the clients of this listener. With `false`, a client can claim any user name.
+    /// Whether authentication plugins check the clients of this listener. With `false`, clients of any machine connect
+    /// without a login, and can claim any user name that the cluster's users do not have.
     check_logins: bool = true;
     /// Whether clients may send an empty client identifier, so that the node assigns one.
     allow_empty_client_id: bool = true;

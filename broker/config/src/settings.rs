@@ -218,12 +218,11 @@ settings! {
         /// WebSocket. With `v1` or `v2`, each connection from a network in `proxy_trusted` must begin with a header
         /// of this version, or it is refused. With `any`, such a connection may begin with a header of either
         /// version. Use `any` only for networks with both load balancers and clients: these clients can claim any
-        /// address. On connections from other networks the node expects no header. Set `proxy_trusted`, too.
+        /// address. On connections from other networks the node expects no header, and refuses one.
         proxy_protocol: ProxyProtocol = ProxyProtocol::Off;
-        /// Networks of the load balancers whose PROXY headers are trusted. The default is loopback and the private
-        /// networks. Name only your load balancers here: a trusted sender can claim any address, and so get past
-        /// access rules and bans by address.
-        proxy_trusted: Vec<IpNet> = private_networks();
+        /// Networks of the load balancers whose PROXY headers are trusted. The default is loopback. Name only your load
+        /// balancers here: a trusted sender can claim any address, and so get past access rules and bans by address.
+        proxy_trusted: Vec<IpNet> = loopback_networks();
         /// Bytes that can wait for one connection whose client reads slowly. When the buffer is full, QoS 0 messages
         /// for this client are dropped, and QoS 1 and 2 messages wait in its queue. If the setting is not given, the
         /// buffer has at least the size of the largest `max_packet_size`.
@@ -235,8 +234,11 @@ settings! {
         /// `false`, the node only closes their connections. Use `false` for programs that reconnect after a closed
         /// connection but not after a DISCONNECT, such as `mosquitto_sub` 2.0.11.
         send_disconnect_at_stop: bool = true;
-        /// Whether clients without a user name may connect.
-        allow_anonymous: bool = true;
+        /// Whether clients may connect without a verified login. With `true`, clients without a user name may, and so
+        /// may any name that neither a user nor an authentication plugin checks. With `false`, every client needs a
+        /// login. If the setting is not given, a node without any authentication admits only clients of its own
+        /// machine, and a node with a user or an authentication plugin requires a login of every client.
+        allow_anonymous: Option<bool> = None;
         /// Whether every client needs a login, on all listeners and from the node's first second. It has the effect of
         /// `raftmq ctl accounts require`, but no command can undo it. Set it on all nodes.
         require_login: bool = false;
@@ -254,13 +256,15 @@ settings! {
         /// Address and port of the HTTP API.
         addr: SocketAddr = any(6060);
         /// Token that every `/api/v1` request must carry, as `Authorization: Bearer <token>`. Without this setting and
-        /// without a named token, the API needs none. Set it in the environment or in a file, because other users of the
-        /// machine can see command-line flags.
+        /// without a named token, the API serves only its own machine. Set it in the environment or in a file, because
+        /// other users of the machine can see command-line flags.
         bearer_token: Option<Secret> = None, 1 => 4_096;
         /// Second token, for monitoring. It can change nothing, and it cannot read the settings of plugins. It needs
         /// `bearer_token`, and must differ from it.
         read_only_token: Option<Secret> = None, 1 => 4_096;
-        /// Confirms that `bearer_token` was removed on purpose. Otherwise its loss is a critical finding.
+        /// Whether other machines may use the API while it has no token. Everybody who reaches the port can then read,
+        /// publish and delete; only accounts and connectors stay closed. Otherwise other machines get only the probes
+        /// and Prometheus' metrics. `true` also confirms that `bearer_token` was removed on purpose.
         allow_without_token: bool = false;
         /// Maximum number of rows in one answer.
         max_row_limit: usize = 10_000, 1 => 1_000_000;
@@ -317,7 +321,8 @@ settings! {
         /// PEM file with the CAs that sign the certificates of the nodes.
         tls_ca: Option<PathBuf> = None;
         /// Whether the node refuses connections without TLS. If the setting is not given, a node with a certificate
-        /// does. Use `false` only while you turn TLS on in a running cluster: it leaves the port open to everybody.
+        /// does, and a node without one starts only if `addr` is a loopback address. `false` leaves the port open to
+        /// everybody who reaches it. Use that only on a closed network, or while you turn TLS on in a running cluster.
         tls_required: Option<bool> = None;
         /// DNS names or IP addresses. A certificate counts as that of a node only if it is valid for one of them. An
         /// empty list means `raftmq-node` and the hosts in `cluster.peers`.
@@ -393,14 +398,14 @@ settings! {
     /// Plugins, which can be loaded, unloaded and configured while the node runs.
     plugins: PluginsConfig {
         /// Directory of the plugin files, one `<name>.toml` for each plugin. A plugin without a file uses its
-        /// defaults.
+        /// defaults. If another directory than the default is missing, the node takes no clients.
         dir: PathBuf = PathBuf::from("./etc/plugins");
         /// Plugins that are active from the start. In addition, `rmqtt-acl` is active if its file exists, and
         /// `rmqtt-cluster-raft`, `rmqtt-counter` and `rmqtt-http-api` are always active. A later `load` or `unload`
         /// over HTTP survives restarts, until this list is changed for that plugin.
         default_startups: Vec<String> = default_startups();
-        /// Plugins that are inactive on purpose, so that their files cause no critical finding. `["rmqtt-acl"]` keeps
-        /// the access rules inactive although their file exists.
+        /// Plugins that are inactive on purpose. The node then takes clients although it has had these access rules
+        /// or logins, or most other nodes have them. `["rmqtt-acl"]` keeps the rules inactive although their file exists.
         disabled_default_startups: Vec<String> = Vec::new();
     }
 
@@ -438,20 +443,11 @@ fn default_startups() -> Vec<String> {
         .into()
 }
 
-/// Loopback (RFC 1122, RFC 4291), the private ranges (RFC 1918) and unique local addresses (RFC 4193). An operator's
-/// load balancer is usually in these networks, and connections from the Internet are not.
-fn private_networks() -> Vec<IpNet> {
-    let network = |a, b, length| IpNet::new_assert(Ipv4Addr::new(a, b, 0, 0).into(), length);
+/// The loopback networks (RFC 1122, RFC 4291).
+fn loopback_networks() -> Vec<IpNet> {
     vec![
-        network(127, 0, 8),
-        network(10, 0, 8),
-        network(172, 16, 12),
-        network(192, 168, 16),
+        IpNet::new_assert(Ipv4Addr::new(127, 0, 0, 0).into(), 8),
         IpNet::new_assert(std::net::Ipv6Addr::LOCALHOST.into(), 128),
-        IpNet::new_assert(
-            std::net::Ipv6Addr::new(0xfc00, 0, 0, 0, 0, 0, 0, 0).into(),
-            7,
-        ),
     ]
 }
 

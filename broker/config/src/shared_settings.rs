@@ -113,6 +113,8 @@ impl Config {
     }
 
     /// The settings that have to be the same on every node, by name, as they would be written in the file.
+    ///
+    /// `mqtt.allow_anonymous` is absent unless it is given: its default is no value, and depends on the version.
     pub fn shared_settings(&self) -> BTreeMap<String, String> {
         let mut config = self.clone();
         config.cluster.auto_drain = Some(self.drains_automatically());
@@ -121,7 +123,11 @@ impl Config {
             let value = (setting.slot)(&mut config).show();
             Some((key.to_owned(), value.unwrap_or_default()))
         };
-        KEYS.into_iter().filter_map(shown).collect()
+        let mut settings: BTreeMap<_, _> = KEYS.into_iter().filter_map(shown).collect();
+        if self.mqtt.allow_anonymous.is_none() {
+            settings.remove("mqtt.allow_anonymous");
+        }
+        settings
     }
 }
 
@@ -136,7 +142,10 @@ mod tests {
             let kind = (setting.slot)(&mut Config::default()).kind();
             assert!(!kind.contains("secret"), "{key}");
         }
-        assert_eq!(Config::default().shared_settings().len(), KEYS.len());
+        let mut config = Config::default();
+        assert_eq!(config.shared_settings().len(), KEYS.len() - 1);
+        config.mqtt.allow_anonymous = Some(false);
+        assert_eq!(config.shared_settings().len(), KEYS.len());
         assert_eq!(
             ListenerConfig::default().shared_settings().len(),
             LISTENER_KEYS.len()

@@ -163,7 +163,7 @@ fn words_and_units_are_read_in_any_case() {
     assert_eq!(config.mqtt.connect_timeout, Duration::from_secs(10));
     assert_eq!(config.mqtt.proxy_protocol, ProxyProtocol::V2);
     assert_eq!(config.listeners["a"].transport, TransportKind::Tls);
-    assert!(!config.mqtt.allow_anonymous);
+    assert_eq!(config.mqtt.allow_anonymous, Some(false));
 }
 
 #[test]

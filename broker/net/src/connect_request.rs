@@ -1,18 +1,11 @@
 //! The contents of a CONNECT, kept while the claim of its client identifier is in flight.
 
+use raftmq_mqtt::client_id::ASSIGNED_PREFIX;
 use raftmq_mqtt::codec::{Connect, PayloadFormat, QoS, Version, Will};
 use raftmq_proto::v1;
 
-const ASSIGNED_PREFIX: &str = "raftmq-";
+pub use raftmq_mqtt::client_id::{RESERVED_PREFIX, is_reserved, looks_assigned};
 
-/// Whether a client identifier has the form of one that the broker assigns by default.
-pub fn looks_assigned(client_id: &str) -> bool {
-    let rest = client_id.strip_prefix(ASSIGNED_PREFIX);
-    rest.is_some_and(|it| uuid::Uuid::try_parse(it).is_ok())
-}
-
-/// Prefix of the client identifiers of the broker's own bridges.
-pub const RESERVED_PREFIX: &str = "$bridge:";
 /// Prefix of the client identifiers of those bridges that send from a stream.
 pub const STREAM_BRIDGE_PREFIX: &str = "$bridge:stream:";
 /// The Subscription Identifier of a QoS 0 message that the node has queued for its own bridge with QoS 1.
@@ -23,11 +16,6 @@ pub const DELETION_COPY: u32 = 2;
 /// The user property by which a bridge identifies itself in CONNECT. In CONNACK it carries the cluster identifier,
 /// which the bridge needs to prevent loops.
 pub const BRIDGE_PROPERTY: &str = "raftmq-bridge";
-
-/// Whether only the broker itself may use this client identifier.
-pub fn is_reserved(client_id: &str) -> bool {
-    client_id.starts_with(RESERVED_PREFIX)
-}
 
 /// A password or Authentication Data, hidden from logs.
 #[derive(Clone)]
@@ -54,6 +42,8 @@ pub struct ConnectRequest {
     pub is_assigned: bool,
     /// Whether a certificate has proved the client's identity, including its user name if it has one.
     pub is_certified: bool,
+    /// Whether the client is on this node's machine, according to its socket and all proxies.
+    pub is_local: bool,
     /// User name.
     pub user_name: Option<String>,
     /// Password.
@@ -105,6 +95,7 @@ impl ConnectRequest {
             client_id,
             is_assigned,
             is_certified: false,
+            is_local: false,
             user_name: connect.user_name.map(str::to_owned),
             password: connect.password.map(|bytes| Password(bytes.to_vec())),
             session_expiry_seconds: (connect.version == Version::V5)

@@ -80,7 +80,7 @@ pub struct EngineSettings {
     /// See `mqtt.out_buffer`.
     pub out_buffer_bytes: usize,
     /// See `mqtt.allow_anonymous`.
-    pub allow_anonymous: bool,
+    pub allow_anonymous: Option<bool>,
     /// See `mqtt.require_login`.
     pub requires_login: bool,
     /// See `mqtt.bind_sessions_to_users`.
@@ -176,7 +176,7 @@ impl EngineSettings {
             .and_then(QoS::from_number)
             .unwrap_or(self.max_qos);
         self.topic_alias_max = listener.topic_alias_max.unwrap_or(self.topic_alias_max);
-        self.allow_anonymous = listener.allow_anonymous.unwrap_or(self.allow_anonymous);
+        self.allow_anonymous = listener.allow_anonymous.or(self.allow_anonymous);
         self.mount_point = listener.mount_point.clone().unwrap_or_default();
         if let Some(length) = listener.max_queued_messages {
             self.outbound_limits.queue_messages_max = queue_messages_max(length);
@@ -285,14 +285,28 @@ impl EngineSettings {
 
     /// The PROXY protocol mode for a connection from `ip`. `None` is a Unix socket, which is always trusted.
     pub fn believed_proxy(&self, ip: Option<IpAddr>) -> ProxyProtocol {
-        let is_trusted = ip.is_none_or(|ip| {
-            let ip = ip.to_canonical();
-            self.proxy_trusted.iter().any(|net| net.contains(&ip))
-        });
-        match is_trusted {
-            true => self.proxy_protocol,
-            false => ProxyProtocol::Off,
+        if ip.is_none_or(|ip| self.trusts_proxy(ip)) {
+            self.proxy_protocol
+        } else {
+            ProxyProtocol::Off
         }
+    }
+
+    fn trusts_proxy(&self, ip: IpAddr) -> bool {
+        let ip = ip.to_canonical();
+        self.proxy_trusted.iter().any(|net| net.contains(&ip))
+    }
+
+    /// Whether the listener takes PROXY headers, but not from this address.
+    pub fn distrusts_proxy(&self, ip: IpAddr) -> bool {
+        self.proxy_protocol != ProxyProtocol::Off && !self.trusts_proxy(ip)
+    }
+
+    /// The line of the configuration that trusts this address, too.
+    pub fn line_to_trust(&self, ip: IpAddr) -> String {
+        let networks = self.proxy_trusted.iter().map(ToString::to_string);
+        let networks = Vec::from_iter(networks.chain([ip.to_canonical().to_string()]));
+        format!("mqtt.proxy_trusted = {networks:?}")
     }
 
     /// The effective keep alive, in seconds. An MQTT 5 client gets a changed value in CONNACK. For older clients it is
@@ -375,4 +389,28 @@ fn outbound_limits(mqtt: &MqttConfig) -> OutboundLimits {
 
 fn seconds(duration: Duration) -> u32 {
     u32::try_from(duration.as_secs()).unwrap_or(EXPIRY_NEVER)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_loopback_may_send_a_proxy_header_until_the_printed_line_is_added() {
+        let mut config = Config::default();
+        config.mqtt.proxy_protocol = ProxyProtocol::Any;
+        let settings = EngineSettings::new(&config);
+        let address = |text: &str| text.parse::<IpAddr>().expect("an address");
+        let believed = |text| settings.believed_proxy(Some(address(text)));
+        for sender in ["127.0.0.2", "::1", "::ffff:127.0.0.1"] {
+            assert_eq!(believed(sender), ProxyProtocol::Any, "{sender}");
+        }
+        for sender in ["10.0.0.5", "172.17.0.1", "192.168.1.1", "fd00::1"] {
+            assert_eq!(believed(sender), ProxyProtocol::Off, "{sender}");
+        }
+        assert_eq!(
+            settings.line_to_trust(address("10.0.0.5")),
+            r#"mqtt.proxy_trusted = ["127.0.0.0/8", "::1/128", "10.0.0.5"]"#
+        );
+    }
 }

@@ -1,6 +1,6 @@
 //! The contract of login plugins. [`crate::Gate`] turns their decisions into an admission or a refusal.
 
-use crate::{Decision, Denial, LoginKind, Principal};
+use crate::{Decision, Denial, LoginKind};
 use futures::future::BoxFuture;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -41,18 +41,6 @@ pub const AUTHENTICATION_TIME_MAX: Duration = Duration::from_secs(10);
 pub trait Authenticator: Send + Sync {
     /// Checks a client's credentials.
     fn decide(&self, credentials: Arc<Credentials>) -> BoxFuture<'static, Decision>;
-
-    /// Whether this client, without a password or certificate, can get [`Decision::Pass`] or [`Decision::Unanswered`].
-    /// The list of [ways in](crate::Entrance::ways_in) relies on a `false`.
-    fn may_pass_on(&self, _client: &Principal<'_>) -> bool {
-        true
-    }
-
-    /// Whether a server may be refusing all clients without a user name, although the settings let it pass them on.
-    /// That doubt ends with the first such client that it passes on.
-    fn may_refuse_all_anonymous(&self) -> bool {
-        false
-    }
 
     /// A setting with which the plugin admits clients without a clear proof, in words for the operator.
     fn leniency(&self) -> Option<&'static str> {

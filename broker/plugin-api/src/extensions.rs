@@ -9,7 +9,7 @@ use super::{
 use parking_lot::RwLock;
 use raftmq_mqtt::share::ShareStrategy;
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -41,7 +41,7 @@ pub struct Extensions {
     /// The rules of `access` for the other nodes.
     pub rule_text: Option<crate::RuleText>,
     /// The subjects whose rules are meant to admit clients without a login: `confirm_without_login` of `rmqtt-acl`.
-    pub confirmed_subjects: HashSet<crate::Subject>,
+    pub confirmed_subjects: crate::ConfirmedSubjects,
     /// Whether a rule has a password, or an inactive login plugin has settings.
     pub expects_logins: bool,
     /// Checks that can refuse a PUBLISH or SUBSCRIBE, whatever the access rules allow.

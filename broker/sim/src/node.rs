@@ -109,6 +109,8 @@ impl Setup {
             ("cluster.auto_drain", "true".to_owned()),
             // Short, so that the faults of a run meet the later steps of a drain.
             ("node.drain_delay", "500ms".to_owned()),
+            // Clients without a user name run beside the users, until the policy requires logins.
+            ("mqtt.allow_anonymous", "true".to_owned()),
             ("mqtt.queue_qos0", self.queues_qos_0.to_string()),
             (
                 "mqtt.session_expiry_default",

@@ -364,6 +364,7 @@ fn develop(args: DevArgs, environment: Environment) -> Result<Job, Refusal> {
             plan.nodes
         )));
     }
+    admit_anonymous(&mut plan, &environment)?;
     for member in plan.members() {
         let line = CommandLine::try_parse_from(plan.command_line(&member))?;
         if let Some(Command::Run(mut run)) = line.command {
@@ -376,6 +377,19 @@ fn develop(args: DevArgs, environment: Environment) -> Result<Job, Refusal> {
         }
     }
     Ok(Job::Develop(plan))
+}
+
+/// Lets clients without a login stay welcome beside users, unless the user has chosen otherwise. A flag would overrule
+/// the user's file and variables.
+fn admit_anonymous(plan: &mut dev::Plan, environment: &Environment) -> Result<(), Refusal> {
+    let line = CommandLine::try_parse_from(plan.command_line(&plan.members()[0]))?;
+    if let Some(Command::Run(run)) = line.command {
+        let loaded = config::load(&run.config.sources(environment.clone())?)?;
+        if loaded.config.mqtt.allow_anonymous.is_none() {
+            plan.set.push("mqtt.allow_anonymous=true".to_owned());
+        }
+    }
+    Ok(())
 }
 
 /// Needs only the node's HTTP settings, so a health check does not have to repeat the node id.

@@ -58,3 +58,23 @@ fn every_member_gets_its_own_ports_and_the_same_list() {
         assert_eq!(config.cluster.peers.len(), 3);
     }
 }
+
+#[test]
+fn the_members_admit_anonymous_clients_unless_the_user_says_otherwise() {
+    let of_member = |more: &[&str], variables: &[(&str, &str)]| {
+        let line = ["raftmq", "dev", "--restart", "1"].iter().chain(more);
+        let line = Vec::from_iter(line.map(std::ffi::OsString::from));
+        let environment = variables
+            .iter()
+            .map(|(name, value)| (name.into(), value.into()));
+        let Ok(Job::Serve(serve)) = parse(line, environment.collect()) else {
+            panic!("the member does not start");
+        };
+        serve.loaded.config.mqtt.allow_anonymous
+    };
+    let flag = ["--set", "mqtt.allow_anonymous=false"];
+    let variable = [("RAFTMQ_MQTT_ALLOW_ANONYMOUS", "false")];
+    assert_eq!(of_member(&[], &[]), Some(true));
+    assert_eq!(of_member(&flag, &[]), Some(false));
+    assert_eq!(of_member(&[], &variable), Some(false));
+}

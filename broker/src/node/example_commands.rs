@@ -1,14 +1,14 @@
-//! Example commands for first-time users.
+//! Tells first-time users how to connect: example commands, and who may use them.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::Node;
-use raftmq_config::{ProxyProtocol, TransportKind};
+use raftmq_config::{Config, ProxyProtocol, TransportKind};
 use raftmq_mqtt::text::shell_word;
-use raftmq_plugin_api::Extensions;
+use raftmq_plugin_api::{Extensions, Welcome};
 
-/// A user name for nodes that require one but do not check it.
-const ANY_USER: &str = "me";
+const ONLY_LOCAL: &str = "there is no authentication, so only clients of this machine may connect. Add a user with raftmq \
+                          ctl user add, or admit everybody with mqtt.allow_anonymous = true";
 
 impl Node {
     /// Commands that subscribe, publish and query the HTTP API. Each works unchanged on this machine. Commands that
@@ -16,12 +16,8 @@ impl Node {
     pub fn first_commands(&self) -> Vec<String> {
         let mqtt = self.open_listener();
         let mqtt = mqtt.filter(|_| is_open(&self.engine.extensions.current()));
-        let user = match self.engine.settings.allow_anonymous {
-            true => None,
-            false => Some(ANY_USER),
-        };
         let http = self.http();
-        let mut commands = mqtt.map_or_else(Vec::new, |address| publishing(address, user));
+        let mut commands = mqtt.map_or_else(Vec::new, publishing);
         if !http.needs_token {
             // A certificate is seldom valid for the address of the loopback interface.
             let trust = if http.encrypted { "-k " } else { "" };
@@ -33,7 +29,26 @@ impl Node {
         commands
     }
 
-    /// The first TCP listener to which clients of this machine can connect without a PROXY header.
+    /// Logs the line that admits other machines, if a listener that they can reach refuses them for lack of authentication.
+    pub fn log_local_listeners(&self, config: &Config) {
+        let is_reachable = |name: &str| {
+            let all = config.all_listeners();
+            let own = all.iter().find(|(known, _)| *known == name);
+            let address = own.and_then(|(_, own)| own.addr);
+            address.is_some_and(|address| !address.ip().is_loopback())
+        };
+        let listeners = self.engine.listeners.iter();
+        let names: Vec<&str> = listeners
+            .filter(|listener| is_reachable(&listener.name) && !listener.is_published_on_loopback)
+            .filter(|listener| self.engine.local_welcome(listener) == Some(Welcome::AsLocal))
+            .map(|listener| &*listener.name)
+            .collect();
+        if !names.is_empty() {
+            tracing::info!(listeners = names.join(", "), "{ONLY_LOCAL}");
+        }
+    }
+
+    /// The first TCP listener to which clients of this machine can connect without a login or a PROXY header.
     fn open_listener(&self) -> Option<SocketAddr> {
         let listeners = self.engine.listeners.iter().enumerate();
         let mut open = listeners.filter_map(|(place, listener)| {
@@ -44,7 +59,7 @@ impl Node {
             let address = reachable(address?);
             let header = listener.settings.believed_proxy(Some(address.ip()));
             let is_open = listener.transport == TransportKind::Tcp
-                && listener.settings.allow_anonymous == self.engine.settings.allow_anonymous
+                && self.engine.local_welcome(listener).is_some()
                 && matches!(header, ProxyProtocol::Off | ProxyProtocol::Any);
             is_open.then_some(address)
         });
@@ -59,9 +74,8 @@ fn is_open(extensions: &Extensions) -> bool {
         && extensions.access_server.is_none()
 }
 
-fn publishing(address: SocketAddr, user: Option<&str>) -> Vec<String> {
-    let user = user.map_or_else(String::new, |name| format!(" -u {name}"));
-    let to = format!("-h {} -p {}{user}", address.ip(), address.port());
+fn publishing(address: SocketAddr) -> Vec<String> {
+    let to = format!("-h {} -p {}", address.ip(), address.port());
     vec![
         format!("mosquitto_sub {to} -t 'hello/#' -v"),
         format!("mosquitto_pub {to} -t hello/world -m hi"),
@@ -92,18 +106,5 @@ mod tests {
             let listens = listens.parse().expect("an address");
             assert_eq!(reachable(listens).to_string(), reached);
         }
-    }
-
-    #[test]
-    fn the_commands_have_a_user_name_if_the_node_requires_one() {
-        let address = "127.0.0.1:1884".parse().expect("an address");
-        let [subscribe, publish] = &publishing(address, Some("me"))[..] else {
-            panic!("two commands");
-        };
-        assert_eq!(
-            subscribe,
-            "mosquitto_sub -h 127.0.0.1 -p 1884 -u me -t 'hello/#' -v"
-        );
-        assert!(publish.starts_with("mosquitto_pub -h 127.0.0.1 -p 1884 -u me "));
     }
 }

@@ -13,7 +13,6 @@ use futures::future::OptionFuture;
 use raftmq_api::{Api, ApiConfig, ApiParts, Identity, PeerNode, Phase};
 use raftmq_config::{Compatibility, Config, HttpConfig};
 use raftmq_engine::Engine;
-use raftmq_telemetry::platform::Platform;
 use raftmq_tls::{ServerFiles, Tls, TlsFiles};
 use raftmq_tools::own_node::Announcement;
 use std::{
@@ -26,15 +25,13 @@ use tokio::{
     sync::{mpsc, watch},
 };
 
-/// The network exposure of the HTTP API.
+/// How a local client reaches the HTTP API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HttpEndpoint {
     /// Whether the API uses TLS.
     pub encrypted: bool,
     /// Whether requests need a token.
     pub needs_token: bool,
-    /// Whether other machines can use the API without a token.
-    pub is_open: bool,
     /// The address for local clients.
     address: SocketAddr,
 }
@@ -61,29 +58,14 @@ pub(super) struct Http {
 }
 
 impl Http {
-    /// Describes the exposure of the API, and logs a warning if it is open to the network without a token.
     pub fn endpoint(&self, data_dir: &Path) -> HttpEndpoint {
         let settings = self.control.settings();
         let address = self.listener.local_addr().unwrap_or(settings.address);
-        let needs_token = settings.token.is_some() || api_tokens::existed(data_dir);
-        let endpoint = HttpEndpoint {
+        HttpEndpoint {
             encrypted: self.tls.is_some(),
-            needs_token,
-            is_open: !needs_token && !address.ip().is_loopback(),
+            needs_token: settings.token.is_some() || api_tokens::existed(data_dir),
             address: reachable(address),
-        };
-        if endpoint.is_open {
-            let remedy = match Platform::of_this_process() {
-                Platform::Machine | Platform::Development => {
-                    "set http.bearer_token, or listen on 127.0.0.1"
-                }
-                Platform::Container => "set http.bearer_token",
-                Platform::Compose => "set RAFTMQ_HTTP_BEARER_TOKEN in .env",
-                Platform::Kubernetes => "set the chart's value http.generateToken=true",
-            };
-            tracing::warn!(%address, "the HTTP API asks for no token, and everybody who reaches this address can publish, disconnect clients and change plugins: {remedy}");
         }
-        endpoint
     }
 }
 
@@ -182,6 +164,7 @@ fn api_config(config: &Config, http: &HttpSettings) -> ApiConfig {
         .chain(config.mqtt.server_reference.clone())
         .chain([machine])
         .collect();
+    let is_published_on_loopback = config.is_http_published_on_loopback();
     let users_require_login = !config.listeners_by_default().is_empty();
     let (requires_login, config) = (config.mqtt.require_login, &config.http);
     ApiConfig {
@@ -191,6 +174,8 @@ fn api_config(config: &Config, http: &HttpSettings) -> ApiConfig {
         rmqtt_answers,
         http_bearer_token: http.token.clone(),
         http_read_only_token: http.read_only_token.clone(),
+        allows_without_token: config.allow_without_token,
+        is_published_on_loopback,
         listens_on_loopback: http.address.ip().is_loopback(),
         max_row_limit: u32::try_from(http.max_row_limit).unwrap_or(u32::MAX),
         peer_timeout: config.peer_timeout,

@@ -63,6 +63,7 @@ use raftmq_store::health::NodeHealth;
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 use tokio::{sync::watch, task::JoinHandle};
 
+pub(crate) use accounts::use_protocol_for;
 pub(crate) use connectors::targets;
 pub use http::HttpEndpoint;
 pub use preparation::{check, check_converted};
@@ -102,7 +103,7 @@ impl Node {
         self.addresses
     }
 
-    /// The network exposure of the HTTP API.
+    /// How a local client reaches the HTTP API.
     pub fn http(&self) -> HttpEndpoint {
         self.http
     }

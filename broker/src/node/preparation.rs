@@ -61,6 +61,9 @@ impl Preparation {
         let cluster_port = ClusterPort::new(config);
         let cluster_port =
             cluster_port.map_err(|error| problems.push(StartError::ClusterTls(error)));
+        if config.is_cluster_port_exposed() {
+            problems.push(StartError::ExposedClusterPort(config.rpc.addr));
+        }
         problems.extend(sockets(config));
         problems.extend(peers(config));
         let of_upgrade = data_directory(config).unwrap_or_else(|error| {
@@ -102,15 +105,26 @@ pub fn check(loaded: &Loaded) -> Result<Vec<Note>, StartError> {
     notes_of(loaded, |preparation| preparation.notes)
 }
 
-/// Like [`check`], for the files that `raftmq convert` has made for a new cluster.
+/// Like [`check`], for the files that `raftmq convert` has made for a new cluster. The operator makes the
+/// certificates of the nodes afterwards, so their absence is only a warning.
 ///
 /// # Errors
 /// Everything that would keep the node from starting.
 pub fn check_converted(loaded: &Loaded) -> Result<Vec<Note>, StartError> {
-    notes_of(loaded, |preparation| {
+    let mut loaded = loaded.clone();
+    let mut exposed = None;
+    if loaded.config.is_cluster_port_exposed() {
+        let refusal = StartError::ExposedClusterPort(loaded.config.rpc.addr);
+        exposed = Some(Note::warning(format!(
+            "the nodes do not start yet: {refusal}"
+        )));
+        loaded.config.rpc.tls_required = Some(false);
+    }
+    notes_of(&loaded, |preparation| {
         let extensions = preparation.plugins.extensions().current();
         let mut notes = preparation.notes;
         notes.extend(super::closed_listeners::notes(&loaded.config, &extensions));
+        notes.extend(exposed);
         notes
     })
 }
@@ -124,6 +138,7 @@ fn notes_of(
     let mut notes = runtime.block_on(async { Preparation::new(loaded).map(select) })?;
     // A listener that starts logs its own.
     notes.extend(super::certificates::takeovers(&loaded.config));
+    notes.extend(super::certificates::notes_on_skipped_parts());
     Ok(notes)
 }
 

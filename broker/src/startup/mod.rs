@@ -49,6 +49,7 @@ pub async fn narrate(node: &Node, config: &Config, lifetime: Lifetime) -> Infall
         say(&introduction(node, config));
     }
     until_serving(node, config, lifetime, &manager).await;
+    node.log_local_listeners(config);
     match lifetime {
         Lifetime::Own => say(&invitation(&node.first_commands())),
         Lifetime::Parent => {
@@ -151,11 +152,6 @@ fn introduction(node: &Node, config: &Config) -> String {
         }
     }));
     lines.push(("HTTP API", format!("{}/api/v1", node.http().url())));
-    if node.http().is_open {
-        // The log may be off.
-        let warning = "WARNING: open to the network and without a token (http.bearer_token)";
-        lines.push(("", warning.to_owned()));
-    }
     lines.push(("other nodes", addresses.rpc.to_string()));
     lines.push(("data", config.node.data_dir.display().to_string()));
     let mut text = format!("raftmq {version}, node {}\n", config.node_name());

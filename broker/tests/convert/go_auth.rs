@@ -14,7 +14,7 @@ fn forced(text: &str) -> (String, String) {
         !case.run().expect("converted").contains("would not start"),
         "{text}"
     );
-    assert!(!case.load("raftmq.toml").mqtt.allow_anonymous);
+    assert_eq!(case.load("raftmq.toml").mqtt.allow_anonymous, Some(false));
     (
         report,
         std::fs::read_to_string(case.out("plugins/rmqtt-auth-http.toml")).unwrap_or_default(),

@@ -3,7 +3,6 @@
 mod access_server;
 mod authentication;
 mod bans;
-mod closed_elsewhere;
 mod cluster_tls;
 mod http_api;
 mod mistakes;

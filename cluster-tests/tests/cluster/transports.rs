@@ -12,6 +12,7 @@ mod openssl;
 mod public_certificate;
 mod rumqttc_client;
 mod storms;
+mod strangers;
 mod tcp_checks;
 mod version_1;
 mod websocket;

@@ -43,7 +43,9 @@ async fn cluster(nodes: u64) -> (Cluster, tempfile::TempDir) {
     let users = format!("[users]\n{}", authentication::users().await);
     let startups = "rmqtt-retainer,rmqtt-shared-subscription,raftmq-auth-scram";
     // The model knows only the window that a Receive Maximum gives.
-    let setup = Setup::nodes(nodes).set("RAFTMQ_MQTT_MIN_INFLIGHT", "1000");
+    let setup = Setup::nodes(nodes)
+        .allow_anonymous()
+        .set("RAFTMQ_MQTT_MIN_INFLIGHT", "1000");
     let setup = setup.plugins(folder.path(), startups, &[("raftmq-auth-scram", &users)]);
     let cluster = setup.start().await;
     // The model knows no messages that wait for a link.

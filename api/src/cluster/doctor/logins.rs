@@ -1,4 +1,4 @@
-//! A cluster that admits clients without a login, or will soon refuse users that have no new password yet.
+//! A cluster that will soon refuse users that have no new password yet, and roles that the upgrade narrows.
 
 use raftmq_api_types::Severity;
 use raftmq_telemetry::clock::steady_ms;
@@ -11,14 +11,18 @@ use crate::api::Api;
 const WARNING_MS: u64 = 24 * 3_600_000;
 /// It looks at this many old passwords, so that its time does not grow with the fleet.
 const OLD_PASSWORDS_MAX: usize = 100_000;
+/// A finding names at most this many roles.
+const NAMED_ROLES_MAX: usize = 100;
 
 /// The accounts, as far as the rules need them.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Logins {
-    users: usize,
-    are_required: bool,
     /// The users whose old password ends soon, and who have a client that has not used the new one.
     behind: usize,
+    /// The roles that deliver less than under protocol 18, and were not written since.
+    narrowed_roles: Vec<String>,
+    /// Whether they narrow already.
+    has_present_rules: bool,
 }
 
 impl Logins {
@@ -32,22 +36,15 @@ impl Logins {
                 || api.replicated().offline_with_old_password(name) > 0
         };
         Logins {
-            users: accounts.user_count(),
-            are_required: accounts.policy().requires_login || api.config().requires_login,
             behind: ending.filter(|(_, name)| is_behind(name)).count(),
+            narrowed_roles: accounts.roles_narrowed_by_upgrade().map(str::to_owned).collect(),
+            has_present_rules: accounts.has_present_rules(),
         }
     }
 }
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
-    let (logins, mut findings) = (evidence.logins, Vec::new());
-    if logins.users > 0 && !logins.are_required {
-        let message = "The cluster has users, but does not require a login. So the rules of its roles do not bind a \
-            client that gives another name, or none.";
-        let fix = "Run raftmq ctl accounts require. Its forecast names the connected clients that would be refused.";
-        let finding = Finding::new(Severity::Warning, "login_not_required", message);
-        findings.push(finding.shown_by("users", logins.users).fixed_by(fix));
-    }
+    let (logins, mut findings) = (&evidence.logins, Vec::new());
     if logins.behind > 0 {
         let message = "Old passwords end within a day, and some of their clients have not logged in with the new ones.";
         let fix = "raftmq ctl user list --old-password names them. Give them their new passwords, or more time: \
@@ -55,29 +52,28 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
         let finding = Finding::new(Severity::Warning, "old_password_ends", message);
         findings.push(finding.shown_by("users", logins.behind).fixed_by(fix));
     }
+    findings.extend(narrowed_roles(logins));
     findings
 }
 
-#[cfg(test)]
-mod tests {
-    use super::super::testing::{codes, healthy};
-    use super::*;
+const NARROWED_FIX: &str = "If that is meant: raftmq ctl role set NAME --narrow-subscriptions true, once all nodes are \
+    upgraded. To keep the deliveries: raftmq ctl role set NAME --allow-subscribe FILTER, with the filter of the grant \
+    to subscribe. Queued messages that are now denied wait for mqtt.revocation_grace.";
 
-    #[test]
-    fn users_without_required_logins_are_found() {
-        let found = |users, are_required| {
-            let logins = Logins {
-                users,
-                are_required,
-                behind: 0,
-            };
-            findings(&Evidence {
-                logins,
-                ..healthy()
-            })
-        };
-        assert_eq!(codes(&found(1, false)), ["login_not_required"]);
-        assert_eq!(found(1, true), []);
-        assert_eq!(found(0, false), []);
+fn narrowed_roles(logins: &Logins) -> Option<Finding> {
+    let roles = &logins.narrowed_roles;
+    if roles.is_empty() {
+        return None;
     }
+    let when = if logins.has_present_rules {
+        "Since the upgrade"
+    } else {
+        "As soon as all nodes are upgraded"
+    };
+    let names = roles[..roles.len().min(NAMED_ROLES_MAX)].join(", ");
+    let message = format!(
+        "{when}, grants to receive narrow the grants to subscribe of these roles, whose users get fewer messages: {names}."
+    );
+    let finding = Finding::new(Severity::Warning, "roles_narrowed", message);
+    Some(finding.shown_by("roles", roles.len()).fixed_by(NARROWED_FIX))
 }

@@ -55,9 +55,13 @@ fn settings(evidence: &Evidence) -> Vec<Finding> {
         .flat_map(|(_, answer)| answer.settings.keys())
         .collect();
     let of_name = |name: &String| {
-        let value = |answer: &crate::node::InspectReply| answer.settings.contains_key(name);
+        // A node of a version that knows the setting lacks it only if it is not given.
+        let knowing: BTreeSet<&str> = answered(&evidence.nodes)
+            .filter(|(_, answer)| answer.settings.contains_key(name))
+            .map(|(_, answer)| answer.version.as_str())
+            .collect();
         let values = answered(&evidence.nodes)
-            .filter(|(_, answer)| value(answer))
+            .filter(|(_, answer)| knowing.contains(answer.version.as_str()))
             .map(|(node, answer)| (node.id, answer.settings.get(name).map(String::as_str)));
         let message = format!("The setting {name} differs between the nodes");
         let severity = match name.as_str() {
@@ -129,8 +133,20 @@ mod tests {
     #[test]
     fn a_setting_that_a_node_does_not_know_yet_is_no_difference() {
         let evidence = healthy_with(3, |node| {
+            node.version = "9.0.0".into();
             node.settings.insert("mqtt.new".into(), "1".into());
         });
-        assert_eq!(findings(&evidence), []);
+        assert_eq!(codes(&findings(&evidence)), ["version_differs"]);
+    }
+
+    #[test]
+    fn anonymous_access_on_one_node_alone_is_critical() {
+        let evidence = healthy_with(3, |node| {
+            node.settings
+                .insert("mqtt.allow_anonymous".into(), "true".into());
+        });
+        let findings = findings(&evidence);
+        assert_eq!(codes(&findings), ["setting_differs"]);
+        assert_eq!(findings[0].severity, Severity::Critical);
     }
 }

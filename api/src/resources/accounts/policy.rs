@@ -110,6 +110,9 @@ pub(super) fn shown(accounts: &Accounts, api: &Api) -> Policy {
     Policy {
         require_login: policy.requires_login,
         require_login_by_setting: if_set(api.config().requires_login),
+        require_login_by_users: if_set(
+            api.config().users_require_login && accounts.has_lasting_user(),
+        ),
         anonymous_group: if_set(policy.anonymous_group.clone()),
         defaults: Defaults {
             publish: verdict(policy.allows_publish),

@@ -1,6 +1,7 @@
 //! A regular expression for user names or client identifiers.
 
 use regex::bytes::{Regex, RegexBuilder};
+use std::hash::{Hash, Hasher};
 
 /// The most memory for a compiled expression, and for its cache in each thread. Usual expressions need a few KiB.
 const MEMORY_BYTES_MAX: usize = 128 << 10;
@@ -44,3 +45,9 @@ impl PartialEq for NamePattern {
 }
 
 impl Eq for NamePattern {}
+
+impl Hash for NamePattern {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.as_str().hash(state);
+    }
+}

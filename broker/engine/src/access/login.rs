@@ -6,6 +6,7 @@ use super::{
     reading::LastLogin,
     streams::{StreamAccess, TopicCheck},
 };
+use crate::node::engine::Engine;
 use raftmq_config::{CertificateName, Compatibility};
 use raftmq_mqtt::codec::QoS;
 use raftmq_net::{
@@ -13,8 +14,8 @@ use raftmq_net::{
     transport::{Transport, tls::Named},
 };
 use raftmq_plugin_api::{
-    AccessRequest, Admission, Basis, CertificateNames, ClusterUser, Decision, Extensions, Gate,
-    LoginKind, Logins,
+    AccessRequest, Admission, Basis, CertificateNames, ClusterUser, Decision, Door, Extensions,
+    Gate, LoginKind, Logins, Welcome,
 };
 use raftmq_proto::v1;
 use raftmq_store::table::accounts::Accounts;
@@ -65,7 +66,12 @@ pub(crate) fn certificate_names(stream: &Transport) -> CertificateNames {
 /// The gate of a listener, without the cluster's accounts.
 pub(crate) fn gate_of<'a>(listener: &Listener, extensions: &'a Extensions) -> Gate<'a> {
     Gate {
-        anonymous: listener.settings.allow_anonymous.into(),
+        door: Door {
+            allow_anonymous: listener.settings.allow_anonymous,
+            trusts_clients: listener.trusts_clients,
+            has_authentication: extensions.has_authentication(),
+            ..Door::default()
+        },
         requires_login: listener.settings.requires_login,
         logins: match listener.checks_logins {
             true => extensions.logins(),
@@ -73,15 +79,43 @@ pub(crate) fn gate_of<'a>(listener: &Listener, extensions: &'a Extensions) -> Ga
         },
         follows_rmqtt: listener.settings.compatibility == Compatibility::Rmqtt,
         rules: extensions.access.as_ref(),
+        confirmed: &extensions.confirmed_subjects,
         user: ClusterUser::Absent,
+    }
+}
+
+/// Adds the cluster's users and its anonymous group.
+pub(crate) fn door_with(door: Door, accounts: &Accounts) -> Door {
+    Door {
+        has_authentication: door.has_authentication || accounts.has_lasting_user(),
+        has_anonymous_group: !accounts.policy().anonymous_group.is_empty(),
+        ..door
+    }
+}
+
+impl Engine {
+    /// Why a client of this machine that has no user name may use the listener now, if it may. Rules are left aside.
+    pub fn local_welcome(&self, listener: &Listener) -> Option<Welcome> {
+        let extensions = self.extensions.current();
+        let gate = gate_of(listener, &extensions);
+        let table = self.store.table().read();
+        let accounts = table.accounts();
+        if gate.requires_login || accounts.policy().requires_login {
+            return None;
+        }
+        let door = Door {
+            is_local: true,
+            ..door_with(gate.door, accounts)
+        };
+        door.welcome(LoginKind::Anonymous).ok()
     }
 }
 
 impl ClientIdentity {
     /// Takes over the result of the gate.
-    pub fn admit(&mut self, kind: LoginKind, admission: Admission<'_>, listener: &Listener) {
+    pub fn admit(&mut self, admission: Admission<'_>, listener: &Listener) {
         self.grant(admission.grant, listener);
-        self.undecided_as = admission.undecided.map(|logins| (kind, logins));
+        self.undecided_as = admission.undecided;
         self.check = match admission.basis {
             Basis::Secret => LoginCheck::Plugin,
             Basis::Certificate => LoginCheck::ProvedName,
@@ -110,16 +144,17 @@ impl ClientIdentity {
             return true;
         }
         let who = self.who(client_id);
-        let Some((login_kind, logins)) = self.undecided_as else {
+        let Some(undecided) = self.undecided_as else {
             return self
                 .stamp
                 .is_some_and(|stamp| extensions.revokes(&who, stamp));
         };
         let gate = Gate {
-            logins,
+            logins: undecided.logins,
+            door: undecided.door,
             ..gate_of(listener, extensions)
         };
-        match gate.admit(&who, login_kind, Decision::Pass) {
+        match gate.admit(&who, undecided.kind, Decision::Pass) {
             Ok(admission) => self.superuser && !admission.grant.superuser,
             Err(_) => true,
         }
@@ -223,6 +258,12 @@ impl ClientIdentity {
         }
     }
 
+    /// Whether the anonymous group has admitted the client, and is no longer set. The client would be free of all roles.
+    fn has_lost_group(&self, accounts: &Accounts) -> bool {
+        let welcome = (self.undecided_as).map(|undecided| undecided.door.welcome(undecided.kind));
+        welcome == Some(Ok(Welcome::ByGroup)) && accounts.policy().anonymous_group.is_empty()
+    }
+
     /// Takes over the present roles, or marks the login as [withdrawn](ClientIdentity::is_withdrawn). Returns whether
     /// the roles have changed.
     pub fn follow(&mut self, accounts: &Accounts, client_id: &str, listener: &Listener) -> bool {
@@ -245,6 +286,7 @@ impl ClientIdentity {
         self.is_withdrawn |= new.and_then(Account::login_version) != self.login_version()
             || mount_point != self.mount_point(listener)
             || new.is_some_and(Account::is_unfit)
+            || self.has_lost_group(accounts)
             || (!self.is_table_user() && self.check.is_withdrawn(accounts, user_name));
         let has_changed = !self.is_withdrawn && new != self.account.as_deref();
         if has_changed {

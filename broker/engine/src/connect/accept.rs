@@ -88,6 +88,7 @@ pub(crate) async fn accept(
                     continue;
                 };
                 let arrival = AcceptedSocket {
+                    called: transport.local_addr().map(|address| address.ip()),
                     transport,
                     peer,
                     listener: listener.clone(),

@@ -32,7 +32,7 @@ use raftmq_plugin_api::{
     Rejection, decide,
 };
 use raftmq_telemetry::counters::Metric;
-use std::{net::SocketAddr, time::Duration};
+use std::{borrow::Cow, net::SocketAddr, time::Duration};
 
 /// How long a login goes on after its client has closed the connection. A client that only closed its sending side
 /// still gets its CONNACK from a node that is not busy.
@@ -40,10 +40,17 @@ const CLOSED_GRACE: Duration = Duration::from_millis(100);
 /// The same for a client that has sent packets after CONNECT, which are handled if the login succeeds (§3.1.4).
 const CLOSED_GRACE_WITH_PACKETS: Duration = Duration::from_secs(1);
 
+const NOT_LOCAL: &str = "without authentication, only clients of the node's own machine may connect. Add a user, or admit \
+                         everybody with mqtt.allow_anonymous = true";
+const BESIDE_AUTHENTICATION: &str = "and every client needs a login, because there are users or passwords. To admit \
+                                     clients without one, set mqtt.allow_anonymous = true";
+
 /// Why a CONNECT is refused.
 pub(crate) struct Refusal {
     pub reason: ReasonCode,
     pub why: String,
+    /// A remedy that quotes the node's files. The client does not get it.
+    pub remedy: Option<String>,
     /// The server to use instead. MQTT 5 only.
     pub server_reference: Option<String>,
     /// The connection is closed without CONNACK.
@@ -55,6 +62,7 @@ impl Refusal {
         Refusal {
             reason,
             why: why.into(),
+            remedy: None,
             server_reference: None,
             is_silent: false,
         }
@@ -68,6 +76,14 @@ impl Refusal {
                 ReasonCode::UnspecifiedError,
                 "the client closed the connection",
             )
+        }
+    }
+
+    /// The reason as the log, the events and the client's history show it.
+    pub fn for_operator(&self) -> Cow<'_, str> {
+        match &self.remedy {
+            Some(remedy) => format!("{}. {remedy}", self.why).into(),
+            None => self.why.as_str().into(),
         }
     }
 
@@ -377,6 +393,13 @@ pub(super) fn refusal_of(rejection: Rejection, request: &ConnectRequest) -> Refu
         (Rejection::ByRules, _) => return refused_by_plugin(Denial::NotAuthorized),
         (Rejection::Anonymous, _) => {
             "clients without a user name may not connect (mqtt.allow_anonymous)"
+        }
+        (Rejection::NotLocal, _) => NOT_LOCAL,
+        (Rejection::BesideAuthentication, "") => {
+            &format!("the client has no user name, {BESIDE_AUTHENTICATION}")
+        }
+        (Rejection::BesideAuthentication, name) => {
+            &format!("there is no user {name:.80}, {BESIDE_AUTHENTICATION}")
         }
         (Rejection::UnknownUser, _) => "no authentication plugin knows the user",
         (Rejection::NameOfClusterUser, _) => {

@@ -52,6 +52,9 @@ pub(super) fn refused_claim(outcome: &Outcome) -> Refusal {
             let why = "the user has as many offline sessions as its role allows";
             Refusal::new(ReasonCode::QuotaExceeded, why)
         }
+        Outcome::Refused(table::Refusal::ClientId(why)) => {
+            Refusal::new(ReasonCode::NotAuthorized, why.to_string())
+        }
         Outcome::Refused(table::Refusal::LoginOutdated) => {
             Refusal::try_again("the accounts changed during the login")
         }

@@ -13,8 +13,9 @@ use super::{
     auth_exchange::ConnectStream,
     authorize::{self, Authorized, Refusal},
     bans, claim,
-    handshake::{self, Connecting, HandedOver, send_refusal},
+    handshake::{Connecting, HandedOver},
     lost_wills, old_connection, other_user, queue_claim,
+    refusal::{has_refusal_code, send_refusal},
     wait_until_serving::ServingWait,
 };
 use crate::{
@@ -96,11 +97,12 @@ pub(crate) async fn admit(shard: ShardRef, connecting: Connecting<Transport>) {
         Ok(won) => won,
         Err(refusal) => {
             if !refusal.is_hung_up() && !listener.is_internal {
+                let reason = refusal.for_operator();
                 let refused_client = RefusedClient {
                     client_id: &request.client_id,
                     username: request.user_name.as_deref(),
                     address: peer,
-                    reason: &refusal.why,
+                    reason: &reason,
                     code: Some(refusal.reason),
                 };
                 engine.events.refused(engine.node_id, refused_client);
@@ -172,7 +174,7 @@ async fn refuse(
     refusal: &Refusal,
 ) {
     let engine = shard.lock().engine.clone();
-    if handshake::has_refusal_code(request.version, refusal.reason) {
+    if has_refusal_code(request.version, refusal.reason) {
         let mut shard = shard.lock();
         shard
             .reporter()

@@ -8,6 +8,7 @@ use super::{
     hand_over::hand_over,
     identity::{Unwelcome, certified, identified},
     prelude::{self, Closed, Opened},
+    refusal::{REFUSAL_TIMEOUT, send_refusal},
     wrong_port::{self, Protocol},
 };
 use crate::{
@@ -37,7 +38,10 @@ use raftmq_telemetry::{
     clock::steady_ms,
     counters::{Metric, Stat},
 };
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::Arc,
+};
 use tokio::time::{Instant, timeout};
 
 /// A socket that has just been accepted.
@@ -45,6 +49,8 @@ pub(crate) struct AcceptedSocket {
     pub transport: Transport,
     /// The remote address.
     pub peer: SocketAddr,
+    /// The address of this node that the client has called, if the transport has one.
+    pub called: Option<IpAddr>,
     pub listener: Arc<Listener>,
     pub tickets: Tickets,
     /// The name from the client's certificate, if the TLS handshake is already done.
@@ -124,6 +130,7 @@ pub(crate) async fn await_connecting(
     let AcceptedSocket {
         transport,
         peer,
+        called,
         listener,
         tickets,
         named,
@@ -133,6 +140,7 @@ pub(crate) async fn await_connecting(
         counters: &engine.counters,
         listener: &listener,
         time_limit: &time_limit,
+        called: called.unwrap_or(Ipv4Addr::LOCALHOST.into()),
     };
     let mut known = peer;
     let received = tokio::select! {
@@ -178,6 +186,7 @@ struct Ingress<'a> {
     counters: &'a Counters,
     listener: &'a Listener,
     time_limit: &'a TimeLimit,
+    called: IpAddr,
 }
 
 impl Ingress<'_> {
@@ -192,7 +201,8 @@ impl Ingress<'_> {
             time_limit: self.time_limit,
             memory: &self.engine.entrance.connection_memory,
         };
-        let opened = match prelude::open(transport, known, self.listener, admission).await {
+        let opening = prelude::open(transport, known, self.called, self.listener, admission);
+        let opened = match opening.await {
             Ok(opened) => opened,
             Err(closed) => {
                 self.counters.add(Metric::ListenerHandshakeError, 1);
@@ -204,6 +214,7 @@ impl Ingress<'_> {
             transport,
             mut bytes,
             peer,
+            is_local,
             named: by_tls,
         } = opened;
         *known = peer;
@@ -225,7 +236,9 @@ impl Ingress<'_> {
         let of_properties = self
             .reserve(decoded_bytes, &transport, &bytes, peer)
             .await?;
-        let request = certified(ConnectRequest::new(&connect), &named, self.listener);
+        let mut request = ConnectRequest::new(&connect);
+        request.is_local = is_local || self.listener.is_published_on_loopback;
+        let request = certified(request, &named, self.listener);
         match request.and_then(|request| identified(request, self.listener)) {
             Ok(request) => {
                 let rest = bytes[frame.total_len..].to_vec();
@@ -446,44 +459,3 @@ pub(crate) async fn receive(stream: &Transport, bytes: &mut Vec<u8>) -> Option<(
         }
     }
 }
-
-/// Whether this version's CONNACK has a code for the reason.
-pub(crate) fn has_refusal_code(version: Version, reason: ReasonCode) -> bool {
-    match version {
-        Version::V5 => reason.is_allowed_in(PacketType::ConnAck),
-        _ => reason.connect_return_code().is_some(),
-    }
-}
-
-/// Sends and counts a refusing CONNACK, unless the version has no code for the reason.
-pub(super) async fn send_refusal(
-    stream: &Transport,
-    version: Version,
-    max_packet_size: u32,
-    connack: &ConnAck<'_>,
-    counters: &Counters,
-) {
-    let mut out = Vec::new();
-    if connack.encode(version, max_packet_size, &mut out).is_err() {
-        return;
-    }
-    count_refusal(counters, connack.reason_code);
-    let _ = timeout(REFUSAL_TIMEOUT, stream.write_all(&out)).await;
-}
-
-fn count_refusal(counters: &Counters, reason: ReasonCode) {
-    counters.add(Metric::ClientConnack, 1);
-    counters.add(Metric::ClientConnackError, 1);
-    match reason {
-        ReasonCode::NotAuthorized | ReasonCode::BadUserNameOrPassword | ReasonCode::Banned => {
-            counters.add(Metric::ClientConnackAuthError, 1);
-        }
-        ReasonCode::ServerUnavailable | ReasonCode::ServerBusy | ReasonCode::UseAnotherServer => {
-            counters.add(Metric::ClientConnackUnavailableError, 1);
-        }
-        _ => {}
-    }
-}
-
-/// The timeout for writing a refusal, and for reading the protocol version that it needs.
-const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);

@@ -34,6 +34,7 @@ pub fn connect(engine: &Engine, client: &LocalClient<'_>) -> io::Result<UnixStre
         Ok(AcceptedSocket {
             transport: Transport::Unix(UnixStream::from_std(of_shard)?),
             peer: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
+            called: None,
             listener,
             tickets,
             named: Named::Nobody,
@@ -58,6 +59,7 @@ pub fn accept(engine: &Engine, listener: usize, shard: usize, stream: MemoryStre
         let accepted = AcceptedSocket {
             transport: Transport::Memory(stream.0),
             peer: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
+            called: None,
             listener,
             tickets,
             named: Named::Nobody,

@@ -16,6 +16,7 @@
 //! | `wrong_port` | names the protocol of a client on the wrong listener |
 //! | `bans` | banned clients |
 //! | `table_login` | the table's users, and its demand for logins |
+//! | `unconfirmed_rule` | the line with which a rule admits clients without a password |
 //! | `auth_exchange` | enhanced authentication with AUTH packets |
 //! | `ask_server` | asks the access server about the will and the stored subscriptions |
 //! | `unfinished_checks` | keeps those answers for the client's next attempt |
@@ -28,6 +29,7 @@
 //! | `ownership` | updates the session entry when a claim is won or lost |
 //! | `install` | attaches the connection to its session |
 //! | `connack` | writes CONNACK |
+//! | `refusal` | sends the CONNACK of a refusal |
 //! | `stream_login` | applies the same logins to a user that reads streams over HTTP |
 //!
 //! # Invariants
@@ -59,8 +61,10 @@ mod ownership;
 mod prelude;
 pub(super) mod queue_claim;
 pub(crate) mod quic;
+mod refusal;
 pub(crate) mod stream_login;
 mod table_login;
+mod unconfirmed_rule;
 mod unfinished_checks;
 pub(crate) mod wait_until_serving;
 mod will;

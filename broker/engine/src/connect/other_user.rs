@@ -1,5 +1,6 @@
 //! Refuses a CONNECT whose client identifier has a session of another user, unless the rules let the new user receive
 //! all that the session holds and has subscribed. The session of a user of the table is never given to another user.
+//! Before that, the accounts say whether the client may have the identifier at all.
 //!
 //! The shard judges before it touches the session or its connection. The claim then carries a guard, and the table
 //! refuses it if another user has a session that is not the judged one. So no claim or SUBSCRIBE can slip in between.
@@ -16,7 +17,7 @@ use raftmq_mqtt::codec::ReasonCode;
 use raftmq_net::listener::Listener;
 use raftmq_plugin_api::{Extensions, Logins, ReadFilter, Receiver};
 use raftmq_proto::v1::UserGuard;
-use raftmq_store::table::{Session, Subscription, Table};
+use raftmq_store::table::{Session, Subscription, Table, accounts::Claimer};
 use raftmq_telemetry::clock::steady_ms;
 use std::{sync::Arc, time::Duration};
 
@@ -30,6 +31,15 @@ struct Newcomer<'a> {
     listener: &'a Listener,
     engine: Arc<Engine>,
     extensions: Arc<Extensions>,
+}
+
+/// Who has the identifier now.
+#[derive(PartialEq)]
+enum Holder {
+    /// A user that may no longer have it. The claim ends its session.
+    Squatter,
+    /// Nobody, or a client that may have it.
+    Rightful,
 }
 
 /// Returns the guard for the claim, or `None` if the client may have any session.
@@ -52,6 +62,10 @@ pub(super) async fn guard_for_claim(
     if identity.is_revoked(client_id, listener, &newcomer.extensions) {
         let why = "the login of the client has been revoked";
         return Err(Refusal::new(ReasonCode::NotAuthorized, why));
+    }
+    if newcomer.check_client_id()? == Holder::Squatter {
+        // The table judges again. If the session no longer squats then, this guard refuses the claim.
+        return Ok(Some(UserGuard::default()));
     }
     let is_bound = newcomer.engine.settings.bind_sessions_to_users
         || newcomer.with_session(|_, session| session.is_of_table_user()) == Some(true);
@@ -78,6 +92,22 @@ fn unknown_session() -> Refusal {
 }
 
 impl Newcomer<'_> {
+    fn check_client_id(&self) -> Result<Holder, Refusal> {
+        let claimer = Claimer {
+            client_id: self.client_id,
+            user_name: self.identity.user_name.as_deref().unwrap_or_default(),
+            is_table_user: self.identity.is_table_user(),
+        };
+        let table = self.engine.store.table().read();
+        let checked = table.accounts().check_client_id(claimer);
+        checked.map_err(|why| Refusal::new(ReasonCode::NotAuthorized, why.to_string()))?;
+        if table.evicts_squatter(claimer) {
+            Ok(Holder::Squatter)
+        } else {
+            Ok(Holder::Rightful)
+        }
+    }
+
     /// Looks at the session, if another user has it.
     fn with_session<T>(&self, look: impl FnOnce(&Table, &Session) -> T) -> Option<T> {
         let user_name = self.identity.user_name.as_deref().unwrap_or_default();

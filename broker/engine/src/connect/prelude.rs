@@ -13,9 +13,10 @@ use raftmq_net::{
         upgrade::{self, Answer},
     },
 };
+use raftmq_plugin_api::is_local;
 use std::{
     io::{self, ErrorKind},
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     time::Instant,
 };
 
@@ -26,6 +27,8 @@ pub(crate) struct Opened {
     pub bytes: Vec<u8>,
     /// The client's address, from the socket or from a trusted proxy.
     pub peer: SocketAddr,
+    /// Whether the socket's peer is on this machine, and no header names a client elsewhere.
+    pub is_local: bool,
     /// The name from the client's certificate.
     pub named: Named,
 }
@@ -56,9 +59,11 @@ impl From<io::Error> for Closed {
 }
 
 /// Runs the steps that the listener requires. `known` holds the client's address, and is updated from a PROXY header.
+/// `called` is the address of this node on the connection.
 pub(crate) async fn open(
     transport: Transport,
     known: &mut SocketAddr,
+    called: IpAddr,
     listener: &Listener,
     admission: Admission<'_>,
 ) -> Result<Opened, Closed> {
@@ -67,6 +72,7 @@ pub(crate) async fn open(
         transport,
         bytes: Vec::new(),
         peer,
+        is_local: is_local(peer.ip(), called),
         named: Named::Nobody,
     };
     let believed = match listener.transport.socket() {
@@ -77,15 +83,20 @@ pub(crate) async fn open(
     if believed != ProxyProtocol::Off {
         receive_proxy_header(&mut opened, believed, listener).await?;
         *known = opened.peer;
+        opened.is_local &= is_local(opened.peer.ip(), called);
+    } else if listener.transport.socket() == SocketKind::Tcp
+        && listener.settings.distrusts_proxy(peer.ip())
+    {
+        refuse_proxy_header(&mut opened, listener).await?;
     }
     match listener.transport {
         // The QUIC thread has already done the TLS handshake of a QUIC connection.
         TransportKind::Tcp | TransportKind::Unix | TransportKind::Quic => Ok(opened),
         TransportKind::Tls => Box::pin(over_tls(opened, listener, admission)).await,
-        TransportKind::WebSocket => Box::pin(over_websocket(opened, listener)).await,
+        TransportKind::WebSocket => Box::pin(over_websocket(opened, called, listener)).await,
         TransportKind::SecureWebSocket => {
             opened = Box::pin(over_tls(opened, listener, admission)).await?;
-            Box::pin(over_websocket(opened, listener)).await
+            Box::pin(over_websocket(opened, called, listener)).await
         }
     }
 }
@@ -128,6 +139,23 @@ async fn receive_proxy_header(
     }
 }
 
+/// Refuses a PROXY header from an untrusted sender, and logs the line that trusts it.
+async fn refuse_proxy_header(opened: &mut Opened, listener: &Listener) -> Result<(), Closed> {
+    let received = receive(&opened.transport, &mut opened.bytes).await;
+    received.ok_or(Closed::Gone)?;
+    if !proxy_protocol::may_begin(&opened.bytes, ProxyProtocol::Any) {
+        return Ok(());
+    }
+    let why =
+        "it begins with a PROXY protocol header, and mqtt.proxy_trusted does not name its sender";
+    if let Some(left_out) = listener.untrusted_headers.admit(Instant::now()) {
+        let left_out = Some(left_out).filter(|count| *count > 0);
+        let line = listener.settings.line_to_trust(opened.peer.ip());
+        tracing::warn!(address = %opened.peer, listener = &*listener.name, left_out, "a connection was refused: {why}. If that is your load balancer, set {line}");
+    }
+    Err(Closed::Logged(why.to_owned()))
+}
+
 /// Reads the first bytes of TLS or WebSocket, and refuses a client that speaks another protocol.
 async fn expect_protocol(opened: &mut Opened, expected: Protocol) -> Result<(), Closed> {
     if opened.bytes.is_empty() {
@@ -166,7 +194,11 @@ async fn over_tls(
     })
 }
 
-async fn over_websocket(mut opened: Opened, listener: &Listener) -> Result<Opened, Closed> {
+async fn over_websocket(
+    mut opened: Opened,
+    called: IpAddr,
+    listener: &Listener,
+) -> Result<Opened, Closed> {
     expect_protocol(&mut opened, Protocol::Http).await?;
     let Opened {
         transport,
@@ -179,6 +211,7 @@ async fn over_websocket(mut opened: Opened, listener: &Listener) -> Result<Opene
             Answer::Accepted {
                 request_bytes,
                 forwarded_for,
+                named_clients,
                 response,
             } => {
                 transport.write_all(response.as_bytes()).await?;
@@ -187,7 +220,11 @@ async fn over_websocket(mut opened: Opened, listener: &Listener) -> Result<Opene
                 let broken = |error| Closed::Refused(format!("WebSocket: {error}"));
                 let (transport, bytes) = stream.map_err(broken)?;
                 let values = forwarded_for.iter().map(Vec::as_slice);
+                let mut clients = named_clients.iter();
+                let names_only_local =
+                    clients.all(|client| client.is_some_and(|ip| is_local(ip, called)));
                 return Ok(Opened {
+                    is_local: opened.is_local && names_only_local,
                     peer: behind_proxies(opened.peer, values, &listener.http_proxy_trusted),
                     transport,
                     bytes,

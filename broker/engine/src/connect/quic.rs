@@ -311,10 +311,12 @@ async fn carry(
     let chain = certificates(connection);
     let named = tls::named(chain.as_deref(), listener.certificate_name);
     let revoked = revoked(listener.tls.clone(), chain);
+    let called = connection.local_ip();
     let arrive = move || {
         Ok(AcceptedSocket {
             transport: Transport::Unix(UnixStream::from_std(theirs)?),
             peer,
+            called,
             listener,
             tickets,
             named,

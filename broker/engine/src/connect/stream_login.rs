@@ -228,6 +228,7 @@ fn request_of(engine: &Engine, user: String, password: Vec<u8>) -> ConnectReques
             .unwrap_or_else(|| user.clone()),
         is_assigned: false,
         is_certified: false,
+        is_local: false,
         user_name: Some(user),
         password: Some(Password(password)),
         will: None,

@@ -8,15 +8,20 @@ use super::{
     Claimant,
     auth_exchange::ConnectStream,
     authorize::{Authorized, Refusal, abandoned, credentials, refusal_of, refused_by_plugin},
+    unconfirmed_rule::confirmation_of,
 };
 use crate::{
-    access::{account::Account, identity::ClientIdentity, login::LoginCheck},
+    access::{
+        account::Account,
+        identity::ClientIdentity,
+        login::{LoginCheck, door_with},
+    },
     node::engine::Engine,
 };
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_net::{connect_request::ConnectRequest, listener::Listener};
 use raftmq_plugin_api::{
-    AUTHENTICATION_TIME_MAX, Basis, ClusterUser, Denial, Evidence, Gate, Grant, LoginKind,
+    AUTHENTICATION_TIME_MAX, Basis, ClusterUser, Denial, Door, Evidence, Gate, Grant, LoginKind,
     PasswordMark, secret,
 };
 use raftmq_proto::v1;
@@ -110,7 +115,7 @@ pub(super) fn kind_of(request: &ConnectRequest) -> LoginKind {
     LoginKind::new(request.is_certified, request.user_name.as_deref())
 }
 
-/// Adds the policy of the accounts, and the state of the client's user name.
+/// Adds the facts of the accounts, the state of the client's user name, and whether the client is local.
 fn with_accounts<'g>(gate: Gate<'g>, accounts: &Accounts, request: &ConnectRequest) -> Gate<'g> {
     let name = request.user_name.as_deref().unwrap_or_default();
     let user = match accounts.login(name) {
@@ -123,8 +128,12 @@ fn with_accounts<'g>(gate: Gate<'g>, accounts: &Accounts, request: &ConnectReque
         None => ClusterUser::Absent,
     };
     Gate {
-        requires_login: gate.requires_login || accounts.policy().requires_login,
         user,
+        door: Door {
+            is_local: request.is_local,
+            ..door_with(gate.door, accounts)
+        },
+        requires_login: gate.requires_login || accounts.policy().requires_login,
         ..gate
     }
 }
@@ -224,13 +233,15 @@ pub(super) fn admit_other(
     let mut identity = ClientIdentity::new(request, peer, listener, Grant::default());
     let table = engine.store.table().read();
     let accounts = table.accounts();
-    let admission =
-        with_accounts(gate, accounts, request).admit(&identity.who(client_id), kind, evidence);
-    identity.admit(
-        kind,
-        admission.map_err(|rejection| refusal_of(rejection, request))?,
-        listener,
-    );
+    let gate = with_accounts(gate, accounts, request);
+    let who = identity.who(client_id);
+    let admission = gate
+        .admit(&who, kind, evidence)
+        .map_err(|rejection| Refusal {
+            remedy: (gate.unconfirmed_rule(&who, kind, rejection)).map(confirmation_of),
+            ..refusal_of(rejection, request)
+        })?;
+    identity.admit(admission, listener);
     if is_of_method {
         identity.check = LoginCheck::ProvedName;
     }

@@ -72,8 +72,14 @@ pub struct Listener {
     pub client_ids: ClientIdRules,
     /// Whether authentication plugins check the clients.
     pub checks_logins: bool,
+    /// See [`ListenerConfig::trusts_clients`].
+    pub trusts_clients: bool,
+    /// See [`Config::is_mqtt_published_on_loopback`].
+    pub is_published_on_loopback: bool,
     /// Rate-limits log lines about connections without a PROXY protocol header.
     pub headerless: LogLimit,
+    /// Rate-limits log lines about such headers from untrusted senders.
+    pub untrusted_headers: LogLimit,
     /// Rate-limits log lines about refused client certificates.
     pub uncertified: LogLimit,
     /// See `mqtt.tcp_keepalive`.
@@ -96,7 +102,10 @@ impl Listener {
             addr: Some(config.mqtt.addr),
             ..ListenerConfig::default()
         };
-        Listener::new(MQTT_LISTENER, &own, config)
+        Ok(Listener {
+            is_published_on_loopback: config.is_mqtt_published_on_loopback(),
+            ..Listener::new(MQTT_LISTENER, &own, config)?
+        })
     }
 
     fn new(name: &str, own: &ListenerConfig, config: &Config) -> Result<Listener, TlsError> {
@@ -130,7 +139,10 @@ impl Listener {
             certificate_use: own.certificate_use,
             client_ids: ClientIdRules::new(own),
             checks_logins: own.check_logins,
+            trusts_clients: own.trusts_clients(),
+            is_published_on_loopback: false,
             headerless: LogLimit::new(1),
+            untrusted_headers: LogLimit::new(1),
             uncertified: LogLimit::new(1),
             tcp_keepalive: own.tcp_keepalive.or(mqtt.tcp_keepalive),
             is_internal: false,
@@ -158,7 +170,10 @@ impl Listener {
             certificate_use: CertificateUse::UserName,
             client_ids: ClientIdRules::default(),
             checks_logins: false,
+            trusts_clients: true,
+            is_published_on_loopback: false,
             headerless: LogLimit::new(1),
+            untrusted_headers: LogLimit::new(1),
             uncertified: LogLimit::new(1),
             tcp_keepalive: None,
             is_internal: true,

@@ -330,14 +330,6 @@ struct Verifier {
 }
 
 impl Authenticator for Verifier {
-    fn may_pass_on(&self, client: &Principal<'_>) -> bool {
-        let user_name = client.user_name.unwrap_or_default();
-        user_name.is_empty()
-            || self
-                .users
-                .ignores(&self.users.passwords(client.listener), user_name)
-    }
-
     fn may_grant_rules(&self) -> bool {
         false
     }

@@ -2,7 +2,7 @@
 
 use super::{HttpControl, all};
 use raftmq_config::{Compatibility, HttpConfig};
-use raftmq_plugin_api::{AnonymousClients, Plugin, TestHost};
+use raftmq_plugin_api::{Plugin, TestHost};
 use raftmq_plugins::Setup;
 use std::{collections::BTreeSet, path::Path};
 
@@ -15,7 +15,7 @@ pub(super) fn plugins() -> Vec<Box<dyn Plugin>> {
     let setup = Setup {
         host: TestHost::new(),
         compatibility: Compatibility::Off,
-        anonymous: AnonymousClients::Allowed,
+        allows_anonymous: true,
         members: Vec::new(),
     };
     all(&setup, control).0

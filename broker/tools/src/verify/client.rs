@@ -110,7 +110,13 @@ impl<'t> Client<'t> {
                 ..ConnectProperties::default()
             },
         }))?;
-        self.answer("CONNECT").await.map(|_| ())
+        let answered = self.answer("CONNECT").await;
+        if let Some(ReasonCode::NotAuthorized | ReasonCode::BadUserNameOrPassword) =
+            self.session.answer
+        {
+            trial.note_unauthorized();
+        }
+        answered.map(|_| ())
     }
 
     /// Fails if the last CONNACK has not resumed the session.

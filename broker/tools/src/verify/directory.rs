@@ -3,7 +3,7 @@
 use super::plan::Login;
 use crate::ctl::{error_of, output::printable, typed};
 use raftmq_api::client::{Client, ClientError};
-use raftmq_api_types::{Policy, UserRow};
+use raftmq_api_types::UserRow;
 use serde_json::{Value, json};
 use std::cell::RefCell;
 
@@ -34,12 +34,6 @@ impl Directory {
     pub fn new(apis: Vec<Client>) -> Self {
         let created = RefCell::default();
         Self { apis, created }
-    }
-
-    pub async fn requires_login(&self) -> Result<bool, ApiFailure> {
-        let policy = self.ask("GET", "", None).await?;
-        let policy: Policy = typed(&policy).unwrap_or_default();
-        Ok(policy.require_login || policy.require_login_by_setting == Some(true))
     }
 
     /// Adds a role that allows everything below `topic_root`.

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
 use raftmq_mqtt::codec::QoS;
+use raftmq_store::table::accounts::temporary_name;
 use serde_json::json;
 
 use super::Plan;
@@ -19,7 +20,7 @@ pub(super) struct Trial {
     /// The login of the plan, or a temporary one.
     login: RefCell<Login>,
     /// A random part of all names, so that concurrent runs do not meet.
-    id: String,
+    id: u32,
     names: Cell<usize>,
     /// The highest QoS that all nodes support.
     qos_max: Cell<QoS>,
@@ -27,6 +28,8 @@ pub(super) struct Trial {
     sessions: RefCell<BTreeSet<(String, usize)>>,
     /// Nodes that the cleanup does not ask.
     dead: RefCell<BTreeSet<usize>>,
+    /// Whether a node has refused a CONNECT for its login.
+    was_unauthorized: Cell<bool>,
 }
 
 impl Trial {
@@ -35,11 +38,12 @@ impl Trial {
             directory: Directory::new(plan.apis.clone()),
             login: RefCell::new(plan.login.clone()),
             plan,
-            id: format!("{:08x}", rand::random::<u32>()),
+            id: rand::random(),
             names: Cell::new(0),
             qos_max: Cell::new(QoS::ExactlyOnce),
             sessions: RefCell::default(),
             dead: RefCell::default(),
+            was_unauthorized: Cell::new(false),
         }
     }
 
@@ -49,7 +53,7 @@ impl Trial {
 
     /// The beginning of all topics of this run.
     pub fn topic_root(&self) -> String {
-        format!("{}/{}/", self.plan.topic_prefix, self.id)
+        format!("{}/{:08x}/", self.plan.topic_prefix, self.id)
     }
 
     pub fn new_topic(&self) -> String {
@@ -58,7 +62,7 @@ impl Trial {
 
     pub fn new_client_id(&self) -> String {
         format!(
-            "{}-{}-{}",
+            "{}-{:08x}-{}",
             self.plan.client_prefix,
             self.id,
             self.next_name()
@@ -67,7 +71,7 @@ impl Trial {
 
     /// A name for a user and its role.
     pub fn new_account_name(&self) -> String {
-        format!("raftmq-verify-{}-{}", self.id, self.next_name())
+        temporary_name(self.id, self.next_name())
     }
 
     pub fn login(&self) -> Login {
@@ -97,13 +101,17 @@ impl Trial {
         self.dead.borrow_mut().insert(node);
     }
 
-    /// Tries the login of the plan. If that has no user name and the cluster requires one, adds a temporary user.
+    pub fn note_unauthorized(&self) {
+        self.was_unauthorized.set(true);
+    }
+
+    /// Tries the login of the plan. If that has no user name and a node refuses it, adds a temporary user.
     pub async fn gain_access(&self) -> Result<Outcome, String> {
         let why = match Box::pin(self.try_access()).await {
             Err(why) if self.plan.login.user_name.is_none() => why,
             tried => return tried,
         };
-        if !self.directory.requires_login().await.unwrap_or(false) {
+        if !self.was_unauthorized.get() {
             return Err(why);
         }
         let name = self.new_account_name();

@@ -1,24 +1,18 @@
 //! The HTTP API of the accounts on real nodes.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use raftmq_cluster_tests::{Cluster, Http, SOON, START, Setup, eventually};
+use raftmq_cluster_tests::{SOON, Setup, eventually};
 use serde_json::{Value, json};
 
 const ACCOUNTS: &str = "/api/v1/accounts";
 const USERS: &str = "/api/v1/accounts/users";
 const BACKUP: &str = "/api/v1/backup";
 
-async fn findings(http: &Http) -> Vec<Value> {
-    let doctor = http.json("/api/v1/cluster/doctor").await;
-    let findings = doctor["findings"].as_array().expect("a list").iter();
-    findings.map(|finding| finding["code"].clone()).collect()
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_reports_the_accounts() {
-    let setup = Setup::nodes(3).set("RAFTMQ_MQTT_ALLOW_ANONYMOUS", "false");
+    let setup = Setup::nodes(3).allow_anonymous();
     let cluster = setup.start().await;
     let http = cluster.node(1).http().clone();
     assert_eq!(http.json(USERS).await, json!([]));
@@ -44,9 +38,6 @@ async fn every_node_reports_the_accounts() {
         json!([forecast["count"], client["clientid"], client["node_id"]]),
         json!([1, "stranger", 3])
     );
-    let open = [json!("access_mistake"), json!("login_not_required")];
-    let found = findings(&http).await;
-    assert!(open.iter().all(|code| found.contains(code)), "{found:?}");
 
     let required = cluster
         .node(2)
@@ -55,8 +46,6 @@ async fn every_node_reports_the_accounts() {
         .await;
     assert_eq!(required.status, 200, "{required:?}");
     stranger.wait_closed(SOON).await;
-    let found = findings(&http).await;
-    assert!(!open.iter().any(|code| found.contains(code)), "{found:?}");
     let metrics = cluster.node(3).http().get("/metrics").await.body;
     for series in ["raftmq_accounts_users", "raftmq_accounts_login_required"] {
         assert!(
@@ -99,9 +88,10 @@ async fn backup(address: SocketAddr) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_api_on_the_network_without_a_token_neither_changes_accounts_nor_hands_them_out() {
-    let mut cluster = Cluster::start(1).await;
-    let node = cluster.node_mut(1);
+async fn an_open_api_neither_changes_accounts_for_another_machine_nor_hands_them_out() {
+    let setup = Setup::nodes(1).set("RAFTMQ_HTTP_ALLOW_WITHOUT_TOKEN", "true");
+    let cluster = setup.start().await;
+    let node = cluster.node(1);
     let plain = backup(node.http_address()).await;
     assert_eq!(
         node.http().post(USERS, &json!({"name": "u"})).await.status,
@@ -115,25 +105,8 @@ async fn an_api_on_the_network_without_a_token_neither_changes_accounts_nor_hand
         audit[0]["action"].to_string().contains("from a backup"),
         "{audit}"
     );
-    node.sigterm_and_wait(START).await;
 
-    let free = TcpListener::bind("0.0.0.0:0")
-        .and_then(|free| free.local_addr())
-        .expect("a port");
-    let arguments = format!(
-        "run --id 1 --mqtt-addr {} --rpc-addr {} --peers {} --http-addr {free} --data-dir",
-        node.mqtt(),
-        node.rpc(),
-        node.peers()
-    );
-    let data_dir = node.data_dir().display().to_string();
-    node.start_with(&arguments.split(' ').chain([&*data_dir]).collect::<Vec<_>>());
-    let http = Http::new(SocketAddr::from(([127, 0, 0, 1], free.port())));
-    eventually("the node serves", START, async || {
-        let answer = http.try_get("/ready").await?;
-        (answer.status == 200).then_some(()).ok_or(answer.body)
-    })
-    .await;
+    let http = node.http().as_other_machine();
     for refused in [
         http.post(USERS, &json!({"name": "v"})).await,
         http.post(&format!("{ACCOUNTS}/tokens"), &json!({"name": "t"}))

@@ -115,8 +115,11 @@ async fn four_commands_admit_a_device_close_the_cluster_and_remove_the_device() 
     let cluster = Cluster::start(3).await;
     let ctl = Ctl::of(&cluster).await;
     ctl.ok("role add device --allow dev/%u/#").await;
+    let mut stranger = cluster.connect(2, "stranger").open().await;
     let added = ctl.run("user add sensor-1 --role device", "").await;
-    assert_eq!((added.code, &*added.stderr), (Some(0), ""));
+    assert_eq!((added.code, added.stderr.lines().count()), (Some(0), 1));
+    assert!(added.stderr.contains("mqtt.allow_anonymous"), "{added:?}");
+    assert!(!is_admitted(cluster.connect(2, "late")).await);
     let as_sensor = login(&cluster, "sensor-1", last_word(&added.stdout));
     let mut sensor = as_sensor.clone().open().await;
     sensor.subscribed("dev/sensor-1/#", 1).await;
@@ -127,7 +130,6 @@ async fn four_commands_admit_a_device_close_the_cluster_and_remove_the_device() 
     assert_eq!(sensor.next_message(SOON).await.topic, "dev/sensor-1/t");
     assert_eq!(sensor.publish("dev/sensor-2/t", 1, "21").await, Ok(DENIED));
 
-    let mut stranger = cluster.connect(2, "stranger").open().await;
     assert_eq!(ctl.json("accounts forecast").await["count"], 1);
     let text = ctl.ok("accounts require").await;
     assert!(

@@ -136,7 +136,9 @@ async fn mosquitto_ctrl_manages_the_accounts_through_any_node() {
 #[tokio::test]
 async fn a_request_reaches_nobody_whether_it_runs_or_is_refused() {
     let folder = tempfile::tempdir().expect("a folder");
-    let setup = Setup::nodes(1).set("RAFTMQ_LOG_FILTER", "info,raftmq=trace");
+    let setup = Setup::nodes(1)
+        .allow_anonymous()
+        .set("RAFTMQ_LOG_FILTER", "info,raftmq=trace");
     let setup = setup.set("RAFTMQ_PLUGINS_DIR", &folder.path().display().to_string());
     let mut cluster = setup
         .set("RAFTMQ_PLUGINS_DEFAULT_STARTUPS", "rmqtt-web-hook")

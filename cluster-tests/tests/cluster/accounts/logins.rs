@@ -1,9 +1,7 @@
 //! The order of logins: the table's users, plugins, rules for CONNECT, and the default.
 
 use super::{ACCOUNTS, add_role, add_user, change, create, refusal, remove};
-use raftmq_cluster_tests::{
-    Authority, Certificate, Cluster, RawClient, SOON, Setup, over_tls, packet,
-};
+use raftmq_cluster_tests::{Authority, Certificate, RawClient, SOON, Setup, over_tls, packet};
 use serde_json::json;
 use std::{net::SocketAddr, sync::Arc};
 
@@ -14,7 +12,7 @@ const TLS_PORT: u16 = 25_011;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_of_the_table_decides_its_login_and_keeps_its_sessions() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).allow_anonymous().start().await;
     add_role(&cluster, "all", "#").await;
     let ann = add_user(&cluster, "ann", &["all"]).await;
     for node in 1..=3 {
@@ -79,7 +77,11 @@ async fn requiring_logins_ends_exactly_the_clients_of_the_forecast() {
         ['allow', { user = 'old', password = 'from the file' }, 'connect'],
         ['allow', { user = 'trusted' }, 'connect'],
     ]";
-    let setup = Setup::nodes(3).plugins(folder.path(), "rmqtt-acl", &[("rmqtt-acl", rules)]);
+    let setup = Setup::nodes(3).allow_anonymous().plugins(
+        folder.path(),
+        "rmqtt-acl",
+        &[("rmqtt-acl", rules)],
+    );
     let cluster = setup.start().await;
     let mut early = cluster.connect(3, "early").username("ann").open().await;
     add_role(&cluster, "all", "#").await;

@@ -1,12 +1,12 @@
 //! The topic prefix of a role keeps tenants apart.
 
 use super::{add_user, allowing, change, create, refusal};
-use raftmq_cluster_tests::{Cluster, SOON, Will};
+use raftmq_cluster_tests::{SOON, Setup, Will};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tenant_sees_only_its_own_topics_even_after_its_prefix_has_changed() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).allow_anonymous().start().await;
     let role =
         json!({"name": "tenant", "rules": allowing("#"), "limits": {"topic_prefix": "t/%u/"}});
     create(&cluster, "roles", role).await;

@@ -1,12 +1,12 @@
 //! When a change has returned, it holds on every node. No test here waits between the change and its check.
 
 use super::{add_role, add_user, change, refusal, remove};
-use raftmq_cluster_tests::{Cluster, SOON, Will, eventually};
+use raftmq_cluster_tests::{Cluster, SOON, Setup, Will, eventually};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_withdrawn_login_ends_on_every_node_without_its_will() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).allow_anonymous().start().await;
     add_role(&cluster, "all", "#").await;
     let observer = add_user(&cluster, "observer", &["all"]).await;
     let mut watching = observer.connect(&cluster, 1, "observer").open().await;

@@ -158,12 +158,6 @@ async fn the_setting_requires_logins_before_any_command_and_against_each() {
         ))
         .await
     );
-    assert!(
-        !ctl.run("doctor --json", "")
-            .await
-            .stdout
-            .contains("login_not_required")
-    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -13,7 +13,11 @@ const MESSAGE_BYTES: usize = 64 << 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_thaws_delivers_nothing_to_a_user_that_was_removed_meanwhile() {
-    let cluster = Setup::nodes(3).production_timing().start().await;
+    let cluster = Setup::nodes(3)
+        .allow_anonymous()
+        .production_timing()
+        .start()
+        .await;
     add_role(&cluster, "all", "#").await;
     let user = add_user(&cluster, "ann", &["all"]).await;
     let mut subscribers = Vec::new();

@@ -1,6 +1,6 @@
 //! Users, groups, roles, the policy of logins and tokens, managed from the dashboard.
 
-use raftmq_cluster_tests::{Browser, Cluster, Page, SOON};
+use raftmq_cluster_tests::{Browser, Cluster, Page, SOON, Setup};
 use serde_json::{Value, json};
 
 use super::{HOSTILE, assert_quiet, base, dashboard, pictures, view};
@@ -66,7 +66,7 @@ async fn a_device_gets_a_role_a_group_and_a_password_and_loses_them() {
     let Some(browser) = Browser::start() else {
         return;
     };
-    let cluster = Cluster::start(1).await;
+    let cluster = Setup::nodes(1).allow_anonymous().start().await;
     let http = cluster.node(1).http();
     create(&cluster, "users", json!({"name": "other"})).await;
     let page = dashboard(&browser, &cluster, 1).await;
@@ -164,7 +164,7 @@ async fn odd_names_stay_text_on_a_phone_and_each_token_gets_its_own_page() {
     let Some(browser) = Browser::start() else {
         return;
     };
-    let cluster = Cluster::start(1).await;
+    let cluster = Setup::nodes(1).allow_anonymous().start().await;
     let long = format!("{HOSTILE}{}", "x".repeat(150));
     let rules = json!([
         {"action": "publish", "topic": long},

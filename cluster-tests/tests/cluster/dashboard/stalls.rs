@@ -15,7 +15,9 @@ async fn the_first_page_shows_what_is_stuck_and_a_clients_page_what_is_denied() 
     let Some(browser) = Browser::start() else {
         return;
     };
-    let setup = Setup::nodes(3).set("RAFTMQ_NODE_STALL_AFTER", "2s");
+    let setup = Setup::nodes(3)
+        .allow_anonymous()
+        .set("RAFTMQ_NODE_STALL_AFTER", "2s");
     let cluster = setup.start().await;
     add_stream(&cluster, "house", "house/#").await;
     let (server, url) = http_target(&cluster).await;

@@ -1,6 +1,6 @@
 //! The history of clients, and its readers: `ctl clients`, the doctor and `explain`.
 
-use raftmq_cluster_tests::{Cluster, Filter, RawClient, SOON, START, eventually, packet};
+use raftmq_cluster_tests::{Cluster, Filter, RawClient, SOON, START, Setup, eventually, packet};
 use serde_json::Value;
 
 use super::{printed, prints};
@@ -22,7 +22,7 @@ async fn finding(cluster: &Cluster, code: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_history_outlives_the_session_and_is_merged_from_the_nodes_that_answer() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Setup::nodes(3).allow_anonymous().start().await;
     add_role(&cluster, "device", "a/+/t").await;
     let user = add_user(&cluster, "ann", &["device"]).await;
     for _ in 0..3 {
@@ -150,7 +150,7 @@ async fn forced_disconnects_are_a_finding_and_a_device_that_sleeps_is_not() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn explain_names_subscriptions_that_ended_or_were_refused() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).allow_anonymous().start().await;
     add_role(&cluster, "device", "a/+/t").await;
     let user = add_user(&cluster, "ann", &["device"]).await;
     let greedy = user.connect(&cluster, 2, "greedy").open().await;

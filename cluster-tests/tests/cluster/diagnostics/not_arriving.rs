@@ -22,7 +22,9 @@ async fn explain_does_not_take_an_absent_device_for_an_anonymous_one_where_login
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn doctor_explain_and_trace_name_ten_causes() {
-    let setup = Setup::nodes(3).set("RAFTMQ_NODE_STALL_AFTER", "2s");
+    let setup = Setup::nodes(3)
+        .allow_anonymous()
+        .set("RAFTMQ_NODE_STALL_AFTER", "2s");
     let cluster = setup.start().await;
     add_stream(&cluster, "telemetry", "dev/#").await;
     let (server, url) = http_target(&cluster).await;

@@ -35,7 +35,7 @@ async fn steps(trace: &mut Tail, expected: &[(&str, &str, &str)]) -> Vec<Value> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_trace_has_the_fate_of_each_message_and_follows_its_client_to_another_node() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).allow_anonymous().start().await;
     add_stream(&cluster, "history", "a/#").await;
     add_role(&cluster, "device", "a/#").await;
     let user = add_user(&cluster, "ann", &["device"]).await;

@@ -60,6 +60,7 @@ impl Site {
         for id in 1..=3 {
             let folder = site.folders[id as usize - 1].path().display().to_string();
             let node = site.cluster.node_mut(id);
+            node.set("RAFTMQ_MQTT_ALLOW_ANONYMOUS", "true");
             node.set("RAFTMQ_PLUGINS_DIR", &folder);
             node.set(
                 "RAFTMQ_PLUGINS_DEFAULT_STARTUPS",
@@ -317,7 +318,11 @@ async fn every_stored_message_arrives_after_each_corrected_mistake() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connected_clients_get_back_their_subscriptions_queues_positions_and_wills() {
-    let cluster = Setup::nodes(3).production_timing().start().await;
+    let cluster = Setup::nodes(3)
+        .allow_anonymous()
+        .production_timing()
+        .start()
+        .await;
     let ctl = Ctl::of(&cluster).await;
     let password = add_ann(&ctl).await;
     add_stream(&cluster, "s", "m/#").await;
@@ -364,6 +369,7 @@ async fn connected_clients_get_back_their_subscriptions_queues_positions_and_wil
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_right_that_returns_after_the_grace_time_brings_nothing_back() {
     let cluster = Setup::nodes(1)
+        .allow_anonymous()
         .set("RAFTMQ_MQTT_REVOCATION_GRACE", "1s")
         .start()
         .await;

@@ -24,6 +24,7 @@ impl Site {
     async fn start(setup: Setup, file: &str) -> Site {
         let folder = tempfile::tempdir().expect("a folder");
         let mut cluster = setup
+            .allow_anonymous()
             .plugins(
                 folder.path(),
                 "rmqtt-retainer,rmqtt-auth-http",

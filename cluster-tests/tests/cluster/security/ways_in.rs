@@ -1,14 +1,11 @@
-//! A property test over random settings, rules and answers of a login server: the ways in that `raftmq check` lists are
-//! exactly those that real clients find without a secret.
-//!
-//! The node and `check` share one function, so a fault in it would mislead both. Therefore the test also holds each
-//! admission against the promises of `docs/reference/security.md`.
+//! A property test over random settings, rules and answers of a login server. It holds each admission of a real client
+//! without a secret against the promises of `docs/reference/security.md`.
 
 mod certificates;
 mod site;
 
-use raftmq_cluster_tests::{Http, RawClient, SOON, Seed, Setup, is_long, packet, run_program};
-use site::{ADDRESSES, Condition, HTTP, LISTENERS, LOGIN_PLUGINS, Plugins, Settings, Stranger};
+use raftmq_cluster_tests::{Http, RawClient, SOON, Seed, Setup, is_long, packet};
+use site::{ADDRESSES, Condition, HTTP, LOGIN_PLUGINS, Plugins, Settings, Stranger};
 use std::net::SocketAddr;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -99,41 +96,16 @@ async fn gets_in(mut connection: RawClient, client: Stranger, password: Option<&
     connack.connack_code() == 0
 }
 
-/// A way in, as `check` prints it.
-#[derive(Debug)]
-struct Way {
-    is_anonymous: bool,
-    /// The position of the rule; `None` for the default.
-    rule: Option<usize>,
-}
-
-fn listed_ways(report: &str, listener: &str) -> Vec<Way> {
-    let start = format!("note: listener {listener} admits without a verified login: ");
-    let lists = report.lines().filter_map(|line| line.strip_prefix(&start));
-    let ways = lists.flat_map(|list| list.split("; ")).flat_map(|part| {
-        let (clients, sources) = part.split_once(" by ").expect(part);
-        sources.split(", ").map(move |source| Way {
-            is_anonymous: clients == "clients without a user name",
-            rule: source
-                .strip_prefix("rule ")
-                .map(|number| number.parse::<usize>().expect(source) - 1),
-        })
-    });
-    ways.collect()
-}
-
 /// One listener in one configuration.
 #[derive(Debug)]
 struct Case<'a> {
     settings: &'a Settings,
     plugins: &'a Plugins,
     listener: usize,
-    ways: Vec<Way>,
 }
 
 impl Case<'_> {
     async fn compare(&self, address: SocketAddr, seed: &mut Seed) {
-        let mut admitted = Vec::new();
         for client in Stranger::all(self.listener) {
             let wrong = client.user.and(seed.pick(&[None, Some("wrong")]));
             for (password, answer) in [(None, 0), (wrong, seed.below(ANSWERS.len()))] {
@@ -145,24 +117,12 @@ impl Case<'_> {
                         None,
                         "{client:?} {answer:?} {self:?}"
                     );
-                    admitted.push(client);
                 } else if seed.percent(80) {
                     // A worse answer rarely helps a refused client, so a sample of those attempts saves time.
                     break;
                 }
             }
         }
-        for way in &self.ways {
-            let is_real = admitted.iter().any(|client| self.fits(way, client));
-            assert!(is_real, "no client gets in by {way:?}: {self:?}");
-        }
-    }
-
-    fn fits(&self, way: &Way, client: &Stranger) -> bool {
-        way.is_anonymous == client.user.is_none()
-            && way
-                .rule
-                .is_none_or(|at| self.plugins.rules[at].matches(client))
     }
 
     /// The promise that the admission of this client breaks.
@@ -170,28 +130,27 @@ impl Case<'_> {
         let Case {
             settings, plugins, ..
         } = self;
-        let ways = Vec::from_iter(self.ways.iter().filter(|way| self.fits(way, client)));
-        let rules = Vec::from_iter(
-            ways.iter()
-                .filter_map(|way| Some(&plugins.rules[way.rule?])),
-        );
+        let rules = Vec::from_iter(plugins.rules.iter().filter(|rule| {
+            rule.permission == "allow" && rule.action != "'pubsub'" && rule.matches(client)
+        }));
         let mut conditions = rules.iter().flat_map(|rule| &rule.conditions);
         let has_trusted_address =
             conditions.any(|condition| matches!(condition, Condition::Network(_)));
         let as_in_rmqtt = settings.compatibility == "rmqtt";
-        let is_welcome = client.user.is_none() && settings.allow_anonymous[self.listener];
+        let allow_anonymous = settings.allow_anonymous[self.listener];
+        let is_welcome = client.user.is_none() && allow_anonymous == Some(true);
         let is_checked = settings.check_logins[self.listener]
             && !plugins.active.is_empty()
             && !(as_in_rmqtt && is_welcome);
-        if ways.is_empty() {
-            Some("check lists every way in")
+        if settings.check_logins[self.listener] && allow_anonymous != Some(true) {
+            Some("only a setting admits strangers")
         } else if settings.require_login {
             Some("required logins are verified")
         } else if is_checked && plugins.active.contains(&HTTP) && !self.tolerates(answer) {
             Some("a server that refuses, fails or is not understood admits nobody")
         } else if is_checked && client.user.is_some() && !as_in_rmqtt && !has_trusted_address {
             Some("beside a login plugin, a name is not enough")
-        } else if client.user.is_none() && !is_welcome && rules.is_empty() {
+        } else if client.user.is_none() && allow_anonymous == Some(false) && rules.is_empty() {
             Some("only a rule overrides allow_anonymous = false")
         } else {
             None
@@ -246,34 +205,20 @@ async fn try_node(settings: Settings, rounds: usize, mut seed: Seed) {
         let plugins = Plugins::random(&mut seed);
         plugins.write(folder.path(), server);
         activate(cluster.node(1).http(), &plugins).await;
-        let startups = [&["rmqtt-acl"], &plugins.active[..]].concat().join(",");
-        let mut environment = vec![("RAFTMQ_PLUGINS_DEFAULT_STARTUPS", startups.as_str())];
-        environment.extend(
-            variables
-                .iter()
-                .map(|(name, value)| (name.as_str(), value.as_str())),
-        );
-        let checked = run_program(&["check"], &environment).await;
-        assert!(!checked.stdout.is_empty(), "{checked:?}");
-        assert!(
-            !checked.stderr.contains("listener tls admits"),
-            "{checked:?}"
-        );
         tls.compare(&settings, &plugins, &mut seed).await;
-        for (listener, name) in LISTENERS.iter().enumerate() {
+        for (listener, address) in addresses.into_iter().enumerate() {
             let case = Case {
                 settings: &settings,
                 plugins: &plugins,
                 listener,
-                ways: listed_ways(&checked.stderr, name),
             };
-            case.compare(addresses[listener], &mut seed).await;
+            case.compare(address, &mut seed).await;
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn check_lists_exactly_the_ways_in_that_real_clients_find() {
+async fn each_client_that_gets_in_without_a_secret_keeps_the_promises() {
     let mut seed = match is_long() {
         true => Seed::new(),
         false => Seed::numbered(1),
@@ -285,7 +230,12 @@ async fn check_lists_exactly_the_ways_in_that_real_clients_find() {
             let settings = Settings {
                 compatibility,
                 require_login,
-                allow_anonymous: seed.pick(&[[true, false], [false, true]]),
+                allow_anonymous: seed.pick(&[
+                    [Some(true), Some(false)],
+                    [Some(false), Some(true)],
+                    [Some(true), None],
+                    [None, Some(true)],
+                ]),
                 check_logins: [true, seed.percent(70)],
             };
             try_node(settings, rounds, seed.fork())

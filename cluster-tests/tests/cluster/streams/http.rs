@@ -313,7 +313,7 @@ async fn a_stream_that_refuses_publishers_says_so() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_gets_only_the_messages_that_its_roles_allow() {
-    let cluster = Cluster::start(1).await;
+    let cluster = Setup::nodes(1).allow_anonymous().start().await;
     add_stream(&cluster, "s", "#").await;
     fill(&cluster, &["a/1", "a/secret", "b/1", "tenants/tom/x"]).await;
     let may = |topic: &str| json!({"action": "subscribe", "topic": topic});

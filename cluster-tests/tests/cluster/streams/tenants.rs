@@ -119,6 +119,7 @@ async fn users_with_equal_rules_for_the_topics_of_a_group_share_it() {
     ]"##;
     std::fs::write(folder.path().join("rmqtt-acl.toml"), file).expect("a file");
     let cluster = Setup::nodes(3)
+        .allow_anonymous()
         .set("RAFTMQ_PLUGINS_DIR", &folder.path().display().to_string())
         .set("RAFTMQ_PLUGINS_DEFAULT_STARTUPS", "rmqtt-acl")
         .start()

@@ -172,7 +172,7 @@ async fn a_file_builds_a_closed_cluster_and_further_runs_change_only_what_differ
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_run_with_a_loss_or_a_mistake_is_refused_whole() {
-    let cluster = Cluster::start(1).await;
+    let cluster = Setup::nodes(1).allow_anonymous().start().await;
     let (site, (server, url)) = (Site::of(&cluster), http_target(&cluster).await);
     server.answer(503);
     let user = "[users.ann]\npassword_file = 'password'\n";

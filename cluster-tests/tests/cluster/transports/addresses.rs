@@ -8,14 +8,21 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
 use super::{WS_PORT, WSS_PORT, at, listen};
 
-async fn forwarded(node: &Node, port: u16, header: &str) -> RawClient {
+async fn forwarded(node: &Node, port: u16, value: &str) -> RawClient {
+    with_header(node, port, "X-Forwarded-For", value).await
+}
+
+/// A WebSocket whose request has a further header.
+pub(super) async fn with_header(
+    node: &Node,
+    port: u16,
+    name: &'static str,
+    value: &str,
+) -> RawClient {
     let address = at(node, port);
     let request = format!("ws://{address}/mqtt").into_client_request();
     let mut request = request.expect("a request");
-    for (name, value) in [
-        ("Sec-WebSocket-Protocol", "mqtt"),
-        ("X-Forwarded-For", header),
-    ] {
+    for (name, value) in [("Sec-WebSocket-Protocol", "mqtt"), (name, value)] {
         request
             .headers_mut()
             .insert(name, value.parse().expect("a value"));
@@ -31,7 +38,7 @@ async fn is_found(node: &Node, id: &str, ip: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_trusted_http_proxy_names_the_address_of_a_client() {
-    let mut cluster = Setup::nodes(1).build();
+    let mut cluster = Setup::nodes(1).allow_anonymous().build();
     listen(
         cluster.node_mut(1),
         "ws",
@@ -78,6 +85,7 @@ async fn only_a_trusted_http_proxy_names_the_address_of_a_client() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_ipv4_client_of_an_ipv6_socket_is_shown_and_found_as_ipv4() {
     let cluster = Setup::nodes(1)
+        .allow_anonymous()
         .set("RAFTMQ_MQTT_PROXY_PROTOCOL", "v1")
         .start()
         .await;

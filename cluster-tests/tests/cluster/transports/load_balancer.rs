@@ -149,6 +149,7 @@ async fn a_header_is_accepted_from_trusted_sources_only() {
     let header = format!("PROXY TCP4 {CLAIMED} 127.0.0.1 5 1883\r\n");
     for (trusted, is_believed) in [("127.0.0.0/8", true), ("192.0.2.0/24", false)] {
         let cluster = Setup::nodes(1)
+            .allow_anonymous()
             .set("RAFTMQ_MQTT_PROXY_PROTOCOL", "any")
             .set("RAFTMQ_MQTT_PROXY_TRUSTED", trusted)
             .start()
@@ -161,6 +162,14 @@ async fn a_header_is_accepted_from_trusted_sources_only() {
         if is_believed {
             let row = cluster.node(1).http().json("/api/v1/clients/told").await;
             assert_eq!(row["ip_address"], CLAIMED, "{row}");
+        } else {
+            eventually("the line that trusts the sender", SOON, async || {
+                let log = cluster.node(1).log_text();
+                log.contains(r#"set mqtt.proxy_trusted = ["192.0.2.0/24", "127."#)
+                    .then_some(())
+                    .ok_or(log)
+            })
+            .await;
         }
         let own = RawClient::open(cluster.node(1).mqtt()).await;
         own.connected(4, "own").await;
@@ -210,6 +219,7 @@ async fn a_header_before_secure_websocket_is_accepted_from_trusted_sources_only(
     let config = std::sync::Arc::new(authority.client(None));
     for (trusted, is_believed) in [("127.0.0.0/8", true), ("192.0.2.0/24", false)] {
         let mut cluster = Setup::nodes(1)
+            .allow_anonymous()
             .set("RAFTMQ_MQTT_PROXY_PROTOCOL", "any")
             .set("RAFTMQ_MQTT_PROXY_TRUSTED", trusted)
             .build();
@@ -246,6 +256,7 @@ async fn a_connection_without_the_required_header_version_is_not_served() {
     let [text, binary] = headers();
     for (version, good, other) in [("v1", &text, &binary), ("V2", &binary, &text)] {
         let cluster = Setup::nodes(1)
+            .allow_anonymous()
             .set("RAFTMQ_MQTT_PROXY_PROTOCOL", version)
             .start()
             .await;

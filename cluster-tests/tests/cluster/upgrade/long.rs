@@ -40,7 +40,9 @@ async fn a_cluster_without_backlogs_on_disk_loses_nothing() {
 
 fn three_nodes() -> Setup {
     // The queue of the offline subscriber must hold the whole run.
-    Setup::nodes(3).set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "1000000")
+    Setup::nodes(3)
+        .allow_anonymous()
+        .set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "1000000")
 }
 
 /// Takes the [`STEPS`], and checks the running nodes before, during and after each restart.

@@ -1,8 +1,9 @@
 //! The opening handshake of WebSocket (RFC 6455 §4.2), as a function of the request's bytes.
 
-use crate::client_address::FORWARDED_FOR;
+use crate::client_address::{FORWARDED_FOR, named_clients};
 use aws_lc_rs::digest;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use std::net::IpAddr;
 
 /// Maximum size of a request header.
 const REQUEST_BYTES_MAX: usize = 8 * 1024;
@@ -24,6 +25,8 @@ pub enum Answer {
         request_bytes: usize,
         /// The values of `X-Forwarded-For`, in their order.
         forwarded_for: Vec<Vec<u8>>,
+        /// The [`named_clients`] of all header fields.
+        named_clients: Vec<Option<IpAddr>>,
         /// The HTTP response.
         response: String,
     },
@@ -48,6 +51,9 @@ pub fn answer(bytes: &[u8], paths: &[String], origins: &[String]) -> Answer {
                 Ok((key, subprotocol)) => Answer::Accepted {
                     request_bytes: len,
                     forwarded_for: forwarded_for(&request),
+                    named_clients: (request.headers.iter())
+                        .flat_map(|field| named_clients(field.name, field.value))
+                        .collect(),
                     response: switching(&key, subprotocol),
                 },
                 Err(refusal) => refusal.into(),

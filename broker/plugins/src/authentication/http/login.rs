@@ -13,14 +13,10 @@ use super::{
 use futures::future::BoxFuture;
 use raftmq_plugin_api::{
     AccessRules, Authenticator, Credentials, Decision, Denial, Grant, LoginKind, Mistake, Outage,
-    Principal,
 };
 use raftmq_telemetry::log_limit::LogLimit;
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::Arc,
     time::{Instant, SystemTime},
 };
 use tokio::runtime::Handle;
@@ -36,8 +32,6 @@ struct Inquiry {
     /// Whether a declined client is left to the rules and the default.
     falls_through: bool,
     reader: AnswerParser,
-    /// Whether the server has left a client without a user name to the rules and the default.
-    has_passed_anonymous: AtomicBool,
 }
 
 /// The authenticator that shards call. It spawns each request on the main runtime.
@@ -66,7 +60,6 @@ impl Verifier {
             disconnects_publishers: file.disconnects_publishers(),
             falls_through: file.fall_through,
             reader,
-            has_passed_anonymous: AtomicBool::new(false),
         };
         Ok(Some(Verifier {
             inquiry: Arc::new(inquiry),
@@ -80,15 +73,6 @@ impl Verifier {
 }
 
 impl Authenticator for Verifier {
-    fn may_pass_on(&self, _: &Principal<'_>) -> bool {
-        self.inquiry.may_pass_on()
-    }
-
-    fn may_refuse_all_anonymous(&self) -> bool {
-        self.inquiry.endpoint.on_error == Outage::Strict
-            && !self.inquiry.has_passed_anonymous.load(Ordering::Relaxed)
-    }
-
     fn leniency(&self) -> Option<&'static str> {
         self.inquiry.reader.allows_any_text.then_some(
             "rmqtt-auth-http takes an empty or unknown text with status 2xx for allow, unless its type is JSON, as RMQTT does. If the server \
@@ -111,14 +95,10 @@ impl Inquiry {
     }
 
     async fn decide(&self, about: &Credentials) -> Decision {
-        let decision = match self.ask(about).await {
+        match self.ask(about).await {
             Ok(answer) => self.decision(answer, about),
             Err(outage) => self.without_answer(outage),
-        };
-        if about.login_kind == LoginKind::Anonymous && matches!(decision, Decision::Pass) {
-            self.has_passed_anonymous.store(true, Ordering::Relaxed);
         }
-        decision
     }
 
     async fn ask(&self, about: &Credentials) -> Result<Answer, Outage> {

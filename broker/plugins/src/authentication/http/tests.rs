@@ -89,7 +89,7 @@ fn is_whole(request: &[u8]) -> bool {
 
 const OWN: AuthHttp = AuthHttp {
     compatibility: Compatibility::Off,
-    anonymous: AnonymousClients::Refused,
+    allows_anonymous: false,
 };
 
 pub(super) fn credentials() -> Credentials {
@@ -227,20 +227,20 @@ async fn a_failing_server_is_reported_until_it_responds() {
 #[tokio::test]
 async fn differences_from_rmqtt_are_reported() {
     let text = "deny_if_error = true\nhttp_auth_req.url = 'http://127.0.0.1/'";
-    let differences = |compatibility, anonymous| {
+    let differences = |compatibility, allows_anonymous| {
         let plugin = AuthHttp {
             compatibility,
-            anonymous,
+            allows_anonymous,
         };
         let prepared = plugin.prepare(text).expect("good settings");
         prepared.differences()
     };
-    let found = differences(Compatibility::Off, AnonymousClients::Allowed);
+    let found = differences(Compatibility::Off, true);
     assert_eq!(found.len(), 2, "{found:?}");
     assert!(found[0].starts_with("line 2: http_auth_req: "), "{found:?}");
-    let found = differences(Compatibility::Off, AnonymousClients::Refused);
+    let found = differences(Compatibility::Off, false);
     assert_eq!(found.len(), 1, "{found:?}");
-    let found = differences(Compatibility::Rmqtt, AnonymousClients::Allowed);
+    let found = differences(Compatibility::Rmqtt, true);
     assert_eq!(found, [""; 0]);
 }
 

@@ -290,6 +290,7 @@ fn public_key(path: &Path) -> Result<(Key, AccessDigest), String> {
     // A comment may have any encoding. Invalid bytes within the key are no Base64, and so are refused.
     let pem = Text::decode(&bytes).content;
     let key = Key::public(&pem).map_err(|problem| format!("{shown}: {problem}"))?;
+    raftmq_tls::note_only_first_section(path, pem.as_bytes());
     Ok((key, AccessDigest::of(pem.split_whitespace())))
 }
 

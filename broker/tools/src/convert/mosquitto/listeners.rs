@@ -185,7 +185,7 @@ fn protocols(scope: &Scope, settings: &mut Section, report: &mut Report) {
         settings.set("proxy_protocol", format!("v{}", line.value));
         line.look(
             report,
-            "only connections from mqtt.proxy_trusted (loopback and private networks) need the \
+            "only connections from mqtt.proxy_trusted (by default loopback) may and must send the \
              header. Name the proxies there, and keep other clients away from the port",
         );
     }

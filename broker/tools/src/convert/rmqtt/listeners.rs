@@ -68,7 +68,7 @@ pub(super) fn convert(keys: &mut Keys<'_>, plan: &mut Plan) -> Vec<String> {
         mqtt.set("allow_anonymous", false);
         keys.look(
             "listener",
-            "there is none, so port 1883 is open for clients with a user name, as in RMQTT",
+            "there is none, so port 1883 is open, as in RMQTT, for clients with a login",
         );
     }
     anonymous
@@ -113,7 +113,7 @@ fn listener(prefix: &str, transport: &str, keys: &mut Keys<'_>, plan: &Plan) -> 
         section.set("proxy_protocol", "any");
         keys.look(
             &key("proxy_protocol"),
-            "set mqtt.proxy_trusted to the load balancers. Clients can also connect without a header",
+            "set mqtt.proxy_trusted to the load balancers: a header from another machine is refused. Clients can also connect without a header",
         );
     }
     limits(prefix, keys, &mut section);

@@ -189,7 +189,7 @@ fn copy(name: &str, file: &Path, plan: &mut Plan, report: &mut Report) {
         if !address.ip().is_loopback() && !document.contains_key("http_bearer_token") {
             keys.look(
                 "http_laddr",
-                "the HTTP API is open to the network without a token, as in RMQTT. Set http.bearer_token",
+                "without a token, the HTTP API serves only its own machine. Set http.bearer_token, or http.allow_without_token = true as in RMQTT",
             );
         }
     }

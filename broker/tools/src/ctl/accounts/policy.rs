@@ -197,6 +197,10 @@ fn logins(policy: &Policy) -> String {
         false if policy.require_login_by_setting == Some(true) => {
             "Every client needs a login, because the node has the setting mqtt.require_login."
         }
+        false if policy.require_login_by_users == Some(true) => {
+            "New connections need a login, because there are users. allow_anonymous and the anonymous group can \
+             admit others."
+        }
         false => {
             "Logins are not required: the settings and plugins of each node decide on clients that are not users."
         }

@@ -188,6 +188,7 @@ impl Secure<'_> {
             format!("listener.tls.tls_key={}", key.display()),
         ];
         if self.has_logins {
+            settings.push("mqtt.allow_anonymous=true".to_owned());
             settings.push(format!("plugins.dir={}", self.files.plugins().display()));
             settings.push(
                 "plugins.default_startups=rmqtt-retainer,rmqtt-shared-subscription,rmqtt-auth-file"

@@ -115,6 +115,7 @@ async fn a_denied_publish_would_reach_no_subscriber() {
 async fn the_auth_server_is_not_asked_about_a_publisher_that_is_not_connected() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut cluster = Setup::nodes(1)
+        .allow_anonymous()
         .set("RAFTMQ_PLUGINS_DIR", &folder.path().display().to_string())
         .set("RAFTMQ_PLUGINS_DEFAULT_STARTUPS", "rmqtt-auth-http")
         .build();

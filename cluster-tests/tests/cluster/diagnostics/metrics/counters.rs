@@ -93,21 +93,25 @@ fn plugins() -> TempDir {
 async fn each_action_increments_exactly_its_counters() {
     let folder = plugins();
     let mut cluster = Setup::nodes(3)
+        .allow_anonymous()
         .set("RAFTMQ_PLUGINS_DIR", &folder.path().display().to_string())
         .set("RAFTMQ_PLUGINS_DISABLED_DEFAULT_STARTUPS", "rmqtt-acl")
         .set("RAFTMQ_MQTT_CONNECT_TIMEOUT", "3s")
         .set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "2")
         .build();
-    // Clients of node 3 have to give a username.
+    // Clients of node 3 have to log in.
     let setting = "RAFTMQ_MQTT_ALLOW_ANONYMOUS";
     cluster.node_mut(3).set(setting, "false");
     cluster.start_all();
     cluster.all_ready().await;
+    let user = json!({"name": "u", "password": "a chosen password", "superuser": true});
+    crate::accounts::create(&cluster, "users", user).await;
     let mut book = Book::open(&cluster).await;
 
     let mut four = raw(&cluster, 1, 4, "four", true).await;
     let mut five = raw(&cluster, 2, 5, "five", true).await;
-    let named = cluster.connect(3, "named").username("u").open().await;
+    let named = cluster.connect(3, "named").username("u");
+    let named = named.password("a chosen password").open().await;
     book.grows(
         "three clients connect",
         &[

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use raftmq_cluster_tests::{
-    Client, Cluster, Connect, Mosquitto, START, eventually, number_of, numbered,
+    Client, Cluster, Connect, Mosquitto, START, Setup, eventually, number_of, numbered,
 };
 use serde_json::json;
 
@@ -37,7 +37,7 @@ async fn has_letters(cluster: &Cluster, count: usize) {
 
 /// A centre at which the bridge may publish only to this filter.
 async fn plant_and_centre(nodes: u64, keys: &str, filter: &str) -> (Bridged, Cluster) {
-    let centre = Cluster::start(1).await;
+    let centre = Setup::nodes(1).allow_anonymous().start().await;
     add_role(&centre, "few", filter).await;
     let password = add_user(&centre, "plant", &["few"]).await.password;
     let mut plant = Bridged::build(nodes, EGRESS);

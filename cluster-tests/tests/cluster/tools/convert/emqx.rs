@@ -75,6 +75,9 @@ async fn each_request_gets_the_verdict_of_emqx() {
         .set("RAFTMQ_MQTT_REQUIRE_LOGIN", "false");
     set.cluster
         .node_mut(1)
+        .set("RAFTMQ_MQTT_ALLOW_ANONYMOUS", "true");
+    set.cluster
+        .node_mut(1)
         .set("RAFTMQ_MQTT_PROXY_PROTOCOL", "any");
     set.start().await;
     for row in include_str!("emqx/acl-verdicts.csv").lines().skip(1) {

@@ -21,6 +21,10 @@ impl Site {
     /// Starts the nodes, with the row's steps `set` and `slow-disk` applied.
     pub async fn start(program: Program, row: &Row) -> Self {
         let mut setup = patient_setup(row.nodes);
+        // Only the clients that name a user log in.
+        if row.steps.iter().any(|step| step.verb() == "user") {
+            setup = setup.allow_anonymous();
+        }
         for step in row.steps.iter().filter(|step| step.verb() == "set") {
             let name = step.word(1).replace('.', "_").to_uppercase();
             setup = setup.set(&format!("RAFTMQ_{name}"), step.word(2));

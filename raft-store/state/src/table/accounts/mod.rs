@@ -4,8 +4,11 @@
 //! | --- | --- |
 //! | `check`, `change` | the limits of one object; changes, all or none |
 //! | `permissions`, `role` | the decision of a user's roles; the index of the rules of one |
+//! | `narrowing` | the grants to subscribe that a role narrows |
+//! | `client_ids` | who may have a client identifier |
 //! | `tree`, `catalog`, `user`, `removed`, `audit` | storage that is copied on write |
 //! | `rotation` | old passwords |
+//! | `temporary` | the users of `raftmq verify` |
 //! | `bytes` | the memory of the objects |
 //! | `stored` | the records of snapshots and backups |
 
@@ -14,11 +17,14 @@ mod bytes;
 mod catalog;
 mod change;
 mod check;
+mod client_ids;
+mod narrowing;
 mod permissions;
 mod removed;
 mod role;
 mod rotation;
 mod stored;
+mod temporary;
 mod tree;
 mod user;
 
@@ -31,10 +37,14 @@ pub(super) use bytes::{of_change, of_removed};
 pub(super) use change::Effects;
 pub use change::{AccountRefusal, CHANGES_MAX, Concerned, GROUPS_MAX, ROLES_MAX, TOKENS_MAX};
 pub use check::{LINKS_MAX, NAME_BYTES_MAX, RULES_MAX, check};
+pub use client_ids::{Claimer, ClientIdRefusal};
+pub use narrowing::has_narrowed_grants;
 pub use permissions::{Decision, Names, Permissions, Request, shadowed_denials};
 pub(super) use rotation::Lost;
+pub use temporary::{is_temporary_name, temporary_name};
 pub use user::Login;
 
+use crate::rules::TableRules;
 use catalog::{Catalog, Link};
 use role::Role;
 use tree::Tree;
@@ -49,6 +59,9 @@ struct State {
     version: u64,
     policy: v1::AccountPolicy,
     users: Tree<User>,
+    client_ids: client_ids::ClientIds,
+    /// An older protocol is in use, under which no identifier is reserved and no role narrows.
+    is_held_back: bool,
     removed: removed::Removed,
     deadlines: rotation::Deadlines,
     roles: Catalog<Arc<Role>>,
@@ -79,6 +92,21 @@ impl Accounts {
     /// The position of the command that last changed anything; 0: none.
     pub fn version(&self) -> u64 {
         self.0.version
+    }
+
+    /// Follows the protocol in use. Returns whether the rights of any client may have changed.
+    pub(super) fn follow(&mut self, rules: TableRules, position: u64) -> bool {
+        let is_held_back = !rules.isolates_users();
+        if self.0.is_held_back == is_held_back {
+            return false;
+        }
+        let state = Arc::make_mut(&mut self.0);
+        state.is_held_back = is_held_back;
+        let has_changed = !is_held_back && state.version != 0;
+        if has_changed {
+            state.version = position;
+        }
+        has_changed
     }
 
     /// Whether there is no object and no removed name, and the policy has its defaults.
@@ -210,7 +238,7 @@ impl Accounts {
     /// Both with one search among the users.
     pub fn login_and_permissions(&self, name: &str) -> Option<(Login<'_>, Permissions)> {
         let user = self.0.user(name)?;
-        let permissions = Permissions::new(self.0.roles_of(user), &self.0.policy);
+        let permissions = Permissions::new(self.0.roles_of(user), &self.0);
         Some((user.login(), permissions))
     }
 
@@ -218,7 +246,7 @@ impl Accounts {
     pub fn anonymous_permissions(&self) -> Option<Permissions> {
         let group = self.0.groups.get(&self.0.policy.anonymous_group)?;
         let roles = self.0.roles.linked(&group.roles);
-        Some(Permissions::new(roles, &self.0.policy))
+        Some(Permissions::new(roles, &self.0))
     }
 
     /// One limit of a user, from the first role that sets it. Allocates nothing.

@@ -1,6 +1,8 @@
 //! The cost of accounts. Each count is compared with another one of the same node, so any compiler will do.
 
-use raftmq_cluster_tests::{CountedNodes, RawClient, eventually, needed_program, release_binary};
+use raftmq_cluster_tests::{
+    CountedNodes, RawClient, Setup, eventually, needed_program, release_binary,
+};
 use serde_json::{Value, json};
 
 use crate::cost::instructions::traffic::{Login, SLOW, Traffic, connect_packet};
@@ -22,7 +24,7 @@ async fn neither_a_login_nor_the_number_of_users_costs_much() {
     if needed_program("valgrind").is_none() {
         return;
     }
-    let mut nodes = CountedNodes::single(&release_binary()).await;
+    let mut nodes = CountedNodes::single_with(&release_binary(), Setup::allow_anonymous).await;
     let rules = ["publish", "subscribe"].map(|action| json!({"action": action, "topic": "%u/#"}));
     let role = json!({"name": "device", "rules": rules});
     import(&nodes, &json!({"roles": [role]})).await;
