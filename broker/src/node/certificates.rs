@@ -3,6 +3,7 @@
 use raftmq_api::node::{CertificateRole, CertificateState, TlsCertificate, TlsUsage};
 use raftmq_config::Config;
 use raftmq_plugin_api::Note;
+use raftmq_proto::v1::SkippedPemPart;
 use raftmq_tls::{InUse, Role, ServerFiles, Takeover, TlsFiles, Validity};
 use std::path::Path;
 
@@ -17,6 +18,36 @@ pub(super) fn usages() -> Vec<TlsUsage> {
             .unwrap_or_default(),
     });
     usages.collect()
+}
+
+/// The doctor gets at most this many parts from one node.
+const SKIPPED_PARTS_MAX: usize = 20;
+
+/// The unused parts of the PEM files, those that may revoke first.
+pub(super) fn skipped_parts() -> Vec<SkippedPemPart> {
+    let mut parts = raftmq_tls::skipped_parts();
+    parts.sort_by_key(|part| !part.may_revoke);
+    let parts = parts.into_iter().take(SKIPPED_PARTS_MAX);
+    let parts = parts.map(|part| SkippedPemPart {
+        file: part.file.display().to_string(),
+        line: part.line as u64,
+        why: part.why,
+        may_revoke: part.may_revoke,
+    });
+    parts.collect()
+}
+
+/// A note for each unused part of the files that the checks have read.
+pub(super) fn notes_on_skipped_parts() -> impl Iterator<Item = Note> {
+    raftmq_tls::skipped_parts().into_iter().map(|part| {
+        if part.may_revoke {
+            Note::critical(format!(
+                "{part}. The certificates that it revokes are accepted"
+            ))
+        } else {
+            Note::warning(part.to_string())
+        }
+    })
 }
 
 fn certificate(used: InUse) -> TlsCertificate {

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use encoding_rs::{Encoding, UTF_8};
 use rustls::InconsistentKeys;
 use rustls::crypto::aws_lc_rs;
-use rustls::pki_types::pem::{Error as PemError, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use x509_cert::Certificate;
 use x509_cert::der::{Decode, Encode};
 
+use super::contents::{Purpose, take};
 use super::forms::{self, Wanted};
 use super::version_1::Version1;
 
@@ -61,9 +61,9 @@ impl TlsFiles {
     pub fn read(&self) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError> {
         let chain = certificates(&self.certificate)?;
         let bytes = read(&self.key, FILE_BYTES_MAX)?;
-        let key = PrivateKeyDer::from_pem_slice(&bytes);
-        let key = key.map_err(|error| self.no_key(&bytes, &error))?;
-        Ok((chain, key))
+        let taken = take(&self.key, &bytes, Purpose::Key);
+        let (label, der) = taken.map_err(|error| self.no_key(&bytes, error))?.remove(0);
+        Ok((chain, private_key(&label, der)))
     }
 
     /// Pairs the results of [`read`](Self::read), for a server or a client. The certificate may be of X.509 version 1.
@@ -87,15 +87,12 @@ impl TlsFiles {
         Ok(Arc::new(pair.into()))
     }
 
-    fn no_key(&self, bytes: &[u8], error: &PemError) -> TlsError {
-        let is_encrypted = String::from_utf8_lossy(bytes).contains(ENCRYPTED);
-        let why = match error {
-            PemError::NoItemsFound => forms::instead(&self.key, bytes, Wanted::Key),
-            // The header of an encrypted section causes a base64 error.
-            _ if is_encrypted => forms::instead(&self.key, bytes, Wanted::Key),
-            other => broken(other).to_owned(),
-        };
-        TlsError::new(&self.key, why)
+    fn no_key(&self, bytes: &[u8], error: TlsError) -> TlsError {
+        // The header of an encrypted section causes a base64 error.
+        if String::from_utf8_lossy(bytes).contains(ENCRYPTED) {
+            return TlsError::new(&self.key, forms::instead(&self.key, bytes, Wanted::Key));
+        }
+        error
     }
 
     /// Explains why rustls rejects a certificate and a key that were read successfully.
@@ -140,6 +137,18 @@ impl TlsFiles {
     }
 }
 
+/// The content decides the form of a key, because some tools write a wrong label.
+fn private_key(label: &str, der: Vec<u8>) -> PrivateKeyDer<'static> {
+    if let Ok(key) = PrivateKeyDer::try_from(&der[..]) {
+        return key.clone_key();
+    }
+    match label {
+        "RSA PRIVATE KEY" => PrivateKeyDer::Pkcs1(der.into()),
+        "EC PRIVATE KEY" => PrivateKeyDer::Sec1(der.into()),
+        _ => PrivateKeyDer::Pkcs8(der.into()),
+    }
+}
+
 /// A header field of encrypted sections (RFC 1421 §4.6.1.1).
 const ENCRYPTED: &str = "Proc-Type: 4,ENCRYPTED";
 
@@ -148,26 +157,21 @@ const ENCRYPTED: &str = "Proc-Type: 4,ENCRYPTED";
 /// # Errors
 /// The file cannot be read, or has none.
 pub fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    certificates_within(file, FILE_BYTES_MAX)
+    contents(file, FILE_BYTES_MAX, Purpose::Chain)
 }
 
 /// Like [`certificates`], for a file that may hold one for each device.
 pub(crate) fn trusted_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    certificates_within(file, LIST_BYTES_MAX)
+    contents(file, LIST_BYTES_MAX, Purpose::Authorities)
 }
 
-fn certificates_within(
+fn contents<T: From<Vec<u8>>>(
     file: &Path,
     bytes_max: u64,
-) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let bytes = read(file, bytes_max)?;
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-    let chain = chain.map_err(|error| TlsError::new(file, broken(&error)))?;
-    if chain.is_empty() {
-        let why = forms::instead(file, &bytes, Wanted::Certificate);
-        return Err(TlsError::new(file, why));
-    }
-    Ok(chain)
+    purpose: Purpose,
+) -> Result<Vec<T>, TlsError> {
+    let taken = take(file, &read(file, bytes_max)?, purpose)?;
+    Ok(taken.into_iter().map(|(_, der)| der.into()).collect())
 }
 
 /// All revocation lists (RFC 5280 §5) of a PEM file, at least one.
@@ -177,14 +181,7 @@ fn certificates_within(
 pub(crate) fn revocation_lists(
     file: &Path,
 ) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
-    let bytes = read(file, LIST_BYTES_MAX)?;
-    let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&bytes).collect();
-    let lists = lists.map_err(|error| TlsError::new(file, broken(&error)))?;
-    if lists.is_empty() {
-        let why = forms::instead(file, &bytes, Wanted::RevocationList);
-        return Err(TlsError::new(file, why));
-    }
-    Ok(lists)
+    contents(file, LIST_BYTES_MAX, Purpose::Revocations)
 }
 
 /// Reads a whole file within the size limit, without the byte order mark that some editors add. Comments may have
@@ -214,14 +211,6 @@ fn read(file: &Path, bytes_max: u64) -> Result<Vec<u8>, TlsError> {
     }
     bytes.drain(..mark_bytes);
     Ok(bytes)
-}
-
-fn broken(error: &PemError) -> &'static str {
-    match error {
-        PemError::MissingSectionEnd { .. } => "a section of the PEM file has no end",
-        PemError::Base64Decode(_) => "a section of the PEM file is not base64",
-        _ => "is no PEM file",
-    }
 }
 
 /// The size and the inode of each file, and when its content or its permissions last changed.

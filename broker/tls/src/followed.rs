@@ -154,6 +154,7 @@ fn read<T>(files: &[PathBuf], load: &Load<T>) -> Result<Arc<Loaded<T>>, TlsError
     let stamp = FileStamp::of(files);
     let mut certificates = Vec::new();
     let value = load(&mut certificates)?;
+    crate::skipped::log_new();
     for used in &certificates {
         used.validity.warn_out_of_date(&used.file);
     }
@@ -202,7 +203,7 @@ impl<T: Send + Sync + 'static> Polled for Followed<T> {
     }
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use rustls::pki_types::PrivateKeyDer;
 
 /// The content that a file should have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Wanted {
     Certificate,
     Key,
@@ -15,7 +15,7 @@ pub(super) enum Wanted {
 }
 
 impl Wanted {
-    const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Certificate => "certificate",
             Self::Key => "private key",
@@ -34,8 +34,6 @@ impl Wanted {
 }
 
 const BEGIN: &str = "-----BEGIN ";
-/// More than the longest name of a section that OpenSSL writes.
-const LABEL_BYTES_MAX: usize = 40;
 /// The first byte of a sequence, with which all files in DER begin (X.690 §8.9).
 const SEQUENCE: u8 = 0x30;
 /// Version 3 of a PKCS #12 file (RFC 7292 §4), as the first element of its sequence.
@@ -60,16 +58,10 @@ pub(super) fn instead(file: &Path, bytes: &[u8], wanted: Wanted) -> String {
         };
     }
     let text = String::from_utf8_lossy(bytes);
-    let labels = text.lines().filter_map(|line| {
-        let label = line.strip_prefix(BEGIN)?;
-        label.trim_end().strip_suffix("-----")
-    });
-    // Accept only labels in the form of RFC 7468 §3. Other text may be secret or unsafe to log.
-    let is_name = |label: &&str| {
-        let known = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == ' ';
-        label.len() <= LABEL_BYTES_MAX && label.chars().all(known)
-    };
-    let labels: Vec<&str> = labels.filter(is_name).collect();
+    let labels = crate::pem::sections(bytes)
+        .into_iter()
+        .map(|section| section.label);
+    let labels = Vec::from_iter(labels.filter(|label| !label.is_empty()));
     let has = |end: &str| labels.iter().any(|label| label.ends_with(end));
     let is_encrypted = has("ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED");
     match wanted {

@@ -5,10 +5,13 @@
 mod authorities;
 mod certificate;
 mod client;
+mod contents;
 mod files;
 mod followed;
 mod forms;
+mod pem;
 mod revocations;
+mod skipped;
 mod sni;
 mod trust;
 mod verifiers;
@@ -29,6 +32,7 @@ pub use client::{
 };
 pub use files::{TlsError, TlsFiles, certificates};
 pub use followed::{Followed, InUse, Loaded, Role, Usage, follow_files, in_use};
+pub use skipped::{SkippedPart, note_only_first_section, skipped_parts};
 pub use sni::{ServerCertificates, ServerFiles, Takeover};
 pub use trust::{Distrust, Trust};
 pub use verifiers::{ClientVerifier, ServerNames};

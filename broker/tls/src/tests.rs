@@ -121,13 +121,17 @@ fn a_form_that_openssl_writes_and_a_node_cannot_use_is_named_with_its_remedy() {
     let (certificate, key) = (of_openssl("ca.pem"), of_openssl("key.pem"));
     assert_eq!(refused(&certificate, &key), "", "these can be used");
     assert_eq!(refused(&of_openssl("version-1.pem"), &key), "");
+    assert_eq!(refused(&of_openssl("trusted.pem"), &key), "");
+    let mislabelled = String::from_utf8_lossy(&key)
+        .replace("EC PRIVATE", "PRIVATE")
+        .replace(" PRIVATE", " RSA PRIVATE");
+    assert_eq!(refused(&certificate, mislabelled.as_bytes()), "");
     for (name, why, remedy) in [
         (
             "request.pem",
             "has a request for a certificate",
             "openssl x509 -req",
         ),
-        ("trusted.pem", "OpenSSL's own format", "openssl x509 -in "),
         ("chain.p7b", "PKCS #7", "openssl pkcs7 -in "),
         ("both.p12", "PKCS #12", "openssl pkcs12 -in "),
         ("ca.der", "is DER", "openssl x509 -inform DER"),

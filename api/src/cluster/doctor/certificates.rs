@@ -1,9 +1,10 @@
-//! Certificates that expire soon, have expired, or are not valid yet, and changed files that a node cannot use.
+//! Certificates that expire soon, have expired, or are not valid yet, and files or parts of them that a node cannot use.
 
 use std::time::Duration;
 
 use raftmq_api_types::Severity;
 use raftmq_config::measures::rounded_time;
+use raftmq_proto::v1::SkippedPemPart;
 
 use super::Evidence;
 use super::Finding;
@@ -31,6 +32,8 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     });
     let mut found: Vec<_> = found.collect();
     for (node, answer) in answered(&evidence.nodes) {
+        let skipped = answer.skipped_pem_parts.iter();
+        found.extend(skipped.map(|part| skipped_part(node.id, part).at(node.id)));
         for usage in &answer.tls_usages {
             let others = usage
                 .certificates
@@ -88,6 +91,23 @@ fn judged_other(node: u64, usage: &TlsUsage, certificate: &TlsCertificate) -> Op
         )),
         _ => finding,
     })
+}
+
+fn skipped_part(node: u64, part: &SkippedPemPart) -> Finding {
+    let SkippedPemPart {
+        file, line, why, ..
+    } = part;
+    let mut message = format!("Node {node} skips the part of {file} from line {line} on: {why}.");
+    let mut severity = Severity::Warning;
+    if part.may_revoke {
+        severity = Severity::Critical;
+        message.push_str(" The certificates that it revokes are accepted.");
+    }
+    let fix =
+        "Correct or remove that part, or move it to the file of its setting, such as client_crl.";
+    Finding::new(severity, "pem_part_skipped", message)
+        .shown_by("file", file.as_str())
+        .fixed_by(fix)
 }
 
 fn failed_reload(node: u64, usage: &TlsUsage) -> Option<Finding> {
@@ -328,6 +348,31 @@ mod tests {
         assert!(finding.message.contains("listener tls"), "{finding:?}");
         assert!(finding.fix.contains("listener.tls.tls_key"), "{finding:?}");
         assert_eq!(finding.evidence["listener"], "tls");
+    }
+
+    #[test]
+    fn a_skipped_part_is_named_by_its_line_and_is_critical_if_it_may_revoke() {
+        for (may_revoke, severity) in [(false, Severity::Warning), (true, Severity::Critical)] {
+            let found = findings(&healthy_with(2, |node| {
+                node.skipped_pem_parts = vec![SkippedPemPart {
+                    file: "ca.pem".to_owned(),
+                    line: 12,
+                    why: "it is binary".to_owned(),
+                    may_revoke,
+                }];
+            }));
+            let [finding] = &found[..] else {
+                panic!("{found:?}");
+            };
+            assert_eq!(
+                (finding.severity, finding.code),
+                (severity, "pem_part_skipped")
+            );
+            assert!(
+                finding.message.contains("ca.pem from line 12"),
+                "{finding:?}"
+            );
+        }
     }
 
     #[test]
