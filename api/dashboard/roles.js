@@ -10,8 +10,8 @@ import { field, select, valuesOf } from "./search.js";
 import { table } from "./table.js";
 
 /** @typedef {{ action: string, topic: string, allow: boolean, priority: number }} Rule */
-/** @typedef {Record<"connections" | "messages_per_second" | "queue_bytes" | "retained_bytes" | "subscriptions" | "offline_sessions" | "delayed_messages" | "stream_groups", number | null> & { topic_prefix: string | null, adds_no_groups: boolean | null }} Limits */
-/** @typedef {import("./accounts.js").Named & { rules: Rule[], limits: Limits, allow_wildcards: boolean }} Role */
+/** @typedef {Record<"connections" | "messages_per_second" | "queue_bytes" | "retained_bytes" | "subscriptions" | "offline_sessions" | "delayed_messages" | "stream_groups", number | null> & { topic_prefix: string | null, client_id_prefix?: string | null, adds_no_groups: boolean | null }} Limits */
+/** @typedef {import("./accounts.js").Named & { rules: Rule[], limits: Limits, allow_wildcards: boolean, narrow_subscriptions?: boolean }} Role */
 /** @typedef {import("./accounts.js").Say} Say */
 
 /** @type {[string, string][]} */
@@ -59,6 +59,7 @@ function limitsOf({ limits }) {
     limits.queue_bytes && `${bytes(limits.queue_bytes)} queued`,
     limits.retained_bytes && `${bytes(limits.retained_bytes)} retained`,
     limits.topic_prefix && `prefix ${limits.topic_prefix}`,
+    limits.client_id_prefix && `client IDs ${limits.client_id_prefix}…`,
     limits.subscriptions && `${plural(limits.subscriptions, "subscription")} a session`,
     limits.offline_sessions && plural(limits.offline_sessions, "offline session"),
     limits.delayed_messages && plural(limits.delayed_messages, "delayed message"),
@@ -77,6 +78,7 @@ function details(role, say) {
     pairs: [
       ["Limits for each user", limitsOf(role)],
       role.allow_wildcards ? null : ["Wildcards", "Denied in subscriptions"],
+      role.narrow_subscriptions === false ? ["Grants to receive", "Narrow no subscription"] : null,
       ["Users", h("a", { href: `#/users${query({ role: role.name })}` }, "Show those that have it directly")],
     ],
     more: h("div", { class: "view" }, rules),
@@ -130,6 +132,7 @@ function limitFields(limits) {
       field("Groups of streams", number("stream_groups", limits?.stream_groups, unlimited))),
     checkbox("adds_no_groups", limits?.adds_no_groups ?? false, "Users only join the groups that a stream has"),
     field("Topic prefix, as in tenants/%u/. A change disconnects the role's clients.", text("topic_prefix", limits?.topic_prefix ?? "", { placeholder: "None" })),
+    field("Required prefix of client IDs, as in %u-", text("client_id_prefix", limits?.client_id_prefix ?? "", { placeholder: "None" })),
   ];
 }
 
@@ -140,11 +143,13 @@ function limitFields(limits) {
 function editRole(role, say) {
   const blank = { action: "publish", topic: "", allow: true, priority: 0 };
   const rules = rowsOf({ noun: "rule", items: role?.rules ?? [blank], blank, draw: ruleRow });
+  const narrows = role?.narrow_subscriptions ?? true;
   const content = [
     rules.element,
     h("p", { class: "caption" }, "The levels %u and %c stand for user name and client identifier, except in literal rules. A higher priority comes first; among equal ones, a new or edited rule comes last."),
     folded("Limits for each user", limitFields(role?.limits)),
-    folded("More settings", checkbox("allow_wildcards", role?.allow_wildcards ?? true, "Subscriptions may have wildcards"), textFields(role)),
+    folded("More settings", checkbox("allow_wildcards", role?.allow_wildcards ?? true, "Subscriptions may have wildcards"),
+      checkbox("narrow_subscriptions", narrows, "A grant to receive narrows the grants to subscribe that it overlaps"), textFields(role)),
   ];
   const read = (/** @type {HTMLFormElement} */ form) => {
     const values = valuesOf(form);
@@ -154,13 +159,16 @@ function editRole(role, say) {
       queue_bytes: sizeOf(values.queue_bytes),
       retained_bytes: sizeOf(values.retained_bytes),
       topic_prefix: values.topic_prefix,
+      // A node of 0.6.0 refuses the fields that it does not know, so this one goes only if it has changed.
+      ...(values.client_id_prefix === (role?.limits.client_id_prefix ?? "") ? {} : { client_id_prefix: values.client_id_prefix }),
       subscriptions: Number(values.subscriptions),
       offline_sessions: Number(values.offline_sessions),
       delayed_messages: Number(values.delayed_messages),
       stream_groups: Number(values.stream_groups),
       adds_no_groups: "adds_no_groups" in values,
     };
-    return { rules: rules.read(), limits, allow_wildcards: "allow_wildcards" in values, text_name: values.text_name, text_description: values.text_description };
+    const narrowing = "narrow_subscriptions" in values === narrows ? {} : { narrow_subscriptions: !narrows };
+    return { rules: rules.read(), limits, ...narrowing, allow_wildcards: "allow_wildcards" in values, text_name: values.text_name, text_description: values.text_description };
   };
   edit("role", role?.name, { content, read, say });
 }

@@ -34,7 +34,8 @@ pub const VERSIONS: [Version; 2] = [
         number: 19,
         since: "0.7.0",
         changes: "the table has the plugins that were loaded at run time; \
-                  a bound client identifier is reserved, and a role can require a prefix of identifiers",
+                  a bound client identifier is reserved, and a role can require a prefix of identifiers; \
+                  grants to receive narrow their role; nodes report the skipped parts of PEM files",
     },
 ];
 
@@ -42,6 +43,8 @@ pub const VERSIONS: [Version; 2] = [
 pub const WITH_PLUGIN_LOADS: u32 = 19;
 /// The version from which a bound client identifier is reserved, and a role can require a prefix of identifiers.
 pub const WITH_OWNED_CLIENT_IDS: u32 = 19;
+/// The version from which a grant to receive narrows the grants to subscribe of its role.
+pub const WITH_NARROWING_ROLES: u32 = 19;
 
 /// The version that a node must speak to understand the command; 0 if the command is never held back.
 ///
@@ -51,15 +54,35 @@ pub fn needed_for(op: &v1::Op) -> u32 {
     match &op.kind {
         Some(v1::op::Kind::UseProtocol(op)) => op.version,
         Some(v1::op::Kind::ReportPluginLoads(_)) => WITH_PLUGIN_LOADS,
-        Some(v1::op::Kind::Restore(v1::Restore {
-            item:
-                Some(v1::BackupItem {
-                    kind: Some(v1::backup_item::Kind::PluginLoads(_)),
-                }),
-            ..
-        })) => WITH_PLUGIN_LOADS,
+        Some(v1::op::Kind::ChangeAccounts(op)) => {
+            op.changes.iter().map(needed_for_account).max().unwrap_or(0)
+        }
+        Some(v1::op::Kind::Restore(op)) => {
+            match op.item.as_ref().and_then(|item| item.kind.as_ref()) {
+                Some(v1::backup_item::Kind::PluginLoads(_)) => WITH_PLUGIN_LOADS,
+                Some(v1::backup_item::Kind::Account(change)) => needed_for_account(change),
+                _ => 0,
+            }
+        }
         _ => 0,
     }
+}
+
+/// Like [`needed_for`], for one change of the accounts.
+#[must_use]
+pub fn needed_for_account(change: &v1::AccountChange) -> u32 {
+    let Some(v1::account_change::Kind::PutRole(role)) = &change.kind else {
+        return 0;
+    };
+    let mut needed = 0;
+    let limits = role.limits.as_ref();
+    if limits.is_some_and(|limits| !limits.client_id_prefix.is_empty()) {
+        needed = WITH_OWNED_CLIENT_IDS;
+    }
+    if role.receiving() != v1::Receiving::Unspecified {
+        needed = needed.max(WITH_NARROWING_ROLES);
+    }
+    needed
 }
 
 /// Whether an item of a backup is an account, or belongs to a user of the cluster.

@@ -16,6 +16,9 @@ pub struct RoleRow {
     pub limits: Limits,
     /// False: a subscription with a wildcard is denied if its check reaches this role.
     pub allow_wildcards: bool,
+    /// True: a grant to receive that has no equal grant to subscribe narrows the role's overlapping grants to subscribe.
+    /// False: it only allows, as in mosquitto. Null from a node of 0.6.0.
+    pub narrow_subscriptions: Option<bool>,
     pub text_name: String,
     pub text_description: String,
     /// Only in the answer to a change, and if the role has denials that can never apply.
@@ -68,6 +71,8 @@ pub struct Limits {
     pub retained_bytes: Option<u64>,
     /// Put before each topic of the user, and removed from each delivery. %u stands for the user name.
     pub topic_prefix: Option<String>,
+    /// Each client identifier of the user begins with this. %u stands for the user name.
+    pub client_id_prefix: Option<String>,
     /// Subscriptions of each session.
     pub subscriptions: Option<u32>,
     /// With this many sessions offline, the user gets no new persistent session.

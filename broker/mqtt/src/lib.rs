@@ -14,6 +14,7 @@
 //! - [`budget`]: the memory of a node, and the bytes that each part holds.
 
 pub mod budget;
+pub mod client_id;
 pub mod codec;
 pub mod fanout;
 pub mod publication;

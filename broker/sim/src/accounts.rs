@@ -23,6 +23,16 @@ pub enum Status {
     Removed,
 }
 
+/// Whether the client of a user may have its identifier, which is the user's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Identifier {
+    Free,
+    /// The role requires a prefix that it lacks.
+    OutsidePrefix,
+    /// Another user, who never connects, is bound to it.
+    Reserved,
+}
+
 #[derive(Clone, Debug)]
 pub struct User {
     pub status: Status,
@@ -31,6 +41,7 @@ pub struct User {
     pub old_password: Option<String>,
     /// The role denies the messages of all publishers, and leaves their wills.
     pub is_restricted: bool,
+    pub identifier: Identifier,
 }
 
 /// The accounts after one change.
@@ -46,15 +57,26 @@ pub struct Edition {
 pub type Login = (usize, String);
 
 impl Edition {
-    /// Whether this user, or a client without a name, can log in at all.
+    /// Whether this user, or a client without a name, can open a connection at all.
     pub fn welcomes(&self, user: Option<usize>) -> bool {
+        self.is_active(user)
+            && user.is_none_or(|user| self.users[user].identifier == Identifier::Free)
+    }
+
+    fn is_active(&self, user: Option<usize>) -> bool {
         user.map_or(!self.requires_login, |user| {
             self.users[user].status == Status::Active
         })
     }
 
+    /// Whether a CONNECT with this login is accepted.
+    pub fn accepts(&self, login: Option<&Login>) -> bool {
+        self.admits(login) && self.welcomes(login.map(|(user, _)| *user))
+    }
+
+    /// Whether the login is valid. An open connection outlasts the right to its identifier.
     pub fn admits(&self, login: Option<&Login>) -> bool {
-        self.welcomes(login.map(|(user, _)| *user))
+        self.is_active(login.map(|(user, _)| *user))
             && login.is_none_or(|(user, password)| {
                 let user = &self.users[*user];
                 user.password == *password || user.old_password.as_ref() == Some(password)
@@ -85,6 +107,7 @@ impl Edition {
             topic: "fleet/value/+".into(),
             ..v1::RoleRule::default()
         };
+        let lacks_prefix = self.users[user].identifier == Identifier::OutsidePrefix;
         Kind::PutRole(v1::Role {
             name: USERS[user].into(),
             rules: self.users[user]
@@ -92,8 +115,37 @@ impl Edition {
                 .then_some(rule)
                 .into_iter()
                 .collect(),
+            limits: lacks_prefix.then(|| v1::RoleLimits {
+                client_id_prefix: "%u-".into(),
+                ..v1::RoleLimits::default()
+            }),
             ..v1::Role::default()
         })
+    }
+
+    /// The user that may be bound to the identifier of this one.
+    fn put_rival(&self, user: usize) -> Kind {
+        let is_bound = self.users[user].identifier == Identifier::Reserved;
+        Kind::PutUser(v1::User {
+            name: format!("rival of {}", USERS[user]),
+            client_id: if is_bound { USERS[user] } else { "" }.into(),
+            ..v1::User::default()
+        })
+    }
+
+    fn change_identifier(&mut self, user: usize, dice: &mut StdRng) -> Kind {
+        let old = self.users[user].identifier;
+        let new = match old {
+            Identifier::Free if dice.random() => Identifier::Reserved,
+            Identifier::Free => Identifier::OutsidePrefix,
+            Identifier::Reserved | Identifier::OutsidePrefix => Identifier::Free,
+        };
+        self.users[user].identifier = new;
+        if [old, new].contains(&Identifier::Reserved) {
+            self.put_rival(user)
+        } else {
+            self.put_role(user)
+        }
     }
 
     fn put_policy(&self) -> Kind {
@@ -111,7 +163,11 @@ impl Edition {
         let may_switch =
             !self.requires_login || self.users.iter().all(|user| user.status != Status::Removed);
         let user = &mut self.users[place];
-        match (dice.random_range(0..10), user.status) {
+        match (dice.random_range(0..11), user.status) {
+            (10, _) => return self.change_identifier(place, dice),
+            (9, _) if user.identifier != Identifier::Free => {
+                return self.change_identifier(place, dice);
+            }
             (0, _) if may_switch => {
                 self.requires_login = !self.requires_login;
                 return self.put_policy();
@@ -187,6 +243,7 @@ impl Administrator {
                 password: secret::generate(),
                 old_password: None,
                 is_restricted: false,
+                identifier: Identifier::Free,
             }),
             requires_login: false,
             begun_at_ms: 0,

@@ -349,10 +349,10 @@ impl<'a> Checker<'a> {
                     .is_some_and(|edition| !edition.admits(None)),
             };
             let fault = if connection.is_accepted
-                && !at_login().any(|edition| edition.admits(login))
+                && !at_login().any(|edition| edition.accepts(login))
             {
                 "is admitted without a valid login"
-            } else if connection.is_unauthorized && at_login().all(|edition| edition.admits(login))
+            } else if connection.is_unauthorized && at_login().all(|edition| edition.accepts(login))
             {
                 "is refused with a valid login"
             } else if connection.is_accepted && !connection.has_ended && is_withdrawn {

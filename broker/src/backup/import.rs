@@ -91,6 +91,12 @@ async fn add_to_table(
     expiry: SessionExpiry,
     report: &mut ImportReport,
 ) -> Result<(), ImportError> {
+    let accounts = Vec::from_iter(items.iter().filter_map(|item| match item {
+        Kind::Account(change) => Some(change),
+        _ => None,
+    }));
+    let raised = crate::node::use_protocol_for(engine, accounts).await;
+    raised.map_err(refused)?;
     let (now_ms, mut proposals) = (steady_ms(), Vec::new());
     for saved in items {
         if !matches!(

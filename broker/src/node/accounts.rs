@@ -4,7 +4,9 @@ use futures::future::BoxFuture;
 use raftmq_accounts::{AccountRefusal, Accounts, ChangeError, Directory};
 use raftmq_api::BackupFile;
 use raftmq_engine::Engine;
-use raftmq_proto::v1::{self, backup_item::Kind};
+use raftmq_proto::v1::{self, account_change, backup_item::Kind};
+use raftmq_proto::versions::{WITH_NARROWING_ROLES, needed_for_account};
+use raftmq_store::table::accounts::has_narrowed_grants;
 use raftmq_store::{ProposeError, table::Outcome};
 use raftmq_tools::backup::file::Decoder;
 use std::{
@@ -35,7 +37,12 @@ impl TableDirectory {
         }
     }
 
-    async fn propose(&self, change: v1::ChangeAccounts) -> Result<(), ChangeError> {
+    async fn propose(&self, mut change: v1::ChangeAccounts) -> Result<(), ChangeError> {
+        if self.0.store.uses_protocol(WITH_NARROWING_ROLES) {
+            change.changes.iter_mut().for_each(state_narrowing);
+        }
+        let raised = use_protocol_for(&self.0, &change.changes).await;
+        raised.map_err(ChangeError::OlderMembers)?;
         let audit = change.audit.clone().unwrap_or_default();
         let is_only_entry = change.changes.is_empty();
         let kind = Some(v1::op::Kind::ChangeAccounts(change));
@@ -64,6 +71,26 @@ impl TableDirectory {
             Err(error) => Err(ChangeError::Unavailable(error.to_string())),
         }
     }
+}
+
+/// Marks a role as written with narrowing in force, so that the doctor does not name it.
+fn state_narrowing(change: &mut v1::AccountChange) {
+    if let Some(account_change::Kind::PutRole(role)) = &mut change.kind
+        && role.receiving() == v1::Receiving::Unspecified
+        && has_narrowed_grants(&role.rules)
+    {
+        role.set_receiving(v1::Receiving::Narrows);
+    }
+}
+
+/// Puts the protocol into use that these changes need. The error is a sentence for the user.
+pub(crate) async fn use_protocol_for(
+    engine: &Engine,
+    changes: impl IntoIterator<Item = &v1::AccountChange>,
+) -> Result<(), String> {
+    let needed = changes.into_iter().map(needed_for_account).max();
+    let raised = engine.store.use_protocol(needed.unwrap_or(0)).await;
+    raised.map_err(|why| format!("a role has client_id_prefix or narrow_subscriptions, but {why}"))
 }
 
 impl Directory for TableDirectory {

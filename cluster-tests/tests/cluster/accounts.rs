@@ -5,6 +5,7 @@ mod backup;
 pub(crate) mod ctl;
 mod dynsec;
 mod import;
+mod isolation;
 mod jwks;
 mod limits;
 mod logins;

@@ -102,6 +102,12 @@ impl TableRules {
     pub fn extends_sessions(self) -> bool {
         self.protocol >= 18
     }
+
+    /// Whether a bound client identifier is reserved, and grants to receive narrow their role. Before, any user could
+    /// claim such an identifier, and later entries build on its session.
+    pub fn isolates_users(self) -> bool {
+        self.protocol >= 19
+    }
 }
 
 /// The rules of the queues. They are part of the state, and a new state begins with the old ones.

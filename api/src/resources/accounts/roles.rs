@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use axum::response::Response;
 use raftmq_accounts::Accounts;
 use raftmq_api_types::{Action, Code, Limits, RoleRow, Rule};
-use raftmq_proto::v1::{Role, RoleLimits, RoleRule, RuleKind, account_change::Kind};
+use raftmq_proto::v1::{Receiving, Role, RoleLimits, RoleRule, RuleKind, account_change::Kind};
 use raftmq_store::table::accounts::shadowed_denials;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -114,6 +114,7 @@ fn limits(limits: RoleLimits) -> Limits {
         queue_bytes: if_set(limits.queue_bytes),
         retained_bytes: if_set(limits.retained_bytes),
         topic_prefix: if_set(limits.topic_prefix),
+        client_id_prefix: if_set(limits.client_id_prefix),
         subscriptions: if_set(limits.subscriptions),
         offline_sessions: if_set(limits.offline_sessions),
         delayed_messages: if_set(limits.delayed_messages),
@@ -162,6 +163,12 @@ struct LimitsChange {
         deserialize_with = "clearable",
         skip_serializing_if = "Option::is_none"
     )]
+    client_id_prefix: Option<String>,
+    #[serde(
+        default,
+        deserialize_with = "clearable",
+        skip_serializing_if = "Option::is_none"
+    )]
     subscriptions: Option<u32>,
     #[serde(
         default,
@@ -196,6 +203,7 @@ impl LimitsChange {
         assign(&mut limits.queue_bytes, &self.queue_bytes);
         assign(&mut limits.retained_bytes, &self.retained_bytes);
         assign(&mut limits.topic_prefix, &self.topic_prefix);
+        assign(&mut limits.client_id_prefix, &self.client_id_prefix);
         assign(&mut limits.subscriptions, &self.subscriptions);
         assign(&mut limits.offline_sessions, &self.offline_sessions);
         assign(&mut limits.delayed_messages, &self.delayed_messages);
@@ -212,6 +220,8 @@ bodies! {
         limits: LimitsChange,
         /// False: a subscription with a wildcard is denied if its check reaches this role. True for a new role.
         allow_wildcards: bool,
+        /// False: a grant to receive only allows, as in mosquitto, and narrows no grant to subscribe. True for a new role.
+        narrow_subscriptions: bool,
         #[serde(default, deserialize_with = "clearable")]
         text_name: String,
         #[serde(default, deserialize_with = "clearable")]
@@ -260,6 +270,7 @@ impl Object for Role {
 
     fn row(self, _: &Api) -> RoleRow {
         RoleRow {
+            narrow_subscriptions: Some(self.receiving() != Receiving::Adds),
             name: self.name,
             rules: self.rules.into_iter().filter_map(rule).collect(),
             limits: limits(self.limits.unwrap_or_default()),
@@ -275,10 +286,15 @@ impl Edit for RoleChange {
     type Object = Role;
 
     fn blank(name: String, replaced: Option<Role>) -> Role {
-        let version = replaced.map_or(0, |replaced| replaced.version);
+        let replaced = replaced.unwrap_or_default();
+        let receiving = match replaced.receiving() {
+            Receiving::Unspecified => Receiving::Unspecified,
+            Receiving::Narrows | Receiving::Adds => Receiving::Narrows,
+        };
         Role {
             name,
-            version,
+            version: replaced.version,
+            receiving: receiving.into(),
             ..Role::default()
         }
     }
@@ -290,6 +306,11 @@ impl Edit for RoleChange {
             &mut role.denies_wildcards,
             &self.allow_wildcards.map(|allows| !allows),
         );
+        match self.narrow_subscriptions {
+            Some(true) => role.set_receiving(Receiving::Narrows),
+            Some(false) => role.set_receiving(Receiving::Adds),
+            None => {}
+        }
         if let Some(limits) = &self.limits {
             limits.apply(role.limits.get_or_insert_default());
         }

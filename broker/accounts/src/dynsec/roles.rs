@@ -8,7 +8,8 @@ use super::{
 };
 use crate::Accounts;
 use raftmq_mqtt::topic::validate_filter;
-use raftmq_proto::v1::{AccountChange, Role, RoleRule, RuleKind, account_change::Kind};
+use raftmq_proto::v1::{AccountChange, Receiving, Role, RoleRule, RuleKind, account_change::Kind};
+use raftmq_state::table::accounts::has_narrowed_grants;
 use serde::Serialize;
 use std::{cmp::Reverse, collections::BTreeSet};
 
@@ -22,7 +23,14 @@ const KINDS: [(&str, RuleKind); 6] = [
     ("unsubscribePattern", RuleKind::UnsubscribePattern),
 ];
 
-fn put(role: Role) -> AccountChange {
+/// In mosquitto, a grant to receive narrows nothing. So no command makes a role begin to narrow.
+fn put(mut role: Role, accounts: &Accounts) -> AccountChange {
+    if accounts.has_present_rules()
+        && !accounts.is_narrowing_role(&role.name)
+        && has_narrowed_grants(&role.rules)
+    {
+        role.set_receiving(Receiving::Adds);
+    }
     let version = role.version;
     change(Kind::PutRole(role), version)
 }
@@ -42,7 +50,7 @@ pub(super) fn create(fields: &Fields, accounts: &Accounts) -> Changes {
         text_description,
         ..Role::default()
     };
-    with_rules(role, fields)
+    with_rules(role, fields, accounts)
 }
 
 pub(super) fn modify(fields: &Fields, accounts: &Accounts) -> Changes {
@@ -51,11 +59,11 @@ pub(super) fn modify(fields: &Fields, accounts: &Accounts) -> Changes {
         .ok_or("Role does not exist")?;
     fields.replace("textname", &mut role.text_name);
     fields.replace("textdescription", &mut role.text_description);
-    with_rules(role, fields)
+    with_rules(role, fields, accounts)
 }
 
 /// Applies `allowwildcardsubs` and `acls`. Like mosquitto, it skips an element without a topic or a known type.
-fn with_rules(mut role: Role, fields: &Fields) -> Changes {
+fn with_rules(mut role: Role, fields: &Fields, accounts: &Accounts) -> Changes {
     if let Some(allows) = fields.get::<bool>("allowwildcardsubs") {
         role.denies_wildcards = !allows;
     }
@@ -69,7 +77,7 @@ fn with_rules(mut role: Role, fields: &Fields) -> Changes {
         role.rules
             .retain(|rule| seen.insert((rule.kind, rule.topic.clone())));
     }
-    Ok(vec![put(role)])
+    Ok(vec![put(role, accounts)])
 }
 
 fn kind(fields: &Fields) -> Result<RuleKind, Failure> {
@@ -108,7 +116,7 @@ pub(super) fn add_rule(fields: &Fields, accounts: &Accounts) -> Changes {
         return Err("ACL with this topic already exists".into());
     }
     role.rules.push(new);
-    Ok(vec![put(role)])
+    Ok(vec![put(role, accounts)])
 }
 
 pub(super) fn remove_rule(fields: &Fields, accounts: &Accounts) -> Changes {
@@ -116,7 +124,7 @@ pub(super) fn remove_rule(fields: &Fields, accounts: &Accounts) -> Changes {
     let (old, count) = (rule(fields)?, role.rules.len());
     role.rules.retain(|rule| !is_about_the_same(rule, &old));
     match role.rules.len() < count {
-        true => Ok(vec![put(role)]),
+        true => Ok(vec![put(role, accounts)]),
         false => Err("ACL not found".into()),
     }
 }

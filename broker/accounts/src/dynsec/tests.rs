@@ -116,6 +116,18 @@ fn errors(responses: &Value) -> Vec<&str> {
 }
 
 #[tokio::test]
+async fn a_grant_to_receive_narrows_nothing_as_in_mosquitto() {
+    let local = Local::new();
+    let subscribing = json!([{"acltype": "subscribePattern", "topic": "a/#", "allow": true}]);
+    let responses = local.ask(json!([
+        {"command": "createRole", "rolename": "r", "acls": subscribing},
+        {"command": "addRoleACL", "rolename": "r", "acltype": "publishClientReceive", "topic": "a/1", "allow": true},
+    ]));
+    assert_eq!(errors(&responses.await), ["", ""]);
+    assert!(!local.now().is_narrowing_role("r"));
+}
+
+#[tokio::test]
 async fn only_a_current_login_with_a_rule_for_the_topic_and_no_prefix_runs_commands() {
     let local = Local::new();
     let limits = Some(v1::RoleLimits {

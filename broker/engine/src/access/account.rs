@@ -281,7 +281,9 @@ impl Account {
                 (None, why.to_owned())
             }
             Step::Roles(decision) => match &decision {
-                Decision::Rule { role, .. } | Decision::NoWildcards { role } => {
+                Decision::Rule { role, .. }
+                | Decision::NoWildcards { role }
+                | Decision::Narrowed { role, .. } => {
                     (Some((*role).to_owned()), decision.to_string())
                 }
                 Decision::Default { .. } => (None, decision.to_string()),

@@ -79,7 +79,9 @@ impl<'a> GroupRules<'a> {
         } else {
             "roles"
         };
-        [standing].into_iter().chain(rules.flatten()).collect()
+        let narrowing = account.permissions().narrowing_roles();
+        let words = [standing].into_iter().chain(narrowing);
+        words.chain(rules.flatten()).collect()
     }
 
     /// `None`: a guard can tell any two clients apart.

@@ -29,6 +29,27 @@ pub(super) fn work_of_readers(seed: u64) -> [Work; 2] {
     }
 }
 
+fn denials(rules: &[(RuleKind, &str)]) -> Vec<RoleRule> {
+    let rules = rules.iter().map(|(kind, topic)| RoleRule {
+        kind: (*kind).into(),
+        topic: (*topic).into(),
+        ..RoleRule::default()
+    });
+    rules.collect()
+}
+
+/// Grants that withdraw all messages but the wills, without any denial.
+fn narrowed_to_wills() -> Vec<RoleRule> {
+    let mut rules = denials(&[
+        (RuleKind::SubscribePattern, "fleet/#"),
+        (RuleKind::Receive, "fleet/will/+"),
+    ]);
+    for rule in &mut rules {
+        rule.allow = true;
+    }
+    rules
+}
+
 impl Run {
     pub(super) fn phases_with_mistakes(&mut self) -> Result<(), Stuck> {
         self.is_fleet_held = true;
@@ -59,13 +80,14 @@ impl Run {
             self.restart_all(0)?;
             match self.cluster.dice.random_range(0..3) {
                 0 => self.set_clocks_back(readers)?,
-                1 => self.withdraw(readers, &[(RuleKind::Receive, "fleet/value/+")])?,
+                1 if self.seed % 4 >= 2 => self.withdraw(readers, narrowed_to_wills())?,
+                1 => self.withdraw(readers, denials(&[(RuleKind::Receive, "fleet/value/+")]))?,
                 _ => self.withdraw(
                     readers,
-                    &[
+                    denials(&[
                         (RuleKind::SubscribeLiteral, "fleet/#"),
                         (RuleKind::SubscribePattern, "fleet/value/+"),
-                    ],
+                    ]),
                 )?,
             }
             // The checker finds each client by its place.
@@ -96,17 +118,8 @@ impl Run {
     }
 
     /// Some readers connect while the right is missing, and the nodes may restart.
-    fn withdraw(
-        &mut self,
-        mut readers: Vec<Client>,
-        denials: &[(RuleKind, &str)],
-    ) -> Result<(), Stuck> {
-        let rules = denials.iter().map(|(kind, topic)| RoleRule {
-            kind: (*kind).into(),
-            topic: (*topic).into(),
-            ..RoleRule::default()
-        });
-        self.set_rules(rules.collect())?;
+    fn withdraw(&mut self, mut readers: Vec<Client>, rules: Vec<RoleRule>) -> Result<(), Stuck> {
+        self.set_rules(rules)?;
         let before = self.delivered_messages();
         let mut absent = readers.split_off(self.cluster.dice.random_range(0..=readers.len()));
         self.fleet.clients = readers;

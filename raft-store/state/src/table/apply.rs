@@ -169,6 +169,7 @@ impl Run<'_> {
             Some(Kind::UseProtocol(op)) => {
                 self.table.protocol_in_use = self.table.protocol_in_use.max(op.version);
                 self.follow_presence_filters(epoch);
+                self.follow_rules_of_accounts(epoch);
                 Outcome::ProtocolInUse
             }
             Some(Kind::Restore(op)) => self.restore(epoch, proposer, op),
@@ -196,6 +197,8 @@ impl Run<'_> {
         if self.is_banned(op) {
             return Outcome::Refused(Refusal::Banned);
         }
+        let evicting = self.evicting_claim(op);
+        let op = evicting.as_ref().unwrap_or(op);
         if let Err(refusal) = self.check_login(op) {
             return Outcome::Refused(refusal);
         }

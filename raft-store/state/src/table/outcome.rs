@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use raftmq_proto::v1::{ClientAttributes, Message};
 
-use super::accounts::{AccountRefusal, Concerned};
+use super::accounts::{AccountRefusal, ClientIdRefusal, Concerned};
 use super::{DueWill, Epoch, NodeId, Session, SessionId};
 use crate::streams::StreamId;
 
@@ -180,6 +180,8 @@ pub enum Refusal {
     Banned,
     /// Another user has the session, and the claim's guard does not describe it, or that user is in the table.
     OtherUser,
+    /// The accounts do not let the client have this identifier.
+    ClientId(ClientIdRefusal),
     /// The accounts have changed since the login was checked. The client may try again.
     LoginOutdated,
     /// The user has as many connections as its role allows.

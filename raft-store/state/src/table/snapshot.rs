@@ -240,6 +240,7 @@ impl Table {
     fn restore_head(&mut self, head: TableHead) {
         self.applied_index = head.applied_index;
         self.protocol_in_use = head.protocol_in_use;
+        self.accounts.follow(self.rules(), 0);
         Arc::make_mut(&mut self.streams).version = head.streams_version;
         Arc::make_mut(&mut self.connectors).version = head.connectors_version;
         self.removed = head.removed_raft_ids.into_iter().collect();

@@ -47,6 +47,7 @@ pub(super) async fn raise_protocol(engine: Arc<Engine>) {
             version,
             "the protocol between nodes is settled: older nodes cannot join"
         );
+        log_narrowed_roles(&engine);
     };
     let mut stopping = engine.stopping.clone();
     tokio::select! {
@@ -54,3 +55,16 @@ pub(super) async fn raise_protocol(engine: Arc<Engine>) {
         _ = stopping.wait_for(|stops| *stops) => {}
     }
 }
+
+/// The log names at most this many roles.
+const NAMED_ROLES_MAX: usize = 1_000;
+
+fn log_narrowed_roles(engine: &Engine) {
+    let accounts = engine.store.table().read().accounts().clone();
+    for role in accounts.roles_narrowed_by_upgrade().take(NAMED_ROLES_MAX) {
+        tracing::warn!(role, "{NARROWED_ROLE}");
+    }
+}
+
+const NARROWED_ROLE: &str = "a role delivers less than under RaftMQ 0.6.0, because its grants to receive narrow its \
+    grants to subscribe. See: raftmq ctl doctor";

@@ -28,7 +28,7 @@ pub enum RoleCommand {
         Within a role, a denial wins.\n\nExamples:\n  \
         raftmq ctl role add device --allow 'dev/%u/#'\n  \
         raftmq ctl role add viewer --allow-subscribe 'dev/#' --deny 'dev/+/keys'\n  \
-        raftmq ctl role add tenant --allow '#' --topic-prefix 'tenants/%u/' --queue-bytes 64MiB"
+        raftmq ctl role add tenant --allow '#' --topic-prefix 'tenants/%u/' --client-id-prefix '%u-'"
     )]
     Add(Role),
     /// List the roles
@@ -68,6 +68,9 @@ pub struct Role {
     /// Whether subscriptions may have wildcards [at first: true]
     #[arg(long, value_name = "BOOL")]
     wildcards: Option<bool>,
+    /// Whether a grant to receive without an equal grant to subscribe narrows the role's subscriptions [at first: true]
+    #[arg(long, value_name = "BOOL")]
+    narrow_subscriptions: Option<bool>,
     /// Connections of each user in the whole cluster; 0: no limit
     #[arg(long, alias = "max-connections", value_name = "NUMBER")]
     connections: Option<u32>,
@@ -83,6 +86,9 @@ pub struct Role {
     /// Put before each topic of the user, such as 'tenants/%u/'; '': none
     #[arg(long, value_name = "PREFIX")]
     topic_prefix: Option<String>,
+    /// Required at the start of each client identifier of the user, such as '%u-'; '': none
+    #[arg(long, value_name = "PREFIX")]
+    client_id_prefix: Option<String>,
     /// Subscriptions of each session; 0: no limit
     #[arg(long, value_name = "NUMBER")]
     subscriptions: Option<u32>,
@@ -169,6 +175,7 @@ impl Role {
     fn fields(&self) -> Value {
         object!({
             "allow_wildcards": self.wildcards,
+            "narrow_subscriptions": self.narrow_subscriptions,
             "text_description": self.description,
             "limits": given(object!({
                 "connections": self.connections,
@@ -176,6 +183,7 @@ impl Role {
                 "queue_bytes": self.queue_bytes,
                 "retained_bytes": self.retained_bytes,
                 "topic_prefix": self.topic_prefix,
+                "client_id_prefix": self.client_id_prefix,
                 "subscriptions": self.subscriptions,
                 "offline_sessions": self.offline_sessions,
                 "delayed_messages": self.delayed_messages,
@@ -268,6 +276,7 @@ fn limits(role: &RoleRow) -> String {
             "topic-prefix",
             limits.topic_prefix.clone().filter(|it| !it.is_empty()),
         ),
+        ("client-id-prefix", limits.client_id_prefix.clone()),
         ("subscriptions", count(limits.subscriptions)),
         ("offline-sessions", count(limits.offline_sessions)),
         ("delayed-messages", count(limits.delayed_messages)),
@@ -295,12 +304,18 @@ fn table(roles: &[RoleRow]) -> String {
 
 fn details(role: &RoleRow) -> String {
     let wildcards = if !role.allow_wildcards { "denied" } else { "" };
+    let receiving = if role.narrow_subscriptions == Some(false) {
+        "narrow no subscription"
+    } else {
+        ""
+    };
     let head = facts(&[
         ("Role", role.name.clone()),
         ("Full name", role.text_name.clone()),
         ("Description", role.text_description.clone()),
         ("Limits", limits(role)),
         ("Wildcards", wildcards.to_owned()),
+        ("Grants to receive", receiving.to_owned()),
     ]);
     let mut rules = Table::new(["priority", "rule", "action", "filter"]);
     for rule in &role.rules {

@@ -33,6 +33,7 @@ fn fields_of(kind: Kind) -> &'static [&'static str] {
             "text_name",
             "text_description",
             "allow_wildcards",
+            "narrow_subscriptions",
             "limits",
             "rules",
         ],
@@ -121,7 +122,7 @@ fn declared(kind: Kind, row: &Value) -> Value {
 }
 
 fn shortest(field: &str, value: &Value) -> Option<Value> {
-    let is_true_at_first = matches!(field, "allow" | "allow_wildcards");
+    let is_true_at_first = matches!(field, "allow" | "allow_wildcards" | "narrow_subscriptions");
     let with_unit = |text: String, parse: fn(&str) -> Result<u64, String>| match parse(&text).ok()
         == value.as_u64()
     {

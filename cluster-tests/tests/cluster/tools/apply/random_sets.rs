@@ -54,7 +54,8 @@ fn any_set(seed: &mut Seed, url: &str) -> String {
             json!({}),
             json!({
                 "rules": [[rule("a/#", true), rule("a/b", false)], [rule("a/b", false), rule("a/#", true)]],
-                "limits": [{"connections": 2}, {"queue_bytes": "1.5MiB", "topic_prefix": "t/%u/"}, {}],
+                "limits": [{"connections": 2}, {"queue_bytes": "1.5MiB", "topic_prefix": "t/%u/"}, {"client_id_prefix": "%u-"}, {}],
+                "narrow_subscriptions": [true, false],
                 "allow_wildcards": [true, false],
                 "text_description": ["two\nlines \u{1b}[2J", ""],
             }),

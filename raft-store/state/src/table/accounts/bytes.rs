@@ -9,6 +9,8 @@ use super::{Accounts, State, user::texts_of};
 const USER_BYTES: u64 = 140;
 /// An old password, and its deadline in their tree.
 const OLD_PASSWORD_BYTES: u64 = 256;
+/// A bound client identifier in its index.
+const BINDING_BYTES: u64 = 64;
 const LINK_BYTES: u64 = 14;
 /// A role, group or token with its entries in all indexes.
 const OBJECT_BYTES: u64 = 450;
@@ -20,6 +22,13 @@ const REVOKING_BYTES: u64 = 8 << 10;
 
 fn of_user(text_bytes: usize, links: usize) -> u64 {
     USER_BYTES + allocated(text_bytes) + LINK_BYTES * links as u64
+}
+
+fn of_binding(client_id: &str) -> u64 {
+    if client_id.is_empty() {
+        return 0;
+    }
+    BINDING_BYTES + allocated(client_id.len())
 }
 
 fn of_old_password(name: &str, old: Option<&v1::OldPassword>) -> u64 {
@@ -34,7 +43,9 @@ fn of_group(group: &v1::Group, links: usize) -> u64 {
 }
 
 fn of_role(role: &v1::Role) -> u64 {
-    let prefix = role.limits.as_ref().map_or(0, |it| it.topic_prefix.len());
+    let prefix = role.limits.as_ref().map_or(0, |limits| {
+        limits.topic_prefix.len() + limits.client_id_prefix.len()
+    });
     let texts = 2 * role.name.len() + role.text_name.len() + role.text_description.len();
     let rules = role.rules.iter();
     let rules = rules.map(|rule| RULE_BYTES + allocated(rule.topic.len()));
@@ -61,6 +72,7 @@ pub(in crate::table) fn of_change(change: &v1::AccountChange) -> u64 {
         Some(Kind::PutUser(user)) => {
             let text_bytes = texts_of(user).iter().map(|text| text.len()).sum();
             of_user(text_bytes, user.roles.len() + user.groups.len())
+                + of_binding(&user.client_id)
                 + of_old_password(&user.name, user.old_password.as_ref())
         }
         Some(Kind::PutGroup(group)) => of_group(group, group.roles.len()),
@@ -78,6 +90,7 @@ impl State {
                 self.user(name).map(|user| {
                     let links = user.profile.roles.len() + user.profile.groups.len();
                     of_user(user.text_bytes(), links)
+                        + of_binding(user.login().client_id)
                         + of_old_password(name, user.login().old_password)
                 })
             }

@@ -159,6 +159,8 @@ impl State {
             Kind::RemoveUser(name) => {
                 let user = self.users.remove(name.as_bytes());
                 self.deadlines.replace(user.as_ref(), None);
+                let bound = user.as_ref().map_or("", |user| user.login().client_id);
+                self.client_ids.rebind(bound, "");
                 let by_certificate = user.is_some_and(|user| user.profile.by_certificate);
                 self.remember_removed(name, by_certificate);
                 effects.concerned.add(name);
@@ -172,6 +174,7 @@ impl State {
                 effects.concerned = Concerned::Everybody;
             }
             Kind::RemoveRole(name) => {
+                self.client_ids.replace_role(self.roles.get(name), None);
                 self.roles.remove(name);
                 effects.concerned = Concerned::Everybody;
             }
@@ -265,6 +268,8 @@ impl State {
             self.removed.forget(&user.name);
         }
         self.deadlines.replace(known, Some(&new));
+        let bound = known.map_or("", |known| known.login().client_id);
+        self.client_ids.rebind(bound, &user.client_id);
         self.users.insert(new);
         Ok(())
     }
@@ -318,6 +323,8 @@ impl State {
             }
             _ => {}
         }
+        self.client_ids
+            .replace_role(self.roles.get(&role.name), Some(&new));
         self.roles.put(&role.name, Arc::new(super::Role::new(new)));
         Ok(())
     }

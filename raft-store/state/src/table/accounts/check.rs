@@ -7,7 +7,7 @@ use prost::Message as _;
 use raftmq_mqtt::topic::{validate_filter, validate_name};
 use raftmq_proto::v1::{self, RuleKind, TokenScope, account_change::Kind};
 
-/// The longest name, client identifier, password hash, topic prefix and `text_name`.
+/// The longest name, client identifier, password hash, prefix and `text_name`.
 pub const NAME_BYTES_MAX: usize = 1024;
 /// The most roles of a user or group, and the most groups of a user.
 pub const LINKS_MAX: usize = 100;
@@ -88,7 +88,16 @@ fn check_role(role: &v1::Role) -> Checked {
         }
     }
     let prefix = role.limits.as_ref().map_or("", |it| &it.topic_prefix);
-    check_prefix(prefix)
+    check_prefix(prefix)?;
+    super::client_ids::prefix_of(role).map_or(Ok(()), check_client_id_prefix)
+}
+
+fn check_client_id_prefix(prefix: &str) -> Checked {
+    check_line("the prefix of client identifiers", prefix)?;
+    if prefix.matches("%u").count() > 1 || prefix.contains("%c") {
+        return Err("the prefix of client identifiers can have one %u, and no %c".to_owned());
+    }
+    Ok(())
 }
 
 fn check_prefix(prefix: &str) -> Checked {

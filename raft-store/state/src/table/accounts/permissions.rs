@@ -6,6 +6,7 @@ use std::sync::Arc;
 use raftmq_mqtt::topic;
 use raftmq_proto::v1::{self, RuleKind};
 
+use super::State;
 use super::role::Role;
 
 /// No default opens the topics that begin with this text.
@@ -16,6 +17,8 @@ const CONTROL: &str = "$CONTROL";
 pub struct Permissions {
     roles: Arc<[Arc<Role>]>,
     defaults: Defaults,
+    /// Whether one of the roles narrows a grant to subscribe.
+    is_narrowed: bool,
 }
 
 /// Whether a request is allowed if no rule matches.
@@ -34,6 +37,18 @@ pub struct Names<'a> {
     pub client_id: &'a str,
     /// Empty: none.
     pub user_name: &'a str,
+}
+
+impl Names<'_> {
+    /// The filter with these names in the place of its levels `%u` and `%c`.
+    pub(super) fn fill(self, filter: &str) -> String {
+        let levels = filter.split('/').map(|level| match level {
+            "%u" => self.user_name,
+            "%c" => self.client_id,
+            text => text,
+        });
+        Vec::from_iter(levels).join("/")
+    }
 }
 
 /// An action with its topic name or topic filter.
@@ -64,6 +79,13 @@ pub enum Decision<'a> {
         /// The name of the role.
         role: &'a str,
     },
+    /// No rule for receiving matches, and only narrowed grants to subscribe have the topic.
+    Narrowed {
+        /// The name of the role with the first such grant.
+        role: &'a str,
+        /// That grant.
+        grant: &'a v1::RoleRule,
+    },
     /// No rule matches.
     Default {
         /// The policy's default for the action. Always `false` for `$CONTROL`.
@@ -76,7 +98,7 @@ impl Decision<'_> {
     pub fn allows(&self) -> bool {
         match self {
             Decision::Rule { rule, .. } => rule.allow,
-            Decision::NoWildcards { .. } => false,
+            Decision::NoWildcards { .. } | Decision::Narrowed { .. } => false,
             Decision::Default { allows } => *allows,
         }
     }
@@ -99,6 +121,13 @@ impl fmt::Display for Decision<'_> {
                 write!(f, "role {role:?}: {verdict} {action} {:?}", rule.topic)
             }
             Decision::NoWildcards { role } => write!(f, "role {role:?}: deny wildcards"),
+            Decision::Narrowed { role, grant } => {
+                let filter = &grant.topic;
+                write!(
+                    f,
+                    "role {role:?}: its grants to receive narrow {filter:?}, and none has this topic"
+                )
+            }
             Decision::Default { .. } => {
                 write!(f, "no rule of a role matches: {verdict} by default")
             }
@@ -109,6 +138,7 @@ impl fmt::Display for Decision<'_> {
 /// Whether two roles differ at most in their names, texts and versions.
 pub(super) fn decide_alike(one: &v1::Role, other: &v1::Role) -> bool {
     one.denies_wildcards == other.denies_wildcards
+        && (one.receiving() == v1::Receiving::Adds) == (other.receiving() == v1::Receiving::Adds)
         && one.limits == other.limits
         && one.rules == other.rules
 }
@@ -118,6 +148,7 @@ impl PartialEq for Permissions {
     fn eq(&self, other: &Self) -> bool {
         let mut pairs = self.roles.iter().zip(other.roles.iter());
         self.defaults == other.defaults
+            && self.is_narrowed == other.is_narrowed
             && self.roles.len() == other.roles.len()
             && pairs.all(|(a, b)| Arc::ptr_eq(a, b) || (a.name == b.name && decide_alike(a, b)))
     }
@@ -126,10 +157,13 @@ impl PartialEq for Permissions {
 impl Permissions {
     pub(super) fn new<'a>(
         roles: impl Iterator<Item = &'a Arc<Role>>,
-        policy: &v1::AccountPolicy,
+        state: &State,
     ) -> Permissions {
+        let roles: Arc<[Arc<Role>]> = roles.cloned().collect();
+        let policy = &state.policy;
         Permissions {
-            roles: roles.cloned().collect(),
+            is_narrowed: !state.is_held_back && roles.iter().any(|role| role.narrowing.is_some()),
+            roles,
             defaults: Defaults {
                 publish: policy.allows_publish,
                 receive: !policy.denies_receive,
@@ -176,23 +210,47 @@ impl Permissions {
             }
         }
         let allows = default && !topic.starts_with(CONTROL);
+        if allows
+            && self.is_narrowed
+            && pattern == RuleKind::Receive
+            && let Some(denial) = self.narrowed(who, topic)
+        {
+            return denial;
+        }
         Decision::Default { allows }
+    }
+
+    /// The denial of a topic that a narrowed grant to subscribe has, unless a grant that is not narrowed has it, too.
+    fn narrowed(&self, who: Names<'_>, topic: &str) -> Option<Decision<'_>> {
+        let (role, grant) = self.roles.iter().find_map(|role| {
+            role.narrowing.as_ref()?;
+            let grant = first_grant(role, who, topic, |grant| is_narrowed(role, grant, who))?;
+            Some((role.name.as_str(), grant))
+        })?;
+        let is_granted_whole = self.roles.iter().any(|role| {
+            first_grant(role, who, topic, |grant| !is_narrowed(role, grant, who)).is_some()
+        });
+        (!is_granted_whole).then_some(Decision::Narrowed { role, grant })
+    }
+
+    /// The names of the roles that narrow a grant to subscribe. Their rules do not tell that by themselves.
+    pub fn narrowing_roles(&self) -> impl Iterator<Item = &str> {
+        let roles = self.roles.iter();
+        let narrowing = roles.filter(|role| self.is_narrowed && role.narrowing.is_some());
+        narrowing.map(|role| role.name.as_str())
     }
 
     /// Whether a delivery outside `$CONTROL` can be denied.
     pub fn restricts_receiving(&self) -> bool {
-        !self.defaults.receive || self.roles.iter().any(|role| role.denies_some_receiving)
+        !self.defaults.receive
+            || self.is_narrowed
+            || self.roles.iter().any(|role| role.denies_some_receiving)
     }
 
     /// `false` if the user may subscribe to none of the topics that the filter matches.
     pub fn may_subscribe_within(&self, who: Names<'_>, filter: &str) -> bool {
         let overlaps = |rule: &v1::RoleRule| {
-            let levels = rule.topic.split('/').map(|level| match level {
-                "%u" => who.user_name,
-                "%c" => who.client_id,
-                text => text,
-            });
-            [&Vec::from_iter(levels).join("/"), &rule.topic]
+            [&who.fill(&rule.topic), &rule.topic]
                 .iter()
                 .any(|it| topic::overlaps(it, filter))
         };
@@ -248,6 +306,7 @@ impl Permissions {
             fill(&mut limits.queue_bytes, &next.queue_bytes);
             fill(&mut limits.retained_bytes, &next.retained_bytes);
             fill(&mut limits.topic_prefix, &next.topic_prefix);
+            fill(&mut limits.client_id_prefix, &next.client_id_prefix);
             fill(&mut limits.subscriptions, &next.subscriptions);
             fill(&mut limits.offline_sessions, &next.offline_sessions);
             fill(&mut limits.delayed_messages, &next.delayed_messages);
@@ -256,6 +315,29 @@ impl Permissions {
         }
         limits
     }
+}
+
+fn is_narrowed(role: &Role, grant: &v1::RoleRule, who: Names<'_>) -> bool {
+    let narrowing = role.narrowing.as_ref();
+    narrowing.is_some_and(|narrowing| narrowing.narrows(&role.rules, grant, who))
+}
+
+/// The first grant to subscribe that has this topic name, and passes the test.
+fn first_grant<'r>(
+    role: &'r Role,
+    who: Names<'_>,
+    topic: &str,
+    test: impl Fn(&v1::RoleRule) -> bool,
+) -> Option<&'r v1::RoleRule> {
+    let name = || is_plain(who, topic).then_some(topic);
+    let literal = role.first_rule(RuleKind::SubscribeLiteral, name, |rule| {
+        rule.allow && topic::matches(&rule.topic, topic) && test(rule)
+    });
+    literal.or_else(|| {
+        role.first_rule(RuleKind::SubscribePattern, name, |rule| {
+            rule.allow && covers(rule, who, topic) && test(rule)
+        })
+    })
 }
 
 /// Describes the denials of a role that can never decide, because an earlier rule allows all their topics.

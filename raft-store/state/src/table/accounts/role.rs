@@ -5,6 +5,8 @@ use std::ops::Deref;
 use raftmq_mqtt::topic::FilterTree;
 use raftmq_proto::v1::{self, RoleRule, RuleKind};
 
+use super::narrowing::Narrowing;
+
 /// A role with fewer rules is searched faster without an index.
 pub(super) const INDEXED_RULES_MIN: usize = 12;
 
@@ -15,6 +17,8 @@ pub(super) struct Role {
     /// The places of the rules, by their filters. There, `+` stands for each name.
     index: Option<FilterTree<Box<str>, Vec<usize>>>,
     pub denies_some_receiving: bool,
+    /// `None`: no grant to subscribe is narrowed.
+    pub narrowing: Option<Box<Narrowing>>,
     /// Whether a rule for subscribing or receiving has `%u`, or `%c`.
     pub reads_by_user: bool,
     pub reads_by_client: bool,
@@ -36,7 +40,10 @@ impl Role {
             let mut reading = plain.rules.iter().filter(|it| kinds.contains(&it.kind()));
             reading.any(|it| it.topic.split('/').any(|level| level == name))
         };
+        let may_narrow = plain.receiving() != v1::Receiving::Adds;
+        let narrowing = may_narrow.then(|| Narrowing::of(&plain.rules));
         Role {
+            narrowing: narrowing.flatten().map(Box::new),
             reads_by_user: reads_by("%u"),
             reads_by_client: reads_by("%c"),
             denies_some_receiving: rules.any(|it| it.kind() == RuleKind::Receive && !it.allow),
@@ -68,7 +75,7 @@ impl Role {
 }
 
 /// A level that stands for a name matches at most the levels that `+` matches.
-fn with_wildcards_for_names(filter: &str) -> String {
+pub(super) fn with_wildcards_for_names(filter: &str) -> String {
     let levels = filter
         .split('/')
         .map(|it| if is_name(it) { "+" } else { it });

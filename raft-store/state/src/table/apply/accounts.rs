@@ -5,14 +5,57 @@ use std::sync::Arc;
 
 use raftmq_proto::v1;
 
-use super::super::accounts::{AccountRefusal, Effects};
-use super::super::{EndReason, Epoch, Outcome, Refusal, Restored, Session, TableEvent};
+use super::super::accounts::{AccountRefusal, Claimer, Concerned, Effects};
+use super::super::{EndReason, Epoch, Outcome, Refusal, Restored, Session, Table, TableEvent};
 use super::{Attributes, Run};
 
 /// The steps of a slice that the change of a user takes.
 const USER_STEPS: usize = 4;
 
+impl Table {
+    /// Whether a user of the table ends the session of another user by its claim. It does if the accounts no longer let
+    /// that one have the identifier. Until then the session stays, so that a mistyped binding or prefix deletes nothing.
+    pub fn evicts_squatter(&self, claimer: Claimer<'_>) -> bool {
+        let is_squatting = |session: &Session| {
+            let holder = Claimer {
+                client_id: claimer.client_id,
+                user_name: session.user_name(),
+                is_table_user: session.is_of_table_user(),
+            };
+            holder.user_name != claimer.user_name && self.accounts.check_client_id(holder).is_err()
+        };
+        claimer.is_table_user && self.session(claimer.client_id).is_some_and(is_squatting)
+    }
+}
+
+fn claimer_of(op: &v1::ClaimSession) -> Claimer<'_> {
+    let attributes = op.attributes.as_ref();
+    Claimer {
+        client_id: &op.client_id,
+        user_name: attributes.map_or("", |attributes| &attributes.username),
+        is_table_user: attributes.is_some_and(|attributes| attributes.is_table_user),
+    }
+}
+
 impl Run<'_> {
+    pub(super) fn follow_rules_of_accounts(&mut self, epoch: Epoch) {
+        let rules = self.table.rules();
+        if self.table.accounts.follow(rules, epoch.0) {
+            let event = TableEvent::AccountsChanged(Concerned::Everybody);
+            self.applied.events.push(event);
+        }
+    }
+
+    /// The form of a claim that [evicts a squatter](Table::evicts_squatter): it inherits nothing, and so needs no guard.
+    pub(super) fn evicting_claim(&self, op: &v1::ClaimSession) -> Option<v1::ClaimSession> {
+        let evicts = self.table.evicts_squatter(claimer_of(op));
+        evicts.then(|| v1::ClaimSession {
+            clean_start: true,
+            user_guard: None,
+            ..op.clone()
+        })
+    }
+
     pub(super) fn change_accounts(&mut self, epoch: Epoch, op: &v1::ChangeAccounts) -> Outcome {
         let rules = self.table.rules();
         match self.table.accounts.change(op, epoch.0, rules) {
@@ -45,9 +88,9 @@ impl Run<'_> {
     /// A node checks a login before it proposes the claim. The accounts may have changed in between.
     pub(super) fn check_login(&self, op: &v1::ClaimSession) -> Result<(), Refusal> {
         let accounts = &self.table.accounts;
-        let attributes = op.attributes.as_ref();
-        let (name, is_table_user) =
-            attributes.map_or(("", false), |it| (it.username.as_str(), it.is_table_user));
+        let claimer = claimer_of(op);
+        let name = claimer.user_name;
+        let is_table_user = claimer.is_table_user;
         if accounts.version() == 0 && !is_table_user {
             return Ok(());
         }
@@ -66,8 +109,12 @@ impl Run<'_> {
         if !is_current {
             return Err(Refusal::LoginOutdated);
         }
+        accounts
+            .check_client_id(claimer)
+            .map_err(Refusal::ClientId)?;
         let known = self.table.sessions.get(&op.client_id);
-        let known = known.filter(|session| session.is_of_table_user());
+        let known = known
+            .filter(|session| session.is_of_table_user() && !self.table.evicts_squatter(claimer));
         if known.is_some_and(|session| session.is_of_other_user(name, op.now_ms)) {
             return Err(Refusal::OtherUser);
         }

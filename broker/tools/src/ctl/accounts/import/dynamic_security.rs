@@ -13,6 +13,8 @@ use crate::{
     ctl::{habits, output::name},
 };
 use raftmq_plugins::passwords::check_hash;
+use raftmq_proto::v1::{RoleRule, RuleKind};
+use raftmq_store::table::accounts::has_narrowed_grants;
 use serde::Deserialize;
 use serde_json::{Value, json, value::RawValue};
 use std::collections::{HashMap, HashSet};
@@ -173,11 +175,28 @@ fn links(
     links
 }
 
+/// The rule as the cluster stores it, if it is about subscribing or receiving.
+fn reading_rule(action: &str, topic: &str, allow: bool) -> Option<RoleRule> {
+    let kind = match action {
+        "receive" => RuleKind::Receive,
+        "subscribe" => RuleKind::SubscribePattern,
+        "subscribe_literal" => RuleKind::SubscribeLiteral,
+        _ => return None,
+    };
+    Some(RoleRule {
+        kind: kind.into(),
+        topic: topic.to_owned(),
+        allow,
+        priority: 0,
+    })
+}
+
 fn add_role(role: &Role, origin: Origin, version: Version, catalog: &mut Catalog) {
     let told = |text: String| format!("role {}: {text}", name(&role.rolename));
     let mut ranked: Vec<_> = role.acls.iter().collect();
     ranked.sort_by_key(|acl| std::cmp::Reverse(acl.priority));
     let (mut rules, mut seen) = (Vec::new(), HashSet::new());
+    let mut reading = Vec::new();
     for acl in ranked {
         let action = match acl.acltype.to_ascii_lowercase().as_str() {
             "publishclientsend" => "publish",
@@ -217,10 +236,15 @@ fn add_role(role: &Role, origin: Origin, version: Version, catalog: &mut Catalog
             catalog.findings.warning(origin, told(why));
         } else if seen.insert((action, &acl.topic)) {
             rules.push(json!({"action": action, "topic": acl.topic, "allow": acl.allow, "priority": acl.priority}));
+            reading.extend(reading_rule(action, &acl.topic, acl.allow));
         }
     }
     let mut fields = texts(&role.textname, &role.textdescription);
     fields["rules"] = rules.into();
+    // In mosquitto, a grant to receive narrows nothing.
+    if has_narrowed_grants(&reading) {
+        fields["narrow_subscriptions"] = false.into();
+    }
     fields["allow_wildcards"] = role.allowwildcardsubs.unwrap_or(true).into();
     catalog.roles.push(Object {
         origin,
