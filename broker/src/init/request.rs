@@ -39,7 +39,7 @@ pub struct Request {
     #[arg(long, value_name = "NAME", requires = "shared_address", value_parser = word)]
     pub(super) interface: Option<String>,
     /// Has no effect: every cluster requires logins
-    #[arg(long = "require-login", hide = true)]
+    #[arg(long = "require-login")]
     _require_login: bool,
     #[command(flatten)]
     pub(super) lifetime: Lifetime,
