@@ -35,7 +35,7 @@ function flowOf(reading, own) {
 
 async function read() {
   const items = (/** @type {string} */ path) => ask(path).then(({ body }) => /** @type {any[]} */ (body.items));
-  // Connectors need a full token, which an open API lacks, too.
+  // Connectors need a full token, which another machine lacks in an open API, too.
   const unlessForbidden = (/** @type {import("./api.js").ApiError} */ error) => (error.status === 403 ? [] : Promise.reject(error));
   const [streams, connectors] = await Promise.all([items("/streams"), document.body.classList.contains("read-only") ? [] : items("/connectors").catch(unlessForbidden)]);
   return [

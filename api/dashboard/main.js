@@ -146,6 +146,15 @@ function learnAccess(known) {
   document.body.classList.toggle("read-only", access === "read-only");
 }
 
+/**
+ * A node without a token gives other machines only the files of this page. Its answer names the remedy.
+ * @param {import("./api.js").ApiError} error
+ */
+function showRefusal(error) {
+  show(beat, badge("idle", "No access"));
+  show(main, h("h1", {}, "No access from this machine"), failure(error), h("p", {}, "Restart the nodes after the change, and reload this page."));
+}
+
 function begin() {
   hasBegun = true;
   const offered = [...VIEWS].filter(([id]) => isOffered(id) && id !== "node");
@@ -174,4 +183,4 @@ whenUnauthorized(askForToken);
 whenAccessKnown(learnAccess);
 addEventListener("unhandledrejection", (event) => main.prepend(failure(event.reason)));
 // Every token may read the index, whose answer names the scope. After a failure, the status bar reports the cause.
-ask("", { patience: 5_000 }).then(begin, begin);
+ask("", { patience: 5_000 }).then(begin, (error) => (error.code === "not_local" ? showRefusal(error) : begin()));

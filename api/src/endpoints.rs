@@ -6,9 +6,10 @@ use axum::http::Method;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{MethodFilter, MethodRouter, on};
 use axum::{Extension, Router};
+use raftmq_api_types::Code;
 
 use crate::api::Api;
-use crate::http::{access, metered, unknown_input};
+use crate::http::{access, metered, monitoring_paths, unknown_input};
 use crate::openapi::{BASE, Endpoint, Operation};
 
 /// Endpoints, served and described.
@@ -72,6 +73,10 @@ impl Endpoints {
     /// Not generic over the handler, because the compiler would make a copy for each endpoint.
     fn add(mut self, mut endpoint: Endpoint, route: MethodRouter<Api>) -> Self {
         endpoint.operation = endpoint.operation.at(endpoint.path);
+        if endpoint.operation.needs_token && !monitoring_paths::contains(&endpoint.route_pattern())
+        {
+            endpoint.operation = endpoint.operation.fails([Code::NotLocal]);
+        }
         if endpoint.method != Method::GET {
             endpoint.operation = endpoint.operation.needs_full_token();
         }

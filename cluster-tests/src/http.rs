@@ -21,6 +21,7 @@ pub struct Http {
     base: String,
     client: Client,
     token: Option<String>,
+    is_from_afar: bool,
 }
 
 /// An HTTP response.
@@ -82,6 +83,7 @@ impl Http {
             base: format!("http://{address}"),
             client: client.build().expect("an HTTP client"),
             token: None,
+            is_from_afar: false,
         }
     }
 
@@ -92,7 +94,19 @@ impl Http {
         self
     }
 
-    fn authorized(&self, request: RequestBuilder) -> RequestBuilder {
+    /// Names a client on another machine in every request, as a proxy does.
+    #[must_use]
+    pub fn as_other_machine(&self) -> Self {
+        Self {
+            is_from_afar: true,
+            ..self.clone()
+        }
+    }
+
+    fn authorized(&self, mut request: RequestBuilder) -> RequestBuilder {
+        if self.is_from_afar {
+            request = request.header("x-forwarded-for", "192.0.2.1");
+        }
         match &self.token {
             Some(token) => request.bearer_auth(token),
             None => request,

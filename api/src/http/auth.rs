@@ -1,5 +1,6 @@
 //! Admits requests and their streams. If there is a token, everything but `/live`, `/ready` and the files of the
-//! dashboard needs one. For the messages of streams, the login of a user can take its place.
+//! dashboard needs one. Otherwise, other machines also get the paths for monitoring, but nothing else. For the messages
+//! of streams, the login of a user can take the place of a token.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -11,11 +12,12 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, stream};
 
-use super::caller::{Caller, Rejection};
+use super::caller::{Caller, Rejection, Sender};
 use super::connection::ClientAddress;
 use super::dashboard_paths;
-use super::{access, login};
+use super::{access, locality, login, monitoring_paths};
 use crate::api::Api;
+use crate::error::ApiError;
 use crate::{http::rate::UNLIMITED, rate::Verdict};
 
 /// Paths for load balancers, which hold no token.
@@ -37,7 +39,12 @@ pub(crate) async fn check(State(api): State<Api>, request: Request, next: Next) 
         return login::serve(api, credentials, from, request, next).await;
     }
     let given = request.headers().get(header::AUTHORIZATION);
-    let identified = Caller::identify(&api, given.map(|value| value.as_bytes()), from);
+    let sender = Sender {
+        address: from,
+        is_local: locality::is_local_request(&request, &api.config()),
+        is_monitoring: monitoring_paths::contains(path),
+    };
+    let identified = Caller::identify(&api, given.map(|value| value.as_bytes()), sender);
     let is_guess = matches!(identified, Err(Rejection::Wrong(_)));
     match api.rate_limits().judge(from, Instant::now(), || !is_guess) {
         Ok(Verdict::Granted | Verdict::Wrong) => {}
@@ -48,7 +55,7 @@ pub(crate) async fn check(State(api): State<Api>, request: Request, next: Next) 
     }
     let caller = match identified {
         Ok(caller) => caller,
-        Err(Rejection::Wrong(error) | Rejection::Undecided(error)) => return error.into_response(),
+        Err(rejection) => return ApiError::from(rejection).into_response(),
     };
     if !request.method().is_safe()
         && let Err(error) = caller.may_change_the_node(&api)

@@ -1,4 +1,5 @@
 //! Identifies the caller of a request by its bearer token (RFC 6750 §2.1): a configured one, or one of the table.
+//! While there is no token, only callers on this machine are admitted.
 
 use std::hint::black_box;
 use std::net::IpAddr;
@@ -21,6 +22,20 @@ const NO_TOKEN: &str = "(no token)";
 
 const SCHEME: &[u8] = b"Bearer ";
 
+const NOT_LOCAL: &str = "This node has no token, so its API serves only its own machine. Set http.bearer_token \
+    (RAFTMQ_HTTP_BEARER_TOKEN) on every node, and send that token. Or give everybody who reaches this port full access: \
+    http.allow_without_token = true (RAFTMQ_HTTP_ALLOW_WITHOUT_TOKEN=true).";
+
+/// The facts about a request that decide while there is no token.
+#[derive(Clone, Copy)]
+pub(super) struct Sender {
+    pub address: IpAddr,
+    /// Whether the request has begun on this machine.
+    pub is_local: bool,
+    /// Whether it asks for Prometheus' metrics or for a health check.
+    pub is_monitoring: bool,
+}
+
 /// The admitted sender of a request.
 #[derive(Clone)]
 pub(crate) struct Caller {
@@ -29,7 +44,7 @@ pub(crate) struct Caller {
     has_token: bool,
     /// The value of `Authorization`.
     header: Option<Vec<u8>>,
-    from: IpAddr,
+    sender: Sender,
 }
 
 /// Why a sender is not admitted.
@@ -38,24 +53,34 @@ pub(super) enum Rejection {
     Wrong(ApiError),
     /// This node cannot tell whether the sender may use the API.
     Undecided(ApiError),
+    /// The API has no token, so no guess can admit the sender.
+    Closed(ApiError),
+}
+
+impl From<Rejection> for ApiError {
+    fn from(rejection: Rejection) -> ApiError {
+        let (Rejection::Wrong(error) | Rejection::Undecided(error) | Rejection::Closed(error)) =
+            rejection;
+        error
+    }
 }
 
 impl Caller {
     pub(super) fn identify(
         api: &Api,
         header: Option<&[u8]>,
-        from: IpAddr,
+        sender: Sender,
     ) -> Result<Caller, Rejection> {
         let (config, given) = (api.config(), header.and_then(token_in));
         let caller = |access, name: &str, has_token| Caller {
             access,
             author: Author {
                 by: name.to_owned(),
-                from: from.to_canonical().to_string(),
+                from: sender.address.to_canonical().to_string(),
             },
             has_token,
             header: header.map(<[u8]>::to_vec),
-            from,
+            sender,
         };
         let is = |token: &Option<String>| {
             let both = given.zip(token.as_deref());
@@ -87,16 +112,29 @@ impl Caller {
             {
                 Err(Rejection::Undecided(undecided(api)))
             }
-            (None, _) => Ok(caller(Access::Full, NO_TOKEN, false)),
+            // Behind a local proxy, each stranger would be local. The metrics stay open for the alert.
+            (None, _)
+                if !sender.is_monitoring
+                    && let Some(why) = api.replicated().lost_token() =>
+            {
+                Err(Rejection::Closed(ApiError::new(Code::Forbidden, why)))
+            }
+            (None, _) if sender.is_local || config.allows_without_token => {
+                Ok(caller(Access::Full, NO_TOKEN, false))
+            }
+            (None, _) if sender.is_monitoring => Ok(caller(Access::ReadOnly, NO_TOKEN, false)),
+            // The cluster that this node will join may have the token.
+            (None, _) if given.is_some() && knowledge == TokenKnowledge::Absent => {
+                Err(Rejection::Undecided(undecided(api)))
+            }
+            (None, _) => Err(Rejection::Closed(ApiError::new(Code::NotLocal, NOT_LOCAL))),
         }
     }
 
     /// Checks again, because a token can be revoked, and the API closed, while a request lasts.
     pub(crate) fn confirm(&self, api: &Api) -> Result<(), ApiError> {
-        match Caller::identify(api, self.header.as_deref(), self.from) {
-            Ok(_) => Ok(()),
-            Err(Rejection::Wrong(error) | Rejection::Undecided(error)) => Err(error),
-        }
+        Caller::identify(api, self.header.as_deref(), self.sender)?;
+        Ok(())
     }
 
     /// A node that has not joined yet cannot know whether its cluster has tokens. A change would outlast the joining.
@@ -107,31 +145,25 @@ impl Caller {
         }
     }
 
-    /// Without a token, only a caller on this machine may change accounts or see their hashes.
-    pub(crate) fn may_manage_accounts(&self, api: &Api) -> Result<(), ApiError> {
-        if self.is_trusted(api) {
-            return Ok(());
-        }
-        let message = "Other machines can reach this API without a token, so it manages no accounts and no tokens, \
-            and backups with accounts or connectors are refused. Set http.bearer_token on every node, or listen on \
-            this machine alone (http.addr = \"127.0.0.1:6060\") and create a token there.";
-        Err(ApiError::new(Code::Forbidden, message))
+    /// Even in an API that is open to all, only a caller on this machine may change accounts or see their hashes.
+    pub(crate) fn may_manage_accounts(&self) -> Result<(), ApiError> {
+        self.may_manage("accounts and tokens")
     }
 
     /// The same for connectors, which send messages and the node's files to any server.
-    pub(crate) fn may_manage_connectors(&self, api: &Api) -> Result<(), ApiError> {
-        if self.is_trusted(api) {
-            return Ok(());
-        }
-        let message = "Other machines can reach this API without a token, so it manages no connectors, and backups \
-            with connectors are refused. Set http.bearer_token on every node, or listen on this machine alone \
-            (http.addr = \"127.0.0.1:6060\").";
-        Err(ApiError::new(Code::Forbidden, message))
+    pub(crate) fn may_manage_connectors(&self) -> Result<(), ApiError> {
+        self.may_manage("connectors")
     }
 
-    fn is_trusted(&self, api: &Api) -> bool {
-        self.has_token
-            || (api.config().listens_on_loopback && self.from.to_canonical().is_loopback())
+    fn may_manage(&self, subject: &str) -> Result<(), ApiError> {
+        if self.has_token || self.sender.is_local {
+            return Ok(());
+        }
+        let message = format!(
+            "Another machine needs a token for {subject}, and for backups that hold them. Set http.bearer_token on \
+             every node, or ask on the node's own machine."
+        );
+        Err(ApiError::new(Code::Forbidden, message))
     }
 }
 

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use super::client_address::client_address;
 use super::foreign_pages::Port;
 use super::head;
+use super::locality::Hops;
 use super::metered::{self, Metered};
 use super::places::Place;
 use super::priority::Priority;
@@ -43,8 +44,8 @@ const HEADER_TIMEOUT: &str = concat!(
 pub(crate) struct ClientAddress(IpAddr);
 
 impl ClientAddress {
-    /// Every connection tags its requests with the address. An untagged request did not come through a socket and
-    /// counts as local.
+    /// Every connection tags its requests with the address. An untagged request did not come through a socket, and
+    /// gets the loopback address.
     pub(crate) fn of(request: &Request, api: &Api) -> IpAddr {
         let marked = request.extensions().get::<Self>();
         let socket = marked.map_or(Ipv4Addr::LOCALHOST.into(), |Self(address)| *address);
@@ -55,6 +56,7 @@ impl ClientAddress {
 /// The server's knowledge of an accepted connection.
 pub(crate) struct Accepted {
     pub(super) from: SocketAddr,
+    pub(super) hops: Hops,
     pub(super) port: Port,
     pub(super) place: Arc<Place>,
     pub(super) priority: Priority,
@@ -72,6 +74,7 @@ pub(crate) async fn run<S>(
 {
     let Accepted {
         from,
+        hops,
         port,
         place,
         priority,
@@ -85,6 +88,7 @@ pub(crate) async fn run<S>(
         let (mut request, place) = (request.map(Body::new), place.clone());
         place.begin_request();
         request.extensions_mut().insert(address);
+        request.extensions_mut().insert(hops);
         request.extensions_mut().insert(port);
         request.extensions_mut().insert(place.clone());
         let is_health_check = UNLIMITED.contains(&request.uri().path());

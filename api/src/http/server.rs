@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +22,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::connection::{self, Accepted};
 use super::foreign_pages::Port;
+use super::locality::Hops;
 use super::places::Places;
 use super::priority::Priority;
 use super::proxy_header;
@@ -80,8 +81,15 @@ pub(crate) async fn serve(
             };
             drop(room);
             let priority = Priority::normal();
+            let called = stream.local_addr().map(|own| own.ip());
+            let hops = Hops {
+                peer: from.ip(),
+                called: called.unwrap_or(Ipv4Addr::LOCALHOST.into()),
+                proxied: None,
+            };
             let accepted = Accepted {
                 from,
+                hops,
                 port,
                 place,
                 priority: priority.clone(),
@@ -186,14 +194,17 @@ impl Server {
         let from = accepted.from;
         // A proxy may pass on any host name.
         accepted.port = match accepted.port {
-            Port::Loopback if self.is_proxy(from) => Port::Network,
+            Port::Loopback if config.trusts_proxy(from.ip()) => Port::Network,
             port => port,
         };
         let serving = async {
             let Some(from) = self.client(&mut stream, from, stopped.clone()).await else {
                 return;
             };
-            accepted.from = from;
+            if from != accepted.from {
+                accepted.hops.proxied = Some(from.ip());
+                accepted.from = from;
+            }
             match &self.tls {
                 None => connection::run(stream, accepted, router, config, stopped).await,
                 Some(tls) => {
@@ -211,11 +222,6 @@ impl Server {
         }
     }
 
-    fn is_proxy(&self, from: SocketAddr) -> bool {
-        let (address, mut trusted) = (from.ip().to_canonical(), self.config.proxy_trusted.iter());
-        trusted.any(|network| network.contains(&address))
-    }
-
     /// The client's address, which a trusted proxy may name in a PROXY header; `None` if that is invalid or late.
     async fn client(
         &self,
@@ -223,7 +229,7 @@ impl Server {
         from: SocketAddr,
         mut stopped: watch::Receiver<bool>,
     ) -> Option<SocketAddr> {
-        if !self.is_proxy(from) {
+        if !self.config.trusts_proxy(from.ip()) {
             return Some(from);
         }
         let taken = tokio::select! {

@@ -22,10 +22,11 @@ const ABOUT: &str = "Every node answers for the whole cluster. Path segments are
     `code` and status. A node that does not answer never makes an answer silently shorter: arrays have a row \
     with `error` for it, other answers the header X-Unreachable-Nodes.";
 
-const TOKEN: &str = "The setting http.bearer_token, or a token from /accounts/tokens. Where there is neither, no \
-    token is needed. Operations that do not list the status 403 also accept a read-only token, such as the setting \
-    http.read_only_token. A token with the scope accounts reaches this document, /api/v1, and /accounts apart from \
-    its tokens; everywhere else it gets 403.";
+const TOKEN: &str = "The setting http.bearer_token, or a token from /accounts/tokens. Where there is neither, callers \
+    on the node's machine need no token. Other machines then get only the operations that do not list the code \
+    not_local, unless http.allow_without_token is set. Operations that do not list the code forbidden also accept a \
+    read-only token, such as the setting http.read_only_token. A token with the scope accounts reaches this document, \
+    /api/v1, and /accounts apart from its tokens; everywhere else it gets 403.";
 const USER: &str = "The MQTT user name and password of a reader of a stream. Its access rules apply to each message.";
 
 /// Separate generators, because a field that is optional in a request is always present in a response.

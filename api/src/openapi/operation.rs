@@ -130,7 +130,7 @@ pub(crate) struct Operation {
     pub(super) unavailable: Option<Shape>,
     pub(super) headers: BTreeSet<Header>,
     pub(super) codes: BTreeSet<Code>,
-    pub(super) needs_token: bool,
+    pub(crate) needs_token: bool,
     pub(crate) admitted: Admitted,
 }
 

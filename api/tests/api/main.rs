@@ -27,6 +27,7 @@ mod monitoring;
 mod mqtt;
 mod offlines;
 mod openapi;
+mod other_machines;
 mod paging;
 mod peers;
 mod plugins;

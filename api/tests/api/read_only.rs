@@ -49,7 +49,9 @@ async fn the_read_only_token_reads_and_is_refused_where_the_document_says_so() {
         let id = operation["operationId"].as_str().unwrap();
         let is_forbidden = method != "get" || CONFIDENTIAL.contains(&id);
         assert_eq!(
-            operation["responses"]["403"].is_object(),
+            operation["responses"]["403"]
+                .to_string()
+                .contains("forbidden"),
             is_forbidden,
             "{id}"
         );

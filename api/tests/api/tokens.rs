@@ -194,26 +194,22 @@ async fn a_node_with_an_empty_table_is_open_only_if_its_cluster_had_no_tokens() 
 #[tokio::test]
 async fn without_a_token_only_a_caller_on_this_machine_changes_accounts() {
     let contract = Contract::read(&Setup::default().start().await).await;
-    let mut on_the_network = Setup::default();
-    on_the_network.config.listens_on_loopback = false;
-    let mut behind_a_proxy = Setup::default();
-    behind_a_proxy.config.proxy_trusted = vec!["127.0.0.0/8".parse().unwrap()];
-    for setup in [on_the_network, behind_a_proxy] {
-        let world = setup.start().await;
-        for (path, method, _) in all(&contract.document) {
-            if path.starts_with("/api/v1/accounts") && method != "get" {
-                let url = format!("{}{}", world.base, path.replace(['{', '}'], ""));
-                let request = world
-                    .http
-                    .request(method.to_uppercase().parse().unwrap(), url);
-                let reply = world
-                    .send(request.header("x-forwarded-for", "192.0.2.1"))
-                    .await;
-                assert!(
-                    reply.status == 403 && reply.body.contains("http.bearer_token"),
-                    "{method} {path}"
-                );
-            }
+    let mut setup = Setup::default();
+    setup.config.listens_on_loopback = false;
+    setup.config.allows_without_token = true;
+    let world = setup.start().await;
+    for (path, method, _) in all(&contract.document) {
+        if path.starts_with("/api/v1/accounts") && method != "get" {
+            let url = format!("{}{}", world.base, path.replace(['{', '}'], ""));
+            let method: reqwest::Method = method.to_uppercase().parse().unwrap();
+            let request = || world.http.request(method.clone(), &url);
+            assert_ne!(world.send(request()).await.status, 403, "{method} {path}");
+            let from_afar = request().header("x-forwarded-for", "192.0.2.1");
+            let reply = world.send(from_afar).await;
+            assert!(
+                reply.status == 403 && reply.body.contains("accounts and tokens"),
+                "{method} {path}"
+            );
         }
     }
 }

@@ -82,9 +82,11 @@ codes! {
     }
     FORBIDDEN {
         /// The token's scope does not cover the request. Or there is no token, and the request may come from a foreign
-        /// web page, or concerns accounts or connectors while other machines can reach the API. Or a user may not
-        /// read the stream.
+        /// web page, or comes from another machine and concerns accounts or connectors. Or a user may not read the
+        /// stream.
         Forbidden = "forbidden",
+        /// The API has no token, and the request comes from another machine. See http.allow_without_token.
+        NotLocal = "not_local",
     }
     NOT_FOUND {
         /// There is no such path.

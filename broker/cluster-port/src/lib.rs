@@ -9,7 +9,6 @@
 //! | `connection`, `link_stream` | the stream that results, for gRPC or for a link |
 //! | `http2` | its windows and pings |
 //! | `memory` | both ends in a simulation |
-//! | `remote_peers` | the warning about plain traffic between machines |
 
 #![cfg_attr(
     test,
@@ -25,7 +24,6 @@ mod http2;
 mod layered_dialer;
 mod link_stream;
 mod memory;
-mod remote_peers;
 mod verifier;
 
 #[cfg(test)]
@@ -38,7 +36,6 @@ use raftmq_config::{Config, Peer};
 use raftmq_platform::net::Network;
 use raftmq_store::Dialer;
 use raftmq_tls::TlsError;
-use remote_peers::RemotePeers;
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 use tokio::{net::TcpListener, sync::mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -59,8 +56,6 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct ClusterPort {
     /// `None`: TLS is off.
     pub tls: Option<Arc<Credentials>>,
-    /// The members on other machines. Stays empty with TLS.
-    pub remote_peers: RemotePeers,
     /// Resolves the peers' names.
     pub address_book: AddressBook,
     /// Replaces TCP in a simulation.
@@ -74,7 +69,6 @@ impl ClusterPort {
     pub fn new(config: &Config) -> Result<ClusterPort, TlsError> {
         Ok(ClusterPort {
             tls: Credentials::open(config)?.map(Arc::new),
-            remote_peers: RemotePeers::default(),
             address_book: AddressBook::default(),
             network: None,
             node_id: config.node.id,
@@ -161,9 +155,6 @@ impl ClusterPort {
         loop {
             if self.network.is_none() {
                 self.address_book.follow(self.others(members()).values());
-            }
-            if self.tls.is_none() && self.network.is_none() {
-                self.remote_peers.update(self.others(members())).await;
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
         }

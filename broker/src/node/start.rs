@@ -71,7 +71,9 @@ impl Node {
         let engine = lifecycle.engine().clone();
         raftmq_plugins::passwords::limit_memory(&engine.budget);
         raftmq_plugins::reserve_for_web_hook(&engine.budget);
-        plugins.forget_overruled().map_err(StartError::Plugins)?;
+        plugins
+            .forget_overruled()
+            .map_err(StartError::PluginLoads)?;
         // Queued messages that version 0.1.0 left on this node. `raftmq_legacy::run` imports them.
         let journal = raftmq_legacy::load(&config.node.data_dir, engine.store.identity()).await?;
         let plugins = Arc::new(plugins);

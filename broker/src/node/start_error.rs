@@ -7,6 +7,11 @@ use raftmq_store::OpenError;
 use raftmq_tls::TlsError;
 use std::{io, net::SocketAddr};
 
+const EXPOSED_CLUSTER_PORT: &str = "\
+Everybody who reaches it could read messages and change the cluster.
+  Make certificates, and add the settings that this prints: raftmq cluster-ca --out DIR
+  Or, if only the nodes can reach the port, set: rpc.tls_required = false (RAFTMQ_RPC_TLS_REQUIRED=false)";
+
 /// The reason why a node does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -34,6 +39,9 @@ pub enum StartError {
     /// A plugin's file or name is invalid.
     #[error("the plugins cannot start (plugins.dir, plugins.default_startups):\n  {0}")]
     Plugins(String),
+    /// The file with the plugins that were loaded at run time cannot be written.
+    #[error("the plugins cannot start: {0}")]
+    PluginLoads(String),
     /// The certificate or key of the HTTP API is unusable.
     #[error("the HTTP API cannot speak TLS (http.tls_certificate, http.tls_key): {0}")]
     Tls(#[from] TlsError),
@@ -45,6 +53,9 @@ pub enum StartError {
         "the port for other nodes cannot speak TLS (rpc.tls_certificate, rpc.tls_key, rpc.tls_ca): {0}"
     )]
     ClusterTls(TlsError),
+    /// The port for other nodes would listen on this address, beyond loopback, without TLS.
+    #[error("the port for other nodes would listen on {0} without TLS. {EXPOSED_CLUSTER_PORT}")]
+    ExposedClusterPort(SocketAddr),
     /// A listener's address or path cannot be opened.
     #[error("cannot listen on {address} for MQTT (listener.{name}): {error}{}", advice(.error, "its setting"))]
     Listener {
@@ -75,6 +86,16 @@ impl StartError {
         match <[StartError; 1]>::try_from(found) {
             Ok([one]) => one,
             Err(found) => StartError::Several(found),
+        }
+    }
+
+    /// Whether settings or plugin files that would leave the node unsafe, or are wrong, keep it from starting. The program
+    /// then exits with 2, and systemd does not try again.
+    pub fn is_wrong_configuration(&self) -> bool {
+        match self {
+            StartError::ExposedClusterPort(_) | StartError::Plugins(_) => true,
+            StartError::Several(errors) => errors.iter().any(StartError::is_wrong_configuration),
+            _ => false,
         }
     }
 

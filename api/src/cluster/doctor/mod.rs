@@ -14,7 +14,6 @@ mod connections;
 mod connectors;
 mod denials;
 mod disks;
-mod exposure;
 mod flushes;
 mod lag;
 mod lines;
@@ -122,7 +121,7 @@ const OF_MEMBERS: [Rule; 18] = [
 ];
 
 /// Rules about single nodes and their clients.
-const OF_NODES: [Rule; 18] = [
+const OF_NODES: [Rule; 17] = [
     opened::findings,
     flushes::findings,
     plugin_notices::findings,
@@ -135,7 +134,6 @@ const OF_NODES: [Rule; 18] = [
     queues::findings,
     memory::findings,
     backlog::findings,
-    exposure::findings,
     connections::findings,
     storms::findings,
     balance::findings,
@@ -158,7 +156,7 @@ pub(crate) fn diagnose(evidence: &Evidence) -> Vec<Finding> {
                 nodes: vec![node.clone()],
                 tables: evidence.tables.clone(),
                 queues: None,
-                logins: evidence.logins,
+                logins: evidence.logins.clone(),
                 uneven_for: evidence.uneven_for,
                 streams: None,
                 connectors: Vec::new(),

@@ -43,8 +43,6 @@ pub(crate) enum Remedy<'a> {
     FinishUpgrade,
     /// Restart the nodes that still run with older settings.
     FinishRollout,
-    SetHttpToken,
-    EnableClusterTls,
     RequireClusterTls,
     RaiseConnectionLimit,
     FreeDisk(u64),

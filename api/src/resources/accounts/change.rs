@@ -29,7 +29,7 @@ impl FromRequestParts<Api> for Manager {
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
         let caller = parts.extensions.get::<Caller>().cloned();
         let caller = caller.ok_or_else(|| ApiError::internal("the request has no caller"))?;
-        caller.may_manage_accounts(api)?;
+        caller.may_manage_accounts()?;
         let api = api.clone();
         Ok(Manager { api, caller })
     }

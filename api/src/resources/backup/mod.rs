@@ -99,10 +99,10 @@ async fn export(
 
 fn may_export(api: &Api, caller: &Caller) -> Result<(), ApiError> {
     if !api.replicated().accounts().is_empty() {
-        caller.may_manage_accounts(api)?;
+        caller.may_manage_accounts()?;
     }
     if !api.replicated().connectors().all().is_empty() {
-        caller.may_manage_connectors(api)?;
+        caller.may_manage_connectors()?;
     }
     Ok(())
 }
@@ -122,7 +122,7 @@ async fn import(
     let _turn = IMPORTING.acquire().await;
     let (file, expiry) = receive(body, &api).await.map_err(with_advice)?;
     caller.confirm(&api)?;
-    let file = match caller.may_manage_accounts(&api) {
+    let file = match caller.may_manage_accounts() {
         Ok(()) => file,
         Err(refusal) => without_accounts(&api, file).await?.ok_or(refusal)?,
     };

@@ -30,7 +30,7 @@ impl FromRequestParts<Api> for Operator {
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
         let caller = parts.extensions.get::<Caller>().cloned();
         let caller = caller.ok_or_else(|| ApiError::internal("the request has no caller"))?;
-        caller.may_manage_connectors(api)?;
+        caller.may_manage_connectors()?;
         Ok(Operator {
             api: api.clone(),
             caller,

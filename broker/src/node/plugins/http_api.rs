@@ -80,7 +80,7 @@ impl HttpSettings {
     fn check_tokens(&self) -> Result<(), String> {
         let problem = match (&self.token, &self.read_only_token) {
             (None, Some(_)) => {
-                "needs http.bearer_token, too: without it, everybody has full access"
+                "needs http.bearer_token, too: without it, the API checks no token"
             }
             (Some(full), Some(read_only)) if full == read_only => {
                 "must differ from http.bearer_token"

@@ -103,7 +103,7 @@ impl Watching {
         self.server.follow(&self.path()).await
     }
 
-    /// Tries all nodes until one answers. Gives up if the token is refused.
+    /// Tries all nodes until one answers. Gives up if the caller is refused.
     async fn reopen(&mut self) -> Result<Incoming, Failure> {
         loop {
             sleep(PAUSE).await;
@@ -114,7 +114,7 @@ impl Watching {
                 return Ok(incoming);
             }
             if let Ok(reply) = self.server.try_get("").await
-                && reply.status == 401
+                && matches!(reply.status, 401 | 403)
             {
                 return Err(self.server.refusal(&reply));
             }

@@ -1,6 +1,6 @@
 //! The HTTP API of connectors: who may use it, its secrets, and the state that it reports.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 
 use raftmq_cluster_tests::{Cluster, Http, START, Setup, eventually, within};
 use serde_json::{Value, json};
@@ -279,10 +279,11 @@ async fn status_with(address: SocketAddr, lines: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_token_only_programs_of_this_machine_reach_connectors() {
-    let mut cluster = Cluster::start(1).await;
+    let setup = Setup::nodes(1).set("RAFTMQ_HTTP_ALLOW_WITHOUT_TOKEN", "true");
+    let cluster = setup.start().await;
     let (_server, url) = http_target(&cluster).await;
     add_connector(&cluster, hook(&url)).await;
-    let node = cluster.node_mut(1);
+    let node = cluster.node(1);
     let own = node.http_address();
     for (lines, status) in [
         (
@@ -297,23 +298,8 @@ async fn without_a_token_only_programs_of_this_machine_reach_connectors() {
     ] {
         assert_eq!(status_with(own, &lines).await, status, "{lines}");
     }
-    node.sigterm_and_wait(START).await;
 
-    let free = TcpListener::bind("0.0.0.0:0")
-        .and_then(|free| free.local_addr())
-        .expect("a port");
-    let (mqtt, rpc, peers) = (node.mqtt(), node.rpc(), node.peers());
-    let arguments = format!(
-        "run --id 1 --mqtt-addr {mqtt} --rpc-addr {rpc} --peers {peers} --http-addr {free} --data-dir"
-    );
-    let data_dir = node.data_dir().display().to_string();
-    node.start_with(&arguments.split(' ').chain([&*data_dir]).collect::<Vec<_>>());
-    let http = Http::new(SocketAddr::from(([127, 0, 0, 1], free.port())));
-    eventually("the node serves", START, async || {
-        let answer = http.try_get("/ready").await?;
-        (answer.status == 200).then_some(()).ok_or(answer.body)
-    })
-    .await;
+    let http = node.http().as_other_machine();
     for refused in [
         http.get(CONNECTORS).await,
         http.post(CONNECTORS, &hook(&url)).await,

@@ -115,30 +115,6 @@ async fn a_node_of_another_version_is_found() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_api_on_all_interfaces_without_a_token_is_found() {
-    let mut cluster = Setup::nodes(3).build();
-    cluster.node_mut(1).start();
-    cluster.node_mut(3).start();
-    let node = cluster.node_mut(2);
-    node.set("RAFTMQ_MQTT_ADDR", &node.mqtt().to_string());
-    node.set("RAFTMQ_RPC_ADDR", &node.rpc().to_string());
-    node.set("RAFTMQ_HTTP_ADDR", "0.0.0.0:0");
-    let (peers, data) = (
-        node.peers().to_owned(),
-        node.data_dir().display().to_string(),
-    );
-    node.start_with(&["run", "--id", "2", "--peers", &peers, "--data-dir", &data]);
-    let found = advised(
-        &cluster,
-        1,
-        "http_without_token",
-        "RAFTMQ_HTTP_BEARER_TOKEN",
-    )
-    .await;
-    assert_eq!(found["node_id"], 2, "{found}");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_near_its_connection_limit_is_found() {
     let setup = Setup::nodes(1).set("RAFTMQ_MQTT_MAX_CONNECTIONS", "5");
     let cluster = setup.start().await;

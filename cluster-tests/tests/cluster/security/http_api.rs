@@ -4,7 +4,9 @@ mod read_only;
 mod secrets;
 mod tls;
 
-use raftmq_cluster_tests::{Cluster, Http, SOON, START, Setup, eventually};
+use raftmq_cluster_tests::{Cluster, Http, SOON, Setup, eventually};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 /// A cluster of one that asks for this token.
 async fn guarded(settings: &[(&str, &str)]) -> Cluster {
@@ -71,37 +73,30 @@ async fn a_caller_above_the_rate_limit_is_refused_and_may_retry_later() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_warns_at_its_start_when_everybody_may_use_its_api() {
-    let warning = "the HTTP API asks for no token";
-    let banner = "WARNING: open to the network and without a token";
-    let mut cluster = Setup::nodes(1).build();
-    let (data, mqtt, rpc) = {
-        let node = cluster.node(1);
-        let data = node.data_dir().display().to_string();
-        (data, node.mqtt().to_string(), node.rpc().to_string())
-    };
-    let mut arguments = vec!["run", "--data-dir", &*data, "--mqtt-addr", &*mqtt];
-    arguments.extend(["--rpc-addr", &*rpc, "--http-addr", "0.0.0.0:0"]);
-    cluster.node_mut(1).start_with(&arguments);
-    let log = eventually("the whole banner", START, async || {
-        let log = cluster.node(1).log_text();
-        if log.contains("  mosquitto_pub ") {
-            Ok(log)
-        } else {
-            Err(log)
-        }
-    })
-    .await;
-    assert_eq!(
-        (log.matches(warning).count(), log.matches(banner).count()),
-        (1, 1),
-        "{log}"
+async fn without_a_token_a_caller_from_another_machine_is_told_the_remedy() {
+    const REMEDY: &str = "http.allow_without_token = true";
+    let setup = Setup::nodes(1).set("RAFTMQ_HTTP_PROXY_TRUSTED", "127.0.0.0/8");
+    let mut cluster = setup.start().await;
+    let afar = cluster.node(1).http().as_other_machine();
+    let refused = afar.get("/api/v1/backup").await;
+    assert!(
+        refused.status == 403 && refused.body.contains(REMEDY),
+        "{refused:?}"
     );
-    assert!(log.contains(" WARN "), "{log}");
+    assert_eq!(afar.get("/metrics").await.status, 200);
 
-    // There is no warning if the API has a token or listens only on loopback.
-    for guarded in [guarded(&[]).await, Cluster::start(1).await] {
-        let log = guarded.node(1).log_text();
-        assert!(!log.contains(warning) && !log.contains(banner), "{log}");
-    }
+    let address = cluster.node(1).http_address();
+    let mut proxy = TcpStream::connect(address).await.expect("a connection");
+    let request = "PROXY TCP4 192.0.2.1 192.0.2.9 1 2\r\nGET /api/v1 HTTP/1.0\r\n\r\n";
+    proxy.write_all(request.as_bytes()).await.expect("sent");
+    let mut answer = String::new();
+    proxy.read_to_string(&mut answer).await.expect("an answer");
+    assert!(answer.contains(REMEDY), "{answer}");
+
+    // Behind the load balancer of compose, the header names Docker's gateway.
+    let node = cluster.node_mut(1);
+    node.set("PUBLISHED_HTTP_PORT", "127.0.0.1:6060");
+    node.restart();
+    cluster.all_ready().await;
+    assert_eq!(afar.get("/api/v1/backup").await.status, 200);
 }

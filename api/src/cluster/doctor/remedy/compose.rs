@@ -28,10 +28,6 @@ pub(super) fn words(remedy: Remedy<'_>) -> Option<String> {
         Remedy::Grow => "For a lost node N: ./cluster.sh replace N. A folder that was made for one node cannot grow: make \
              one for three, and restore a backup there."
             .to_owned(),
-        Remedy::SetHttpToken => "Set RAFTMQ_HTTP_BEARER_TOKEN in .env, then: ./cluster.sh rollout.".to_owned(),
-        Remedy::EnableClusterTls => "Unless only the nodes can reach that port, turn on TLS and authentication: \
-             ./cluster.sh compose down, then ./cluster.sh init. The data stays."
-            .to_owned(),
         Remedy::RequireClusterTls => {
             "Once all nodes run with certificates, remove rpc.tls_required = false, then: ./cluster.sh rollout.".to_owned()
         }

@@ -34,9 +34,6 @@ pub(super) fn words(remedy: Remedy<'_>) -> Option<String> {
              (./cluster.sh rollout)."
             .to_owned(),
         Remedy::FinishRollout => "Then replace the containers one after the other (./cluster.sh rollout).".to_owned(),
-        Remedy::SetHttpToken => {
-            "Set RAFTMQ_HTTP_BEARER_TOKEN in the environment of every container, and start them anew.".to_owned()
-        }
         Remedy::RaiseConnectionLimit => machine::raise_connection_limit("docker run --ulimit nofile"),
         Remedy::FreeDisk(_) => "Free space on the file system of its volume (docker system df), or lower the limits of \
              streams and queues."
@@ -46,7 +43,6 @@ pub(super) fn words(remedy: Remedy<'_>) -> Option<String> {
         | Remedy::Undrain(_)
         | Remedy::Grow
         | Remedy::Unlist
-        | Remedy::EnableClusterTls
         | Remedy::RequireClusterTls => return None,
     })
 }

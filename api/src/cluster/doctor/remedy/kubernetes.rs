@@ -50,12 +50,6 @@ pub(super) fn words(remedy: Remedy<'_>, nodes: &[NodeEvidence]) -> Option<String
         Remedy::FinishUpgrade | Remedy::FinishRollout => {
             "Wait for the rollout. If it has stopped, kubectl get pods shows the pod that is not ready.".to_owned()
         }
-        Remedy::SetHttpToken => {
-            "Set the chart's value http.generateToken=true, or name a secret in http.tokenSecret.".to_owned()
-        }
-        Remedy::EnableClusterTls => "Upgrade with the chart's values cluster.generateCertificates=true and \
-             cluster.tlsRequired=false. After the rollout, upgrade with cluster.tlsRequired=true."
-            .to_owned(),
         Remedy::RequireClusterTls => {
             "When all pods have certificates, upgrade with the chart's value cluster.tlsRequired=true.".to_owned()
         }

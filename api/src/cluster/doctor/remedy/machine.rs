@@ -58,12 +58,6 @@ pub(super) fn words(remedy: Remedy<'_>, nodes: &[NodeEvidence]) -> String {
              restart raftmq, one node after the other."
             .to_owned(),
         Remedy::FinishRollout => "Then systemctl restart raftmq, one node after the other.".to_owned(),
-        Remedy::SetHttpToken => "Set RAFTMQ_HTTP_BEARER_TOKEN in the environment of every node (or http.bearer_token in \
-             its file), or listen on this machine alone: --set http.addr=127.0.0.1:6060. Then restart the node."
-            .to_owned(),
-        Remedy::EnableClusterTls => "Unless only the nodes can reach that port, turn TLS on: raftmq cluster-ca --out DIR \
-             makes the certificates, and prints the settings and the steps for a running cluster."
-            .to_owned(),
         Remedy::RequireClusterTls => "Once all nodes run with certificates, remove rpc.tls_required = false and restart \
              one node after the other."
             .to_owned(),

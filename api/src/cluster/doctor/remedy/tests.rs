@@ -54,7 +54,6 @@ fn faults() -> impl Iterator<Item = Evidence> {
     let of_running_nodes = [
         healthy_with(2, in_state(NodeState::Starting, "it catches up")),
         healthy_with(2, |node| node.version = "0".into()),
-        healthy_with(2, |node| node.http_address = "0.0.0.0:6060".into()),
         healthy_with(2, |node| node.connections = node.connections_max),
         healthy_with(2, |node| node.links[0].up = false),
         healthy_with(2, |node| node.links[0].oldest_unacknowledged_ms = 9_000),

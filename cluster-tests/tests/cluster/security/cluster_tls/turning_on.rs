@@ -1,8 +1,8 @@
-//! From the warning about a plain port to required TLS, without a stop of the cluster.
+//! From the refusal of a plain port to required TLS, without a stop of the cluster.
 
 use raftmq_cluster_tests::{Cluster, NumberedStream, START, numbered, run_program};
 
-use super::{assert_works, cluster_ca, findings, logged, use_files};
+use super::{assert_works, cluster_ca, findings, use_files};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_rolling_restarts_turn_tls_on_and_lose_no_message() {
@@ -46,23 +46,23 @@ async fn two_rolling_restarts_turn_tls_on_and_lose_no_message() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_plain_node_warns_about_a_peer_that_is_not_on_this_machine() {
-    const WARNING: &str = "traffic to nodes on other machines has no TLS";
-    let mut cluster = Cluster::start(3).await;
-    let third = cluster.node(3).rpc().to_string();
-    let node = cluster.node_mut(1);
-    let log = node.sigterm_and_wait(START).await.log;
-    assert!(!log.contains(WARNING), "{log}");
-    // A label has at most 63 characters, so no server is asked for this name.
-    let peers = node
-        .peers()
-        .replace(&third, &format!("{}:5363", "n".repeat(64)));
-    node.set_peers(&peers);
-    node.start();
-    logged(cluster.node(1), WARNING).await;
-    let found = findings(&cluster, "cluster_without_tls", 1).await;
-    assert_eq!(found[0]["severity"], "notice");
+#[tokio::test]
+async fn a_plain_port_beyond_loopback_is_refused_before_any_file_is_made() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let data_dir = folder.path().join("data");
+    let data = data_dir.display().to_string();
+    let flags = ["--rpc-addr", "0.0.0.0:0", "--data-dir", &data];
+    for command in ["check", "run"] {
+        let ran = run_program(&[&[command][..], &flags].concat(), &[]).await;
+        assert_eq!(ran.code, Some(2), "{ran:?}");
+        for remedy in ["raftmq cluster-ca --out", "rpc.tls_required = false"] {
+            assert!(ran.stderr.contains(remedy), "{ran:?}");
+        }
+    }
+    assert!(!data_dir.exists());
+    let waived = ["check", "--set", "rpc.tls_required=false"];
+    let ran = run_program(&[&waived[..], &flags].concat(), &[]).await;
+    assert_eq!(ran.code, Some(0), "{ran:?}");
 }
 
 #[tokio::test]
