@@ -166,12 +166,7 @@ impl Run<'_> {
             Some(Kind::DeleteDelayed(op)) => self.delete_delayed(op),
             Some(Kind::FormQueues(op)) => self.form_queues(epoch, op),
             Some(Kind::ForgetOutgoing(op)) => self.forget_outgoing(op),
-            Some(Kind::UseProtocol(op)) => {
-                self.table.protocol_in_use = self.table.protocol_in_use.max(op.version);
-                self.follow_presence_filters(epoch);
-                self.follow_rules_of_accounts(epoch);
-                Outcome::ProtocolInUse
-            }
+            Some(Kind::UseProtocol(op)) => self.use_protocol(epoch, op),
             Some(Kind::Restore(op)) => self.restore(epoch, proposer, op),
             Some(Kind::Part(op)) => self.keep_part(proposer, op),
             Some(Kind::LastPart(op)) => self.apply_parts(epoch, proposer, op),

@@ -6,7 +6,7 @@
 use raftmq_proto::v1;
 
 use super::super::{
-    EndReason, LostClient, NodeEntry, NodeId, Outcome, Refusal, Session, Table, TableEvent,
+    EndReason, Epoch, LostClient, NodeEntry, NodeId, Outcome, Refusal, Session, Table, TableEvent,
 };
 use super::{Run, expiry::steps_to_end};
 use crate::Slice;
@@ -43,6 +43,13 @@ impl Table {
 }
 
 impl Run<'_> {
+    pub(super) fn use_protocol(&mut self, epoch: Epoch, op: &v1::UseProtocol) -> Outcome {
+        self.table.protocol_in_use = self.table.protocol_in_use.max(op.version);
+        self.follow_presence_filters(epoch);
+        self.follow_rules_of_accounts(epoch);
+        Outcome::ProtocolInUse
+    }
+
     pub(super) fn node_up(&mut self, op: &v1::NodeUp) -> Outcome {
         let node = NodeId(op.node_id);
         if self.table.removed.contains(&op.raft_id) {
