@@ -48,6 +48,13 @@ impl Posture {
 }
 
 impl LocalNode {
+    async fn notices(&self) -> Vec<raftmq_proto::v1::PluginNotice> {
+        let mut notices = self.plugins.notices().await;
+        let table = self.engine.store.table().read();
+        notices.extend(self.protection.upgrade_step.notices(&table));
+        notices
+    }
+
     async fn access_fingerprints(&self) -> HashMap<String, u64> {
         let http = self.posture.http.settings();
         let of_token = |token: Option<String>| token.map(|token| AccessDigest::of([token]));
@@ -114,7 +121,7 @@ impl LocalNode {
             rpc_tls_required: engine.cluster_port.requires_tls(),
             plugins: active_plugins(&self.plugins).await,
             out_of_room: engine.is_disk_full(),
-            plugin_notices: self.plugins.notices().await,
+            plugin_notices: self.notices().await,
             access_fingerprints: self.access_fingerprints().await,
             peers_outside: peers_outside(engine),
             lost_protections: Vec::from_iter(self.protection.protections.lost_token()),

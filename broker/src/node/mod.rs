@@ -52,6 +52,7 @@ mod stop;
 mod streams;
 mod suspensions;
 mod unread;
+mod upgrade_step;
 mod vitals;
 mod watching;
 

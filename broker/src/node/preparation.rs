@@ -8,6 +8,7 @@ use super::{
     plugins::{HttpControl, NodeHost},
     protections::{Protections, Substitutes},
     start_error::StartError,
+    upgrade_step::UpgradeStep,
 };
 use raftmq_config::{
     Config, ListenerConfig, Loaded, Origin, Peer as Member, PluginsConfig, SocketKind,
@@ -32,6 +33,7 @@ pub(super) struct Preparation {
     pub host: Arc<NodeHost>,
     pub plugins: PluginRegistry,
     pub protections: Arc<Protections>,
+    pub upgrade_step: UpgradeStep,
     pub bridges: RmqttBridges,
     pub listeners: Vec<Arc<Listener>>,
     pub notes: Vec<Note>,
@@ -70,12 +72,19 @@ impl Preparation {
             problems.push(error);
             Vec::new()
         });
+        let registry = plugins.as_ref().ok().map(|(registry, _, _)| registry);
+        let extensions = registry.map(|registry| registry.extensions().current());
+        let upgrade_step = UpgradeStep::new(loaded, &http_control, extensions.as_deref());
+        if upgrade_step.forbids_start() || !problems.is_empty() {
+            problems.extend(upgrade_step.errors());
+        }
         let (Ok((plugins, bridges, mut notes)), Ok(listeners), Ok(cluster_port), true) =
             (plugins, listeners, cluster_port, problems.is_empty())
         else {
             return Err(StartError::all(problems));
         };
         notes.extend(of_upgrade);
+        notes.extend(upgrade_step.notes());
         let protections = Arc::new(Protections::new(loaded, http_control.clone()));
         let substitutes = Substitutes::of_plugins(&plugins.extensions().current());
         notes.extend(protections.notes(substitutes));
@@ -90,6 +99,7 @@ impl Preparation {
             host,
             plugins,
             protections,
+            upgrade_step,
             bridges,
             listeners,
             notes,

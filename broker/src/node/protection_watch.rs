@@ -9,7 +9,10 @@
 //! The rounds go on while the node runs, and each of the operator's commands ends with one. The next round repeats
 //! whatever has failed.
 
-use super::protections::{Protections, Substitutes};
+use super::{
+    protections::{Protections, Substitutes},
+    upgrade_step::UpgradeStep,
+};
 use raftmq_engine::{Engine, Lockout, LockoutCause};
 use raftmq_platform::clock::until_tick;
 use raftmq_plugins::{Command, CommandError, Gap, OwnProtection, PluginRegistry, Standing};
@@ -38,6 +41,7 @@ pub(super) struct ProtectionWatch {
     engine: Arc<Engine>,
     pub plugins: Arc<PluginRegistry>,
     pub protections: Arc<Protections>,
+    pub upgrade_step: UpgradeStep,
     /// Held during a round and during a command, so that no command changes a report that is on its way.
     grace: Mutex<Grace>,
 }
@@ -102,6 +106,7 @@ impl ProtectionWatch {
         engine: Arc<Engine>,
         plugins: Arc<PluginRegistry>,
         protections: Arc<Protections>,
+        upgrade_step: UpgradeStep,
     ) -> Arc<ProtectionWatch> {
         let lockouts = &engine.entrance.lockouts;
         lockouts.set(LockoutCause::UncheckedPlugins, Some(awaiting_table()));
@@ -110,6 +115,7 @@ impl ProtectionWatch {
             engine,
             plugins,
             protections,
+            upgrade_step,
             grace: Mutex::new(Grace::None),
         })
     }
@@ -147,6 +153,7 @@ impl ProtectionWatch {
         }
         let report = self.follow_table().await;
         self.check_settings().await;
+        self.upgrade_step.follow(&self.engine);
         let standing = self.standing(&self.plugins.protection().await);
         let (next, locked) = grace.judge(standing, Instant::now());
         *grace = next;

@@ -43,6 +43,7 @@ impl Node {
             host,
             mut plugins,
             protections,
+            upgrade_step,
             bridges,
             listeners,
             notes,
@@ -69,6 +70,7 @@ impl Node {
         };
         let mut lifecycle = Lifecycle::open(config, parts).await?;
         let engine = lifecycle.engine().clone();
+        upgrade_step.begin(config);
         raftmq_plugins::passwords::limit_memory(&engine.budget);
         raftmq_plugins::reserve_for_web_hook(&engine.budget);
         plugins
@@ -77,7 +79,8 @@ impl Node {
         // Queued messages that version 0.1.0 left on this node. `raftmq_legacy::run` imports them.
         let journal = raftmq_legacy::load(&config.node.data_dir, engine.store.identity()).await?;
         let plugins = Arc::new(plugins);
-        let protection = ProtectionWatch::new(engine.clone(), plugins.clone(), protections);
+        let protection =
+            ProtectionWatch::new(engine.clone(), plugins.clone(), protections, upgrade_step);
         for listener in &engine.listeners[1..] {
             tracing::info!(
                 listener = &*listener.name,

@@ -56,6 +56,9 @@ pub enum StartError {
     /// The port for other nodes would listen on this address, beyond loopback, without TLS.
     #[error("the port for other nodes would listen on {0} without TLS. {EXPOSED_CLUSTER_PORT}")]
     ExposedClusterPort(SocketAddr),
+    /// A default has changed, and the settings of this older node do not decide on it.
+    #[error("{0}")]
+    UndecidedDefault(String),
     /// A listener's address or path cannot be opened.
     #[error("cannot listen on {address} for MQTT (listener.{name}): {error}{}", advice(.error, "its setting"))]
     Listener {
@@ -93,7 +96,9 @@ impl StartError {
     /// then exits with 2, and systemd does not try again.
     pub fn is_wrong_configuration(&self) -> bool {
         match self {
-            StartError::ExposedClusterPort(_) | StartError::Plugins(_) => true,
+            StartError::ExposedClusterPort(_)
+            | StartError::Plugins(_)
+            | StartError::UndecidedDefault(_) => true,
             StartError::Several(errors) => errors.iter().any(StartError::is_wrong_configuration),
             _ => false,
         }

@@ -1,5 +1,5 @@
 //! Every setting of the last release is accepted with its value, in the file, in the environment and as a flag, and
-//! its default is the same.
+//! its default is the same unless that was unsafe.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +9,16 @@ use super::reference::{all_still_there, last_release};
 
 /// A way to give settings: its name, the arguments and the environment of the program.
 type Way<'a> = (&'a str, &'a [&'a str], &'a [(&'a str, &'a str)]);
+
+/// The unsafe defaults of the last release. The changelog has the line that keeps each.
+const MADE_SAFE: [[&str; 3]; 2] = [
+    ["mqtt", "allow_anonymous", "true"],
+    [
+        "mqtt",
+        "proxy_trusted",
+        r#"["127.0.0.0/8", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "::1/128", "fc00::/7"]"#,
+    ],
+];
 
 #[tokio::test]
 async fn every_setting_is_there_with_its_default() {
@@ -22,6 +32,11 @@ async fn every_setting_is_there_with_its_default() {
         let (group, name) = key.split_once('.').expect("a group");
         let path = [group, name, &value].map(str::to_owned);
         present.extend((1..=3).map(|steps| path[..steps].to_vec()));
+    }
+    for [group, name, value] in MADE_SAFE {
+        let is_changed = present.insert([group, name, value].map(str::to_owned).to_vec());
+        assert!(is_changed, "{group}.{name} still has its unsafe default");
+        present.insert(vec![group.to_owned(), name.to_owned()]);
     }
     all_still_there("defaults", &present);
 }
