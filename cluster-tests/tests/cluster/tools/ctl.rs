@@ -7,6 +7,7 @@ mod log_filter;
 mod outage;
 mod rebalance;
 mod recovery;
+mod rolling_upgrade;
 mod streams;
 mod sub;
 pub(crate) mod terminal;

@@ -1,5 +1,6 @@
 //! Three nodes of the last release are upgraded one by one, under load.
 
+mod defaults;
 mod features;
 mod held;
 mod load;
