@@ -37,7 +37,10 @@ impl Logins {
         };
         Logins {
             behind: ending.filter(|(_, name)| is_behind(name)).count(),
-            narrowed_roles: accounts.roles_narrowed_by_upgrade().map(str::to_owned).collect(),
+            narrowed_roles: accounts
+                .roles_narrowed_by_upgrade()
+                .map(str::to_owned)
+                .collect(),
             has_present_rules: accounts.has_present_rules(),
         }
     }
@@ -75,5 +78,9 @@ fn narrowed_roles(logins: &Logins) -> Option<Finding> {
         "{when}, grants to receive narrow the grants to subscribe of these roles, whose users get fewer messages: {names}."
     );
     let finding = Finding::new(Severity::Warning, "roles_narrowed", message);
-    Some(finding.shown_by("roles", roles.len()).fixed_by(NARROWED_FIX))
+    Some(
+        finding
+            .shown_by("roles", roles.len())
+            .fixed_by(NARROWED_FIX),
+    )
 }

@@ -10,9 +10,8 @@ use crate::node::control_topics::is_control;
 use raftmq_mqtt::codec::{PayloadFormat, Publish};
 use raftmq_net::{connect_request::ConnectRequest, listener::Listener};
 use raftmq_plugin_api::{
-    Access, AccessRequest, AccessRules, Client, Doubt, Extensions, Grant, Judgement,
-    LoginStamp, PasswordMark, Principal, ReadFilter, Receiver, Ruling, ServerVerdict,
-    Source, Undecided,
+    Access, AccessRequest, AccessRules, Client, Doubt, Extensions, Grant, Judgement, LoginStamp,
+    PasswordMark, Principal, ReadFilter, Receiver, Ruling, ServerVerdict, Source, Undecided,
 };
 use raftmq_proto::v1::ClientAttributes;
 use raftmq_store::table::accounts::Request;

@@ -79,9 +79,7 @@ impl HttpSettings {
     /// Refuses settings with which the holder of the read-only token could change something.
     fn check_tokens(&self) -> Result<(), String> {
         let problem = match (&self.token, &self.read_only_token) {
-            (None, Some(_)) => {
-                "needs http.bearer_token, too: without it, the API checks no token"
-            }
+            (None, Some(_)) => "needs http.bearer_token, too: without it, the API checks no token",
             (Some(full), Some(read_only)) if full == read_only => {
                 "must differ from http.bearer_token"
             }

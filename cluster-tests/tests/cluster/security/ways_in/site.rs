@@ -189,14 +189,19 @@ impl Plugins {
         let rules = Vec::from_iter(self.rules.iter().map(Rule::text)).join(", ");
         let passwords = folder.join("passwords");
         write("passwords", ANN);
-        write("rmqtt-acl.toml", &format!("no_match = 'allow'\nrules = [{rules}]"));
+        write(
+            "rmqtt-acl.toml",
+            &format!("no_match = 'allow'\nrules = [{rules}]"),
+        );
         write(
             "rmqtt-auth-file.toml",
             &format!("password_file = {passwords:?}\nunknown_users = '{unknown_users}'"),
         );
         write(
             "rmqtt-auth-jwt.toml",
-            &format!("hmac_secret = 'of the test'\nfrom = '{token_from}'\nvalidate_claims.sub = '%u/%c'"),
+            &format!(
+                "hmac_secret = 'of the test'\nfrom = '{token_from}'\nvalidate_claims.sub = '%u/%c'"
+            ),
         );
         let http = format!(
             "dialect = '{dialect}'\ndeny_if_error = {deny_if_error}\nfall_through = {fall_through}\n\
