@@ -125,6 +125,11 @@ fn answering(
     let problem = health.problem;
     let fix = match health.advice {
         Some(advice) => format!("{advice}."),
+        None if health.state == NodeState::Incompatible => {
+            format!(
+                "Give node {id} the release of the others, or stop all nodes and give each the same."
+            )
+        }
         None => evidence.words(Remedy::AwaitReady(id)),
     };
     let of_queues = answer

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftmq_api_types::Severity;
+use raftmq_proto::versions::{Spoken, UPGRADE_OF_OLDER};
 use serde_json::json;
 
 use super::Evidence;
@@ -21,6 +22,14 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
         .collect()
 }
 
+/// The remedy beside a node that this program cannot work with. Going on node by node would cause an outage.
+fn way_back(evidence: &Evidence) -> Option<String> {
+    let mut answers = answered(&evidence.nodes);
+    let has_older_node = answers.any(|(_, answer)| answer.protocol_version < Spoken::OWN.oldest);
+    has_older_node
+        .then(|| format!("Give each upgraded node its former release again. {UPGRADE_OF_OLDER}."))
+}
+
 fn version(evidence: &Evidence) -> Option<Finding> {
     let versions =
         answered(&evidence.nodes).map(|(node, answer)| (node.id, Some(answer.version.as_str())));
@@ -29,7 +38,7 @@ fn version(evidence: &Evidence) -> Option<Finding> {
         "version_differs",
         "The nodes run different versions",
     )
-    .fixed_by(evidence.words(Remedy::FinishUpgrade));
+    .fixed_by(way_back(evidence).unwrap_or_else(|| evidence.words(Remedy::FinishUpgrade)));
     differing(finding, versions.collect())
 }
 
@@ -38,9 +47,11 @@ fn protocol(evidence: &Evidence) -> Option<Finding> {
         .map(|(node, answer)| (node.id, answer.protocol_version.to_string()))
         .collect();
     let message = "The nodes speak different protocol versions";
-    let finding = Finding::new(Severity::Warning, "protocol_differs", message).fixed_by(
-        "Finish the upgrade, and give cluster.max_protocol_version the same value on each node.",
-    );
+    let fix = way_back(evidence).unwrap_or_else(|| {
+        "Finish the upgrade, and give cluster.max_protocol_version the same value on each node."
+            .to_owned()
+    });
+    let finding = Finding::new(Severity::Warning, "protocol_differs", message).fixed_by(fix);
     differing(
         finding,
         spoken
@@ -114,6 +125,18 @@ mod tests {
             findings[0].evidence["values"][1],
             json!({"node_id": 2, "value": "0.2.0"})
         );
+    }
+
+    #[test]
+    fn beside_an_older_protocol_the_upgrade_must_not_go_on() {
+        let findings = findings(&healthy_with(2, |node| {
+            node.version = "0.6.0".into();
+            node.protocol_version = Spoken::OWN.oldest - 1;
+        }));
+        assert_eq!(codes(&findings), ["version_differs", "protocol_differs"]);
+        for finding in findings {
+            assert!(finding.fix.contains(UPGRADE_OF_OLDER), "{}", finding.fix);
+        }
     }
 
     #[test]

@@ -13,6 +13,7 @@ use crate::node::{FlushState, InspectReply, LinkState, MemberState};
 pub(crate) fn node(id: u64, change: impl FnOnce(&mut InspectReply)) -> NodeEvidence {
     let mut answer = InspectReply {
         version: "0.1.0".into(),
+        protocol_version: raftmq_proto::versions::Spoken::OWN.newest,
         incarnation: 1,
         term: 2,
         leader: 1,

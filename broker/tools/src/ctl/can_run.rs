@@ -6,9 +6,9 @@
 
 use super::{
     Failure, Format,
-    output::{json_line, print},
+    output::{json_line, note, print},
     request::{Server, typed},
-    text_file,
+    service, text_file,
 };
 use raftmq_api::client::Client;
 use raftmq_api_types::Overview;
@@ -37,6 +37,9 @@ impl CanRun {
             read_cluster(file)?
         } else {
             let server = Server::choose(clients, format).await?;
+            if let Some(outage) = service::outage(&server).await? {
+                note(&outage);
+            }
             server.get("/cluster").await?
         };
         let needed = judge(self.release, &typed(&answer)?)?;
@@ -118,6 +121,12 @@ fn judge(release: Release, cluster: &Overview<'_>) -> Result<u32, Failure> {
     let spoken = match newest_protocol(release) {
         Some(protocol) if protocol >= needed => return Ok(needed),
         Some(protocol) => format!("protocol {protocol}"),
+        None if needed < Spoken::OWN.oldest => {
+            return Err(Failure::refused(&format!(
+                "this program knows neither that release nor the cluster's protocol {needed}. Ask the raftmq ctl of \
+                 the release that the nodes run"
+            )));
+        }
         None => format!("only protocols below {}", Spoken::OWN.oldest),
     };
     Err(Failure::Unfit(format!(
@@ -157,6 +166,14 @@ mod tests {
             assert_eq!(status(release, &[(OWN, Some(18))]), expected, "{release}");
         }
         assert_eq!(status(OWN, &[]), 1);
+    }
+
+    #[test]
+    fn an_older_release_gets_no_verdict_on_an_older_protocol() {
+        let held = json!({"node_id": 1, "ready": true, "version": "0.6.0", "protocol_version": 17, "protocol_in_use": 17});
+        let cluster = json!({"nodes": [held]});
+        let verdict = judge(Release([0, 5, 0]), &typed(&cluster).unwrap());
+        assert_eq!(verdict.map_err(|failure| failure.status()), Err(1));
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub fn decode(bytes: &[u8]) -> Result<Text, String> {
     text.content = text.content.replace("\r\n", "\n").replace('\r', "\n");
     if let Some(index) = text.content.lines().position(|line| line.contains('\0')) {
         return Err(format!(
-            "line {} has a zero byte, as in UTF-16 without a byte order mark: save the file as UTF-8",
+            "has a zero byte in line {}, as in UTF-16 without a byte order mark: save the file as UTF-8",
             index + 1
         ));
     }

@@ -174,7 +174,7 @@ fn an_ambiguous_or_foreign_file_is_refused_with_its_remedy() {
         (b"name\rGer\xe4t\r", "is not UTF-8 (in line 2)"),
         (b"G\0\xe4\0\n\0", "UTF-16 without a byte order mark"),
         (b"name\n", "no user"),
-        (b"name\nab\0\ncd\n", "line 2 has a zero byte"),
+        (b"name\nab\0\ncd\n", "has a zero byte in line 2"),
         (b"{}", "no user"),
     ];
     for (file, remedy) in files {
