@@ -136,7 +136,7 @@ says 'not authorised' far_read_all -i van-3
 # --- the port for other nodes ---------------------------------------------------------------------
 
 new_node
-readonly member=(--id 1 --peers "1@$host:5363,2@$stranger:5363")
+readonly member=(--id 1 --peers "1@$host:5363,2@$stranger:5363,3@10.0.0.3:5363")
 exits 2 raftmq run "${member[@]}"
 says 'rpc.tls_required = false' raftmq run "${member[@]}"
 [ ! -e data ] || fail 'a refused start has written a file'
