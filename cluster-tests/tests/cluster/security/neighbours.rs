@@ -143,6 +143,23 @@ async fn a_client_of_haproxy_cannot_choose_its_address() {
     assert!(answers.contains(&"429".to_owned()), "{answers:?}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn haproxy_on_loopback_does_not_hide_a_proxy_in_front_of_it() {
+    if needed_program("haproxy").is_none() {
+        return;
+    }
+    let cluster = Setup::nodes(3)
+        .set("PUBLISHED_HTTP_PORT", "127.0.0.1:6060")
+        .set("RAFTMQ_HTTP_PROXY_TRUSTED", "127.0.0.0/8")
+        .start()
+        .await;
+    let haproxy = Haproxy::start(&cluster);
+    haproxy.shows_in("http", ["UP", "UP", "UP"]).await;
+    let http = haproxy.http();
+    assert_eq!(http.get("/api/v1").await.status, 200);
+    assert_eq!(http.as_other_machine().get("/api/v1").await.status, 403);
+}
+
 fn below(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let all = entries.flat_map(|entry| below(&entry.path()).into_iter().chain([entry.path()]));
