@@ -1,7 +1,7 @@
 // @ts-check
 // Starts the page: the menu, the view that the URL names, and the state of the cluster above it.
 
-import { badge, failure, h, show, update } from "./dom.js";
+import { badge, failure, h, heading, show, update } from "./dom.js";
 import { ask, token, whenAccessKnown, whenUnauthorized } from "./api.js";
 import { watch } from "./findings.js";
 import { askForToken, logOut } from "./login.js";
@@ -152,7 +152,7 @@ function learnAccess(known) {
  */
 function showRefusal(error) {
   show(beat, badge("idle", "No access"));
-  show(main, h("h1", {}, "No access from this machine"), failure(error), h("p", {}, "Restart the nodes after the change, and reload this page."));
+  show(main, heading("No access", "Change the setting below, restart the nodes, and reload this page."), failure(error));
 }
 
 function begin() {
@@ -183,4 +183,4 @@ whenUnauthorized(askForToken);
 whenAccessKnown(learnAccess);
 addEventListener("unhandledrejection", (event) => main.prepend(failure(event.reason)));
 // Every token may read the index, whose answer names the scope. After a failure, the status bar reports the cause.
-ask("", { patience: 5_000 }).then(begin, (error) => (error.code === "not_local" ? showRefusal(error) : begin()));
+ask("", { patience: 5_000 }).then(begin, (error) => (error.status === 403 ? showRefusal(error) : begin()));

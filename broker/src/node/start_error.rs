@@ -7,10 +7,9 @@ use raftmq_store::OpenError;
 use raftmq_tls::TlsError;
 use std::{io, net::SocketAddr};
 
-const EXPOSED_CLUSTER_PORT: &str = "\
-Everybody who reaches it could read messages and change the cluster.
-  Make certificates, and add the settings that this prints: raftmq cluster-ca --out DIR
-  Or, if only the nodes can reach the port, set: rpc.tls_required = false (RAFTMQ_RPC_TLS_REQUIRED=false)";
+const EXPOSED_CLUSTER_PORT: &str = "Everybody who reaches it could read messages and change the cluster. Run \
+    `raftmq cluster-ca --out DIR`, and add the settings that it prints. Or, if only the nodes can reach the port, set \
+    rpc.tls_required = false (RAFTMQ_RPC_TLS_REQUIRED=false)";
 
 /// The reason why a node does not start.
 #[derive(Debug, thiserror::Error)]

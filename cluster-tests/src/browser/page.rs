@@ -62,6 +62,12 @@ impl Page {
             .await;
     }
 
+    /// Names a client on another machine in every request, as a proxy does.
+    pub async fn call_as_other_machine(&self) {
+        let headers = json!({"headers": {"X-Forwarded-For": "192.0.2.1"}});
+        self.ask("Network.setExtraHTTPHeaders", headers).await;
+    }
+
     /// The value of a JavaScript expression.
     ///
     /// # Errors

@@ -318,6 +318,19 @@ pub(crate) async fn pictures(page: &Page, name: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_a_token_the_page_tells_another_machine_the_remedy() {
+    let Some(browser) = Browser::start() else {
+        return;
+    };
+    let cluster = Cluster::start(1).await;
+    let page = browser.page().await;
+    page.call_as_other_machine().await;
+    page.go(&format!("{}/dashboard/", base(&cluster, 1))).await;
+    page.wait_for_text("main", "http.allow_without_token = true", 2 * START)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_page_asks_for_the_token_keeps_it_in_the_tab_and_forgets_it_at_logout() {
     let Some(browser) = Browser::start() else {
         return;

@@ -137,11 +137,6 @@ pub(super) fn remark(sites: &[Site], plan: &Plan, place: &Place, report: &mut Re
     if sites.len() == 1 {
         return;
     }
-    report.look(
-        place,
-        "traffic between the nodes is not authenticated: keep it on a private network, or turn \
-         on TLS with raftmq cluster-ca",
-    );
     for site in sites.iter().filter(|site| site.port_offset > 0) {
         let text = format!(
             "shares its machine with another node, so its ports are higher by {}",
