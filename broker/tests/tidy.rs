@@ -228,7 +228,14 @@ fn the_store_and_the_api_use_only_topics_shares_and_the_budget_of_the_core() {
                 // The API shows the messages of streams, which the store keeps as frames.
                 let decodes = file.starts_with("api/src/resources/streams")
                     && (used.starts_with("publication") || used.starts_with("user_properties"));
-                let allowed = ["topic", "stream_filter", "share", "budget", "text"];
+                let allowed = [
+                    "topic",
+                    "stream_filter",
+                    "share",
+                    "budget",
+                    "text",
+                    "client_id",
+                ];
                 if !decodes && !allowed.iter().any(|name| used.starts_with(name)) {
                     faults.push(format!("{}:{number}: {}", file.display(), line.trim()));
                 }
