@@ -66,7 +66,8 @@ const TOPICS: Change = Change {
     effect: "rules, tokens and access servers that grant some topics deny the others",
     keeping: r#"no_match = "allow""#,
     accepting: r#"no_match = "deny""#,
-    place: "at the top of rmqtt-acl.toml in plugins.dir; create that file if there is none",
+    place: "at the top of rmqtt-acl.toml in plugins.dir; create that file if there is none. The second line also denies \
+            every topic to a client without any grant",
 };
 const AUDIENCE: Change = Change {
     effect: "a JWT that names an audience is refused, unless that audience is configured",

@@ -232,6 +232,7 @@ impl Sources {
             Kind::PutRole(v1::Role {
                 name: name(),
                 rules: (0..).zip(lines).map(rule).collect(),
+                receiving: v1::Receiving::Adds.into(),
                 ..Default::default()
             }),
             Kind::PutGroup(v1::Group {

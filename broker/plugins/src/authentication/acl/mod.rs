@@ -135,7 +135,7 @@ impl Reading {
     fn unmatched(&self) -> Result<Unmatched, String> {
         if let Some(problem) = self.idle_grant() {
             return Err(format!(
-                "{problem}. To keep the rules as they are, write no_match = \"allow\" or no_match = \"deny\" above them"
+                "{problem}. If it is meant to have no effect, write no_match = \"deny\" or no_match = \"allow\" above the rules"
             ));
         }
         Unmatched::of(&self.rules).map_err(|MissingEnd { listener }| {

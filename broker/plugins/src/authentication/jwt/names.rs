@@ -4,6 +4,9 @@
 use raftmq_config::{Config, MQTT_LISTENER};
 use raftmq_plugin_api::{Credentials, Extensions, LoginKind, Name, Rule};
 
+const FOR_DASHBOARD: &str =
+    " (for the user dashboard, as in RMQTT's default rules; a list without it replaces those)";
+
 /// A listener whose rules can apply to the holder of a token.
 #[derive(Clone, Debug)]
 pub struct TokenListener {
@@ -63,13 +66,19 @@ pub(crate) fn check_configuration(
 
 /// The first setting that gives topics by this name on the listener, in words.
 fn relying_on(name: Name, extensions: &Extensions, listener: &str) -> Option<String> {
-    let mut rules = extensions.access.iter().flat_map(|access| &access.rules);
+    let rules = extensions.access.iter().flat_map(|access| &access.rules);
     let relies = |rule: &Rule| {
         let only_on = rule.subject.listener.as_deref();
         only_on.is_none_or(|only_on| only_on == listener) && rule.relies_on(name)
     };
-    if let Some(at) = rules.position(relies) {
-        return Some(format!("rule {} of rmqtt-acl", at + 1));
+    if let Some((number, rule)) = (1..).zip(rules).find(|(_, rule)| relies(rule)) {
+        // The operator may never have seen this rule.
+        let origin = if rule.subject.user_name.as_deref() == Some("dashboard") {
+            FOR_DASHBOARD
+        } else {
+            ""
+        };
+        return Some(format!("rule {number} of rmqtt-acl{origin}"));
     }
     let mut automatic = extensions.auto_subscriptions.iter();
     if automatic.any(|subscription| subscription.filter.contains(name.long_placeholder())) {

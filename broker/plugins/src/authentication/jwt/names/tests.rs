@@ -73,6 +73,7 @@ async fn rules_may_rely_only_on_names_that_a_claim_proves() {
         ("'all', 'receive', [{ eq = '%c' }]", &[CLIENT_LINE]),
         ("'all', 'publish', ['%u/%c']", &[USER_LINE, CLIENT_LINE]),
         ("{ user = 'ann' }", &[USER_LINE]),
+        ("{ user = 'dashboard' }, 'subscribe'", &[USER_LINE]),
         ("{ user_regex = 'a' }, 'publish'", &[USER_LINE]),
         ("{ clientid = 'c' }, 'publish'", &[CLIENT_LINE]),
         ("{ clientid_regex = 'c' }, 'publish'", &[CLIENT_LINE]),
