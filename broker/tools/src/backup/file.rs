@@ -353,7 +353,8 @@ mod tests {
         assert!(read(&whole[..], drop).is_ok());
         for at in 0..whole.len() {
             let mut changed = whole.clone();
-            changed[at] ^= 1;
+            // The lowest bit would turn the format into another one that can have these items.
+            changed[at] ^= 0x10;
             assert!(read(&changed[..], drop).is_err(), "{at}");
             assert!(read(&whole[..at], drop).is_err(), "{at}");
         }

@@ -1,7 +1,7 @@
 //! Snapshots in the formats 3 to 8, as the writer of 0.6.0 made them, and in format 9. The file of a released format
-//! never changes.
+//! never changes. `UPDATE_GOLDEN=1` writes the file of the newest format if it is missing.
 
-use super::accounts::{Change, group, links, policy, role, rule, token, user};
+use super::accounts::{Change, group, limited, links, policy, role, rule, token, user};
 use super::*;
 
 const FORMATS: std::ops::RangeInclusive<u8> = 3..=9;
@@ -9,7 +9,18 @@ const FORMATS: std::ops::RangeInclusive<u8> = 3..=9;
 fn pinned(format: u8) -> Vec<u8> {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/table/tests/snapshots");
     let path = format!("{folder}/format-{format}");
+    let may_write = std::env::var("UPDATE_GOLDEN").is_ok_and(|value| value == "1");
+    if may_write && !std::path::Path::new(&path).exists() {
+        std::fs::write(&path, written(format)).expect("a new file");
+    }
     std::fs::read(path).expect("a pinned snapshot")
+}
+
+fn written(format: u8) -> Vec<u8> {
+    let mut bytes = vec![];
+    let frozen = world_of(format).table.freeze();
+    frozen.write_to(&mut bytes).expect("memory");
+    bytes
 }
 
 /// The table in the file of this format. It has everything of the earlier formats.
@@ -21,7 +32,7 @@ fn world_of(format: u8) -> World {
         add_connector,
         add_everything_of_format_7,
         add_undrain,
-        add_plugin_load,
+        add_everything_of_format_9,
     ];
     let mut world = snapshots::everything();
     for (_, add) in (3..=format).zip(additions) {
@@ -144,9 +155,12 @@ fn add_undrain(world: &mut World) {
     world.run(1, Kind::SetDrain(undrain));
 }
 
-fn add_plugin_load(world: &mut World) {
+/// A loaded plugin, and a role with a prefix of client identifiers.
+fn add_everything_of_format_9(world: &mut World) {
     use_protocol(world, 19);
     world.run(1, plugin_loads::load("rmqtt-auth-file"));
+    let tenant = limited("tenant", |limits| limits.client_id_prefix = "t-".into());
+    world.change([tenant]);
 }
 
 #[track_caller]
@@ -200,10 +214,7 @@ fn each_format_is_read_whole_and_survives_the_present_one() {
 #[test]
 fn the_formats_of_protocols_18_and_19_have_the_pinned_bytes() {
     for format in [8, 9] {
-        let mut bytes = vec![];
-        let frozen = world_of(format).table.freeze();
-        frozen.write_to(&mut bytes).expect("memory");
-        assert!(bytes == pinned(format), "format {format}");
+        assert!(written(format) == pinned(format), "format {format}");
     }
 }
 
