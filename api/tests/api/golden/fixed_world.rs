@@ -389,7 +389,7 @@ fn inspection(id: u64) -> InspectReply {
         leader: 2,
         role: if id == 2 { "leader" } else { "follower" }.into(),
         last_log_index: 42,
-        protocol_version: 2,
+        protocol_version: 18,
         committed_index: 42,
         applied_index: 40 + id,
         disk_total_bytes: 100 << 30,
