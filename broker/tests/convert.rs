@@ -645,9 +645,10 @@ fn the_converter_and_the_loader_accept_the_same_names() {
         ("bridge-ingress-pulsar", false),
         ("other", false),
     ] {
-        let case = of_rmqtt(&format!("plugins.default_startups = ['rmqtt-{name}']"));
-        assert_eq!(case.run().is_ok(), is_accepted, "{name}");
-        assert_eq!(check(case.request.file).is_ok(), is_accepted, "{name}");
+        let main = format!("plugins.default_startups = ['rmqtt-{name}']");
+        assert_eq!(of_rmqtt(&main).run().is_ok(), is_accepted, "{name}");
+        let alone = Case::new(&[("rmqtt.toml", &main)]);
+        assert_eq!(check(alone.request.file).is_ok(), is_accepted, "{name}");
     }
 }
 

@@ -62,7 +62,7 @@ async fn an_imported_connector_has_its_unsent_messages_and_letters_but_no_passwo
             .contains("connectors: 1\n")
     );
     let backup = std::fs::read(&file).expect("a backup");
-    assert!(backup[8] == 4 && !String::from_utf8_lossy(&backup).contains(Postgres::PASSWORD));
+    assert!(backup[8] == 5 && !String::from_utf8_lossy(&backup).contains(Postgres::PASSWORD));
 
     // The old cluster takes the database beyond the backup.
     ctl(&old, &["connector", "resume", "readings"]).await;

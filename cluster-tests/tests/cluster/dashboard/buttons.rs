@@ -71,7 +71,7 @@ async fn a_plugin_is_loaded_reloaded_and_unloaded_with_buttons() {
     page.click(CANCEL, SOON).await;
     closed(&page).await;
 
-    write(&folder, "rules = []\n");
+    write(&folder, "rules = []\nno_match = 'allow'\n");
     click_plugin(&page, "reload").await;
     page.click(CONFIRM, SOON).await;
     page.wait_for_text(".said", "rmqtt-acl on node 1 was read again", SOON)
