@@ -107,7 +107,7 @@ const NOT_NAMED: [(&str, &[&str]); 9] = [
     ),
 ];
 
-/// These crates may use only the modules `topic`, `stream_filter`, `share`, `budget` and `text` of the core.
+/// These crates may use only the modules `topic`, `stream_filter`, `share`, `budget`, `text` and `client_id` of the core.
 const TOPIC_RULES_ONLY: [&str; 3] = ["raft-store/src", "raft-store/state/src", "api/src"];
 
 /// Maximum number of lines in a source file, without its tests.
@@ -243,7 +243,7 @@ fn the_store_and_the_api_use_only_topics_shares_and_the_budget_of_the_core() {
         }
     }
     report(
-        "a use of the core beyond `topic`, `stream_filter`, `share`, `budget` and `text`",
+        "a use of the core beyond `topic`, `stream_filter`, `share`, `budget`, `text` and `client_id`",
         &faults,
     );
 }
