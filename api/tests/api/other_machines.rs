@@ -37,7 +37,9 @@ async fn only_probes_metrics_and_files_are_served_as_the_document_says() {
         let request = from_afar(&world, method.to_uppercase().parse().unwrap(), &path);
         let reply = world.send(request.bearer_auth("made-up")).await;
         if is_open {
-            assert_eq!(reply.status, 200, "{path}");
+            // A health check gives its verdict as 200 or 503.
+            assert!([200, 503].contains(&reply.status), "{path}");
+            assert!(!reply.body.contains("bearer_token"), "{path}");
         } else {
             assert_eq!((reply.status, &*reply.code()), (403, "not_local"), "{path}");
             assert!(reply.body.contains("http.allow_without_token = true"));

@@ -97,7 +97,8 @@ impl Page {
             };
             let text = self.try_value("document.body.innerText").await;
             Err(format!(
-                "{last}; the page:\n{}",
+                "{last}; errors: {:?}; the page:\n{}",
+                self.errors(),
                 text?.as_str().unwrap_or_default()
             ))
         })
