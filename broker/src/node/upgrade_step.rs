@@ -48,19 +48,19 @@ const ANONYMOUS: Change = Change {
     effect: "a client needs a verified login, unless it is on this machine and there is no authentication",
     keeping: "mqtt.allow_anonymous = true",
     accepting: "mqtt.require_login = true",
-    place: "in the table [mqtt] of raftmq.toml, or as RAFTMQ_MQTT_ALLOW_ANONYMOUS or RAFTMQ_MQTT_REQUIRE_LOGIN",
+    place: "at the top of raftmq.toml (below an existing [mqtt], without 'mqtt.'), or as RAFTMQ_MQTT_ALLOW_ANONYMOUS or RAFTMQ_MQTT_REQUIRE_LOGIN",
 };
 const PROXIES: Change = Change {
     effect: "a PROXY header counts only from loopback",
     keeping: r#"mqtt.proxy_trusted = ["127.0.0.0/8", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "::1/128", "fc00::/7"]"#,
     accepting: r#"mqtt.proxy_trusted = ["127.0.0.0/8", "::1/128"] with the addresses of your load balancers"#,
-    place: "in the table [mqtt] of raftmq.toml, or as RAFTMQ_MQTT_PROXY_TRUSTED with commas",
+    place: "at the top of raftmq.toml (below an existing [mqtt], without 'mqtt.'), or as RAFTMQ_MQTT_PROXY_TRUSTED with commas",
 };
 const API: Change = Change {
     effect: "the HTTP API serves only this machine while it has no token",
     keeping: "http.allow_without_token = true",
     accepting: "http.allow_without_token = false",
-    place: "in the table [http] of raftmq.toml, or as RAFTMQ_HTTP_ALLOW_WITHOUT_TOKEN",
+    place: "at the top of raftmq.toml (below an existing [http], without 'http.'), or as RAFTMQ_HTTP_ALLOW_WITHOUT_TOKEN",
 };
 const TOPICS: Change = Change {
     effect: "rules, tokens and access servers that grant some topics deny the others",
