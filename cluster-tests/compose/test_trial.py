@@ -93,3 +93,4 @@ def test_a_port_opens_only_after_the_nodes_know_it_and_admits_no_stranger(trial:
     refused = f"{prefix} mosquitto_sub -h {host} -p {trial.ports['MQTT']} -u eve -P made-up -t '#' -C 1 -W 5"
     soon("the refusal of a node", lambda: "not authorised" in trial.attempt(refused).stderr)
     assert trial.doors_that_leak(*stranger) == set()
+    assert "PASS" in trial.follow("Verify")
