@@ -17,12 +17,13 @@ const OURS: [&str; 8] = [
     "timeline",
 ];
 /// Further entries, whose names are also the beginnings of unrelated ones.
-const OURS_EXACTLY: [&str; 7] = [
+const OURS_EXACTLY: [&str; 8] = [
     "lock",
     "log",
     "raft",
     "raft.new",
     "recovery",
+    "safe-defaults",
     "sessions",
     "snapshots",
 ];

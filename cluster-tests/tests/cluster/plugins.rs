@@ -492,7 +492,7 @@ async fn the_http_api_reloads_its_token_and_row_limit() {
     assert_eq!(answer.status, 200, "{answer:?}");
     assert_eq!(
         http.get("/api/v1/routes").await.status,
-        200,
-        "no token any more"
+        403,
+        "a lost token opens nothing"
     );
 }

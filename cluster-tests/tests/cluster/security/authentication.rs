@@ -174,7 +174,10 @@ async fn put(cluster: &Cluster, at: u64, path: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plugin_that_is_loaded_or_unloaded_on_one_node_decides_there_only() {
     let folder = plugins_folder(JWT, JWT_FILE);
-    let cluster = setup(3, folder.path(), "rmqtt-retainer").start().await;
+    let cluster = setup(3, folder.path(), "rmqtt-retainer")
+        .set("RAFTMQ_PLUGINS_DISABLED_DEFAULT_STARTUPS", JWT)
+        .start()
+        .await;
     let stranger = |node| with_password(&cluster, node, "stranger", "no token");
     let early = stranger(2).open().await;
     // Load the plugin through another node's API.

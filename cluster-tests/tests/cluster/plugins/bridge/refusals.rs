@@ -169,7 +169,7 @@ async fn a_bridge_without_a_stream_gets_past_more_refusals_than_its_window_holds
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mosquitto_gets_the_backlog_after_its_acl_is_corrected() {
     let mut plant = Bridged::build(1, EGRESS);
-    let acl = plant.folder.path().join("acl");
+    let acl = plant.folder.path().join("mosquitto-rules");
     std::fs::write(&acl, "topic read #\ntopic write Plant/#\n").expect("a file");
     let Some(mut mosquitto) =
         Mosquitto::start_with(plant.remote(), &format!("acl_file {}", acl.display())).await
