@@ -57,7 +57,7 @@ async fn the_backups_are_imported_without_loss() {
 
 /// Starts a new node, and imports the archive's backup.
 pub async fn with_backup(archive: &Archive) -> Cluster {
-    let cluster = Cluster::start(1).await;
+    let cluster = Setup::nodes(1).allow_anonymous().start().await;
     let url = format!("http://{}", cluster.node(1).http_address());
     let backup = archive.backup().display().to_string();
     let checked = run_program(&["check-backup", &backup], &[]).await;

@@ -58,7 +58,9 @@ async fn the_data_directories_open_without_loss() {
             println!("{}", file.display());
             let archive = Archive::open(&file);
             let expected: Expected = archive.expected();
-            let mut cluster = Setup::nodes(nodes).build();
+            // The recorded clusters have users beside clients without a login.
+            let setup = Setup::nodes(nodes).allow_anonymous();
+            let mut cluster = setup.build();
             archive.move_into(&cluster);
             target.answer(503);
             if nodes == 1 {
