@@ -52,6 +52,7 @@ pub fn all_still_there(name: &str, present: &BTreeSet<Vec<String>>) {
     assert!(!released.is_empty(), "{name} is empty");
     let missing = released.difference(present);
     let missing = missing.filter(|path| !is_any_value_taken(path, present));
+    let missing = missing.filter(|path| !is_null_in_answer(path));
     let missing: Vec<_> = missing.map(|path| path.join(" ")).collect();
     assert!(
         missing.is_empty(),
@@ -59,6 +60,12 @@ pub fn all_still_there(name: &str, present: &BTreeSet<Vec<String>>) {
         file.display(),
         missing.join("\n")
     );
+}
+
+/// Whether a path says that a field of an answer can be null. No client breaks if it never is.
+fn is_null_in_answer(path: &[String]) -> bool {
+    let is_answer = path.get(1).is_some_and(|step| step.parse::<u16>().is_ok());
+    is_answer && path.last().is_some_and(|step| step == "null")
 }
 
 /// Whether a path ends with a constant where any value of its type is now accepted.
