@@ -51,7 +51,7 @@ impl Door {
             Some(true) => Ok(Welcome::BySetting),
             Some(false) if is_anonymous => Err(Rejection::Anonymous),
             _ if self.trusts_clients => Ok(Welcome::BySetting),
-            Some(false) => Err(Rejection::Unverified),
+            Some(false) => Err(Rejection::BesideAuthentication),
             None if self.is_local && !self.has_authentication => Ok(Welcome::AsLocal),
             None if is_anonymous && self.has_anonymous_group => Ok(Welcome::ByGroup),
             None if self.has_authentication => Err(Rejection::BesideAuthentication),

@@ -108,7 +108,7 @@ pub enum Rejection {
     UnknownUser,
     /// Logins are required, and nothing has verified this one.
     Unverified,
-    /// Nothing has verified the login, there is authentication, and no setting admits clients without it.
+    /// Nothing has verified the login, and there is authentication, or the listener has `allow_anonymous = false`.
     BesideAuthentication,
     /// There is no authentication, the client is on another machine, and no setting admits it.
     NotLocal,
@@ -289,9 +289,8 @@ impl<'a> Gate<'a> {
         kind: LoginKind,
         rejection: Rejection,
     ) -> Option<&'a Rule> {
-        use Rejection::{Anonymous, BesideAuthentication, NotLocal, UnknownUser, Unverified};
-        let (Anonymous | BesideAuthentication | NotLocal | UnknownUser | Unverified) = rejection
-        else {
+        use Rejection::{Anonymous, BesideAuthentication, NotLocal, UnknownUser};
+        let (Anonymous | BesideAuthentication | NotLocal | UnknownUser) = rejection else {
             return None;
         };
         let mut open = *self;

@@ -84,7 +84,10 @@ fn the_door_decides_on_clients_without_a_login() {
         (LOCAL, [Ok(()), Ok(())]),
         (REMOTE, [Err(NotLocal); 2]),
         (WITH_USERS, [Err(BesideAuthentication); 2]),
-        (setting(LOCAL, false), [Err(Anonymous), Err(Unverified)]),
+        (
+            setting(LOCAL, false),
+            [Err(Anonymous), Err(BesideAuthentication)],
+        ),
         (setting(REMOTE, true), [Ok(()), Ok(())]),
         (setting(WITH_USERS, true), [Ok(()), Ok(())]),
         (trusting, [Ok(()), Ok(())]),
@@ -93,7 +96,7 @@ fn the_door_decides_on_clients_without_a_login() {
         (with_group(WITH_USERS), [Ok(()), Err(BesideAuthentication)]),
         (
             with_group(setting(LOCAL, false)),
-            [Err(Anonymous), Err(Unverified)],
+            [Err(Anonymous), Err(BesideAuthentication)],
         ),
     ] {
         let open_end = rules([(Permission::Allow, Subject::default())]);

@@ -42,8 +42,8 @@ const CLOSED_GRACE_WITH_PACKETS: Duration = Duration::from_secs(1);
 
 const NOT_LOCAL: &str = "without authentication, only clients of the node's own machine may connect. Add a user, or admit \
                          everybody with mqtt.allow_anonymous = true";
-const BESIDE_AUTHENTICATION: &str = "and every client needs a login, because there are users or passwords. To admit \
-                                     clients without one, set mqtt.allow_anonymous = true";
+const BESIDE_AUTHENTICATION: &str = "and beside authentication, every client needs a login. To admit clients without \
+                                     one, set mqtt.allow_anonymous = true";
 
 /// Why a CONNECT is refused.
 pub(crate) struct Refusal {

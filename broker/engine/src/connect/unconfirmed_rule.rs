@@ -1,6 +1,5 @@
 //! Words the line of `rmqtt-acl.toml` with which a rule admits its clients without a password.
 
-use raftmq_config::quoted;
 use raftmq_plugin_api::{Rule, Subject};
 
 /// The remedy for a client that this rule has not admitted.
@@ -10,6 +9,15 @@ pub(super) fn confirmation_of(rule: &Rule) -> String {
          confirm_without_login = [{}]",
         written(&rule.subject)
     )
+}
+
+/// A string of TOML. The log escapes double quotes, so only single ones can be copied from it.
+fn quoted(text: &str) -> String {
+    if text.contains(|letter: char| letter == '\'' || letter.is_control()) {
+        raftmq_config::quoted(text)
+    } else {
+        format!("'{text}'")
+    }
 }
 
 /// The subject of a rule for CONNECT without a password, in the syntax of the file.

@@ -1,7 +1,7 @@
 //! The rules of roles, for each way in which a client publishes, subscribes or receives.
 
 use super::{add_role, add_user, allowing, change, create, refusal};
-use raftmq_cluster_tests::{Client, Cluster, Filter, SOON, Setup, Will};
+use raftmq_cluster_tests::{Client, Filter, SOON, Setup, Will};
 use serde_json::json;
 
 const DENIED: u8 = 0x87;
@@ -19,7 +19,7 @@ async fn roles_decide_each_request_and_a_default_of_allow_leaves_it_to_the_file(
     let folder = tempfile::tempdir().expect("a temporary folder");
     let rules = "rules = [['deny', 'all', 'publish', ['dev/#', 'closed/#']]]";
     let setup = Setup::nodes(3).plugins(folder.path(), "rmqtt-acl", &[("rmqtt-acl", rules)]);
-    let cluster = setup.start().await;
+    let cluster = setup.allow_anonymous().start().await;
     add_role(&cluster, "device", "dev/%u/#").await;
     let ann = add_user(&cluster, "ann", &["device"]).await;
     let client = ann.connect(&cluster, 2, "a").open().await;
@@ -119,7 +119,7 @@ async fn roles_decide_each_request_and_a_default_of_allow_leaves_it_to_the_file(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_denied_message_reaches_no_subscriber_and_no_member_swallows_it() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Setup::nodes(3).allow_anonymous().start().await;
     add_role(&cluster, "all", "#").await;
     let blind = json!([{"action": "receive", "topic": "+/secret", "allow": false}]);
     create(&cluster, "roles", json!({"name": "blind", "rules": blind})).await;

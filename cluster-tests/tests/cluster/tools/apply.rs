@@ -332,6 +332,7 @@ async fn a_run_says_when_a_new_connector_leaves_out_the_history_of_its_stream() 
 async fn a_rule_moves_to_another_role_in_one_step_and_a_dry_run_names_the_side_effects() {
     // Without a grace time, a moment without the right would end the subscription.
     let cluster = Setup::nodes(1)
+        .allow_anonymous()
         .set("RAFTMQ_MQTT_REVOCATION_GRACE", "0s")
         .start()
         .await;

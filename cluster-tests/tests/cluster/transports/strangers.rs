@@ -127,6 +127,7 @@ async fn a_port_that_is_published_on_loopback_has_only_local_clients() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn beside_an_inactive_password_file_a_rule_needs_the_line_that_the_log_prints() {
+    const CONFIRMATION: &str = "confirm_without_login = [{ clientid = 'van-3' }]";
     const RULES: &str = "rules = [['allow', { clientid = 'van-3' }, 'all', ['fleet/#']]]";
     let folder = tempfile::tempdir().expect("a folder");
     let files = [
@@ -138,19 +139,14 @@ async fn beside_an_inactive_password_file_a_rule_needs_the_line_that_the_log_pri
     let node = cluster.node(1);
     let van = || cluster.connect(1, "van-3");
     assert_eq!(refusal(van()).await, Some(NOT_AUTHORIZED));
-    // The log escapes the quotes of a field.
-    await_log(
-        node,
-        r#"confirm_without_login = [{ clientid = \"van-3\" }]"#,
-    )
-    .await;
+    await_log(node, CONFIRMATION).await;
     let reload = async |line: &str| {
         let file = folder.path().join("rmqtt-acl.toml");
         std::fs::write(file, format!("{line}\n{RULES}")).expect("a file");
         let reloaded = node.http().put("/api/v1/plugins/1/rmqtt-acl/config/reload");
         assert_eq!(reloaded.await.status, 200);
     };
-    reload(r#"confirm_without_login = [{ clientid = "van-3" }]"#).await;
+    reload(CONFIRMATION).await;
     let mut admitted = van().open().await;
     let other = cluster.connect(1, "van-4");
     assert_eq!(refusal(other).await, Some(NOT_AUTHORIZED));

@@ -93,25 +93,22 @@ fn plugins() -> TempDir {
 async fn each_action_increments_exactly_its_counters() {
     let folder = plugins();
     let mut cluster = Setup::nodes(3)
-        .allow_anonymous()
         .set("RAFTMQ_PLUGINS_DIR", &folder.path().display().to_string())
         .set("RAFTMQ_PLUGINS_DISABLED_DEFAULT_STARTUPS", "rmqtt-acl")
         .set("RAFTMQ_MQTT_CONNECT_TIMEOUT", "3s")
         .set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "2")
         .build();
-    // Clients of node 3 have to log in.
-    let setting = "RAFTMQ_MQTT_ALLOW_ANONYMOUS";
-    cluster.node_mut(3).set(setting, "false");
+    let closed = cluster.address().port(25_000);
+    let node = cluster.node_mut(3);
+    node.set("RAFTMQ_LISTENER_CLOSED_ADDR", &closed.to_string());
+    node.set("RAFTMQ_LISTENER_CLOSED_ALLOW_ANONYMOUS", "false");
     cluster.start_all();
     cluster.all_ready().await;
-    let user = json!({"name": "u", "password": "a chosen password", "superuser": true});
-    crate::accounts::create(&cluster, "users", user).await;
     let mut book = Book::open(&cluster).await;
 
     let mut four = raw(&cluster, 1, 4, "four", true).await;
     let mut five = raw(&cluster, 2, 5, "five", true).await;
-    let named = cluster.connect(3, "named").username("u");
-    let named = named.password("a chosen password").open().await;
+    let named = cluster.connect(3, "named").username("u").open().await;
     book.grows(
         "three clients connect",
         &[
@@ -125,8 +122,8 @@ async fn each_action_increments_exactly_its_counters() {
     )
     .await;
 
-    let anonymous = refused(&cluster, 3, &packet::connect(5, "nobody", true, 30)).await;
-    assert_eq!(anonymous[0].connack_code(), 0x87);
+    let (_, anonymous) = RawClient::connect(closed, 5, "nobody", true).await;
+    assert_eq!(anonymous.connack_code(), 0x87);
     let nameless = refused(&cluster, 1, &packet::connect(4, "", false, 30)).await;
     assert_eq!(nameless[0].connack_code(), 2);
     let strange = refused(&cluster, 2, &packet::connect(9, "x", true, 30)).await;

@@ -1,6 +1,6 @@
 //! Data that is kept for a correction is visible, can be deleted, and gives way to live data.
 
-use raftmq_cluster_tests::{Cluster, START, eventually};
+use raftmq_cluster_tests::{START, Setup, eventually};
 use serde_json::json;
 
 use super::{add_ann, expect_numbers, park, shows};
@@ -20,7 +20,7 @@ async fn prints(ctl: &Ctl, line: &str, text: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn withheld_messages_are_shown_give_way_and_can_be_purged() {
-    let cluster = Cluster::start(1).await;
+    let cluster = Setup::nodes(1).allow_anonymous().start().await;
     let ctl = Ctl::of(&cluster).await;
     let password = add_ann(&ctl).await;
     change(
@@ -90,7 +90,7 @@ async fn withheld_messages_are_shown_give_way_and_can_be_purged() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_suspended_reader_is_shown_and_does_not_close_its_stream() {
-    let cluster = Cluster::start(1).await;
+    let cluster = Setup::nodes(1).allow_anonymous().start().await;
     let ctl = Ctl::of(&cluster).await;
     let password = add_ann(&ctl).await;
     let stream =

@@ -47,7 +47,8 @@ async fn start(nodes: u64, connect_timeout: &str) -> (Cluster, TempDir) {
     .concat();
     let text = format!("superusers = ['root']\n[users]\n{users}");
     std::fs::write(folder.path().join("raftmq-auth-scram.toml"), text).expect("a file");
-    let rules = "rules = [
+    let rules = "confirm_without_login = [{ clientid = 'plain' }]
+    rules = [
         ['allow', { clientid = 'plain' }, 'connect'],
         ['deny', { user = 'alice' }, 'publish', ['secret/#']],
         ['allow', 'all'],
