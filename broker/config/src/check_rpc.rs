@@ -59,7 +59,7 @@ pub(super) fn contradictions(layers: &mut Layers) {
 
 #[cfg(test)]
 mod tests {
-    use crate::{Sources, read};
+    use crate::{Sources, load};
 
     #[test]
     fn the_port_is_exposed_beyond_loopback_without_certificates_or_a_waiver() {
@@ -76,14 +76,15 @@ mod tests {
                 false,
             ),
         ] {
-            let pairs = variables.split(' ').filter_map(|pair| pair.split_once('='));
+            let words = variables.split(' ').chain(["NODE_ID=1"]);
+            let pairs = words.filter_map(|pair| pair.split_once('='));
             let sources = Sources {
                 environment: pairs
                     .map(|(name, value)| (format!("RAFTMQ_{name}").into(), value.into()))
                     .collect(),
                 ..Sources::default()
             };
-            let config = read(&sources).expect("valid");
+            let config = load(&sources).expect("valid").config;
             assert_eq!(config.is_cluster_port_exposed(), expected, "{variables}");
         }
     }

@@ -55,6 +55,7 @@ impl Zone {
             let node = cluster.node_mut(id);
             node.set_rpc(([0, 0, 0, 0], ports + id as u16).into());
             node.set_peers(&peers.join(","));
+            node.set("RAFTMQ_RPC_TLS_REQUIRED", "false");
             node.set("LD_PRELOAD", &path("zone.so"));
             node.set("ZONE", &path("zone"));
         }
