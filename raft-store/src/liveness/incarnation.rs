@@ -138,7 +138,8 @@ mod tests {
         let dir = tempfile::tempdir()?;
         let local = fixtures::local_node(dir.path())?;
         let limits = Limits {
-            proposals_waiting: 1,
+            // The announcement has `NodeUp` and `UseProtocol`.
+            proposals_waiting: 2,
             ..Limits::default()
         };
         let (queue, taker) = ProposalQueue::new(&limits, RETRY);

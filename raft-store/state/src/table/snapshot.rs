@@ -156,6 +156,10 @@ impl Table {
                 loader.index(&mut table.sessions);
             }
             if kind[0] == kind::END {
+                if version >= 9 && table.protocol_in_use < WITH_PLUGIN_LOADS {
+                    let why = format!("format {version} needs protocol {WITH_PLUGIN_LOADS}");
+                    return Err(RestoreError::Record(why));
+                }
                 loader.finish(&mut table.sessions);
                 return Ok(table);
             }
