@@ -160,7 +160,13 @@ pub async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
         Command::Plugin(command) => plugins::order(server, &command).await,
         Command::Log(wish) => log::log(server, wish).await,
         Command::Export(wish) => backup::export(server, wish).await,
-        Command::Import(wish) => backup::import(server, wish).await,
+        Command::Import(wish) => {
+            Box::pin(accounts::noting_first_user(
+                server,
+                backup::import(server, wish),
+            ))
+            .await
+        }
         Command::Drain(wish) => drain::drain(server, wish).await,
         Command::Undrain(wish) => drain::undrain(server, wish).await,
         Command::Rebalance(wish) => rebalance::rebalance(server, wish).await,

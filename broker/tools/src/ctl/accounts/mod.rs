@@ -1,5 +1,6 @@
 //! `user`, `group`, `role`, `token` and `accounts`. Each file has the arguments of one command, and runs it.
 
+mod first_user;
 mod groups;
 mod import;
 mod policy;
@@ -16,6 +17,7 @@ use super::{
     request::{Server, Verb},
 };
 use clap::{Args, Subcommand};
+pub(super) use first_user::noting_first_user;
 pub(super) use import::rotation::kept_seconds;
 use raftmq_api_types::{LINK_PRIORITY, Link};
 pub(super) use roles::filter as rule_filter;

@@ -107,7 +107,9 @@ pub async fn perform(server: &Server, command: AccountsCommand) -> Result<(), Fa
             &listing.rows(server, "/accounts/audit", Vec::new()).await?,
             audit,
         ),
-        AccountsCommand::Import(import) => import::run(server, &import).await,
+        AccountsCommand::Import(import) => {
+            super::noting_first_user(server, import::run(server, &import)).await
+        }
     }
 }
 

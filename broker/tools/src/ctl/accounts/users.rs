@@ -4,21 +4,18 @@ use super::{
     Listing, One, Removal, changes, facts, for_each, given,
     import::rotation::{Passwd, kept_seconds},
     linked, links, path,
-    policy::POLICY,
 };
 use crate::ctl::{
     Failure, habits,
-    output::{cells, count, name, note, or_empty, shown_rfc3339, table::Table, warn},
+    output::{cells, count, name, or_empty, shown_rfc3339, table::Table, warn},
     request::{Server, json, typed},
 };
 use clap::{Args, Subcommand};
-use raftmq_api_types::{GroupRow, Policy, UserRow};
+use raftmq_api_types::{GroupRow, UserRow};
 use raftmq_mqtt::text::shell_word;
 use serde_json::{Value, json as object};
 
 const USERS: &str = "/accounts/users";
-const FIRST_USER: &str = "this is the first user, so new connections now need a login. Connected clients and stored \
-                          sessions stay. To admit clients without a login, too, set mqtt.allow_anonymous = true";
 
 /// The commands for users.
 #[derive(Debug, PartialEq, Subcommand)]
@@ -156,7 +153,7 @@ pub struct Set {
 
 pub async fn perform(server: &Server, command: UserCommand) -> Result<(), Failure> {
     match command {
-        UserCommand::Add(users) => add(server, &users).await,
+        UserCommand::Add(users) => super::noting_first_user(server, add(server, &users)).await,
         UserCommand::List(list) => {
             let conditions = [
                 ("prefix", list.prefix),
@@ -235,9 +232,6 @@ async fn add(server: &Server, users: &Add) -> Result<(), Failure> {
         let answer = json(&server.post(USERS, &body).await?)?;
         let user = typed(&answer)?;
         let is_first = !is_warned.replace(true);
-        if is_first && has_begun_logins(server).await {
-            note(FIRST_USER);
-        }
         if is_first && lacks_roles(server, &user).await {
             warn(&format!(
                 "without a role, only the defaults of 'raftmq ctl accounts status' apply, which at first deny \
@@ -250,17 +244,6 @@ async fn add(server: &Server, users: &Add) -> Result<(), Failure> {
         Ok((answer, text))
     })
     .await
-}
-
-/// Whether the cluster's only user makes new connections log in. A failed request must not cost the password.
-async fn has_begun_logins(server: &Server) -> bool {
-    let answer = server.get(POLICY).await;
-    let policy = answer.and_then(|answer| typed::<Policy>(&answer));
-    policy.is_ok_and(|policy| {
-        policy.counts.users == 1
-            && policy.require_login_by_users == Some(true)
-            && !policy.require_login
-    })
 }
 
 /// A group that cannot be read counts as having roles: a failed warning must not cost the password.
