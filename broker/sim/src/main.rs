@@ -7,7 +7,7 @@
 //! | `machine`, `disk`, `network`, `distance` | the other side of the seams |
 //! | `faults`, `outages` | overlapping faults at random; one lasting fault that a majority must survive |
 //! | `failover` | the time in which a lost leader is replaced |
-//! | `accounts` | changes of users and rules |
+//! | `accounts`, `plugin_loads` | changes of users and rules; plugins that are loaded at run time |
 //! | `streams` | changes of streams; their content and files on each node |
 //! | `connectors` | a connector, its operator, and a model of its database |
 //! | `fleet`, `client` | the MQTT clients |

@@ -206,7 +206,7 @@ fn each_format_is_read_whole_and_survives_the_present_one() {
         assert_content(&world.table, format);
         let mut again = vec![];
         world.table.freeze().write_to(&mut again).expect("memory");
-        assert_eq!(again[8], 8);
+        assert_eq!(again[8], format.max(8));
         assert_content(&world.restored().table, format);
     }
 }
