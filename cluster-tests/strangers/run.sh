@@ -173,6 +173,7 @@ printf '%s\n' "${lines[@]}" >raftmq.toml
 exits 0 raftmq check --exit-code -f raftmq.toml
 start -f raftmq.toml
 says hush far mosquitto_sub -h "$host" -t secret -C 1 -W 20
+soon test -e data/safe-defaults
 stop
 # The upgrade is done.
 exits 0 raftmq check --exit-code

@@ -12,14 +12,7 @@ pub(super) fn notes(config: &Config, extensions: &Extensions) -> Vec<Note> {
         if !needs_login(&own) {
             continue;
         }
-        let rules = extensions.access.iter().flat_map(|access| &access.rules);
-        let (admitting, unconfirmed): (Vec<_>, Vec<_>) = (1..)
-            .zip(rules)
-            .filter(|(_, rule)| is_for_connect_on(rule, name))
-            .partition(|(_, rule): &(usize, &Rule)| {
-                rule.subject.password.is_some()
-                    || extensions.confirmed_subjects.contains(&rule.subject)
-            });
+        let (admitting, unconfirmed) = rules_for_connect(name, extensions);
         let admits_somebody = extensions.logins() != Logins::Absent
             || own.certificate_name != CertificateName::Off
             || !admitting.is_empty();
@@ -39,6 +32,31 @@ pub(super) fn notes(config: &Config, extensions: &Extensions) -> Vec<Note> {
         }
     }
     notes
+}
+
+/// Whether a rule without a password would admit clients to a listener with `allow_anonymous = false`, if it were confirmed.
+pub(super) fn has_unconfirmed_rule(config: &Config, extensions: &Extensions) -> bool {
+    config.all_listeners().iter().any(|(name, own)| {
+        let (_, unconfirmed) = rules_for_connect(name, extensions);
+        needs_login(own) && !unconfirmed.is_empty()
+    })
+}
+
+/// Rules with their numbers in the file.
+type Numbered<'e> = Vec<(usize, &'e Rule)>;
+
+/// The listener's rules for CONNECT: those that admit clients, and those that lack a password and a confirmation.
+fn rules_for_connect<'e>(
+    listener: &str,
+    extensions: &'e Extensions,
+) -> (Numbered<'e>, Numbered<'e>) {
+    let rules = extensions.access.iter().flat_map(|access| &access.rules);
+    (1..)
+        .zip(rules)
+        .filter(|(_, rule)| is_for_connect_on(rule, listener))
+        .partition(|(_, rule)| {
+            rule.subject.password.is_some() || extensions.confirmed_subjects.contains(&rule.subject)
+        })
 }
 
 fn needs_login(listener: &ListenerConfig) -> bool {

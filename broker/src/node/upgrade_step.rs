@@ -10,13 +10,17 @@
 //!
 //! A start exits instead if it would deny topics that were open, because MQTT 3 acknowledges a denied PUBLISH.
 //!
-//! Data is older until it has the marker. A new data directory gets it at once, an older one when all is decided.
+//! Data is older until it has the marker. A new data directory gets it at once. An older one gets it when all is decided,
+//! and no node can go back to its old program and settings.
 
-use super::{api_tokens, plugins::HttpControl, start_error::StartError};
+use super::{api_tokens, closed_listeners, plugins::HttpControl, start_error::StartError};
 use raftmq_config::{Config, Loaded, MQTT_LISTENER, Origin};
 use raftmq_engine::{Engine, Lockout, LockoutCause};
 use raftmq_plugin_api::{Extensions, Note};
-use raftmq_proto::v1::{PluginNotice, PluginNoticeKind};
+use raftmq_proto::{
+    v1::{PluginNotice, PluginNoticeKind},
+    versions::Spoken,
+};
 use raftmq_store::table::Table;
 use std::{
     net::SocketAddr,
@@ -50,6 +54,12 @@ const ANONYMOUS: Change = Change {
     accepting: "mqtt.require_login = true",
     place: "at the top of raftmq.toml (below an existing [mqtt], without 'mqtt.'), or as RAFTMQ_MQTT_ALLOW_ANONYMOUS or RAFTMQ_MQTT_REQUIRE_LOGIN",
 };
+const RULES_FOR_CONNECT: Change = Change {
+    effect: "beside allow_anonymous = false, a rule of rmqtt-acl admits no client without a password, unless it is confirmed",
+    keeping: r#"confirm_without_login = [{ ipaddr = "10.0.0.0/8" }] with the subjects of your rules for "connect" and "all""#,
+    accepting: "mqtt.require_login = true, or give those rules another action",
+    place: "at the top of rmqtt-acl.toml, or of raftmq.toml for the second one",
+};
 const PROXIES: Change = Change {
     effect: "a PROXY header counts only from loopback",
     keeping: r#"mqtt.proxy_trusted = ["127.0.0.0/8", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "::1/128", "fc00::/7"]"#,
@@ -66,12 +76,13 @@ const TOPICS: Change = Change {
     effect: "rules, tokens and access servers that grant some topics deny the others",
     keeping: r#"no_match = "allow""#,
     accepting: r#"no_match = "deny""#,
-    place: "at the top of rmqtt-acl.toml in plugins.dir; create that file if there is none. The second line also denies \
+    place: "at the top of rmqtt-acl.toml in plugins.dir; create that file if there is none. The plugin must be neither in \
+            plugins.disabled_default_startups nor unloaded at run time. The second line also denies \
             every topic to a client without any grant",
 };
 const AUDIENCE: Change = Change {
     effect: "a JWT that names an audience is refused, unless that audience is configured",
-    keeping: r#"validate_claims.aud = "AUDIENCE" with the audience of your tokens"#,
+    keeping: r#"validate_claims.aud = "AUDIENCE" with the audience of your tokens, which must then all have it"#,
     accepting: "validate_claims.aud = false",
     place: "in rmqtt-auth-jwt.toml",
 };
@@ -112,7 +123,10 @@ enum Affected {
 pub(super) struct UpgradeStep {
     data_dir: PathBuf,
     affected: Affected,
-    /// All but [`ANONYMOUS`], which the table can decide, too.
+    has_unconfirmed_rule: bool,
+    /// Whether the API has no token, and only a proxy on this machine could bring it other callers.
+    may_have_api_proxy: bool,
+    /// All but the changes for clients without a login, which the table can decide, too.
     of_files: Vec<&'static Change>,
     has_older_data: AtomicBool,
     /// Whether the node has been free to serve. A later rollback of another node does not lock it.
@@ -131,12 +145,12 @@ impl UpgradeStep {
         if is_default("mqtt.proxy_trusted") && expects_remote_proxy(config) {
             of_files.push(&PROXIES);
         }
-        if is_default("http.allow_without_token")
+        let is_api_by_default = is_default("http.allow_without_token")
             && api.token.is_none()
             && !api_tokens::existed(&data_dir)
-            && is_remote(api.address)
-            && !config.is_http_published_on_loopback()
-        {
+            && !config.is_http_published_on_loopback();
+        let has_remote_callers = is_remote(api.address) || !config.http.proxy_trusted.is_empty();
+        if is_api_by_default && has_remote_callers {
             of_files.push(&API);
         }
         if extensions.is_some_and(Extensions::implies_denial) {
@@ -152,6 +166,11 @@ impl UpgradeStep {
         let is_helm_hook = std::env::var_os(HELM_VARIABLE).is_some_and(|value| !value.is_empty());
         UpgradeStep {
             affected: affected(config, extensions),
+            has_unconfirmed_rule: !config.mqtt.require_login
+                && extensions.is_some_and(|extensions| {
+                    closed_listeners::has_unconfirmed_rule(config, extensions)
+                }),
+            may_have_api_proxy: is_api_by_default && !has_remote_callers,
             of_files,
             has_older_data: (is_unmarked || is_helm_hook).into(),
             has_passed: false.into(),
@@ -163,14 +182,17 @@ impl UpgradeStep {
     fn undecided(&self, table: Option<&Table>) -> Vec<&'static Change> {
         let accounts = table.map(Table::accounts);
         let turns_clients_away = match self.affected {
-            _ if accounts.is_some_and(|accounts| accounts.policy().requires_login) => false,
             Affected::Nobody => false,
             Affected::LocalClientsBesideUsers => {
                 accounts.is_some_and(|accounts| accounts.has_lasting_user())
             }
             Affected::SomeClients => true,
         };
-        let mut undecided = Vec::from_iter(turns_clients_away.then_some(&ANONYMOUS));
+        let mut undecided = Vec::new();
+        if !accounts.is_some_and(|accounts| accounts.policy().requires_login) {
+            undecided.extend(turns_clients_away.then_some(&ANONYMOUS));
+            undecided.extend(self.has_unconfirmed_rule.then_some(&RULES_FOR_CONNECT));
+        }
         undecided.extend(&self.of_files);
         undecided
     }
@@ -199,9 +221,18 @@ impl UpgradeStep {
     pub fn notes(&self) -> Vec<Note> {
         let surprises = self.surprises(None).into_iter();
         let mut notes = Vec::from_iter(surprises.map(|change| Note::critical(change.text())));
-        if self.has_older_data.load(Relaxed) && self.affected == Affected::LocalClientsBesideUsers {
+        if !self.has_older_data.load(Relaxed) {
+            return notes;
+        }
+        if self.affected == Affected::LocalClientsBesideUsers {
             let text = ANONYMOUS.text();
             notes.push(Note::warning(format!("if the cluster has users: {text}")));
+        }
+        if self.may_have_api_proxy {
+            let text = API.text();
+            notes.push(Note::warning(format!(
+                "if a proxy brings other machines to the API: {text}"
+            )));
         }
         notes
     }
@@ -242,7 +273,8 @@ impl UpgradeStep {
                 nodes.any(|node| node.is_up && node.version.starts_with(OLDER_RELEASE));
             (self.undecided(Some(&table)), has_older_peer)
         };
-        if undecided.is_empty() && self.has_older_data.swap(false, Relaxed) {
+        let is_final = undecided.is_empty() && engine.store.uses_protocol(Spoken::OWN.newest);
+        if is_final && self.has_older_data.swap(false, Relaxed) {
             self.write_marker();
         }
         if !self.has_passed.load(Relaxed) {
@@ -293,7 +325,8 @@ fn affected(config: &Config, extensions: Option<&Extensions>) -> Affected {
         let is_published_locally = *name == MQTT_LISTENER && config.is_mqtt_published_on_loopback();
         let takes_headers = own.proxy_protocol.unwrap_or(config.mqtt.proxy_protocol)
             != raftmq_config::ProxyProtocol::Off;
-        let is_reached_remotely = own.addr.is_some_and(is_remote) || takes_headers;
+        let is_reached_remotely =
+            own.addr.is_some_and(is_remote) || takes_headers || !own.http_proxy_trusted.is_empty();
         by_default.contains(name) && is_reached_remotely && !is_published_locally
     });
     if has_remote_clients || extensions.is_some_and(Extensions::has_authentication) {
@@ -310,7 +343,15 @@ mod tests {
     use raftmq_config::Sources;
     use std::{fs, path::Path};
 
-    const ALL: [&Change; 6] = [&ANONYMOUS, &PROXIES, &API, &TOPICS, &AUDIENCE, &EXPIRY];
+    const ALL: [&Change; 7] = [
+        &ANONYMOUS,
+        &RULES_FOR_CONNECT,
+        &PROXIES,
+        &API,
+        &TOPICS,
+        &AUDIENCE,
+        &EXPIRY,
+    ];
     const LOCAL: &str = "mqtt.addr = '127.0.0.1:1883'\nhttp.addr = '127.0.0.1:6060'\n";
     const REMOTE: &str = "mqtt.addr = '0.0.0.0:1883'\nhttp.addr = '0.0.0.0:6060'\n";
     const GRANTS: &str = "rules = [['allow', 'all', 'pubsub', ['of/%c/#']]]\n";
@@ -387,6 +428,32 @@ mod tests {
     #[test]
     fn a_node_that_only_its_machine_reaches_needs_no_line() {
         assert_eq!(objections(older_node().path(), LOCAL, &[]), (vec![], true));
+    }
+
+    #[test]
+    fn an_api_behind_a_listed_local_proxy_needs_its_line() {
+        let settings = format!("{LOCAL}http.proxy_trusted = ['127.0.0.1/32']\n");
+        assert_eq!(
+            objections(older_node().path(), &settings, &[]),
+            (vec![&API], true)
+        );
+    }
+
+    #[test]
+    fn a_rule_that_has_admitted_clients_by_their_address_needs_a_confirmation() {
+        let folder = older_node();
+        let settings = format!("{LOCAL}mqtt.allow_anonymous = false\n");
+        let rules = "rules = [['allow', { ipaddr = '10.0.0.0/8' }, 'connect']]\n";
+        let found = objections(folder.path(), &settings, &[("rmqtt-acl", rules)]);
+        assert_eq!(found, (vec![&RULES_FOR_CONNECT], true));
+        let line = RULES_FOR_CONNECT
+            .keeping
+            .split(" with ")
+            .next()
+            .expect("a line");
+        let confirmed = format!("{line}\n{rules}");
+        let found = objections(folder.path(), &settings, &[("rmqtt-acl", &confirmed)]);
+        assert_eq!(found, (vec![], true));
     }
 
     #[test]
