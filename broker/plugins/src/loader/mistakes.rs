@@ -56,7 +56,8 @@ impl Survey<'_> {
 
     fn missing_dir(&self) -> Option<PluginNotice> {
         let gap = self.deployment.missing_dir()?;
-        Some(critical("", gap.problem, format!("{}.", gap.advice)))
+        let advice = format!("{}. Until then, it takes no clients.", gap.advice);
+        Some(critical("", gap.problem, advice))
     }
 
     /// An access server restricts the clients of the other login plugins. Its file may also be an unused example.

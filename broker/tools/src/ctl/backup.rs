@@ -245,6 +245,12 @@ pub async fn import(server: &Server, wish: Import) -> Result<(), Failure> {
     if has_receivers && let Some(gap) = gap_warning(server).await {
         warn(&gap);
     }
+    if is_new(&"plugin_loads") {
+        warn(
+            "the nodes now load the plugins that the backup names. A node that lacks the file of such access rules or \
+             of such a login plugin takes no clients: see raftmq ctl doctor",
+        );
+    }
     server.show(&serde_json::json!(totals), |_| {
         let lines = kinds.iter().map(|&kind| {
             let (name, of) = (kind.replace('_', " "), &totals[kind]);
