@@ -37,8 +37,8 @@ def test_the_deb_has_program_unit_examples_and_completions(tree):
         assert "doctor" in (tree / "usr/share" / file).read_text()
 
 
-def test_the_deb_has_all_parts_of_the_manual_and_the_pages_that_forward(tree: Path) -> None:
-    pages = ["README.md", "troubleshooting.md", "get-started/compose.md"]
+def test_the_deb_has_all_parts_of_the_manual(tree: Path) -> None:
+    pages = ["README.md", "get-started/compose.md"]
     pages += ["tasks/troubleshooting.md", "reference/configuration.md", "internals/README.md"]
     assert [page for page in pages if not (tree / "usr/share/doc/raftmq/docs" / page).is_file()] == []
 
