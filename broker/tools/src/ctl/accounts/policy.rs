@@ -108,7 +108,11 @@ pub async fn perform(server: &Server, command: AccountsCommand) -> Result<(), Fa
             audit,
         ),
         AccountsCommand::Import(import) => {
-            super::noting_first_user(server, import::run(server, &import)).await
+            Box::pin(super::noting_first_user(
+                server,
+                import::run(server, &import),
+            ))
+            .await
         }
     }
 }

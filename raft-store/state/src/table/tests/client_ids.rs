@@ -31,7 +31,7 @@ fn with_users(version: u32) -> World {
     world
 }
 
-fn bound(name: &str, client_id: &str) -> Change {
+fn user_bound_to(name: &str, client_id: &str) -> Change {
     Change::PutUser(v1::User {
         client_id: client_id.into(),
         ..user(name, &[])
@@ -45,7 +45,7 @@ fn with_prefix(role: &str, prefix: &str) -> Change {
 #[test]
 fn a_bound_identifier_is_reserved_while_any_user_has_it() {
     let mut world = with_users(WITH_OWNED_CLIENT_IDS);
-    world.change([bound("old", "meter"), bound("new", "meter")]);
+    world.change([user_bound_to("old", "meter"), user_bound_to("new", "meter")]);
     for removed in ["old", "new"] {
         for name in ["bob", "stranger", ""] {
             assert_eq!(world.try_id("meter", name), Err(Reserved), "{name}");
@@ -55,10 +55,13 @@ fn a_bound_identifier_is_reserved_while_any_user_has_it() {
     }
     assert_eq!(world.try_id("meter", "bob"), Ok(false));
 
-    world.change([bound("ann", "first"), bound("ann", "second")]);
+    world.change([
+        user_bound_to("ann", "first"),
+        user_bound_to("ann", "second"),
+    ]);
     assert_eq!(world.try_id("first", "bob"), Ok(false));
     assert_eq!(world.try_id("second", "bob"), Err(Reserved));
-    world.change([bound("ann", "$bridge:up")]);
+    world.change([user_bound_to("ann", "$bridge:up")]);
     assert_eq!(world.try_id("$bridge:up", ""), Ok(false));
 }
 
@@ -67,7 +70,7 @@ fn the_owner_ends_the_session_of_a_squatter_and_inherits_nothing() {
     for squatter in ["bob", "stranger"] {
         let mut world = with_users(WITH_OWNED_CLIENT_IDS);
         world.log_in(2, "meter", squatter);
-        world.change([bound("ann", "meter")]);
+        world.change([user_bound_to("ann", "meter")]);
         assert!(
             world.table.session("meter").is_some(),
             "a typo costs nothing"
@@ -81,7 +84,7 @@ fn the_owner_ends_the_session_of_a_squatter_and_inherits_nothing() {
 #[test]
 fn a_binding_reserves_from_protocol_19_on_also_after_a_snapshot() {
     let mut world = with_users(WITH_OWNED_CLIENT_IDS - 1);
-    world.change([bound("ann", "meter")]);
+    world.change([user_bound_to("ann", "meter")]);
     for (version, expected) in [(18, Ok(false)), (19, Err(Reserved))] {
         world.use_protocol(version);
         let mut snapshot = Vec::new();
@@ -149,5 +152,5 @@ fn a_prefix_needs_protocol_19_and_a_binding_does_not() {
     };
     assert_eq!(needed(with_prefix("r", "a-")), WITH_OWNED_CLIENT_IDS);
     assert_eq!(needed(with_prefix("r", "")), 0);
-    assert_eq!(needed(bound("ann", "meter")), 0);
+    assert_eq!(needed(user_bound_to("ann", "meter")), 0);
 }
