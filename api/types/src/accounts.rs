@@ -113,6 +113,10 @@ pub struct Policy {
     /// `allow_anonymous`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub require_login_by_users: Option<bool>,
+    /// Only if true: an anonymous group admits clients from any machine, because this node has a listener without
+    /// `allow_anonymous`, and no login is required.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub anonymous_group_admits: Option<bool>,
     /// The group whose roles apply to clients without a user name.
     pub anonymous_group: Option<String>,
     #[serde(deserialize_with = "known_fields")]

@@ -113,6 +113,7 @@ pub(super) fn shown(accounts: &Accounts, api: &Api) -> Policy {
         require_login_by_users: if_set(
             api.config().users_require_login && accounts.has_lasting_user(),
         ),
+        anonymous_group_admits: if_set(api.config().users_require_login && !policy.requires_login),
         anonymous_group: if_set(policy.anonymous_group.clone()),
         defaults: Defaults {
             publish: verdict(policy.allows_publish),

@@ -118,6 +118,10 @@ async fn password_file_and_acl_file_give_the_deliveries_of_mosquitto() {
     // One each for anonymous clients, root and the patterns, and one that ann and bob share.
     assert_eq!(summary["created"]["roles"], 4, "{summary}");
     assert!(!is_admitted(login(&cluster, "ann", "wrong")).await);
+    // An import opens no cluster.
+    assert!(!is_admitted(cluster.connect(1, "stranger")).await);
+    ctl.ok("accounts set --anonymous-group mosquitto-anonymous")
+        .await;
     let ours = deliveries(cluster.node(1).mqtt()).await;
     assert!(
         ours.contains("root shop/door ann") && !ours.contains("root shop/till ann"),

@@ -246,7 +246,17 @@ fn policy_change(present: &Policy, import: &Import, catalog: &mut Catalog) -> Op
                 ),
             );
         }
-        change.insert("anonymous_group".to_owned(), group.as_str().into());
+        // In mosquitto, the group only restricts the clients that a setting has admitted.
+        if other.is_empty() && present.anonymous_group_admits == Some(true) {
+            let warning = format!(
+                "clients without a user name stay refused. To admit them with the rules of this file, run: \
+                 raftmq ctl accounts set --anonymous-group {}",
+                raftmq_mqtt::text::shell_word(group)
+            );
+            catalog.findings.warning(*origin, warning);
+        } else {
+            change.insert("anonymous_group".to_owned(), group.as_str().into());
+        }
     }
     (!change.is_empty()).then_some(Value::Object(change))
 }
