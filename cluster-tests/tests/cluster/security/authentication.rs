@@ -175,7 +175,7 @@ async fn put(cluster: &Cluster, at: u64, path: &str) -> String {
 async fn a_plugin_that_is_loaded_or_unloaded_on_one_node_decides_there_only() {
     let folder = plugins_folder(JWT, JWT_FILE);
     let cluster = setup(3, folder.path(), "rmqtt-retainer")
-        .set("RAFTMQ_PLUGINS_DISABLED_DEFAULT_STARTUPS", JWT)
+        .allow_anonymous()
         .start()
         .await;
     let stranger = |node| with_password(&cluster, node, "stranger", "no token");
