@@ -109,6 +109,9 @@ class Checkout(Folder):
         self.ports = dict(zip(PORTS, free_ports(), strict=False))
         self.words["haproxy/haproxy.cfg"] = "haproxy.cfg"
         shutil.copytree(HERE / "released", self.folder)
+        # The present program makes the volumes then, and needs the trial's settings for its closed defaults.
+        if "PREVIOUS_IMAGE" not in os.environ:
+            shutil.copy(ROOT / "deploy/config/raftmq.toml", self.folder / "config")
         services = {f"raftmq{node}": OVERRIDE for node in (1, 2, 3)}
         (self.folder / "docker-compose.override.yml").write_text(json.dumps({"services": services}))
         lines = [f"{name}_PORT={port}" for name, port in self.ports.items()]
