@@ -1,4 +1,4 @@
-//! What the settings of all listeners together say about clients without a login, and about proxies.
+//! Combines the settings of all listeners for clients without a login, and for proxies.
 
 use super::listener::ListenerConfig;
 use super::settings::Config;

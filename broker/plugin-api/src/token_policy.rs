@@ -1,4 +1,4 @@
-//! What the loader must know about the checks of JSON Web Tokens.
+//! Tells the loader how this node checks JSON Web Tokens.
 
 use crate::Name;
 

@@ -96,7 +96,7 @@ impl Unmatched {
     }
 }
 
-/// What the rules of one listener say about topics.
+/// A summary of one listener's rules for topics.
 #[derive(Clone, Copy, Default)]
 struct Tally {
     grants: bool,

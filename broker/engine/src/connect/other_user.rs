@@ -33,7 +33,7 @@ struct Newcomer<'a> {
     extensions: Arc<Extensions>,
 }
 
-/// Who has the identifier now.
+/// The present holder of the identifier.
 #[derive(PartialEq)]
 enum Holder {
     /// A user that may no longer have it. The claim ends its session.

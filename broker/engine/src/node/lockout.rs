@@ -28,9 +28,9 @@ pub enum LockoutCause {
 /// The explanation of a cause, for people. Both parts have no final period.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lockout {
-    /// What is wrong. It continues "This node takes no clients: ".
+    /// The fault. It continues "This node takes no clients: ".
     pub problem: String,
-    /// What the operator can do, as a sentence.
+    /// The remedy for the operator, as a sentence.
     pub advice: String,
 }
 

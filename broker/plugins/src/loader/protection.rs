@@ -41,9 +41,9 @@ pub(super) fn report(plugin: &str, extensions: &mut Extensions) {
 /// Why a node takes no clients, for people. Both parts have no final period.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
-    /// What the node lacks.
+    /// The protection that the node lacks.
     pub problem: String,
-    /// What the operator can do.
+    /// The remedy for the operator.
     pub advice: String,
 }
 
@@ -98,7 +98,7 @@ impl Protection {
 pub struct OwnProtection {
     /// The active ones. `rmqtt-acl` counts only if it has settings.
     pub(super) active: BTreeSet<&'static str>,
-    /// Those that the operator has disabled or unloaded.
+    /// The plugins that the operator has disabled or unloaded.
     pub(super) waived: BTreeSet<&'static str>,
     /// The fingerprint of the rules that an active `rmqtt-acl` has without settings. They protect nothing.
     pub(super) default_rules: Option<Fingerprint>,

@@ -1,4 +1,4 @@
-//! Who gets in without a login, on each transport. A header stands for another machine here.
+//! Only local clients connect without a login, on each transport. A header stands for another machine here.
 
 use std::net::SocketAddr;
 
