@@ -278,7 +278,11 @@ impl UpgradeStep {
             self.write_marker();
         }
         if !self.has_passed.load(Relaxed) {
-            let lockout = lockout(&undecided).filter(|_| has_older_peer);
+            let lockout = if has_older_peer {
+                lockout(&undecided)
+            } else {
+                None
+            };
             self.has_passed.store(lockout.is_none(), Relaxed);
             let lockouts = &engine.entrance.lockouts;
             lockouts.set(LockoutCause::UndecidedDefault, lockout);

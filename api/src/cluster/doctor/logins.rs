@@ -47,7 +47,8 @@ impl Logins {
 }
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
-    let (logins, mut findings) = (&evidence.logins, Vec::new());
+    let logins = &evidence.logins;
+    let mut findings = Vec::new();
     if logins.behind > 0 {
         let message = "Old passwords end within a day, and some of their clients have not logged in with the new ones.";
         let fix = "raftmq ctl user list --old-password names them. Give them their new passwords, or more time: \

@@ -92,7 +92,9 @@ impl Feeder<'_> {
         let has_properties =
             task.client.is_persistent || entry.connection.as_ref()?.version == Version::V5;
         let gap = batch.gap.min(at.end - at.next);
-        if let Some(stream) = booked_in.filter(|_| gap > 0) {
+        if gap > 0
+            && let Some(stream) = booked_in
+        {
             deliverer
                 .records
                 .push(&Record::Stream(StreamRecord::Missed {
