@@ -16,7 +16,7 @@
 //! | replication of queues, streams and table | `operation_errors`, `queue_log`, `stream_copy`, `commands` |
 //! | openraft's adapter | `raft` |
 //! | this node and its connections | `node`, `network`, `error`, `config`, `dialer` |
-//! | files and shared types | `stream_files`, `storage`, `types`, `status`, `clock` |
+//! | files and shared types | `stream_files`, `storage`, `audit`, `types`, `status`, `clock` |
 //!
 //! A module that needs a higher one calls a trait, and `store` connects the two.
 //!
@@ -35,6 +35,7 @@
     allow(clippy::disallowed_methods, reason = "tests run on the real machine")
 )]
 
+mod audit;
 mod clock;
 mod commands;
 mod compaction;

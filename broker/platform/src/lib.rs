@@ -8,6 +8,7 @@
 //! | [`disposal`] | no thread: a removed file is freed at once |
 //! | [`worker`], [`spawn_blocking`] | tasks that wait for the simulated disk, in place of threads |
 //! | [`net`] | streams in memory |
+//! | [`raft`] | each apply and each acknowledgement is checked against the disks |
 //!
 //! `Instant::now` and random numbers need no seam here: the simulation's program replaces the two functions of the C
 //! library behind them. `seams.toml` makes clippy refuse the calls that would bypass a seam.
@@ -19,6 +20,7 @@ pub mod disk;
 pub mod disposal;
 pub mod net;
 pub mod os;
+pub mod raft;
 pub mod worker;
 
 use std::{
@@ -54,6 +56,9 @@ pub trait Simulation: Send + Sync {
 
     /// The time that the next work on the disk takes.
     fn disk_time(&self) -> Duration;
+
+    /// Takes note of a step of this Raft group.
+    fn raft_event(&self, group: u32, event: raft::Event);
 }
 
 /// From now on this process is a simulation. Only the first call counts.

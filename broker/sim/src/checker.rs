@@ -1,9 +1,10 @@
 //! The promises of docs/reference/promises.md, for the history of a run that has come to rest.
 //!
-//! Clients and operator check G1, G8 and G9 while they run, and `inspection` checks G7. An exception of a guarantee is
-//! named where the checker makes it.
+//! Clients and operator check G1, G8 and G9 while they run, and `inspection` checks G7. `copies` checks each step of
+//! Raft when it happens. An exception of a guarantee is named where the checker makes it.
 
 mod connectors;
+pub mod copies;
 mod lost_wills;
 mod presence;
 mod streams;

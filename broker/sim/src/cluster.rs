@@ -1,15 +1,17 @@
 //! The machines of a run, with a service manager that restarts their processes and an operator who replaces disks.
 
+mod jobs;
+
 use crate::{
     connectors::Database,
     disk::{Condition, Disk, Fuse, Image},
     history::History,
     machine::{Machine, SKEW_MS_MAX, now_ms},
-    network::{self, Network},
+    network::Network,
     node::{Process, Setup},
 };
 use raftmq_proto::{v1, versions::Spoken};
-use raftmq_store::{Mode, health::NodeState};
+use raftmq_store::health::NodeState;
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use std::{
     ops::RangeInclusive,
@@ -20,8 +22,6 @@ use std::{
 /// Two clocks differ by less than the margin of a lease, which is a fifteenth.
 const DRIFT_PER_MILLE_MAX: i32 = 30;
 const OPERATOR_INTERVAL_MS: u64 = 500;
-/// The operator repeats a command that has had no answer for this long.
-const COMMAND_MS_MAX: u64 = 10_000;
 const FLOOD_BYTES: usize = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -219,6 +219,8 @@ impl Cluster {
         let ahead_ms = node.skew_ms + node.clock_error_ms;
         process.machine.ahead_ms.store(ahead_ms, Ordering::Relaxed);
         (0..steps).for_each(|_| process.step());
+        self.history
+            .note_facts(id, &mut process.machine.disk.lock().facts);
         for item in process.machine.disk.lock().flushed.drain(..) {
             self.history.flushed_by.entry(item).or_default().insert(id);
         }
@@ -285,6 +287,7 @@ impl Cluster {
         };
         tracing::info!("node {id} ends by {ending:?} for {down_ms} ms");
         let mut disk = process.machine.disk.lock();
+        self.history.note_facts(id, &mut disk.facts);
         let power_cut = (ending == Ending::PowerCut).then_some(&mut self.dice);
         node.image = disk
             .remains
@@ -329,12 +332,21 @@ impl Cluster {
     pub fn wipe(&mut self, id: usize) {
         tracing::info!("node {id} gets an empty disk");
         self.end(id, Ending::Kill, 300);
+        self.replace_disk(id, Image::default());
         let needs_command = !self.setup.manages_members;
         let node = self.node(id);
         // A command for the previous disk may still be under way, and admit this one.
         node.is_stranger |= needs_command && node.job != Some(Job::Join);
-        (node.image, node.job, node.command) = (Image::default(), Some(Job::Join), None);
+        node.job = Some(Job::Join);
+        node.command = None;
         (node.is_damaged, node.has_lost_data) = (false, true);
+    }
+
+    /// Gives a node without a process another disk.
+    pub fn replace_disk(&mut self, id: usize, image: Image) {
+        assert!(self.node(id).process.is_none(), "the disk is in use");
+        self.node(id).image = image;
+        self.history.copies.lose_disk(id);
     }
 
     /// The disk as it is now.
@@ -436,63 +448,5 @@ impl Cluster {
                 "G9: node {id} serves by the rules of protocol version {version}"
             ));
         }
-    }
-
-    fn operate(&mut self, id: usize) {
-        let Some(job) = self.node(id).job.filter(|_| !self.is_operator_away) else {
-            return;
-        };
-        let command = self.node(id).command.clone();
-        match (
-            job,
-            command
-                .as_ref()
-                .map(|(at_ms, has_succeeded)| (at_ms, has_succeeded.get())),
-        ) {
-            (Job::Remove, Some((_, Some(true)))) => return self.wipe(id),
-            (Job::Join, answer)
-                if (self.setup.manages_members || matches!(answer, Some((_, Some(true)))))
-                    && self.is_ready(id)
-                    && self.votes(id) =>
-            {
-                (self.node(id).job, self.node(id).command) = (None, None);
-                return tracing::info!("node {id} has joined");
-            }
-            (Job::Join, _) if self.setup.manages_members => return,
-            (_, Some((at_ms, None))) if now_ms() < at_ms + COMMAND_MS_MAX => return,
-            _ => {}
-        }
-        let Some(process) = self.any_ready() else {
-            return;
-        };
-        let command = process.begin(|engine| async move {
-            let (store, address) = (&engine.store, network::address(id));
-            let answer = match job {
-                Job::Remove => store.remove(id as u64, Mode::Do).await,
-                Job::Join => store.admit(id as u64, &address, Mode::Do).await,
-            };
-            tracing::info!("{job:?} of node {id}: {answer:?}");
-            // An earlier attempt, whose answer was lost, may have done the work.
-            answer.is_ok()
-                || (job == Job::Remove
-                    && store
-                        .status()
-                        .members
-                        .iter()
-                        .all(|it| it.node_id != id as u64))
-        });
-        let node = self.node(id);
-        node.command = Some((now_ms(), command));
-        node.is_stranger &= job != Job::Join;
-    }
-
-    fn votes(&self, id: usize) -> bool {
-        let members = self
-            .process(id)
-            .and_then(|it| it.ask(|engine| engine.store.status().members));
-        members
-            .iter()
-            .flatten()
-            .any(|member| member.node_id == id as u64 && member.is_voter)
     }
 }

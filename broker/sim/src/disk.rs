@@ -3,14 +3,17 @@
 //! Between two processes a disk is an [`Image`] in memory. Each process gets a new directory, so nothing that the
 //! previous one does while it is dropped can reach the next.
 
+mod raft_files;
+
 use crate::{
+    checker::copies::{Fact, Place},
     history::{Item, tagged_in},
     network::Network,
 };
 use rand::{RngExt, rngs::StdRng, seq::IteratorRandom};
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
-    ffi::OsString,
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    ffi::{OsStr, OsString},
     fs::{self, File},
     io,
     ops::Range,
@@ -115,6 +118,13 @@ pub struct Disk {
     pub remains: Option<Image>,
     /// The messages that have lately become durable in the log. The cluster takes them after each step.
     pub flushed: Vec<Item>,
+    /// The latest flushes of Raft, in one order with its steps. The cluster takes them after each step.
+    pub facts: Vec<Fact>,
+    root_inode: u64,
+    /// The end of the last batch that has become a fact.
+    log_read: Place,
+    /// The inodes of the snapshots that have become facts.
+    snapshots_read: BTreeSet<u64>,
 }
 
 pub struct Fuse {
@@ -127,14 +137,19 @@ pub struct Fuse {
 impl Disk {
     pub fn mount(image: &Image, condition: Condition) -> io::Result<Disk> {
         let (files, folders) = (BTreeMap::new(), BTreeMap::new());
+        let root = TempDir::with_prefix_in("disk-", WORKING_FOLDER)?;
         let mut disk = Disk {
             condition,
-            root: TempDir::with_prefix_in("disk-", WORKING_FOLDER)?,
+            root_inode: fs::metadata(root.path())?.ino(),
+            root,
             files,
             folders,
             fuse: None,
             remains: None,
             flushed: Vec::new(),
+            facts: Vec::new(),
+            log_read: Place::default(),
+            snapshots_read: BTreeSet::new(),
         };
         let mut folders = vec![disk.path().to_owned()];
         for (path, content) in &image.entries {
@@ -155,6 +170,8 @@ impl Disk {
             let entries = disk.list(&folder)?;
             disk.folders.insert(fs::metadata(folder)?.ino(), entries);
         }
+        disk.read_snapshots();
+        disk.read_log();
         Ok(disk)
     }
 
@@ -162,7 +179,56 @@ impl Disk {
         self.root.path()
     }
 
+    /// The caller has already waited for the disk's time, so the bytes are durable from this moment on.
     pub fn flush(&mut self, file: &File, part: Option<Range<u64>>) -> io::Result<()> {
+        let is_whole = part.is_none();
+        self.make_durable(file, part)?;
+        if self.remains.is_none() {
+            if is_whole {
+                self.read_snapshots();
+            }
+            self.read_log();
+        }
+        Ok(())
+    }
+
+    /// The inode of a folder in the root, if its name and its own entries are durable.
+    fn durable_folder(&self, name: &str) -> Option<u64> {
+        let inode = self.folders.get(&self.root_inode)?.get(OsStr::new(name))?;
+        self.folders.contains_key(inode).then_some(*inode)
+    }
+
+    fn read_log(&mut self) {
+        let Some(folder) = self.durable_folder("raft") else {
+            return;
+        };
+        let first = OsString::from(format!("{:010}", self.log_read.segment));
+        for (name, inode) in self.folders[&folder].range(first..) {
+            let number = name.to_str().and_then(|name| name.strip_suffix(".seg"));
+            if let Some(segment) = number.and_then(|number| number.parse().ok()) {
+                let durable = &self.files[inode].1;
+                let batches = raft_files::batches(segment, durable, &mut self.log_read);
+                self.facts.extend(batches);
+            }
+        }
+    }
+
+    fn read_snapshots(&mut self) {
+        let Some(folder) = self.durable_folder("snapshots") else {
+            return;
+        };
+        for (name, inode) in &self.folders[&folder] {
+            let durable = &self.files[inode].1;
+            if !self.snapshots_read.contains(inode)
+                && let Some(fact) = raft_files::snapshot(&name.to_string_lossy(), durable)
+            {
+                self.snapshots_read.insert(*inode);
+                self.facts.push(fact);
+            }
+        }
+    }
+
+    fn make_durable(&mut self, file: &File, part: Option<Range<u64>>) -> io::Result<()> {
         if let Some(mut fuse) = self.fuse.take_if(|fuse| fuse.flushes == 0) {
             fuse.network.cut_power(fuse.host);
             self.remains = Some(self.image(Some(&mut fuse.dice))?);

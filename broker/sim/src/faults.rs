@@ -1,6 +1,9 @@
 //! Faults that come at random and overlap. No promise depends on how many there are, with one condition: only one
 //! node, the unlucky one, loses data or its membership, and only one has a wrong clock.
 
+mod uneven_flushes;
+
+use self::uneven_flushes::UnevenFlushes;
 use crate::{
     client::STIR_MS,
     cluster::{Cluster, Ending, Job},
@@ -86,6 +89,7 @@ pub struct Faults {
     /// Each with its end.
     obstacles: Vec<(u64, Obstacle)>,
     bad_disks: Vec<(u64, usize)>,
+    uneven_flushes: UnevenFlushes,
 }
 
 impl Faults {
@@ -117,6 +121,7 @@ impl Faults {
             dice.random_range(ids.clone()),
             dice.random_range(ids.clone()),
         );
+        let uneven_flushes = UnevenFlushes::new(dice);
         let is_wrong = |id: &usize| cluster.node(*id).clock_error_ms != 0;
         let faults = Faults {
             kinds,
@@ -128,6 +133,7 @@ impl Faults {
             copy: None,
             obstacles: Vec::new(),
             bad_disks: Vec::new(),
+            uneven_flushes,
         };
         if let Some((id, free_bytes)) = cramped {
             tracing::info!("node {id} has {free_bytes} bytes free during all faults");
@@ -148,7 +154,7 @@ impl Faults {
     }
 
     pub fn is_imminent(&self) -> bool {
-        now_ms() + STIR_MS == self.next_at_ms
+        now_ms() + STIR_MS == self.next_at_ms || self.uneven_flushes.is_imminent()
     }
 
     pub fn step(&mut self, cluster: &mut Cluster) {
@@ -157,6 +163,7 @@ impl Faults {
             let kind = self.kinds[cluster.dice.random_range(0..self.kinds.len())];
             self.begin(kind, cluster);
         }
+        self.uneven_flushes.step(cluster, &mut self.bad_disks);
         self.end_before(now_ms(), cluster);
         if cluster.history.has_lacked_space && now_ms().is_multiple_of(COPIES_INTERVAL_MS) {
             check_copies(cluster);
@@ -330,8 +337,8 @@ impl Faults {
                 None => self.copy = Some(cluster.image(unlucky).copied()),
                 Some(copy) => {
                     cluster.end(unlucky, Ending::Kill, ms);
-                    let node = cluster.node(unlucky);
-                    (node.image, node.has_lost_data) = (copy, true);
+                    cluster.replace_disk(unlucky, copy);
+                    cluster.node(unlucky).has_lost_data = true;
                 }
             },
         }

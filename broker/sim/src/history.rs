@@ -2,6 +2,7 @@
 
 use crate::{
     accounts::{Editions, Login},
+    checker::copies::{Copies, Fact},
     machine::now_ms,
 };
 use raftmq_proto::v1;
@@ -301,6 +302,7 @@ pub struct History {
     pub queued_from_ms: Option<u64>,
     /// The nodes that have flushed each message to their log.
     pub flushed_by: BTreeMap<Item, BTreeSet<usize>>,
+    pub copies: Copies,
     isolations: Vec<(usize, Range<u64>)>,
     tight_disks: Periods,
     /// Only in a run with accounts.
@@ -382,6 +384,15 @@ impl History {
         self.isolations.clear();
     }
 
+    /// Judges the latest flushes and steps of Raft on this node.
+    pub fn note_facts(&mut self, node: usize, facts: &mut Vec<Fact>) {
+        for fact in facts.drain(..) {
+            if let Some(breach) = self.copies.note(node, fact) {
+                self.violation(breach);
+            }
+        }
+    }
+
     /// G3: a node has just acknowledged a message that was first sent at `sent_at_ms`.
     pub fn count_copies(&mut self, item: Item, sent_at_ms: u64) {
         let is_queued = self
@@ -392,6 +403,9 @@ impl History {
             self.violation(format!(
                 "G3: {item:?} is acknowledged, but only the nodes {holders:?} have flushed it"
             ));
+        }
+        if is_queued && !self.copies.requests.has_message(item) {
+            self.violation(format!("G3: {item:?} is acknowledged before its commit"));
         }
     }
 

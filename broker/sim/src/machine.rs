@@ -1,8 +1,8 @@
 //! The time of the simulation, and the machine whose code runs. It answers the calls of the seams.
 
-use crate::disk::Disk;
+use crate::{checker::copies::Fact, disk::Disk};
 use parking_lot::Mutex;
-use raftmq_platform::clock::ClusterClock;
+use raftmq_platform::{clock::ClusterClock, raft::Event};
 use std::{
     fs::File,
     io,
@@ -127,6 +127,12 @@ impl raftmq_platform::Simulation for Seams {
 
     fn free_bytes(&self) -> u64 {
         current().disk.lock().condition.free_bytes
+    }
+
+    fn raft_event(&self, group: u32, event: Event) {
+        if has_power() {
+            current().disk.lock().facts.push(Fact::Step(group, event));
+        }
     }
 
     fn disk_time(&self) -> Duration {

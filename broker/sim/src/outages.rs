@@ -150,7 +150,7 @@ pub fn survive_one(run: &mut Run, seed: u64) -> Result<(), Stuck> {
             run.cluster
                 .ids()
                 .for_each(|id| run.cluster.end(id, Ending::Kill, 100));
-            run.cluster.node(leader).image = snapshot;
+            run.cluster.replace_disk(leader, snapshot);
             run.fleet.is_calm = false;
         }
         Outage::LeaderHasDamagedFiles => {

@@ -4,7 +4,9 @@ mod default_expiry;
 mod flushes;
 mod limping;
 mod mistakes;
+mod report;
 
+use self::report::Report;
 use crate::{
     accounts::Administrator,
     checker,
@@ -23,7 +25,6 @@ use crate::{
     streams::{self, PresenceOperator, StreamOperator, StreamWatch},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use std::fmt;
 
 /// The time for each step of a recovery. A removal that its leader did not survive can take 40 s.
 pub const RECOVERY_MS: u64 = 90_000;
@@ -42,7 +43,6 @@ const FLUSHES_PER_ROUND_TRIP: u64 = 4;
 /// before each answer, or keep a refusing queue full.
 const RESTLESS_MS: u64 = 5000;
 const LOOK_INTERVAL_MS: u64 = 10;
-const VIOLATIONS_SHOWN: usize = 8;
 
 /// The run cannot go on. The history has the reason.
 pub struct Stuck;
@@ -61,21 +61,6 @@ pub struct Run {
     /// The clients wait for their users.
     is_fleet_held: bool,
     retained: RetainedWatch,
-}
-
-pub struct Report {
-    summary: String,
-    pub violations: Vec<String>,
-}
-
-impl fmt::Display for Report {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.summary)?;
-        self.violations
-            .iter()
-            .take(VIOLATIONS_SHOWN)
-            .try_for_each(|violation| write!(f, "\n  {violation}"))
-    }
 }
 
 /// The seeds from this one on play [`mistakes`] instead of faults. The odd ones have a single node.
@@ -161,12 +146,14 @@ pub fn run(seed: u64) -> Report {
     if ended.is_ok() {
         let roles: Vec<_> = run.fleet.clients.iter().map(|client| client.role).collect();
         let found = checker::check(&run.cluster.history, &roles);
-        run.cluster.history.violations.extend(found);
+        let history = &mut run.cluster.history;
+        let unjudged = history.copies.check_coverage(history.nodes);
+        history.violations.extend(found.into_iter().chain(unjudged));
     }
     let cluster = &run.cluster;
     let records = || cluster.history.clients.values();
     let summary = format!(
-        "seed {seed}: {} nodes, {} ms simulated, {} faults, {} messages, {} deliveries, {} captured, {} rows, {} spills, trace {:08x}",
+        "seed {seed}: {} nodes, {} ms simulated, {} faults, {} messages, {} deliveries, {} captured, {} rows, {} spills, {} applies, trace {:08x}",
         cluster.setup.nodes,
         now_ms(),
         cluster.history.faults,
@@ -181,6 +168,7 @@ pub fn run(seed: u64) -> Report {
             .map_or(0, |it| it.next() - 1),
         cluster.database.0.lock().rows.len(),
         cluster.history.spills,
+        cluster.history.copies.applies(),
         cluster.network.trace(),
     );
     run.into_report(summary)

@@ -78,7 +78,12 @@ impl Group {
             group: network.group,
             local: network.local,
             pool: network.pool,
-            merger: Merger::start(raft.clone(), storage.log.early().clone(), limits),
+            merger: Merger::start(
+                network.group,
+                raft.clone(),
+                storage.log.early().clone(),
+                limits,
+            ),
             raft,
             forwards: Arc::default(),
         };

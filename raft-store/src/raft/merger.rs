@@ -84,9 +84,10 @@ pub(crate) struct Merger {
 
 impl Merger {
     /// Starts the task that merges.
-    pub(crate) fn start(raft: Raft, early: EarlyAppends, limits: &Limits) -> Self {
+    pub(crate) fn start(group: u32, raft: Raft, early: EarlyAppends, limits: &Limits) -> Self {
         let (queue, receiver) = mpsc::channel(WAITING_MAX);
         let worker = Worker {
+            group,
             raft,
             early,
             submissions: Submissions::new(receiver, limits),
@@ -149,6 +150,7 @@ impl Merger {
 }
 
 struct Worker {
+    group: u32,
     raft: Raft,
     early: EarlyAppends,
     submissions: Submissions,
@@ -174,7 +176,7 @@ impl Worker {
             let before = metrics.borrow().last_log_index;
             let writing = tokio::spawn(async move {
                 // Spawning would copy this large future several times.
-                Box::pin(write(raft, merged, &commit_times)).await;
+                Box::pin(write(self.group, raft, merged, &commit_times)).await;
                 drop(permit);
             });
             // Raft flushes all entries that wait before it reads its followers' answers, and sends them nothing until
@@ -255,7 +257,7 @@ impl Submissions {
     }
 }
 
-async fn write(raft: Raft, merged: Vec<Submission>, commit_times: &Mutex<Histogram>) {
+async fn write(group: u32, raft: Raft, merged: Vec<Submission>, commit_times: &Mutex<Histogram>) {
     let only_in_term = merged
         .first()
         .map_or(0, |submission| submission.only_in_term);
@@ -268,6 +270,7 @@ async fn write(raft: Raft, merged: Vec<Submission>, commit_times: &Mutex<Histogr
     };
     let began = Instant::now();
     let committed = write_entry(
+        group,
         &raft,
         Command {
             only_in_term,
@@ -284,9 +287,12 @@ async fn write(raft: Raft, merged: Vec<Submission>, commit_times: &Mutex<Histogr
     }
 }
 
-async fn write_entry(raft: &Raft, command: Command) -> Committed {
+async fn write_entry(group: u32, raft: &Raft, command: Command) -> Committed {
     match tokio::time::timeout(WRITE_TIMEOUT, raft.client_write(command)).await {
-        Ok(Ok(response)) => Ok(response.log_id.index),
+        Ok(Ok(response)) => {
+            crate::audit::answers(group, response.log_id);
+            Ok(response.log_id.index)
+        }
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
             Err(SubmitError::NotLeader(forward.leader_id))
         }

@@ -169,6 +169,7 @@ impl<M: Replicated> StateMachine<M> {
 
     fn apply_entry(&mut self, entry: LogEntry) -> Result<(), StorageError> {
         let log_id = entry.log_id;
+        crate::audit::applies(self.place.group, log_id);
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(command) => self.apply_command(log_id, &command)?,

@@ -120,8 +120,13 @@ impl ServiceParts {
             let is_of_term = previous.leader_id.term == rpc.vote.leader_id.term;
             rpc.leader_commit = rpc.leader_commit.filter(|_| is_of_term).min(postponed);
         }
+        let last = rpc.entries.last().map(|entry| entry.log_id);
+        let matching = last.or(rpc.prev_log_id);
         let appended = group.leader.raft.append_entries(rpc).await;
         let mut response = appended.map_err(|error| unavailable(&error))?;
+        if !request.is_notice && matches!(response, AppendEntriesResponse::Success) {
+            crate::audit::confirms(header.group_id, matching);
+        }
         if postponed.is_some() && matches!(response, AppendEntriesResponse::Success) {
             // The leader sends the entries again at once.
             tokio::time::sleep(COMPACTION_PAUSE).await;

@@ -155,6 +155,12 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
         .understands(in_use)
         .map_err(OpenError::Config)?;
     let queues = open_group(config, queues, queue_log, replica, &failure)?;
+    for (log, snapshot) in [
+        (&table.log, table.state_machine.applied_index()),
+        (&queues.log, queues.state_machine.applied_index()),
+    ] {
+        log.report_recovery(local.raft_id, snapshot);
+    }
     queues
         .state
         .start_streams()

@@ -72,6 +72,8 @@ pub struct Client {
     pub is_calm: bool,
     /// Now and then the client restarts without its messages in flight.
     pub is_forgetful: bool,
+    /// The start of the last connection that is known to have begun a session.
+    session_since_ms: u64,
     /// After each connection the client stays away for long, until the run comes to rest.
     pub is_often_away: bool,
     away_until_ms: u64,
@@ -106,6 +108,7 @@ impl Client {
             role,
             is_calm: false,
             is_forgetful: false,
+            session_since_ms: 0,
             is_often_away: false,
             away_until_ms: 0,
             index,

@@ -39,6 +39,12 @@ impl Client {
                 history.served(link.node, link.asked_at_ms.take().unwrap_or(0), "SUBSCRIBE");
                 self.connection(link, history).subscribed_at_ms = Some(now_ms());
                 self.is_subscribed = true;
+                // A repeated SUBSCRIBE needs no commit of its own.
+                let client_id = self.role.client_id(link.number);
+                let requests = &history.copies.requests;
+                if !requests.has_subscription(&client_id, self.session_since_ms) {
+                    history.violation(format!("G2: {client_id} has a SUBACK before its commit"));
+                }
                 if self.role.queues_all() {
                     history.queued_from_ms.get_or_insert(now_ms());
                 }
@@ -103,6 +109,15 @@ impl Client {
         history.served(link.node, link.asked_at_ms.take().unwrap_or(0), "CONNECT");
         (link.is_accepted, self.connection(link, history).is_accepted) = (true, true);
         self.connection(link, history).answered_at_ms = now_ms();
+        let opened_at_ms = self.connection(link, history).opened_at_ms;
+        let client_id = self.role.client_id(link.number);
+        let requests = &history.copies.requests;
+        if !requests.has_claim(&client_id, link.node, opened_at_ms) {
+            history.violation(format!("G1: {client_id} has a CONNACK before its commit"));
+        }
+        if !ack.session_present {
+            self.session_since_ms = opened_at_ms;
+        }
         if self.has_session && !ack.session_present {
             history.violation(format!("G3: the session of {name} is gone"));
         }

@@ -100,6 +100,12 @@ impl Memory {
         last.or(self.purged)
     }
 
+    /// The ids of all entries after `purged`.
+    pub(super) fn ids(&self) -> impl Iterator<Item = LogId> {
+        let indexed = self.known.iter().zip(self.first..);
+        indexed.map(|(known, index)| LogId::new(known.leader, index))
+    }
+
     pub(super) fn next_index(&self) -> u64 {
         self.last().map_or(0, |last| last.index + 1)
     }

@@ -43,6 +43,7 @@ use std::time::{Duration, Instant};
 use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
 use openraft::{AnyError, EntryPayload, OptionalSend, RaftLogReader, StorageIOError};
 use parking_lot::{Mutex, RwLock};
+use raftmq_platform::raft::{Event, Recovered, report};
 use raftmq_platform::worker::Inbox;
 use tokio::sync::oneshot;
 
@@ -186,6 +187,20 @@ impl LogStore {
         if let Some(vote) = &mut self.memory.write().vote {
             vote.committed &= vote.leader_id.node_id != own;
         }
+    }
+
+    /// Shows a simulation the log as it was opened. `snapshot` is the last index of the loaded snapshot.
+    pub(crate) fn report_recovery(&self, raft_id: u64, snapshot: Option<u64>) {
+        report(self.group, || {
+            let memory = self.memory.read();
+            Event::Recovered(Recovered {
+                raft_id,
+                snapshot,
+                purged: memory.purged.map(|id| id.index),
+                entries: memory.ids().map(crate::audit::entry_id).collect(),
+                committed: memory.committed.map(crate::audit::entry_id),
+            })
+        });
     }
 
     /// The saved vote, and the last entry known to be committed.
@@ -414,6 +429,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 return Err(StorageIOError::write_logs(error).into());
             }
             for entry in &entries {
+                crate::audit::appends(self.group, entry);
                 memory.insert(entry.clone());
             }
             memory.vote
