@@ -35,7 +35,8 @@ pub const VERSIONS: [Version; 2] = [
         since: "0.7.0",
         changes: "the table has the plugins that were loaded at run time; \
                   a bound client identifier is reserved, and a role can require a prefix of identifiers; \
-                  grants to receive narrow their role; nodes report the skipped parts of PEM files",
+                  grants to receive narrow their role; nodes report the skipped parts of PEM files; \
+                  a follower takes several AppendEntries requests at a time",
     },
 ];
 
@@ -45,6 +46,8 @@ pub const WITH_PLUGIN_LOADS: u32 = 19;
 pub const WITH_OWNED_CLIENT_IDS: u32 = 19;
 /// The version from which a grant to receive narrows the grants to subscribe of its role.
 pub const WITH_NARROWING_ROLES: u32 = 19;
+/// The version from which a follower flushes the entries of several requests together.
+pub const WITH_APPENDS_IN_FLIGHT: u32 = 19;
 
 /// The version that a node must speak to understand the command; 0 if the command is never held back.
 ///

@@ -62,7 +62,7 @@ pub(crate) fn local_node(dir: &Path) -> Result<Arc<LocalNode>, Box<dyn Error>> {
 }
 
 /// A state machine with its files in `dir`.
-pub(crate) fn state_machine(dir: &Path) -> Result<StateMachine<Followers>, Box<dyn Error>> {
+pub(crate) fn state_machine(dir: &Path) -> Result<StateMachine, Box<dyn Error>> {
     let config = config(dir);
     let progress = Arc::new(Progress::new());
     let followers = Followers {

@@ -28,8 +28,6 @@
 //! | `SnapshotSegments` | `raft::snapshot_stream` | `stream_copy` |
 //! | `LifeObserver` | `commands::applied` | `queue_log` |
 
-// openraft's errors are large, and its traits return them by value.
-#![allow(clippy::result_large_err)]
 #![cfg_attr(
     test,
     allow(clippy::disallowed_methods, reason = "tests run on the real machine")

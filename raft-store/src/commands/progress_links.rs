@@ -13,7 +13,8 @@ use crate::commands::progress::Progress;
 use crate::commands::settled::{Reach, Settled};
 use crate::network::pool::{PeerPool, Purpose};
 use crate::node::local::LocalNode;
-use crate::types::{Member, Raft};
+use crate::raft::roles::Roles;
+use crate::types::{Member, ServerMetrics};
 
 /// Pause before a broken stream is opened again.
 const RETRY: Duration = Duration::from_millis(50);
@@ -22,7 +23,7 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct ProgressLinks {
     pub(crate) local: Arc<LocalNode>,
-    pub(crate) raft: Raft,
+    pub(crate) roles: Roles,
     pub(crate) pool: Arc<PeerPool>,
     pub(crate) progress: Arc<Progress>,
     pub(crate) settled: Arc<Settled>,
@@ -32,7 +33,7 @@ pub(crate) struct ProgressLinks {
 impl ProgressLinks {
     /// Keeps one stream per member, as the membership changes.
     pub(crate) async fn run(self: Arc<Self>) {
-        let mut metrics = self.raft.server_metrics();
+        let mut metrics = self.roles.clone();
         let mut links: BTreeMap<u64, (Member, Link)> = BTreeMap::new();
         loop {
             let members = self.others(&metrics.borrow_and_update());
@@ -49,14 +50,11 @@ impl ProgressLinks {
         }
     }
 
-    fn others(
-        &self,
-        metrics: &openraft::metrics::RaftServerMetrics<u64, Member>,
-    ) -> BTreeMap<u64, Member> {
+    fn others(&self, metrics: &ServerMetrics) -> BTreeMap<u64, Member> {
         let members = metrics.membership_config.membership().nodes();
         members
             .filter(|(id, _)| **id != self.local.raft_id)
-            .map(|(id, member)| (*id, member.clone()))
+            .map(|(id, member)| (*id, Member::clone(member)))
             .collect()
     }
 

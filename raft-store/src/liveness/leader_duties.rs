@@ -120,7 +120,7 @@ impl LeaderDuties {
     /// as active. That ends after the timeout of an RPC, so that a leader whose disk hangs is replaced.
     pub(crate) fn reported_silence(&self, log: &LogStore) -> Option<Duration> {
         let silence = self.leader_seen_ago()?;
-        let is_flushing = self.leader.leadership().is_some() && log.is_flushing();
+        let is_flushing = self.leader.leadership().is_some() && !log.unflushed().is_empty();
         Some(match is_flushing && silence < self.timing.answer() {
             true => Duration::ZERO,
             false => silence,
@@ -134,15 +134,14 @@ impl LeaderDuties {
             .max(self.support_before_start())
     }
 
-    /// An upper bound on the last acknowledgement of the previous process, on which a lease may still rest. openraft
-    /// refuses candidates after a restart only if its vote is committed, and a crash can lose that flag.
+    /// An upper bound on the last acknowledgement of the previous process, on which a lease may still rest.
     fn support_before_start(&self) -> Option<Moment> {
         (self.is_restart && !self.leader.is_only_voter()).then_some(self.started)
     }
 
     /// Call this before passing a vote request for `term` to Raft. `None` means that the vote must be refused, because
-    /// this node recently supported a leader, possibly itself. openraft enforces this for followers, but lets a leader
-    /// or candidate vote for any node with an up-to-date log. Leases need the rule on every voter.
+    /// this node recently supported a leader, possibly itself. This is the only guard of the leases: openraft's
+    /// own is waived.
     pub(crate) fn check_vote(&self, term: u64) -> Option<Closed> {
         // Close first, so that no lease is based on a later contact than the one checked below.
         let closed = self.contact.close(term);
@@ -191,7 +190,7 @@ impl LeaderDuties {
     }
 
     pub(crate) async fn run(self: Arc<Self>) {
-        let mut metrics = self.leader.raft.server_metrics();
+        let mut metrics = self.leader.roles.clone();
         let look = self.timing.heartbeat.min(LOOK);
         let mut next = None;
         loop {

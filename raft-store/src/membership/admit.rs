@@ -1,17 +1,17 @@
 //! Admits a node that is new, replaces a lost one, or has a new address.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::ChangeMembers;
 use raftmq_proto::v1 as proto;
 
 use super::{
-    Members, MembershipChange, MembershipError, Mode, STEP_TIMEOUT, holds_within, of_node, refused,
-    unavailable,
+    Former, Members, MembershipChange, MembershipError, Mode, STEP_TIMEOUT, change_members,
+    holds_within, of_node, refused,
 };
 use crate::network::pool::Purpose;
-use crate::types::{Member, Membership, voters};
+use crate::types::{ChangeMembers, Member, Membership, voters};
 
 /// Number of `Hello` attempts before a joining node counts as unreachable.
 const GREETINGS: u32 = 3;
@@ -37,10 +37,12 @@ impl Members {
         address: &str,
         mode: Mode,
     ) -> Result<MembershipChange, MembershipError> {
-        let (node_id, membership) = (reply.node_id, self.membership());
-        let taken =
-            |(_, member): &(&u64, &Member)| member.address == address && member.node_id != node_id;
-        if let Some((_, other)) = membership.nodes().find(taken) {
+        let node_id = reply.node_id;
+        let membership = self.membership();
+        let owner = membership
+            .nodes()
+            .find(|(_, member)| member.address == address && member.node_id != node_id);
+        if let Some((_, other)) = owner {
             let reason = format!("{address} is the address of node {}", other.node_id);
             return Err(refused("address_taken", reason));
         }
@@ -176,10 +178,10 @@ impl Members {
         let moved = Member {
             address: address.into(),
             address_is_fixed: true,
-            ..known.clone()
+            ..Member::clone(known)
         };
         // The same data directory answered at the new address, so it is the same member.
-        let nodes = BTreeMap::from([(reply.raft_id, moved)]);
+        let nodes = BTreeMap::from([(reply.raft_id, moved.into())]);
         self.step(ChangeMembers::SetNodes(nodes)).await?;
         Ok(told)
     }
@@ -187,7 +189,7 @@ impl Members {
     async fn add(
         &self,
         membership: &Membership,
-        own: BTreeMap<u64, Member>,
+        own: BTreeMap<u64, Arc<Member>>,
         reply: proto::HelloReply,
         address: &str,
         mode: Mode,
@@ -222,20 +224,16 @@ impl Members {
             founding_version: 0,
         };
         tracing::info!(node = reply.node_id, address, "a node joins as a learner");
-        let added = self.leader.raft.add_learner(reply.raft_id, member, false);
-        match tokio::time::timeout(STEP_TIMEOUT, added).await {
-            Ok(Ok(_)) => {
-                // Raft answers before it updates the metrics, which the next steps read.
-                holds_within(STEP_TIMEOUT, || {
-                    self.membership().get_node(&reply.raft_id).is_some()
-                })
-                .await;
-                Ok(told)
-            }
-            Ok(Err(error)) => Err(unavailable("the node was not added", &error)),
-            Err(_) => Err(MembershipError::Unavailable(
-                "no majority confirmed the newcomer in time".into(),
-            )),
-        }
+        let newcomer = BTreeMap::from([(reply.raft_id, member.into())]);
+        change_members(
+            &self.leader,
+            ChangeMembers::AddNodes(newcomer),
+            Former::Stay,
+        )
+        .await?;
+        // Raft answers before it updates the metrics, which the next steps read.
+        let is_shown = || self.membership().get_node(&reply.raft_id).is_some();
+        holds_within(STEP_TIMEOUT, is_shown).await;
+        Ok(told)
     }
 }

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::error::{InitializeError, RaftError};
+use openraft::errors::{InitializeError, RaftError};
 use raftmq_proto::v1 as proto;
 use tokio::sync::watch;
 
@@ -28,7 +28,9 @@ use crate::health::{NodeHealth, NodeState};
 use crate::network::cause::cause;
 use crate::network::pool::{PeerPool, Purpose};
 use crate::node::local::LocalNode;
-use crate::types::{Member, Raft};
+use crate::raft::Raft;
+use crate::raft::roles::Roles;
+use crate::types::Member;
 use waiting_log::WaitingLog;
 
 const RETRY_FIRST: Duration = Duration::from_millis(50);
@@ -49,6 +51,7 @@ pub(crate) enum Formation {
 pub(crate) struct Forming {
     pub(crate) local: Arc<LocalNode>,
     pub(crate) raft: Raft,
+    pub(crate) roles: Roles,
     pub(crate) pool: Arc<PeerPool>,
     pub(crate) peers: Vec<Peer>,
     /// See [`StoreConfig::joins`](crate::StoreConfig::joins).
@@ -86,7 +89,7 @@ impl Forming {
         }
         loop {
             // Mark the current value as seen: a new receiver would report it as a change.
-            let mut metrics = self.raft.server_metrics();
+            let mut metrics = self.roles.clone();
             metrics.borrow_and_update();
             if self.is_member() {
                 break;
@@ -329,7 +332,10 @@ impl Forming {
             )));
             return;
         }
-        match self.raft.initialize(members).await {
+        let members = members
+            .into_iter()
+            .map(|(id, member)| (id, Arc::new(member)));
+        match self.raft.initialize(BTreeMap::from_iter(members)).await {
             Ok(()) => tracing::info!(cluster_id, "formed a new cluster"),
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
             Err(error) => self.set(Formation::Waiting(format!(

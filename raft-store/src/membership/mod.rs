@@ -39,7 +39,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use openraft::ChangeMembers;
+use openraft::errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError};
 use raftmq_proto::v1 as proto;
 
 use crate::clock::Moment;
@@ -52,7 +52,7 @@ use crate::raft::leader::LeaderLink;
 use crate::raft::leadership_transfer::LeadershipTransfer;
 use crate::stream_copy::StreamCopy;
 use crate::table::SharedTable;
-use crate::types::{Member, Membership, RaftMetrics, voters};
+use crate::types::{ChangeMembers, Member, Membership, RaftMetrics, TypeConfig, voters};
 
 /// Timeout for a leadership transfer.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(5);
@@ -143,7 +143,7 @@ fn unavailable(what: &str, error: &dyn std::fmt::Display) -> MembershipError {
 }
 
 /// Raft ids of a node: more than one while its directory is being replaced.
-fn of_node(membership: &Membership, node_id: u64) -> BTreeMap<u64, Member> {
+fn of_node(membership: &Membership, node_id: u64) -> BTreeMap<u64, Arc<Member>> {
     let of_node = membership
         .nodes()
         .filter(|(_, member)| member.node_id == node_id);
@@ -167,16 +167,50 @@ async fn holds_within(limit: Duration, mut holds: impl FnMut() -> bool) -> bool 
     true
 }
 
-/// Waits until a Raft membership change is committed.
-async fn confirmed<T, E: std::fmt::Display>(
-    step: impl Future<Output = Result<T, E>>,
+/// The fate of the voters that a change removes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Former {
+    /// They become learners.
+    Stay,
+    Leave,
+}
+
+/// Makes one change of a group's members, and waits until it is committed.
+async fn change_members(
+    group: &LeaderLink,
+    change: ChangeMembers,
+    former: Former,
 ) -> Result<(), MembershipError> {
-    match tokio::time::timeout(STEP_TIMEOUT, Box::pin(step)).await {
+    let changed = async {
+        loop {
+            let changing = group
+                .raft
+                .change_membership(change.clone(), former == Former::Stay);
+            match changing.await {
+                Err(RaftError::APIError(error)) if is_too_early(&error) => {
+                    tokio::time::sleep(POLL).await;
+                }
+                result => return result,
+            }
+        }
+    };
+    match tokio::time::timeout(STEP_TIMEOUT, Box::pin(changed)).await {
         Ok(Ok(_)) => Ok(()),
-        Ok(Err(error)) => Err(unavailable("the membership was not changed", &error)),
+        Ok(Err(error)) => Err(unavailable("the change was not confirmed", &error)),
         Err(_) => Err(MembershipError::Unavailable(
             "no majority confirmed the change in time".into(),
         )),
+    }
+}
+
+/// A new leader changes no members until a quorum has answered it, and its first entry is committed.
+fn is_too_early(error: &ClientWriteError<TypeConfig>) -> bool {
+    match error {
+        ClientWriteError::ForwardToLeader(forward) => forward.reason == ForwardReason::LeaseExpired,
+        ClientWriteError::ChangeMembershipError(error) => {
+            matches!(error, ChangeMembershipError::UncommittedLeaderLog(_))
+        }
+        _ => false,
     }
 }
 
@@ -282,8 +316,8 @@ impl Members {
     }
 
     /// Makes one Raft membership change and waits until it is committed.
-    async fn step(&self, change: ChangeMembers<u64, Member>) -> Result<(), MembershipError> {
-        confirmed(self.leader.raft.change_membership(change, false)).await
+    async fn step(&self, change: ChangeMembers) -> Result<(), MembershipError> {
+        change_members(&self.leader, change, Former::Leave).await
     }
 }
 

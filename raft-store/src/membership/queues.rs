@@ -4,12 +4,13 @@
 //! node that the table has removed. If a leader dies between the two changes, the next one repeats or reverts the first.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use openraft::ChangeMembers;
-
-use super::{Members, MembershipError, STEP_TIMEOUT, confirmed, holds_within, is_committed};
+use super::{
+    Former, Members, MembershipError, STEP_TIMEOUT, change_members, holds_within, is_committed,
+};
 use crate::clock::Moment;
-use crate::types::{Member, voters};
+use crate::types::{ChangeMembers, Member, voters};
 
 impl Members {
     /// Copies the table's membership, if that is possible now. `reconcile` calls it periodically.
@@ -29,7 +30,7 @@ impl Members {
         self.await_queues().await?;
         let (wanted, stored) = (self.membership(), self.queues.leader.membership());
         let present = stored.membership();
-        let changed: BTreeMap<u64, Member> = wanted
+        let changed: BTreeMap<u64, Arc<Member>> = wanted
             .nodes()
             .filter(|(id, member)| present.get_node(id) != Some(*member))
             .map(|(id, member)| (*id, member.clone()))
@@ -82,10 +83,7 @@ impl Members {
     }
 
     /// A former voter stays a learner until the table has removed it.
-    async fn step_of_queues(
-        &self,
-        change: ChangeMembers<u64, Member>,
-    ) -> Result<(), MembershipError> {
-        confirmed(self.queues.leader.raft.change_membership(change, true)).await
+    async fn step_of_queues(&self, change: ChangeMembers) -> Result<(), MembershipError> {
+        change_members(&self.queues.leader, change, Former::Stay).await
     }
 }

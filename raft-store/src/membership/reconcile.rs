@@ -5,14 +5,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::ChangeMembers;
 use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1::{ForgetNode, Op, op::Kind};
 
 use super::{Members, MembershipError, is_committed, of_node};
 use crate::clock::Moment;
 use crate::raft::leader;
-use crate::types::{Membership, RaftMetrics, voters};
+use crate::types::{ChangeMembers, Membership, RaftMetrics, voters};
 
 /// Polling interval for unfinished changes.
 const LOOK: Duration = Duration::from_millis(200);

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft::ChangeMembers;
 use raftmq_proto::v1 as proto;
 
 use super::{
@@ -11,7 +10,7 @@ use super::{
 };
 use crate::health::{ClusterView, NodeState};
 use crate::network::pool::Purpose;
-use crate::types::{Member, Membership, voters};
+use crate::types::{ChangeMembers, Member, Membership, voters};
 
 /// How long to wait until the table shows a node that has stopped serving as down.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(10);

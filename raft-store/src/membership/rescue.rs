@@ -16,14 +16,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
-use openraft::raft::AppendEntriesRequest;
 use openraft::{EntryPayload, LogIdOptionExt};
-use raftmq_proto::v1::{AppendRequest, ProbeReply};
+use raftmq_proto::v1::{self as proto, ProbeReply};
 
 use super::Members;
 use crate::queue_log::candidates::{Candidates, describe, log_end, vote};
 use crate::types::wire::ToWire;
-use crate::types::{LogEntry, LogId, Membership, TypeConfig, Vote};
+use crate::types::{AppendRequest, LogEntry, LogId, Membership, Vote};
 
 impl Members {
     /// Does nothing unless the rescue is needed and safe. `reconcile` repeats it while the group has no quorum.
@@ -83,7 +82,7 @@ impl Members {
     ) {
         let (link, limit) = (&self.queues.leader, self.hand_over.timing.answer());
         if to == self.local.raft_id {
-            let request = AppendEntriesRequest::<TypeConfig> {
+            let request = AppendRequest {
                 vote,
                 prev_log_id,
                 entries,
@@ -95,12 +94,12 @@ impl Members {
         } else if let Some(Ok((mut client, header))) =
             members.get_node(&to).map(|member| link.client(to, member))
         {
-            let request = AppendRequest {
+            let request = proto::AppendRequest {
                 header: Some(header),
                 vote: Some(vote.to_wire()),
                 previous: prev_log_id.map(ToWire::to_wire),
                 entries: entries.into_iter().map(ToWire::to_wire).collect(),
-                ..AppendRequest::default()
+                ..proto::AppendRequest::default()
             };
             let _ = tokio::time::timeout(limit, client.append(request)).await;
         }
@@ -127,10 +126,10 @@ fn heir(witnesses: &Candidates, voters: &BTreeSet<u64>) -> Option<(u64, Option<L
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
     use raftmq_proto::v1::RaftVoterSet;
 
     use super::*;
+    use crate::types::log_id;
 
     /// The heir among `witnesses`, of which the first has the latest log. The table has the voters 1 to `size`.
     fn heir_of(size: u64, sets: &[&[u64]], witnesses: &[u64]) -> Option<u64> {
@@ -138,7 +137,7 @@ mod tests {
             raft_ids: ids.to_vec(),
         };
         let reply = |index| ProbeReply {
-            last_log_id: Some(LogId::new(CommittedLeaderId::new(1, 1), index).to_wire()),
+            last_log_id: Some(log_id(1, 1, index).to_wire()),
             voters: sets.iter().map(set).collect(),
             ..ProbeReply::default()
         };

@@ -43,9 +43,27 @@ where
 {
     /// Sends a request and waits for its reply. It may be cancelled: a later call skips the late reply.
     pub(crate) async fn ask(&mut self, request: Request) -> Result<Reply, Status> {
+        self.send(request).await?;
+        self.reply().await
+    }
+
+    /// Sends a request that the peer answers.
+    pub(crate) async fn send(&mut self, request: Request) -> Result<(), Status> {
         self.notify(request).await?;
         self.unanswered += 1;
-        self.reply().await
+        Ok(())
+    }
+
+    /// Whether a question is unanswered.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.unanswered > 0
+    }
+
+    /// Waits for the reply to the oldest unanswered question. It may be cancelled.
+    pub(crate) async fn next_reply(&mut self) -> Result<Reply, Status> {
+        let reply = self.replies.next().await.ok_or_else(ended)??;
+        self.unanswered -= 1;
+        Ok(reply)
     }
 
     /// Sends a request that the peer does not answer.
@@ -56,9 +74,8 @@ where
     /// Waits for the reply to the latest question, which must be unanswered.
     pub(crate) async fn reply(&mut self) -> Result<Reply, Status> {
         loop {
-            let reply = self.replies.next().await.ok_or_else(ended)??;
-            self.unanswered -= 1;
-            if self.unanswered == 0 {
+            let reply = self.next_reply().await?;
+            if !self.is_awaited() {
                 return Ok(reply);
             }
         }

@@ -1,17 +1,16 @@
 //! The limits on the votes of a node whose data directory may have gone back in time. `rollback` sets and lifts them.
 
-use openraft::CommittedLeaderId;
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::types::{LogId, Vote};
+use crate::types::{LogId, Vote, log_id};
 
 /// For each group, the earliest end of a log that gets this node's vote.
 type Floors = [Option<LogId>; 2];
 
 /// Later than the end of any log.
 pub(crate) fn unreachable_floor() -> Option<LogId> {
-    Some(LogId::new(CommittedLeaderId::new(u64::MAX, 0), 0))
+    Some(log_id(u64::MAX, 0, 0))
 }
 
 /// Whether this node's log may lack entries that it has confirmed.

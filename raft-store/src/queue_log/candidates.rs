@@ -95,15 +95,14 @@ pub(crate) fn vote(reply: &ProbeReply) -> Vote {
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
-
     use super::*;
+    use crate::types::log_id;
 
     /// Followers of node 3, each with its last index.
     fn answers(logs: &[(u64, u64)]) -> Candidates {
         let reply = |index| ProbeReply {
             vote: Some(Vote::new_committed(4, 3).to_wire()),
-            last_log_id: Some(LogId::new(CommittedLeaderId::new(4, 3), index).to_wire()),
+            last_log_id: Some(log_id(4, 3, index).to_wire()),
             is_voter: true,
             ..ProbeReply::default()
         };

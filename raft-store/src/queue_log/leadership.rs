@@ -15,8 +15,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use openraft::raft::AppendEntriesRequest;
-use openraft::{ChangeMembers, EntryPayload, ServerState};
+use openraft::{EntryPayload, ServerState};
 use prost::Message;
 use raftmq_platform::clock::until_tick;
 use raftmq_proto::v1::{self as proto, Op, op::Kind};
@@ -31,7 +30,9 @@ use crate::raft::groups::Group;
 use crate::raft::leader::{Leader, LeaderLink};
 use crate::storage::failure::Failure;
 use crate::types::wire::{ToRaft, ToWire};
-use crate::types::{LogEntry, LogId, Member, Membership, Vote, voters};
+use crate::types::{
+    AppendRequest, ChangeMembers, LogEntry, Member, Membership, Vote, log_id, voters,
+};
 
 /// The interval between two checks while the groups have different leaders.
 const LOOK: Duration = Duration::from_millis(10);
@@ -84,8 +85,8 @@ impl Takeover {
 
 impl Leadership {
     pub(crate) async fn run(self) {
-        let mut table = self.table.leader.raft.server_metrics();
-        let mut queues = self.queues.leader.raft.server_metrics();
+        let mut table = self.table.leader.roles.clone();
+        let mut queues = self.queues.leader.roles.clone();
         let mut takeover = None;
         while table.has_changed().is_ok() && queues.has_changed().is_ok() {
             let leads_table = table.borrow_and_update().state == ServerState::Leader;
@@ -160,7 +161,8 @@ impl Leadership {
             return LOOK;
         }
         let members = self.table.leader.membership();
-        let (own, mut metrics) = (link.local.raft_id, link.raft.server_metrics());
+        let own = link.local.raft_id;
+        let mut metrics = link.roles.clone();
         let candidates = self.probe(members.membership()).await;
         if candidates.may_change() && self.has_live_leader() {
             return LOOK;
@@ -241,23 +243,19 @@ impl Leadership {
     }
 
     async fn write_first_entry(&self, founders: Bytes) {
-        let Ok(founders) = proto::RaftMembership::decode(founders).map(ToRaft::to_raft) else {
+        let Ok(Ok(founders)) = proto::RaftMembership::decode(founders).map(ToRaft::to_raft) else {
             self.failure
                 .set("the first members of the queues cannot be read from the cluster state");
             return;
         };
         let link = &self.queues.leader;
-        let (before, begun) = (link.vote(), Instant::now());
-        if link.raft.initialize(members_of(&founders)).await.is_ok() {
-            return await_votes(link, before, begun).await;
-        }
-        // openraft refuses that call after a vote, although the candidate may have died with the only first entry.
+        // `Raft::initialize` puts this node's id into the entry, but every node that may write it must write the same.
         // So the entry comes from a leader with the unused Raft id 0, which writes no other one.
-        let request = AppendEntriesRequest {
-            vote: Vote::new_committed(before.leader_id.term + 1, 0),
+        let request = AppendRequest {
+            vote: Vote::new_committed(link.vote().leader_id.term + 1, 0),
             prev_log_id: None,
             entries: vec![LogEntry {
-                log_id: LogId::default(),
+                log_id: log_id(0, 0, 0),
                 payload: EntryPayload::Membership(founders),
             }],
             leader_commit: None,
@@ -306,7 +304,7 @@ impl Leadership {
     }
 }
 
-fn members_of(membership: &Membership) -> BTreeMap<u64, Member> {
+fn members_of(membership: &Membership) -> BTreeMap<u64, Arc<Member>> {
     membership
         .nodes()
         .map(|(id, member)| (*id, member.clone()))
@@ -317,15 +315,11 @@ fn members_of(membership: &Membership) -> BTreeMap<u64, Member> {
 pub(crate) async fn stand(link: &LeaderLink) {
     let (before, begun) = (link.vote(), Instant::now());
     // An error means that Raft has stopped, which ends the store.
-    let _ = link.raft.trigger().elect().await;
+    let _ = link.raft.trigger().elect(false).await;
     // Raft answers when the vote is on disk.
     let _ = link.raft.with_raft_state(|_| ()).await;
-    await_votes(link, before, begun).await;
-}
-
-/// The voters need about as long to save their votes as this node has needed since `begun`.
-async fn await_votes(link: &LeaderLink, before: Vote, begun: Instant) {
-    let mut metrics = link.raft.server_metrics();
+    // The voters need about as long to save their votes as this node has needed.
+    let mut metrics = link.roles.clone();
     let decided = metrics.wait_for(|now| now.vote != before && now.state != ServerState::Candidate);
     let _ = timeout((LOOK + begun.elapsed()) * 4, decided).await;
 }

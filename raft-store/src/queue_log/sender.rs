@@ -158,7 +158,7 @@ impl Sender {
 
     /// Returns when the batch is committed, or when Raft has stopped.
     async fn commit(&self, batch: EncodedBatch) {
-        let mut metrics = self.leader.raft.server_metrics();
+        let mut metrics = self.leader.roles.clone();
         while metrics.has_changed().is_ok() {
             metrics.borrow_and_update();
             tokio::select! {

@@ -1,13 +1,14 @@
 //! Decides when to stand for election, and which node stands first.
 //!
-//! openraft's own timers are disabled. They wait twice the configured time, and implement none of these rules:
+//! openraft's own timers and its pre-vote are off. They know no ended process and no doubted log, and nodes of protocol 18
+//! do not answer that pre-vote. The rules are:
 //!
 //! - A node stands only if it can win: a majority of the voters answers it, has no later log, and has not heard from a
-//!   leader either (Raft's pre-vote, thesis §9.6, which openraft 0.9 lacks). Each failed election raises the term. That
+//!   leader either (Raft's pre-vote, thesis §9.6). Each failed election raises the term. That
 //!   would depose the leader after a partition, and keep the term of a better candidate behind a slow link too low.
 //! - The leader is probed, too. If its process has ended, the election timeout is `election_min`. A leader that does
 //!   not answer may be paused or waiting for its disk, so the timeout is `election_max`.
-//! - Raft sends nothing while it waits for its disk. A leader that says so restarts the timeout.
+//! - A leader sends nothing while it waits long for its disk. If it says so, the timeout restarts.
 //! - If several nodes could win, the node with the most up-to-date log stands first; the greatest id breaks a tie. The
 //!   others follow one heartbeat later if it has not stood by then.
 //! - A node does not compete with a candidate that answers, and a candidate waits for its voters, whose disks may be
@@ -242,7 +243,7 @@ impl Election {
             tracing::debug!(?silence, "this node stands for election");
             self.leader_seen.stands_now(self.leader.next_candidacy());
             // An error means that Raft has stopped, which ends the store.
-            let _ = self.leader.raft.trigger().elect().await;
+            let _ = self.leader.raft.trigger().elect(false).await;
             // Raft answers when the vote is on disk. If the timer ran meanwhile, candidacies would queue up behind a
             // slow disk, and each would depose the next leader.
             let _ = self.leader.raft.with_raft_state(|_| ()).await;
@@ -328,7 +329,7 @@ impl Election {
     }
 
     /// Returns an empty round, the members, and whether this node considers itself the leader.
-    fn begin_round(&self) -> (Round, Vec<(u64, Member)>, bool) {
+    fn begin_round(&self) -> (Round, Vec<(u64, Arc<Member>)>, bool) {
         let log_end = self.leader.log_end();
         let metrics = self.leader.raft.server_metrics();
         let metrics = metrics.borrow();
@@ -350,7 +351,7 @@ impl Election {
         (round, members, leads)
     }
 
-    fn note(&self, round: &Round, members: &[(u64, Member)]) {
+    fn note(&self, round: &Round, members: &[(u64, Arc<Member>)]) {
         let is_silent = |id: &u64| {
             let answer = round.answers.get(id);
             matches!(

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use raftmq_proto::v1::RaftHeader;
 use tonic::Status;
@@ -14,23 +14,25 @@ use tonic::Status;
 use crate::clock::Moment;
 use crate::config::Limits;
 use crate::error::OpenError;
-use crate::raft::client::Network;
+use crate::raft::client::{Clients, Network};
+use crate::raft::config::raft_config;
 use crate::raft::leader::{LeaderLink, LeaderSeen};
 use crate::raft::merger::Merger;
 use crate::raft::quorum::QuorumContact;
 use crate::raft::read_index::ReadIndex;
 use crate::raft::snapshot_receivers::SnapshotReceivers;
 use crate::raft::state_machine::StateMachine;
+use crate::raft::{Raft, roles};
 use crate::storage::log::LogStore;
 use crate::storage::snapshot::DurableSnapshot;
+use crate::types::RaftMetrics;
 use crate::types::replicated::Replicated;
-use crate::types::{Raft, RaftMetrics};
 
 /// The log and the snapshot of a group, opened and checked.
 pub(crate) struct Storage<M> {
     pub(crate) log: LogStore,
     pub(crate) state: Arc<M>,
-    pub(crate) state_machine: StateMachine<M>,
+    pub(crate) state_machine: StateMachine,
     pub(crate) snapshot: DurableSnapshot,
     pub(crate) snapshot_dir: PathBuf,
 }
@@ -61,29 +63,18 @@ pub(crate) struct Group {
 impl Group {
     /// The committed part of the log has been applied when this returns.
     pub(crate) async fn start<M: Replicated>(
-        config: openraft::Config,
         limits: &Limits,
         network: Network,
         storage: Storage<M>,
     ) -> Result<Self, OpenError> {
-        let starting = start(
-            config,
-            network.clone(),
-            storage.log.clone(),
-            storage.state_machine,
-        );
+        let starting = start(network.clone(), storage.log.clone(), storage.state_machine);
         let raft = Box::pin(starting).await?;
-        let _ = network.own_raft.set((raft.metrics(), storage.log.clone()));
         let leader = LeaderLink {
             group: network.group,
             local: network.local,
             pool: network.pool,
-            merger: Merger::start(
-                network.group,
-                raft.clone(),
-                storage.log.early().clone(),
-                limits,
-            ),
+            merger: Merger::start(network.group, raft.clone(), storage.log.clone(), limits),
+            roles: roles::publish(&raft),
             raft,
             forwards: Arc::default(),
         };
@@ -153,16 +144,19 @@ impl Groups {
     }
 }
 
-async fn start<M: Replicated>(
-    config: openraft::Config,
+async fn start(
     network: Network,
     log: LogStore,
-    state_machine: StateMachine<M>,
+    state_machine: StateMachine,
 ) -> Result<Raft, OpenError> {
     let raft_id = network.local.raft_id;
+    let config = Arc::new(raft_config(&network.timing)?);
     log.forget_leadership(raft_id);
-    let raft = Raft::new(raft_id, Arc::new(config), network, log, state_machine).await;
+    let own_metrics = Arc::new(OnceLock::new());
+    let clients = Clients::new(network, log.clone(), Arc::clone(&own_metrics));
+    let raft = Raft::new(raft_id, config, clients, log, state_machine).await;
     let raft = raft.map_err(|error| OpenError::Raft(error.to_string()))?;
+    own_metrics.get_or_init(|| raft.metrics());
     // The metrics name no members until Raft's task has run, and any answers would count as those of all voters. Raft
     // reports them before it takes a request. An error means that it has stopped, which ends the store.
     let _ = raft.with_raft_state(|_| ()).await;
@@ -188,7 +182,7 @@ mod tests {
     use crate::storage::log::{self, LogConfig};
     use crate::storage::reserve::Reserve;
     use crate::storage::segments::Owner;
-    use crate::types::Command;
+    use crate::types::{Command, log_id};
 
     type TestResult = Result<(), Box<dyn std::error::Error>>;
 
@@ -274,15 +268,13 @@ mod tests {
             local,
             pool: Arc::new(PeerPool::new(&[])),
             addresses: None,
-            own_raft: Arc::default(),
             contact: Arc::default(),
             receivers: Arc::default(),
             process_exits: Default::default(),
             leader_seen: crate::raft::leader::LeaderSeen::default(),
-            timing: crate::config::Timing::default(),
+            timing: Timing::default(),
         };
-        let raft_config = crate::raft::config::raft_config(&Timing::default())?;
-        let raft = start(raft_config, network, log.clone(), state_machine).await?;
+        let raft = start(network, log.clone(), state_machine).await?;
         raft.runtime_config().elect(true);
         Ok(Opened {
             raft,
@@ -328,7 +320,7 @@ mod tests {
         let dir = tempfile::tempdir()?;
         let config = fixtures::config(dir.path());
         let opened = open(&config).await?;
-        let member = crate::types::Member::default();
+        let member = Arc::new(crate::types::Member::default());
         let raft_id = opened.raft.metrics().borrow().id;
         let members = std::collections::BTreeMap::from([(raft_id, member)]);
         opened.raft.initialize(members).await?;
@@ -356,7 +348,7 @@ mod tests {
         let config = fixtures::config(dir.path());
         let opened = open(&config).await?;
         let raft_id = opened.raft.metrics().borrow().id;
-        let members = BTreeMap::from([(raft_id, crate::types::Member::default())]);
+        let members = BTreeMap::from([(raft_id, Arc::default())]);
         opened.raft.initialize(members).await?;
         say(&opened, "one").await?;
         close(opened).await?;
@@ -374,13 +366,14 @@ mod tests {
         let (path, durable) = (dir.path().to_owned(), DurableSnapshot::default());
         let mut machine = StateMachine::open(path, GROUP, durable, text.clone(), Failure::new())?;
         let entry = |index| openraft::Entry {
-            log_id: openraft::LogId::new(openraft::CommittedLeaderId::new(1, 1), index),
+            log_id: log_id(1, 1, index),
             payload: openraft::EntryPayload::Normal(Command {
                 only_in_term: 0,
                 entry: Bytes::from_static(b"slow"),
             }),
         };
-        machine.apply([1, 2, 3].map(entry)).await?;
+        let entries = [1, 2, 3].map(|index| Ok((entry(index), None)));
+        machine.apply(futures::stream::iter(entries)).await?;
         assert_eq!(*text.1.lock(), [1, 2, 3]);
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! The leader's heartbeats, one in each interval.
 //!
-//! openraft's own heartbeats are disabled: it checks its timer only every one and a half intervals, and uses the same
-//! setting as the timeout of AppendEntries.
+//! openraft's own timer is off. It would not follow a peer that needs a shorter interval, would not pause for a
+//! leadership transfer, and would wake the process apart from its other periodic work.
 
 use openraft::ServerState;
 use raftmq_platform::clock::until_tick;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use openraft::LeaderId;
 use parking_lot::Mutex;
 use raftmq_proto::v1 as proto;
 use raftmq_proto::v1::raft_client::RaftClient;
@@ -17,8 +16,10 @@ use crate::network::exchanges::Exchanges;
 use crate::network::pool::PeerPool;
 use crate::network::purpose_of;
 use crate::node::local::LocalNode;
+use crate::raft::Raft;
 use crate::raft::merger::{EncodedBatch, Merger, SubmitError};
-use crate::types::{LogId, Member, Raft, ServerMetrics, StoredMembership, Vote};
+use crate::raft::roles::Roles;
+use crate::types::{LeaderId, LogId, Member, ServerMetrics, StoredMembership, Vote};
 
 /// A forwarded batch that is neither committed nor refused within this time is resent.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(3);
@@ -29,6 +30,7 @@ pub(crate) struct LeaderLink {
     pub(crate) group: u32,
     pub(crate) local: Arc<LocalNode>,
     pub(crate) raft: Raft,
+    pub(crate) roles: Roles,
     pub(crate) pool: Arc<PeerPool>,
     pub(crate) merger: Merger,
     pub(crate) forwards: Arc<tokio::sync::Mutex<Option<Forwards>>>,
@@ -45,7 +47,7 @@ pub(crate) struct Forwards {
 /// The current leader.
 pub(crate) enum Leader {
     ThisNode,
-    Other(u64, Member),
+    Other(u64, Arc<Member>),
 }
 
 /// The term in which this node is leader, as Raft last reported it.
@@ -67,7 +69,7 @@ pub(crate) struct LeaderSeen {
 }
 
 /// This node's latest candidacy, and when it was last in progress.
-type Stood = (LeaderId<u64>, Moment);
+type Stood = (LeaderId, Moment);
 
 impl LeaderSeen {
     /// Records that the local Raft has accepted another node as the leader.
@@ -90,7 +92,7 @@ impl LeaderSeen {
         Asked(Arc::clone(&self.at_work))
     }
 
-    /// Whether the local Raft is processing a leader's request, which can take long on a slow disk. Meanwhile it can
+    /// Whether this node is processing a leader's request, which can take long on a slow disk. Meanwhile it can
     /// neither vote nor stand for election.
     pub(crate) fn is_active(&self) -> bool {
         self.at_work.load(Ordering::Relaxed) > 0
@@ -102,7 +104,7 @@ impl LeaderSeen {
     }
 
     /// Records that this node's candidacy has started or is still in progress.
-    pub(crate) fn stands_now(&self, candidacy: LeaderId<u64>) {
+    pub(crate) fn stands_now(&self, candidacy: LeaderId) {
         let mut stood = self.stood.lock();
         // A voter's answer can arrive after the next candidacy has begun.
         *stood = stood.max(Some((candidacy, Moment::now())));
@@ -207,8 +209,11 @@ impl LeaderLink {
     }
 
     /// The term and node for which this node asks for votes if it stands now.
-    pub(crate) fn next_candidacy(&self) -> LeaderId<u64> {
-        LeaderId::new(self.vote().leader_id.term + 1, self.local.raft_id)
+    pub(crate) fn next_candidacy(&self) -> LeaderId {
+        LeaderId {
+            term: self.vote().leader_id.term + 1,
+            node_id: self.local.raft_id,
+        }
     }
 
     /// The id of the last entry in the local log.
@@ -322,7 +327,7 @@ impl LeaderLink {
     /// Returns at once, or as soon as Raft's role and members fulfil `is_met`. Periodic tasks sleep here while they can have
     /// no work.
     pub(crate) async fn wait_until(&self, is_met: impl FnMut(&ServerMetrics) -> bool) {
-        let has_stopped = self.raft.server_metrics().wait_for(is_met).await.is_err();
+        let has_stopped = self.roles.clone().wait_for(is_met).await.is_err();
         if has_stopped {
             std::future::pending().await
         }
@@ -330,7 +335,7 @@ impl LeaderLink {
 
     /// Waits at most `wait` for Raft's role, term or leader to change.
     pub(crate) async fn changed_within(&self, wait: Duration) {
-        let mut metrics = self.raft.server_metrics();
+        let mut metrics = self.roles.clone();
         // Mark the current value as seen: a new receiver would report it as a change.
         metrics.borrow_and_update();
         let changed = async {

@@ -1,8 +1,9 @@
 //! Leadership transfer.
 //!
-//! openraft 0.9 does not implement it, and followers refuse to vote within `Timing::refusal` of a heartbeat. So the
-//! leader stops accepting commands, sends no heartbeats for that long, and then asks the most up-to-date follower to
-//! stand for election. Leases outlast the pause (`Timing::lease`), so all nodes keep serving.
+//! openraft's own transfer lets the voters forget the leader at once. But our leases rest on their refusal to vote within
+//! `Timing::refusal` of a request, and nodes of protocol 18 have no such message. So the leader stops accepting commands,
+//! sends no heartbeats for that long, and then asks the most up-to-date follower to stand for election. Leases outlast
+//! the pause (`Timing::lease`), so all nodes keep serving.
 
 use std::mem::DropGuard;
 use std::sync::Arc;
@@ -90,7 +91,7 @@ impl LeadershipTransfer {
         matches!(self.leader.current(), Some(Leader::ThisNode))
     }
 
-    async fn pause_heartbeats_for(&self, (id, successor): (u64, Member), end: Instant) {
+    async fn pause_heartbeats_for(&self, (id, successor): (u64, Arc<Member>), end: Instant) {
         // Closing the merger also stops the heartbeats.
         self.leader.merger.close();
         self.silence(end).await;
@@ -109,7 +110,7 @@ impl LeadershipTransfer {
     }
 
     /// Waits until no voter has heard from this leader for long enough to vote for another node. Entries that were
-    /// still in flight count as heartbeats.
+    /// still in flight count as heartbeats, and so do the notices of their commits.
     async fn silence(&self, end: Instant) {
         let quiet = self.timing.refusal() + self.timing.heartbeat / 2;
         let begun = Moment::now();
@@ -120,6 +121,7 @@ impl LeadershipTransfer {
                 metrics.membership_config.membership().voter_ids().collect()
             };
             let heard = voters.into_iter().filter_map(|id| self.contact.last_of(id));
+            let heard = heard.chain(self.contact.last_notice());
             let last = heard.max().map_or(begun, |heard| heard.max(begun));
             let passed = Moment::now().since(last);
             if passed >= quiet {
@@ -130,11 +132,11 @@ impl LeadershipTransfer {
     }
 
     /// The other voter with the longest log, preferring voters that accept clients.
-    fn successor(&self) -> Option<(u64, Member)> {
+    fn successor(&self) -> Option<(u64, Arc<Member>)> {
         self.best_successor(|_| true)
     }
 
-    fn best_successor(&self, is_preferred: impl Fn(u64) -> bool) -> Option<(u64, Member)> {
+    fn best_successor(&self, is_preferred: impl Fn(u64) -> bool) -> Option<(u64, Arc<Member>)> {
         let metrics = self.leader.raft.metrics().borrow().clone();
         let membership = metrics.membership_config.membership();
         let replication = metrics.replication.as_ref()?;

@@ -1,4 +1,6 @@
 //! The leader's side of batching: merges queued batches into one log entry.
+//!
+//! openraft would append each batch as an entry of its own, without a bound on those that wait for their commit.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -7,24 +9,29 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::error::{ClientWriteError, RaftError};
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::errors::ClientWriteError;
+use openraft::impls::ProgressResponder;
+use openraft::raft::ClientWriteResult;
 use parking_lot::Mutex;
 use raftmq_telemetry::latency::Histogram;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::config::Limits;
-use crate::storage::log::{EARLY_APPENDS_MAX, EarlyAppends};
-use crate::types::{Command, Raft};
+use crate::raft::Raft;
+use crate::raft::client::SLOW_FLUSH;
+use crate::storage::log::LogStore;
+use crate::types::{Command, RaftMetrics, TypeConfig};
 
 /// Capacity of the merge queue. Each node has a few submissions in flight, and may have resent them.
 const WAITING_MAX: usize = 64;
-/// Limit on uncommitted entries while Raft does not wait for their flushes.
-const ENTRIES_UNDER_WAY: usize = EARLY_APPENDS_MAX;
-/// The share of that limit for an entry whose flush Raft waits for. The leader then writes a second entry while it
-/// replicates the first, and a fast disk keeps its large entries.
-const BLOCKING_ENTRY_PERMITS: u32 = ENTRIES_UNDER_WAY as u32 / 2;
-/// Raft may leave a write unanswered when leadership changes at the wrong moment.
+/// Limit on uncommitted entries on a slow disk.
+const ENTRIES_UNDER_WAY: usize = 8;
+/// The share of that limit for an entry on a fast disk. The leader then writes a second entry while it replicates the
+/// first, and keeps its large entries.
+const FAST_DISK_PERMITS: u32 = ENTRIES_UNDER_WAY as u32 / 2;
+/// Raft leaves a write unanswered while it finds no majority.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The wait of a batch for those of other nodes. It covers the difference between the timers of nodes that send together.
 pub(crate) const COMPANY_WAIT: Duration = Duration::from_millis(1);
@@ -84,12 +91,12 @@ pub(crate) struct Merger {
 
 impl Merger {
     /// Starts the task that merges.
-    pub(crate) fn start(group: u32, raft: Raft, early: EarlyAppends, limits: &Limits) -> Self {
+    pub(crate) fn start(group: u32, raft: Raft, log: LogStore, limits: &Limits) -> Self {
         let (queue, receiver) = mpsc::channel(WAITING_MAX);
         let worker = Worker {
             group,
             raft,
-            early,
+            log,
             submissions: Submissions::new(receiver, limits),
             under_way: Arc::new(Semaphore::new(ENTRIES_UNDER_WAY)),
             commit_times: Arc::default(),
@@ -152,7 +159,7 @@ impl Merger {
 struct Worker {
     group: u32,
     raft: Raft,
-    early: EarlyAppends,
+    log: LogStore,
     submissions: Submissions,
     under_way: Arc<Semaphore>,
     commit_times: Arc<Mutex<Histogram>>,
@@ -160,32 +167,59 @@ struct Worker {
 
 impl Worker {
     async fn run(mut self) {
-        let mut metrics = self.raft.metrics();
         while let Some(first) = self.submissions.next().await {
-            let permits = match self.early.is_permitted() {
-                true => 1,
-                false => BLOCKING_ENTRY_PERMITS,
-            };
+            let is_slow = self.log.average_flush() > SLOW_FLUSH;
+            let permits = if is_slow { 1 } else { FAST_DISK_PERMITS };
             let under_way = Arc::clone(&self.under_way);
             let Ok(permit) = under_way.acquire_many_owned(permits).await else {
                 return;
             };
+            if !is_slow {
+                self.await_flush().await;
+            }
+            self.await_first_answers().await;
             let merged = self.submissions.collect(first).await;
-            let raft = self.raft.clone();
+            let (command, replies) = merge(merged);
+            let began = Instant::now();
+            let (responder, written) = ProgressResponder::complete_only();
+            // If Raft has stopped, it drops the responder.
+            let _ = self.raft.client_write_ff(command, Some(responder)).await;
             let commit_times = Arc::clone(&self.commit_times);
-            let before = metrics.borrow().last_log_index;
-            let writing = tokio::spawn(async move {
-                // Spawning would copy this large future several times.
-                Box::pin(write(self.group, raft, merged, &commit_times)).await;
+            tokio::spawn(async move {
+                let committed = commit_of(self.group, written).await;
+                // A write that has timed out counts, too, or the worst times would be missing.
+                if !matches!(committed, Err(SubmitError::NotLeader(_))) {
+                    commit_times.lock().record(began.elapsed());
+                }
+                for reply in replies {
+                    let _ = reply.send(committed);
+                }
                 drop(permit);
             });
-            // Raft flushes all entries that wait before it reads its followers' answers, and sends them nothing until
-            // then. Two slow flushes in a row would cause an election. It reports its metrics after those answers.
-            tokio::select! {
-                _ = metrics.wait_for(|metrics| metrics.last_log_index != before) => {}
-                _ = writing => {}
-            }
         }
+    }
+
+    /// Lets batches gather during the flush of the last entry. A further entry would not reach the disk earlier.
+    async fn await_flush(&self) {
+        let unflushed = self.log.unflushed();
+        if !unflushed.is_empty() {
+            // After a failure or the timeout, Raft's answer to the write tells the senders.
+            let _ = tokio::time::timeout(WRITE_TIMEOUT, unflushed.flushed(u64::MAX)).await;
+        }
+    }
+
+    /// A new leader refuses writes until a quorum has answered it. A heartbeat's answer needs no flush.
+    async fn await_first_answers(&self) {
+        let is_unanswered =
+            |now: &RaftMetrics| now.state.is_leader() && now.last_quorum_acked.is_none();
+        let mut metrics = self.raft.metrics();
+        if !is_unanswered(&metrics.borrow()) {
+            return;
+        }
+        // An error means that Raft has stopped. The write then fails, as it does after the timeout.
+        let _ = self.raft.trigger().heartbeat().await;
+        let answered = metrics.wait_until(|now| !is_unanswered(now));
+        let _ = Box::pin(tokio::time::timeout(WRITE_TIMEOUT, answered)).await;
     }
 }
 
@@ -257,7 +291,8 @@ impl Submissions {
     }
 }
 
-async fn write(group: u32, raft: Raft, merged: Vec<Submission>, commit_times: &Mutex<Histogram>) {
+/// One command with all batches, and the channels of their senders.
+fn merge(merged: Vec<Submission>) -> (Command, Vec<oneshot::Sender<Committed>>) {
     let only_in_term = merged
         .first()
         .map_or(0, |submission| submission.only_in_term);
@@ -268,36 +303,29 @@ async fn write(group: u32, raft: Raft, merged: Vec<Submission>, commit_times: &M
         [_] => entries.remove(0),
         _ => entries.concat().into(),
     };
-    let began = Instant::now();
-    let committed = write_entry(
-        group,
-        &raft,
-        Command {
-            only_in_term,
-            entry,
-        },
-    )
-    .await;
-    // A write that has timed out counts, too, or the worst times would be missing.
-    if !matches!(committed, Err(SubmitError::NotLeader(_))) {
-        commit_times.lock().record(began.elapsed());
-    }
-    for reply in replies {
-        let _ = reply.send(committed);
-    }
+    let command = Command {
+        only_in_term,
+        entry,
+    };
+    (command, replies)
 }
 
-async fn write_entry(group: u32, raft: &Raft, command: Command) -> Committed {
-    match tokio::time::timeout(WRITE_TIMEOUT, raft.client_write(command)).await {
-        Ok(Ok(response)) => {
+async fn commit_of(
+    group: u32,
+    written: oneshot::Receiver<ClientWriteResult<TypeConfig>>,
+) -> Committed {
+    match tokio::time::timeout(WRITE_TIMEOUT, written).await {
+        Ok(Ok(Ok(response))) => {
             crate::audit::answers(group, response.log_id);
             Ok(response.log_id.index)
         }
-        Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
-            Err(SubmitError::NotLeader(forward.leader_id))
-        }
+        // Another node may have a discarded entry, and still commit it.
+        Ok(Ok(Err(
+            ClientWriteError::ForwardToLeader(forward)
+            | ClientWriteError::LogEntryDiscarded(forward),
+        ))) => Err(SubmitError::NotLeader(forward.leader_id)),
         // Raft has stopped, which ends the store with the reason, or the write has timed out.
-        Ok(Err(_)) | Err(_) => Err(SubmitError::Busy),
+        _ => Err(SubmitError::Busy),
     }
 }
 

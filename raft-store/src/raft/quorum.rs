@@ -1,6 +1,6 @@
 //! Tracks when a quorum last acknowledged this node as the leader, and which contact its leases are based on.
 //!
-//! openraft's own figure is rounded and only as recent as its last report, but a lease needs a conservative one. So
+//! openraft's own figure is only as recent as its last report, and its clock stops while the machine sleeps. So
 //! this module records when each acknowledged request was *sent*. The voter refuses other candidates for at least
 //! [`Timing::refusal`](crate::Timing) after that time, so no other leader can be elected until then.
 //!
@@ -25,6 +25,8 @@ struct State {
     acks: BTreeMap<u64, (u64, Moment)>,
     /// The latest quorum contact that a lease is based on, in any term.
     relied_on: Option<Moment>,
+    /// When this node last sent a request that gets no reply.
+    last_notice: Option<Moment>,
     /// The terms of the vote requests in progress.
     judging: Vec<u64>,
     /// The latest term in which this node voted for another node.
@@ -110,6 +112,15 @@ impl QuorumContact {
             contact: Arc::clone(self),
             term,
         }
+    }
+
+    /// Records a request that gets no reply. It extends no lease, but its receiver refuses candidates all the same.
+    pub(crate) fn note_notice(&self) {
+        self.state.lock().last_notice = Some(Moment::now());
+    }
+
+    pub(crate) fn last_notice(&self) -> Option<Moment> {
+        self.state.lock().last_notice
     }
 
     /// When that peer last acknowledged this node as leader.

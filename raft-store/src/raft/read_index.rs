@@ -1,13 +1,13 @@
 //! Linearizable reads (Raft §6.4): the index that a read has to wait for.
 //!
-//! openraft confirms its leadership with a round of heartbeats for each request. This module keeps one round in flight
-//! at a time; requests that arrive meanwhile share the next round.
+//! openraft answers only on the leader, and knows nothing of early commits. This module also asks a remote leader. It
+//! keeps one round in flight at a time; requests that arrive meanwhile share the next round.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use openraft::error::{CheckIsLeaderError, RaftError};
+use openraft::LinearizerOption;
 use raftmq_proto::v1 as proto;
 use tokio::sync::{mpsc, oneshot};
 
@@ -92,7 +92,7 @@ async fn answer(
         } else {
             Scope::ThisNode
         };
-        let round = tokio::time::timeout(limit, round(&leader, scope)).await;
+        let round = tokio::time::timeout(limit, round(&leader, scope, limit)).await;
         let index = round.unwrap_or(Err(NoIndex));
         if index.is_err() {
             leader.changed_within(RETRY).await;
@@ -115,9 +115,13 @@ enum Source {
     Other,
 }
 
-async fn round(leader: &LeaderLink, scope: Scope) -> Result<(u64, Source), NoIndex> {
+async fn round(
+    leader: &LeaderLink,
+    scope: Scope,
+    limit: Duration,
+) -> Result<(u64, Source), NoIndex> {
     match leader.current().ok_or(NoIndex)? {
-        Leader::ThisNode => own_index(leader)
+        Leader::ThisNode => own_index(leader, limit)
             .await
             .map(|index| (index, Source::ThisNode)),
         Leader::Other(..) if scope == Scope::ThisNode => Err(NoIndex),
@@ -138,20 +142,18 @@ async fn round(leader: &LeaderLink, scope: Scope) -> Result<(u64, Source), NoInd
     }
 }
 
-async fn own_index(leader: &LeaderLink) -> Result<u64, NoIndex> {
+async fn own_index(leader: &LeaderLink, limit: Duration) -> Result<u64, NoIndex> {
     // Confirming leadership sends heartbeats, which must not happen during a leadership transfer.
     if leader.merger.is_closed() {
         return Err(NoIndex);
     }
-    // A follower can show an entry before the leader knows of its commit (`client::commit_notice`). The API reads the
+    // A follower can show an entry before the leader knows of its commit (`client::early_commit`). The API reads the
     // table, and must not go back from one node to the next.
     let is_table = leader.group == TABLE_GROUP;
     let shown = (leader.raft.metrics().borrow().last_log_index).filter(|_| is_table);
-    match leader.raft.get_read_log_id().await {
-        Ok((log_id, _)) => Ok(log_id.map(|id| id.index).max(shown).unwrap_or(0)),
-        Err(RaftError::APIError(
-            CheckIsLeaderError::ForwardToLeader(_) | CheckIsLeaderError::QuorumNotEnough(_),
-        )) => Err(NoIndex),
-        Err(RaftError::Fatal(_)) => Err(NoIndex),
-    }
+    // Only answers to requests that are sent from now on count. Without a limit, Raft would keep the read for a day.
+    let fresh_quorum = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(limit);
+    let confirmed = leader.raft.get_read_log_id(fresh_quorum).await;
+    let (read, _) = confirmed.map_err(|_| NoIndex)?;
+    Ok(read.index().max(shown.unwrap_or(0)))
 }

@@ -29,11 +29,12 @@ use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 use crate::network::refusal_log;
+use crate::raft::Raft;
 use crate::raft::groups::Group;
 use crate::storage::snapshot::{self, FileCheck};
 use crate::types::snapshot_file::SnapshotFile;
 use crate::types::wire::{ToRaft, ToWire};
-use crate::types::{LogId, QUEUES_GROUP, Raft, Snapshot, Vote};
+use crate::types::{LogId, QUEUES_GROUP, Snapshot, Vote};
 
 const CHUNK_BYTES: usize = 512 << 10;
 /// Chunks read ahead of the network.
@@ -76,7 +77,7 @@ pub(crate) async fn send(
     vote: Vote,
     snapshot: Snapshot,
 ) -> Result<Vote, String> {
-    let file = *snapshot.snapshot;
+    let file = snapshot.snapshot;
     if file.is_damaged() {
         tokio::time::sleep(DAMAGE_PAUSE).await;
         return Err(format!(
@@ -249,7 +250,7 @@ pub(crate) async fn receive(
     }
     let snapshot = Snapshot {
         meta,
-        snapshot: Box::new(file),
+        snapshot: file,
     };
     let installer = raft.clone();
     // A task of its own, because Raft installs the file also when the sender has gone.

@@ -8,23 +8,21 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use openraft::storage::RaftStateMachine;
-use openraft::{
-    AnyError, EntryPayload, OptionalSend, RaftLogReader, RaftSnapshotBuilder, RaftTypeConfig,
-    StorageIOError,
-};
+use futures::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend, RaftLogReader, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 
+use super::any_state::{AnyState, WriteFrozen};
 use crate::error::OpenError;
 use crate::storage::failure::Failure;
 use crate::storage::loading::Loading;
-use crate::storage::log::{LogStore, entry_bytes};
+use crate::storage::log::{LogStore, Unflushed, entry_bytes};
 use crate::storage::snapshot::{self, DurableSnapshot};
 use crate::types::replicated::Replicated;
 use crate::types::snapshot_file::SnapshotFile;
 use crate::types::{
-    Command, LogEntry, LogId, Member, Snapshot, SnapshotMeta, StorageError, StoredMembership,
-    TypeConfig,
+    Command, LogEntry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
 };
 
 /// A node that catches up applies many entries at once. After this time it lets its thread send and answer heartbeats.
@@ -47,21 +45,23 @@ struct Place {
 }
 
 /// See the module's documentation.
-pub(crate) struct StateMachine<M> {
+pub(crate) struct StateMachine {
     place: Place,
-    state: Arc<M>,
+    state: Arc<dyn AnyState>,
+    /// Those of the group's log, from [`StateMachine::replay`] on.
+    unflushed: Unflushed,
     failure: Failure,
     applied: Option<LogId>,
     membership: StoredMembership,
 }
 
-impl<M: Replicated> StateMachine<M> {
+impl StateMachine {
     /// Loads the latest snapshot in `dir` into the state, if there is one.
     pub(crate) fn open(
         dir: PathBuf,
         group: u32,
         durable: DurableSnapshot,
-        state: Arc<M>,
+        state: Arc<impl Replicated>,
         failure: Failure,
     ) -> Result<Self, OpenError> {
         let io_error = |source| OpenError::Io {
@@ -80,6 +80,7 @@ impl<M: Replicated> StateMachine<M> {
         let mut this = Self {
             place,
             state,
+            unflushed: Unflushed::default(),
             failure,
             applied: None,
             membership: StoredMembership::default(),
@@ -89,11 +90,11 @@ impl<M: Replicated> StateMachine<M> {
                 path: path.clone(),
                 reason,
             };
-            let (meta, state) =
-                snapshot::read::<M>(&path).map_err(|error| unreadable(error.to_string()))?;
+            let read = Arc::clone(&this.state).read(&path);
+            let (meta, replace) = read.map_err(|error| unreadable(error.to_string()))?;
             let file =
                 SnapshotFile::open(path.clone()).map_err(|error| unreadable(error.to_string()))?;
-            this.state.replace(state, true);
+            replace(true);
             this.applied = meta.last_log_id;
             this.membership = meta.last_membership.clone();
             this.place.durable.reaches(this.applied_index());
@@ -113,12 +114,14 @@ impl<M: Replicated> StateMachine<M> {
     /// so for one group after the other.
     pub(crate) async fn replay(mut self, mut log: LogStore) -> Result<Self, OpenError> {
         let failed = |error: &dyn std::error::Error| OpenError::Raft(error.to_string());
+        self.unflushed = log.unflushed().clone();
+        let name = self.state.name();
         let (applied, committed) = (self.applied_index(), log.committed_index());
         let Some(last) = committed.filter(|_| committed > applied) else {
             return Ok(self);
         };
         let bytes = log.bytes_after(applied) - log.bytes_after(committed);
-        let mut loading = Loading::begin(format!("replaying the log of {}", M::NAME), bytes);
+        let mut loading = Loading::begin(format!("replaying the log of {name}"), bytes);
         let mut entries = Vec::new().into_iter();
         while self.applied_index() < committed {
             if entries.as_slice().is_empty() {
@@ -126,7 +129,7 @@ impl<M: Replicated> StateMachine<M> {
                 let read = log.limited_get_log_entries(next, last + 1).await;
                 let read = read.map_err(|error| failed(&error))?;
                 if read.first().is_none_or(|entry| entry.log_id.index != next) {
-                    let lack = format!("the log of {} lacks the committed entry {next}", M::NAME);
+                    let lack = format!("the log of {name} lacks the committed entry {next}");
                     return Err(OpenError::Raft(lack));
                 }
                 loading.advance(read.iter().map(entry_bytes).sum());
@@ -167,7 +170,7 @@ impl<M: Replicated> StateMachine<M> {
         }
     }
 
-    fn apply_entry(&mut self, entry: LogEntry) -> Result<(), StorageError> {
+    fn apply_entry(&mut self, entry: LogEntry) -> io::Result<()> {
         let log_id = entry.log_id;
         crate::audit::applies(self.place.group, log_id);
         match entry.payload {
@@ -181,7 +184,7 @@ impl<M: Replicated> StateMachine<M> {
         Ok(())
     }
 
-    fn apply_command(&self, log_id: LogId, command: &Command) -> Result<(), StorageError> {
+    fn apply_command(&self, log_id: LogId, command: &Command) -> io::Result<()> {
         if command.only_in_term != 0 && command.only_in_term != log_id.leader_id.term {
             return Ok(());
         }
@@ -190,47 +193,42 @@ impl<M: Replicated> StateMachine<M> {
     }
 
     /// Stops the node because of an entry that this version cannot decode.
-    fn fatal_apply(
-        &self,
-        log_id: LogId,
-        error: &(impl std::error::Error + 'static),
-    ) -> StorageError {
-        self.failure
-            .set(&format!("log entry {log_id} cannot be applied: {error}"));
-        StorageIOError::apply(log_id, AnyError::new(error)).into()
+    fn fatal_apply(&self, log_id: LogId, error: &io::Error) -> io::Error {
+        self.fatal(&format!("log entry {log_id} cannot be applied"), error)
     }
 
-    fn fatal_snapshot(
-        &self,
-        what: &str,
-        error: &(impl std::error::Error + 'static),
-    ) -> StorageError {
-        self.failure.set(&format!("{what}: {error}"));
-        StorageIOError::write_snapshot(None, AnyError::new(error)).into()
+    fn fatal(&self, what: &str, error: &dyn std::error::Error) -> io::Error {
+        let reason = format!("{what}: {error}");
+        self.failure.set(&reason);
+        io::Error::other(reason)
     }
 }
 
-impl<M: Replicated> RaftStateMachine<TypeConfig> for StateMachine<M> {
-    type SnapshotBuilder = SnapshotBuilder<M>;
+impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = SnapshotFile;
+    type SnapshotBuilder = SnapshotBuilder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.applied, self.membership.clone()))
     }
 
-    async fn apply<I>(
-        &mut self,
-        entries: I,
-    ) -> Result<Vec<<TypeConfig as RaftTypeConfig>::R>, StorageError>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = LogEntry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let mut answers = Vec::new();
+        // A writer hears of its entry only after the state has reported it.
+        let mut writers = Vec::new();
         let mut working_since = Instant::now();
-        for entry in entries {
+        while let Some((entry, writer)) = entries.try_next().await? {
             if working_since.elapsed() > APPLY_SLICE {
                 self.report_applied();
                 tokio::task::yield_now().await;
+                working_since = Instant::now();
+            }
+            // Other nodes can commit an entry before this one has flushed it: see `Unflushed`.
+            if !self.unflushed.is_flushed(entry.log_id.index) {
+                self.report_applied();
+                self.unflushed.flushed(entry.log_id.index).await?;
                 working_since = Instant::now();
             }
             if let Some(pause) = self.state.pause() {
@@ -238,13 +236,16 @@ impl<M: Replicated> RaftStateMachine<TypeConfig> for StateMachine<M> {
                 pause.await;
             }
             self.apply_entry(entry)?;
-            answers.push(());
+            writers.extend(writer);
         }
         self.report_applied();
-        Ok(answers)
+        for writer in writers {
+            writer.send(());
+        }
+        Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<M> {
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         SnapshotBuilder {
             place: self.place.clone(),
             applied: self.applied,
@@ -255,26 +256,21 @@ impl<M: Replicated> RaftStateMachine<TypeConfig> for StateMachine<M> {
         }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotFile>, StorageError> {
-        let file = SnapshotFile::incoming(&self.place.dir);
-        file.map(Box::new)
-            .map_err(|error| self.fatal_snapshot("a snapshot cannot be received", &error))
-    }
-
     async fn install_snapshot(
         &mut self,
-        meta: &openraft::SnapshotMeta<u64, Member>,
-        snapshot: Box<SnapshotFile>,
-    ) -> Result<(), StorageError> {
+        meta: &SnapshotMeta,
+        snapshot: SnapshotFile,
+    ) -> io::Result<()> {
         let _alone = INSTALLING.lock().await;
         let path = snapshot.path.clone();
-        let read = raftmq_platform::spawn_blocking(move || snapshot::read::<M>(&path)).await;
-        let (_, state) = read
-            .map_err(|error| self.fatal_snapshot("a received snapshot cannot be read", &error))?
-            .map_err(|error| self.fatal_snapshot("a received snapshot cannot be read", &error))?;
+        let state = Arc::clone(&self.state);
+        let read = raftmq_platform::spawn_blocking(move || state.read(&path)).await;
+        let (_, replace) = read
+            .map_err(|error| self.fatal("a received snapshot cannot be read", &error))?
+            .map_err(|error| self.fatal("a received snapshot cannot be read", &error))?;
         let kept = self.place.keep(meta, &snapshot).await;
-        kept.map_err(|error| self.fatal_snapshot("a received snapshot cannot be kept", &error))?;
-        self.state.replace(state, false);
+        kept.map_err(|error| self.fatal("a received snapshot cannot be kept", &error))?;
+        replace(false);
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         if let Some(applied) = self.applied {
@@ -283,48 +279,47 @@ impl<M: Replicated> RaftStateMachine<TypeConfig> for StateMachine<M> {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let current = self.place.current.lock().clone();
         Ok(current.map(|(meta, file)| Snapshot {
             meta,
-            snapshot: Box::new(file),
+            snapshot: file,
         }))
     }
 }
 
 /// Writes a frozen state to a file while the live state keeps changing.
-pub(crate) struct SnapshotBuilder<M: Replicated> {
+pub(crate) struct SnapshotBuilder {
     place: Place,
     applied: Option<LogId>,
     membership: StoredMembership,
-    frozen: Option<M::Frozen>,
-    state: Arc<M>,
+    frozen: Option<WriteFrozen>,
+    state: Arc<dyn AnyState>,
     failure: Failure,
 }
 
-impl<M: Replicated> SnapshotBuilder<M> {
-    fn fatal(&self, error: &(impl std::error::Error + 'static)) -> StorageError {
-        self.failure
-            .set(&format!("a snapshot cannot be written: {error}"));
-        StorageIOError::write_snapshot(None, AnyError::new(error)).into()
+impl SnapshotBuilder {
+    fn fatal(&self, error: &dyn std::error::Error) -> io::Error {
+        let reason = format!("a snapshot cannot be written: {error}");
+        self.failure.set(&reason);
+        io::Error::other(reason)
     }
 }
 
-impl<M: Replicated> RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder<M> {
-    async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
+    type SnapshotData = SnapshotFile;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let meta = SnapshotMeta {
             last_log_id: self.applied,
             last_membership: self.membership.clone(),
-            snapshot_id: self
-                .applied
-                .map_or_else(|| "empty".into(), |id| id.to_string()),
         };
         let used = std::io::Error::other("this builder has built its snapshot");
-        let frozen = self.frozen.take().ok_or_else(|| self.fatal(&used))?;
+        let write_frozen = self.frozen.take().ok_or_else(|| self.fatal(&used))?;
         let flushed = self.state.flush().await;
         flushed.map_err(|error| self.fatal(&error))?;
         let (dir, described) = (self.place.dir.clone(), meta.clone());
-        let write = move || snapshot::write::<M>(&dir, &described, &frozen);
+        let write = move || write_frozen(&dir, &described);
         let written = raftmq_platform::spawn_blocking(write).await;
         let file = written
             .map_err(|error| self.fatal(&error))?
@@ -333,7 +328,7 @@ impl<M: Replicated> RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder<M> {
         kept.map_err(|error| self.fatal(&error))?;
         Ok(Snapshot {
             meta,
-            snapshot: Box::new(file),
+            snapshot: file,
         })
     }
 }

@@ -45,13 +45,12 @@ fn contradicts(id: LogId, committed: LogId) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
-
     use super::*;
+    use crate::types::log_id;
 
     #[test]
     fn terms_never_fall_along_a_log() {
-        let id = |term, index| LogId::new(CommittedLeaderId::new(term, 1), index);
+        let id = |term, index| log_id(term, 1, index);
         for fitting in [id(4, 9), id(5, 9), id(5, 10), id(5, 11), id(6, 11)] {
             assert!(!contradicts(fitting, id(5, 10)), "{fitting}");
         }

@@ -97,14 +97,13 @@ fn floor(
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
-
     use super::*;
+    use crate::types::log_id;
     use crate::types::wire::ToWire;
 
     #[test]
     fn the_floor_needs_an_answer_from_every_majority_that_this_node_was_in() {
-        let end = |index| Some(LogId::new(CommittedLeaderId::new(1, 1), index));
+        let end = |index| Some(log_id(1, 1, index));
         // Node 6 and higher doubt their logs, too.
         let log = |id: u64| ProbeReply {
             last_log_id: end(id).map(ToWire::to_wire),

@@ -6,13 +6,18 @@ use raftmq_proto::v1::forward_reply::Result::CommittedIndex;
 use raftmq_proto::v1::raft_server::Raft as RaftRpc;
 use std::pin::Pin;
 use std::sync::Arc;
+use tokio::task::coop::unconstrained;
 use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::reply_batches::{Reply, batched};
 use super::{RaftService, unavailable};
+use crate::raft::client::REQUESTS_IN_FLIGHT_MAX;
 use crate::raft::pipeline::BATCHES_MAX;
 use crate::types::QUEUES_GROUP;
+
+/// The requests that a leader has in flight, and the notices between them.
+const APPENDS_AT_ONCE: usize = 3 * REQUESTS_IN_FLIGHT_MAX;
 
 #[tonic::async_trait]
 impl RaftRpc for RaftService {
@@ -24,10 +29,15 @@ impl RaftRpc for RaftService {
         requests: Request<Streaming<proto::AppendRequest>>,
     ) -> Result<Response<Self::AppendEntriesStream>, Status> {
         let parts = Arc::clone(&self.parts);
-        let replies = requests.into_inner().try_filter_map(move |request| {
-            let (parts, is_answered) = (Arc::clone(&parts), !request.is_notice);
-            async move { Ok(is_answered.then_some(parts.append(request).await?)) }
+        let replies = requests.into_inner().map_ok(move |request| {
+            let parts = Arc::clone(&parts);
+            let is_answered = !request.is_notice;
+            // If tokio made one request yield on its way into Raft, the next one could overtake it, and be refused.
+            unconstrained(async move { Ok(is_answered.then_some(parts.append(request).await?)) })
         });
+        let replies = replies
+            .try_buffered(APPENDS_AT_ONCE)
+            .try_filter_map(|reply| std::future::ready(Ok(reply)));
         Ok(Response::new(Box::pin(replies)))
     }
 

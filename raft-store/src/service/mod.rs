@@ -1,16 +1,16 @@
 //! The handlers for RPCs from other nodes.
 //!
-//! `grpc` maps the methods of the service to them, and `admission` checks the header of each request.
+//! `grpc` maps the methods of the service to them, and `admission` checks the header of each request. `consensus` has
+//! AppendEntries and RequestVote.
 
 pub(crate) mod admission;
+mod consensus;
 mod grpc;
 mod reply_batches;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::LogIdOptionExt;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use raftmq_platform::clock::steady_ms;
 use raftmq_proto::v1 as proto;
 use tonic::{Status, Streaming};
@@ -24,19 +24,19 @@ use crate::membership::recall::Recall;
 use crate::membership::{ChangeRequest, Members, Mode, request};
 use crate::node::local::LocalNode;
 use crate::queue_log::{self, health::Health};
+use crate::raft::Raft;
 use crate::raft::abdication::Served;
 use crate::raft::groups::Groups;
 use crate::raft::leader::LeaderSeen;
 use crate::raft::merger::{EncodedBatch, SubmitError};
 use crate::raft::read_index::Scope;
-use crate::raft::silence::Silence;
 use crate::raft::snapshot_stream;
 use crate::rollback::contradiction;
 use crate::storage::failure::Failure;
 use crate::storage::log::LogStore;
 use crate::stream_copy::StreamCopy;
-use crate::types::wire::{Incomplete, ToRaft, ToWire};
-use crate::types::{LogEntry, LogId, Raft, TABLE_GROUP, TypeConfig, Vote};
+use crate::types::TABLE_GROUP;
+use crate::types::wire::{ToRaft, ToWire};
 
 /// Timeout for the first part of a snapshot.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -62,7 +62,9 @@ pub(crate) struct ServiceParts {
     pub(crate) settled: Arc<Settled>,
     pub(crate) queue_health: Arc<Health>,
     pub(crate) stream_copy: Arc<StreamCopy>,
-    pub(crate) queue_silence: Silence,
+    /// Held from the check of a candidate for the table until Raft has answered it. A leader's request that entered Raft
+    /// meanwhile would extend leases, and the vote would break them.
+    pub(crate) voting: tokio::sync::Mutex<()>,
     /// How long a candidate waits for a vote.
     pub(crate) vote_timeout: Duration,
     pub(crate) groups: Groups,
@@ -81,111 +83,6 @@ impl ServiceParts {
                 "the storage of this node failed: {reason}"
             ))),
         }
-    }
-
-    async fn append(&self, request: proto::AppendRequest) -> Result<proto::AppendReply, Status> {
-        self.working()?;
-        let header = self.admission.raft(request.header)?;
-        let group = self.groups.of(&header)?;
-        let is_table = header.group_id == TABLE_GROUP;
-        let entries: Result<Vec<LogEntry>, Incomplete> =
-            request.entries.into_iter().map(ToRaft::to_raft).collect();
-        let mut rpc = AppendEntriesRequest::<TypeConfig> {
-            vote: required(request.vote, "vote")?.to_raft(),
-            prev_log_id: request.previous.map(ToRaft::to_raft),
-            entries: entries.map_err(|error| Status::invalid_argument(error.to_string()))?,
-            leader_commit: request.leader_commit.map(ToRaft::to_raft),
-        };
-        let first = rpc.entries.first().map(|entry| entry.log_id.index);
-        let has_gap = first.is_some_and(|first| first != rpc.prev_log_id.next_index());
-        if has_gap || request.has_lost_entries {
-            self.doubt_log();
-        }
-        if has_gap {
-            return Err(Status::invalid_argument(
-                "the entries do not follow the previous one",
-            ));
-        }
-        self.local.doubt.check_leader(header.group_id, rpc.vote)?;
-        let ids = rpc.entries.iter().map(|entry| entry.log_id);
-        contradiction::check(group, rpc.vote, ids.chain(rpc.prev_log_id))?;
-        let is_of_leader = is_table && rpc.vote >= self.leases.leader.vote();
-        let _asked = is_of_leader.then(|| self.leader_seen.asked_now());
-        let postponed = rpc.prev_log_id.filter(|_| {
-            !is_table && !rpc.entries.is_empty() && self.queue_health.awaits_compaction()
-        });
-        if let Some(previous) = postponed {
-            rpc.entries.clear();
-            // The leader may count on this node's copy for the commit, which holds only for entries of its term (Raft §5.4.2).
-            let is_of_term = previous.leader_id.term == rpc.vote.leader_id.term;
-            rpc.leader_commit = rpc.leader_commit.filter(|_| is_of_term).min(postponed);
-        }
-        let last = rpc.entries.last().map(|entry| entry.log_id);
-        let matching = last.or(rpc.prev_log_id);
-        let appended = group.leader.raft.append_entries(rpc).await;
-        let mut response = appended.map_err(|error| unavailable(&error))?;
-        if !request.is_notice && matches!(response, AppendEntriesResponse::Success) {
-            crate::audit::confirms(header.group_id, matching);
-        }
-        if postponed.is_some() && matches!(response, AppendEntriesResponse::Success) {
-            // The leader sends the entries again at once.
-            tokio::time::sleep(COMPACTION_PAUSE).await;
-            response = AppendEntriesResponse::PartialSuccess(postponed);
-        }
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            group.leader_seen.now();
-        }
-        Ok(proto::AppendReply {
-            result: Some(append_result(response)),
-        })
-    }
-
-    fn doubt_log(&self) {
-        if self.local.doubt.raise() {
-            tracing::warn!(
-                "this node has lost entries that it had confirmed: its data directory went back in time. The leader sends them again"
-            );
-        }
-    }
-
-    /// Must run to completion even if the candidate cancels the request: see [`QuorumContact::close`].
-    ///
-    /// [`QuorumContact::close`]: crate::raft::quorum::QuorumContact::close
-    async fn vote(&self, request: proto::VoteRequest) -> Result<proto::VoteReply, Status> {
-        self.working()?;
-        let header = self.admission.raft(request.header)?;
-        let group = self.groups.of(&header)?;
-        let vote: Vote = required(request.vote, "vote")?.to_raft();
-        let last_log_id = request.last_log_id.map(ToRaft::to_raft);
-        let refusal = || proto::VoteReply {
-            vote: Some(group.leader.vote().to_wire()),
-            granted: false,
-            last_log_id: None,
-        };
-        if last_log_id < self.local.votes_from(header.group_id) {
-            return Ok(refusal());
-        }
-        let rpc = VoteRequest::new(vote, last_log_id);
-        if header.group_id != TABLE_GROUP {
-            let response = group.leader.raft.vote(rpc).await;
-            return response
-                .map(vote_reply)
-                .map_err(|error| unavailable(&error));
-        }
-        let Some(closed) = self.leases.check_vote(vote.leader_id.term) else {
-            return Ok(refusal());
-        };
-        let response = match group.leader.raft.vote(rpc).await {
-            Ok(response) => response,
-            Err(error) => {
-                closed.make_permanent();
-                return Err(unavailable(&error));
-            }
-        };
-        if response.vote_granted {
-            closed.make_permanent();
-        }
-        Ok(vote_reply(response))
     }
 
     async fn install(
@@ -353,7 +250,7 @@ impl ServiceParts {
             }
             self.leader_seen
                 .stands_now(self.leases.leader.next_candidacy());
-            let elected = self.raft.trigger().elect().await;
+            let elected = self.raft.trigger().elect(false).await;
             elected.map_err(|error| unavailable(&error))?;
         } else {
             queue_log::leadership::stand(&self.groups.of(&header)?.leader).await;
@@ -366,7 +263,8 @@ impl ServiceParts {
         let header = self.admission.raft(request.header)?;
         let group = self.groups.of(&header)?;
         // A candidate counts on the vote of each node that answers, and would depose the interim leader in vain.
-        if header.group_id != TABLE_GROUP && self.queue_silence.measure() > self.vote_timeout {
+        let is_stalled = group.log.unflushed().stalled_for() > self.vote_timeout;
+        if header.group_id != TABLE_GROUP && is_stalled {
             return Err(Status::unavailable("this node waits for its disk"));
         }
         // Has no effect unless this node leads.
@@ -410,29 +308,6 @@ impl ServiceParts {
             Ok(Err(error)) => Err(unavailable(&error)),
             Err(_) => Err(Status::deadline_exceeded("the others did not hear of it")),
         }
-    }
-}
-
-fn vote_reply(response: VoteResponse<u64>) -> proto::VoteReply {
-    proto::VoteReply {
-        vote: Some(response.vote.to_wire()),
-        granted: response.vote_granted,
-        last_log_id: response.last_log_id.map(ToWire::to_wire),
-    }
-}
-
-fn append_result(response: AppendEntriesResponse<u64>) -> proto::append_reply::Result {
-    use proto::append_reply::Result as Reply;
-    let success = |up_to: Option<LogId>| {
-        Reply::Success(proto::AppendSuccess {
-            up_to: up_to.map(ToWire::to_wire),
-        })
-    };
-    match response {
-        AppendEntriesResponse::Success => success(None),
-        AppendEntriesResponse::PartialSuccess(up_to) => success(up_to),
-        AppendEntriesResponse::Conflict => Reply::Conflict(proto::AppendConflict {}),
-        AppendEntriesResponse::HigherVote(vote) => Reply::HigherVote(vote.to_wire()),
     }
 }
 

@@ -9,7 +9,6 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use openraft::CommittedLeaderId;
 use raftmq_platform::clock::steady_ms;
 use rustix::fs::FlockOperation;
 
@@ -29,7 +28,7 @@ use crate::storage::snapshot;
 use crate::table::{Epoch, Recovery, Table};
 use crate::types::replicated::Replicated;
 use crate::types::{
-    LogId, Member, Membership, QUEUES_GROUP, SnapshotMeta, StoredMembership, TABLE_GROUP,
+    LogId, Member, Membership, QUEUES_GROUP, SnapshotMeta, StoredMembership, TABLE_GROUP, log_id,
 };
 
 /// A data directory that this process has locked for itself, in order to recover it.
@@ -125,10 +124,9 @@ fn keep_streams(dir: &Path, node: &StoppedNode) -> io::Result<()> {
 fn write(dir: &Path, node: StoppedNode) -> io::Result<()> {
     let StoppedNode { identity, replayed } = node;
     let own = identity.raft_id;
-    let alone = Membership::from(BTreeMap::from([(own, member(&identity, &replayed))]));
+    let alone = Membership::from(BTreeMap::from([(own, member(&identity, &replayed).into())]));
     let (mut table, mut queues) = (replayed.table, replayed.queues);
-    let behind =
-        |end: LogEnd, index: u64| LogId::new(CommittedLeaderId::new(end.term + 1, own), index + 1);
+    let behind = |end: LogEnd, index: u64| log_id(end.term + 1, own, index + 1);
     // Epochs and session ids are positions in the table's log, and the queues can know later ones than the table.
     let known = Epoch(queues.highest_epoch()).index();
     let table_end = behind(replayed.table_end, replayed.table_end.index.max(known));
@@ -214,7 +212,6 @@ fn write_snapshot<M: Replicated>(
     let meta = SnapshotMeta {
         last_log_id: Some(end),
         last_membership: StoredMembership::new(Some(end), membership.clone()),
-        snapshot_id: end.to_string(),
     };
     let file = snapshot::write::<M>(dir, &meta, state)?;
     file.keep(dir, group, &meta).map(drop)

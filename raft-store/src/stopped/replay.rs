@@ -21,7 +21,7 @@ use crate::storage::snapshot;
 use crate::stream_files::OfflineStreams;
 use crate::table::Table;
 use crate::types::replicated::Replicated;
-use crate::types::{LogEntry, LogId, Membership, QUEUES_GROUP, TABLE_GROUP};
+use crate::types::{LogEntry, LogId, Membership, QUEUES_GROUP, TABLE_GROUP, log_id};
 
 pub(super) const SNAPSHOT_DIR: &str = "snapshots";
 
@@ -106,7 +106,7 @@ impl Position {
                 dir.display()
             )));
         }
-        let last = self.last.unwrap_or_default();
+        let last = self.last.unwrap_or(log_id(0, 0, 0));
         Ok(LogEnd {
             term: last.leader_id.term,
             index: last.index,

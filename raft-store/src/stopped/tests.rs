@@ -4,8 +4,9 @@ use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
 
-use openraft::{CommittedLeaderId, EntryPayload};
+use openraft::EntryPayload;
 use prost::Message;
 use raftmq_proto::v1::{self, op::Kind};
 
@@ -18,7 +19,7 @@ use crate::rollback::origin::Origin;
 use crate::storage::identity::DataDir;
 use crate::storage::log::offline;
 use crate::storage::segments::Owner;
-use crate::types::{Command, LogEntry, LogId, Member, Membership, QUEUES_GROUP, TABLE_GROUP};
+use crate::types::{Command, LogEntry, Member, Membership, QUEUES_GROUP, TABLE_GROUP, log_id};
 
 type TestResult<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
@@ -42,9 +43,11 @@ impl Logs {
             entries: Default::default(),
             dir,
         };
-        let member = |node_id| Member {
-            node_id,
-            ..Member::default()
+        let member = |node_id| {
+            Arc::new(Member {
+                node_id,
+                ..Member::default()
+            })
         };
         let members = BTreeMap::from([(logs.identity.raft_id, member(1)), (OTHER, member(2))]);
         for group in [TABLE_GROUP, QUEUES_GROUP] {
@@ -61,9 +64,9 @@ impl Logs {
         Ok(logs)
     }
 
-    fn push(&mut self, group: u32, payload: EntryPayload<crate::types::TypeConfig>) {
+    fn push(&mut self, group: u32, payload: EntryPayload<Command, Membership>) {
         let entries = &mut self.entries[group as usize];
-        let log_id = LogId::new(CommittedLeaderId::new(1, OTHER), entries.len() as u64);
+        let log_id = log_id(1, OTHER, entries.len() as u64);
         entries.push(LogEntry { log_id, payload });
     }
 

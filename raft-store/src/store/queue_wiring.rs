@@ -10,7 +10,6 @@ use crate::queue_log::health::Health;
 use crate::queue_log::replica::Replica;
 use crate::queue_log::{QueueLog, read_streams};
 use crate::raft::client::Network;
-use crate::raft::config::raft_config_of_queues;
 use crate::raft::groups::{Group, Storage};
 use crate::raft::leader::LeaderSeen;
 use crate::storage::failure::Failure;
@@ -30,8 +29,7 @@ pub(super) async fn start(
         group: QUEUES_GROUP,
         local: Arc::clone(&table.leader.local),
         pool: Arc::clone(&table.leader.pool),
-        addresses: Some(table.leader.raft.server_metrics()),
-        own_raft: Arc::default(),
+        addresses: Some(table.leader.roles.clone()),
         contact: Arc::default(),
         receivers: Arc::default(),
         process_exits: ProcessExits::default(),
@@ -43,13 +41,7 @@ pub(super) async fn start(
         ..Limits::default()
     };
     let replica = Arc::clone(&storage.state);
-    let group = Group::start(
-        raft_config_of_queues(&config.timing)?,
-        &limits,
-        network,
-        storage,
-    )
-    .await?;
+    let group = Group::start(&limits, network, storage).await?;
     let health = Health::new(
         group.clone(),
         Arc::clone(&replica),
@@ -91,7 +83,7 @@ pub(super) async fn scan_streams(queues: QueueLog) {
 pub(super) async fn stop_on_failure(queues: QueueLog, failure: Failure) {
     let link = &queues.group.leader;
     // Unlike the full metrics, these do not change with every entry. Their channel closes when Raft ends.
-    let mut metrics = link.raft.server_metrics();
+    let mut metrics = link.roles.clone();
     let ended = async { while metrics.changed().await.is_ok() {} };
     tokio::select! {
         _ = failure.failed() => {}

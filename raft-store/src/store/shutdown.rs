@@ -33,7 +33,7 @@ impl Store {
             tokio::time::timeout(remaining(end), inner.hand_over.transfer_for_shutdown(end)).await;
         if !inner.hand_over.leads() {
             // The successor takes over the queues by itself, and may need this node's last entries or its vote.
-            let mut metrics = inner.queues.group.leader.raft.server_metrics();
+            let mut metrics = inner.queues.group.leader.roles.clone();
             let relieved = metrics.wait_for(|metrics| metrics.state != ServerState::Leader);
             let _ =
                 tokio::time::timeout(remaining(end).min(inner.timing.election_min), relieved).await;

@@ -34,13 +34,12 @@ use crate::queue_log::leadership::Leadership;
 use crate::queue_log::{self, QueueLog};
 use crate::raft::abdication::{Abdication, Served};
 use crate::raft::client::Network;
-use crate::raft::config::raft_config;
 use crate::raft::election::{Election, Search};
 use crate::raft::groups::{Group, Groups};
 use crate::raft::heartbeats;
-use crate::raft::leader::LeaderSeen;
+use crate::raft::leader::{LeaderLink, LeaderSeen};
 use crate::raft::leadership_transfer::LeadershipTransfer;
-use crate::raft::silence::Silence;
+use crate::raft::roles::Roles;
 use crate::rollback::origin::Origin;
 use crate::rollback::review::Review;
 use crate::service::ServiceParts;
@@ -48,7 +47,7 @@ use crate::service::admission::Admission;
 use crate::storage::failure::Failure;
 use crate::stream_copy::Copier;
 use crate::time::Timekeeper;
-use crate::types::{Raft, TABLE_GROUP};
+use crate::types::TABLE_GROUP;
 
 /// Interval between checks for timed-out proposals.
 const EXPIRE: Duration = Duration::from_millis(100);
@@ -63,7 +62,6 @@ pub(super) async fn start(config: StoreConfig, opened: Opened) -> Result<Store, 
         local: Arc::clone(&opened.local),
         pool,
         addresses: None,
-        own_raft: Arc::default(),
         contact: Arc::default(),
         receivers: Arc::default(),
         process_exits: process_exits.clone(),
@@ -82,7 +80,7 @@ pub(super) async fn start(config: StoreConfig, opened: Opened) -> Result<Store, 
     let (table, queues) = tokio::join!(Box::pin(table.replay()), Box::pin(queues.replay()));
     let (table, queues) = (table?, queues?);
     let followers = Arc::clone(&table.state);
-    let table = Group::start(raft_config(&config.timing)?, &config.limits, network, table).await?;
+    let table = Group::start(&config.limits, network, table).await?;
     followers.replayed();
     let (queues, copier) = queue_wiring::start(&config, &table, queues).await?;
     let parts = Parts {
@@ -162,7 +160,7 @@ impl Parts {
         tasks.extend(self.upkeep_tasks());
         if self.config.peers.len() == 1 {
             tasks.push(tokio::spawn(warn_of_unlisted_members(
-                self.table.leader.raft.clone(),
+                self.table.leader.roles.clone(),
                 Arc::clone(&self.local),
             )));
         }
@@ -242,10 +240,7 @@ impl Parts {
             settled: Arc::clone(&self.followers.settled),
             queue_health: Arc::clone(&self.queues.health),
             stream_copy: Arc::clone(&self.queues.copy),
-            queue_silence: Silence::of(
-                self.queues.group.leader.raft.clone(),
-                self.queues.group.log.early().clone(),
-            ),
+            voting: tokio::sync::Mutex::default(),
             vote_timeout: self.config.timing.answer(),
             groups: Groups::default()
                 .with(self.table.clone())
@@ -318,6 +313,7 @@ impl Parts {
         Forming {
             local: Arc::clone(&self.local),
             raft: self.table.leader.raft.clone(),
+            roles: self.table.leader.roles.clone(),
             pool: Arc::clone(&self.table.leader.pool),
             peers: self.config.peers.clone(),
             joins: self.config.joins,
@@ -349,7 +345,7 @@ impl Parts {
         };
         let links = Arc::new(ProgressLinks {
             local: Arc::clone(&self.local),
-            raft: self.table.leader.raft.clone(),
+            roles: self.table.leader.roles.clone(),
             pool: Arc::clone(&self.table.leader.pool),
             progress: Arc::clone(&self.followers.progress),
             settled: Arc::clone(&self.followers.settled),
@@ -434,7 +430,7 @@ impl Parts {
         let stop = stop_on_failure(
             self.failure.clone(),
             Arc::clone(&followers),
-            self.table.leader.raft.clone(),
+            self.table.leader.clone(),
         );
         [
             tokio::spawn(compaction.run()),
@@ -455,9 +451,8 @@ async fn warn_of_peers_outside(inner: Weak<Inner>, mut formed: watch::Receiver<F
 }
 
 /// Warns once, as soon as a node that lists only itself has other members.
-async fn warn_of_unlisted_members(raft: Raft, local: Arc<LocalNode>) {
-    let mut metrics = raft.server_metrics();
-    let grown = metrics.wait_for(|now| now.membership_config.nodes().count() > 1);
+async fn warn_of_unlisted_members(mut roles: Roles, local: Arc<LocalNode>) {
+    let grown = roles.wait_for(|now| now.membership_config.nodes().count() > 1);
     if grown.await.is_ok() && local.wanted.borrow().is_none() {
         tracing::warn!(
             "cluster.peers names no other member. Add them: if this node loses its disk while they are down, it forms a second cluster"
@@ -474,9 +469,10 @@ async fn expire_late_answers(followers: Arc<Followers>) {
 }
 
 /// When the storage has failed, or Raft has stopped by itself, the node stops serving for good.
-async fn stop_on_failure(failure: Failure, followers: Arc<Followers>, raft: Raft) {
+async fn stop_on_failure(failure: Failure, followers: Arc<Followers>, table: LeaderLink) {
+    let raft = table.raft;
     // Unlike the full metrics, these do not change with every entry. Their channel closes when Raft ends.
-    let mut metrics = raft.server_metrics();
+    let mut metrics = table.roles;
     let ended = async { while metrics.changed().await.is_ok() {} };
     tokio::select! {
         _ = failure.failed() => {}

@@ -34,7 +34,7 @@ pub(super) fn peers(table: &LeaderLink) -> Vec<Peer> {
     let mut peers: Vec<_> = others
         .map(|(&raft_id, member)| Peer {
             raft_id,
-            member: member.clone(),
+            member: Member::clone(member),
         })
         .collect();
     peers.sort_by_key(|peer| peer.raft_id == leader);

@@ -2,19 +2,24 @@
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | `runtime`, `snapshot_file` | openraft's runtime; its handle of a snapshot |
+//! | `runtime`, `watch` | openraft's runtime, and the channel on which it spends most time |
+//! | `snapshot_file` | openraft's handle of a snapshot |
 //! | `wire` | the types as protobuf messages, for disk and network |
 //! | `replicated` | the interface of the state that a group replicates |
 
 pub(crate) mod replicated;
 mod runtime;
 pub(crate) mod snapshot_file;
+pub(crate) mod watch;
 pub(crate) mod wire;
 
 use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use openraft::impls::leader_id_adv;
+use openraft::type_config::alias;
 
 use self::runtime::RaftRuntime;
 use self::snapshot_file::SnapshotFile;
@@ -25,23 +30,27 @@ openraft::declare_raft_types!(
         D = Command,
         R = (),
         NodeId = u64,
-        Node = Member,
-        Entry = openraft::Entry<TypeConfig>,
-        SnapshotData = SnapshotFile,
+        // openraft compares the members after each step. Shared ones compare by their address in memory.
+        Node = Arc<Member>,
+        LeaderId = LeaderId,
         AsyncRuntime = RaftRuntime,
 );
 
-pub(crate) type Raft = openraft::Raft<TypeConfig>;
-pub(crate) type LogId = openraft::LogId<u64>;
-pub(crate) type Vote = openraft::Vote<u64>;
-pub(crate) type LogEntry = openraft::Entry<TypeConfig>;
-pub(crate) type Membership = openraft::Membership<u64, Member>;
-pub(crate) type StoredMembership = openraft::StoredMembership<u64, Member>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, Member>;
-pub(crate) type Snapshot = openraft::Snapshot<TypeConfig>;
-pub(crate) type StorageError = openraft::StorageError<u64>;
-pub(crate) type RaftMetrics = openraft::RaftMetrics<u64, Member>;
-pub(crate) type ServerMetrics = openraft::metrics::RaftServerMetrics<u64, Member>;
+/// Votes and log ids compare by term, then by node. All stored logs and all peers rely on that order.
+pub(crate) type LeaderId = leader_id_adv::LeaderId<u64, u64>;
+pub(crate) type LogId = openraft::LogId<LeaderId>;
+pub(crate) type Vote = openraft::Vote<LeaderId>;
+pub(crate) type LogEntry = openraft::Entry<LeaderId, openraft::EntryPayload<Command, Membership>>;
+pub(crate) type Membership = openraft::Membership<u64, Arc<Member>>;
+pub(crate) type ChangeMembers = openraft::ChangeMembers<u64, Arc<Member>>;
+pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
+pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
+pub(crate) type Snapshot = alias::SnapshotOf<TypeConfig, SnapshotFile>;
+pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
+/// The last entry that a follower has flushed of a request, or its refusal.
+pub(crate) type AppendResult = openraft::raft::AppendResult<TypeConfig>;
+pub(crate) type RaftMetrics = openraft::RaftMetrics<TypeConfig>;
+pub(crate) type ServerMetrics = openraft::metrics::RaftServerMetrics<TypeConfig>;
 
 /// The Raft group of the replicated table.
 pub(crate) const TABLE_GROUP: u32 = 0;
@@ -58,8 +67,15 @@ pub(crate) struct Command {
     pub(crate) entry: Bytes,
 }
 
+/// For openraft's log lines, which must not show the messages of clients.
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes", self.entry.len())
+    }
+}
+
 /// A member of the Raft group.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Member {
     /// The node id of the configuration.
     pub(crate) node_id: u64,
@@ -80,19 +96,7 @@ pub(crate) fn voters(membership: &Membership) -> BTreeSet<u64> {
     configs.last().cloned().unwrap_or_default()
 }
 
-// openraft asks for serde, although entries are stored and sent as protobuf (`wire`).
-impl Serialize for Command {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        (self.only_in_term, &self.entry[..]).serialize(serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for Command {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (only_in_term, entry) = <(u64, Vec<u8>)>::deserialize(deserializer)?;
-        Ok(Self {
-            only_in_term,
-            entry: entry.into(),
-        })
-    }
+/// The id of the entry at `index` that the node `node_id` has written as the leader of `term`.
+pub(crate) fn log_id(term: u64, node_id: u64, index: u64) -> LogId {
+    LogId::new(LeaderId { term, node_id }, index)
 }

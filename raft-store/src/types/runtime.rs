@@ -1,19 +1,15 @@
-//! Runs openraft on tokio, with openraft's timeouts disabled.
-//!
-//! openraft derives them from the election timeout, so a voter whose disk takes longer to save its vote would time out
-//! on every attempt. [`raft::client`](crate::raft::client) sets its own timeout for each request.
+//! Runs openraft on tokio. It differs from openraft's own `TokioRuntime` only in the cheaper [`Watch`].
 
 use std::future::Future;
 use std::time::Duration;
 
 use openraft::{AsyncRuntime, TokioInstant, TokioRuntime};
 
-/// No request takes this long.
-const LIMIT: Duration = Duration::from_secs(600);
+use super::watch::Watch;
 
 /// See the module's documentation.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct RaftRuntime;
+#[derive(Debug)]
+pub(crate) struct RaftRuntime(TokioRuntime);
 
 impl AsyncRuntime for RaftRuntime {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
@@ -23,9 +19,10 @@ impl AsyncRuntime for RaftRuntime {
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + Send> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
     type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
-    type OneshotSender<T: Send> = <TokioRuntime as AsyncRuntime>::OneshotSender<T>;
-    type OneshotReceiverError = <TokioRuntime as AsyncRuntime>::OneshotReceiverError;
-    type OneshotReceiver<T: Send> = <TokioRuntime as AsyncRuntime>::OneshotReceiver<T>;
+    type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
+    type Watch = Watch;
+    type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
+    type Mutex<T: Send + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;
 
     fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
     where
@@ -47,7 +44,7 @@ impl AsyncRuntime for RaftRuntime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration.max(LIMIT), future)
+        TokioRuntime::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + Send>(
@@ -65,7 +62,23 @@ impl AsyncRuntime for RaftRuntime {
         TokioRuntime::thread_rng()
     }
 
-    fn oneshot<T: Send>() -> (Self::OneshotSender<T>, Self::OneshotReceiver<T>) {
-        TokioRuntime::oneshot()
+    fn new(threads: usize) -> Self {
+        Self(TokioRuntime::new(threads))
+    }
+
+    fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
+        self.0.block_on(future)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::testing::runtime::Suite;
+
+    use super::*;
+
+    #[test]
+    fn the_runtime_passes_the_suite_of_openraft() {
+        Suite::<RaftRuntime>::test_all();
     }
 }

@@ -3,12 +3,15 @@
 //! other.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use openraft::{CommittedLeaderId, EntryPayload, LeaderId};
+use openraft::EntryPayload;
+use openraft::raft::ConflictHint;
 use raftmq_proto::v1 as proto;
 
 use crate::types::{
-    Command, LogEntry, LogId, Member, Membership, SnapshotMeta, StoredMembership, Vote,
+    Command, LeaderId, LogEntry, LogId, Member, Membership, SnapshotMeta, StoredMembership,
+    TypeConfig, Vote, log_id,
 };
 
 /// A message lacks a required field.
@@ -44,10 +47,7 @@ impl ToRaft for proto::RaftLogId {
     type Raft = LogId;
 
     fn to_raft(self) -> LogId {
-        LogId::new(
-            CommittedLeaderId::new(self.term, self.leader_id),
-            self.index,
-        )
+        log_id(self.term, self.leader_id, self.index)
     }
 }
 
@@ -68,7 +68,10 @@ impl ToRaft for proto::RaftVote {
 
     fn to_raft(self) -> Vote {
         Vote {
-            leader_id: LeaderId::new(self.term, self.node_id),
+            leader_id: LeaderId {
+                term: self.term,
+                node_id: self.node_id,
+            },
             committed: self.committed,
         }
     }
@@ -106,19 +109,19 @@ fn member_to_proto(raft_id: u64, member: &Member) -> proto::RaftMember {
 }
 
 impl ToRaft for proto::RaftMembership {
-    type Raft = Membership;
+    type Raft = Result<Membership, Incomplete>;
 
-    fn to_raft(self) -> Membership {
+    fn to_raft(self) -> Self::Raft {
         let configs = self.configs.into_iter();
         let configs = configs
             .map(|set| set.raft_ids.into_iter().collect::<BTreeSet<_>>())
             .collect();
-        let members: BTreeMap<u64, Member> = self
+        let members: BTreeMap<u64, Arc<Member>> = self
             .members
             .into_iter()
-            .map(|member| (member.raft_id, member_from_proto(member)))
+            .map(|member| (member.raft_id, Arc::new(member_from_proto(member))))
             .collect();
-        Membership::new(configs, members)
+        Membership::new(configs, members).map_err(|_| Incomplete("description of a voter"))
     }
 }
 
@@ -164,7 +167,9 @@ impl ToRaft for proto::RaftLogEntry {
                 only_in_term: command.only_in_term,
                 entry: command.entry,
             }),
-            Some(Payload::Membership(membership)) => EntryPayload::Membership(membership.to_raft()),
+            Some(Payload::Membership(membership)) => {
+                EntryPayload::Membership(membership.to_raft()?)
+            }
         };
         Ok(LogEntry {
             log_id: self.log_id.ok_or(Incomplete("log id"))?.to_raft(),
@@ -181,7 +186,7 @@ impl ToWire for &SnapshotMeta {
             last_log_id: self.last_log_id.map(ToWire::to_wire),
             membership_log_id: (*self.last_membership.log_id()).map(ToWire::to_wire),
             membership: Some(self.last_membership.membership().to_wire()),
-            snapshot_id: self.snapshot_id.clone(),
+            snapshot_id: String::new(),
         }
     }
 }
@@ -190,21 +195,39 @@ impl ToRaft for proto::SnapshotMeta {
     type Raft = Result<SnapshotMeta, Incomplete>;
 
     fn to_raft(self) -> Self::Raft {
-        let membership = self.membership.ok_or(Incomplete("membership"))?.to_raft();
+        let membership = self.membership.ok_or(Incomplete("membership"))?.to_raft()?;
         Ok(SnapshotMeta {
             last_log_id: self.last_log_id.map(ToRaft::to_raft),
             last_membership: StoredMembership::new(
                 self.membership_log_id.map(ToRaft::to_raft),
                 membership,
             ),
-            snapshot_id: self.snapshot_id,
         })
+    }
+}
+
+impl ToWire for ConflictHint<TypeConfig> {
+    type Wire = proto::ConflictHint;
+
+    fn to_wire(self) -> Self::Wire {
+        proto::ConflictHint {
+            log_ids: self.log_ids.into_iter().map(ToWire::to_wire).collect(),
+        }
+    }
+}
+
+impl ToRaft for proto::ConflictHint {
+    type Raft = ConflictHint<TypeConfig>;
+
+    fn to_raft(self) -> Self::Raft {
+        ConflictHint::new(self.log_ids.into_iter().map(ToRaft::to_raft).collect())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::log_id;
 
     fn member(node_id: u64) -> Member {
         Member {
@@ -219,8 +242,10 @@ mod tests {
 
     #[test]
     fn every_kind_of_log_entry_survives_the_wire() {
-        let members: BTreeMap<u64, Member> = (1..=4).map(|id| (id, member(id))).collect();
-        let membership = Membership::new(vec![[1, 2, 3].into(), [2, 3].into()], members);
+        let members: BTreeMap<u64, Arc<Member>> =
+            (1..=4).map(|id| (id, member(id).into())).collect();
+        let membership =
+            Membership::new(vec![[1, 2, 3].into(), [2, 3].into()], members).expect("all voters");
         for payload in [
             EntryPayload::Blank,
             EntryPayload::Normal(Command {
@@ -230,7 +255,7 @@ mod tests {
             EntryPayload::Membership(membership),
         ] {
             let entry = LogEntry {
-                log_id: LogId::new(CommittedLeaderId::new(3, 2), 9),
+                log_id: log_id(3, 2, 9),
                 payload,
             };
             let back = entry.clone().to_wire().to_raft();

@@ -46,7 +46,7 @@ pub(crate) struct Renewal {
 
 impl Renewal {
     pub(crate) async fn run(self) {
-        let mut metrics = self.leader.raft.server_metrics();
+        let mut metrics = self.leader.roles.clone();
         let mut lives = self.leases.lives.subscribe();
         let mut retry = RETRY;
         loop {

@@ -1,6 +1,6 @@
 //! Adapts the size of AppendEntries requests to each peer.
 //!
-//! A large request keeps the connection busy and delays heartbeats. On a slow link it would always time out, so the
+//! openraft counts only entries. A large request keeps the connection busy and delays heartbeats. On a slow link it would always time out, so the
 //! peer would never catch up. The size limit is halved when the size of a request adds more than two heartbeats to its
 //! round trip, and grows again with faster answers. A slow flush delays requests of every size, so it does not count.
 
@@ -51,13 +51,17 @@ impl AppendSize {
         bytes
     }
 
-    /// Records that a request of size `bytes` got no answer. Returns whether a smaller request may help.
-    pub(super) fn timed_out(&mut self, bytes: usize) -> bool {
-        let may_help = bytes > BYTES_MIN;
-        if may_help {
+    /// Whether a further request may follow those in flight, which have `bytes`. Larger ones fill a flush by themselves,
+    /// and would delay the heartbeats on a slow link.
+    pub(super) fn has_room_beside(&self, bytes: usize) -> bool {
+        bytes < self.bytes_max / 8
+    }
+
+    /// Records that a request of size `bytes` got no answer.
+    pub(super) fn timed_out(&mut self, bytes: usize) {
+        if bytes > BYTES_MIN {
             self.bytes_max = (bytes / 2).clamp(BYTES_MIN, self.bytes_max);
         }
-        may_help
     }
 
     /// Records the round trip of a request with `count` entries of total size `bytes`.
@@ -81,14 +85,14 @@ impl AppendSize {
 
 #[cfg(test)]
 mod tests {
-    use openraft::{CommittedLeaderId, EntryPayload};
+    use openraft::EntryPayload;
 
     use super::*;
-    use crate::types::{Command, LogId};
+    use crate::types::{Command, log_id};
 
     fn entries(count: u64, bytes: usize) -> Vec<LogEntry> {
         let entry = |index| LogEntry {
-            log_id: LogId::new(CommittedLeaderId::new(1, 1), index),
+            log_id: log_id(1, 1, index),
             payload: EntryPayload::Normal(Command {
                 only_in_term: 0,
                 entry: vec![0; bytes].into(),
@@ -103,7 +107,7 @@ mod tests {
         let mut sent = entries(100, 10_000);
         let all = append_size.cut(&mut sent);
         assert_eq!(sent.len(), 100);
-        assert!(append_size.timed_out(all));
+        append_size.timed_out(all);
         let mut sent = entries(100, 10_000);
         let half = append_size.cut(&mut sent);
         assert!(half <= all / 2 && sent.len() == 50, "{}", sent.len());
@@ -119,7 +123,9 @@ mod tests {
     #[test]
     fn a_single_entry_is_sent_whatever_its_size() {
         let mut append_size = AppendSize::new(&Timing::default());
-        while append_size.timed_out(append_size.bytes_max) {}
+        while append_size.bytes_max > BYTES_MIN {
+            append_size.timed_out(append_size.bytes_max);
+        }
         let mut sent = entries(3, 100_000);
         append_size.cut(&mut sent);
         assert_eq!(sent.len(), 1);
@@ -135,7 +141,7 @@ mod tests {
             let mut sent = backlog.clone();
             let bytes = append_size.cut(&mut sent);
             match round_trip(bytes) {
-                took if took > timing.answer() => _ = append_size.timed_out(bytes),
+                took if took > timing.answer() => append_size.timed_out(bytes),
                 took => append_size.answered(sent.len(), bytes, took),
             }
             append_size.answered(0, 0, Duration::ZERO);
@@ -149,7 +155,7 @@ mod tests {
         let mut append_size = AppendSize::new(&Timing::default());
         for (count, bytes) in [(0, 0), (1, 100), (10, BYTES_MIN)] {
             append_size.answered(count, bytes, Duration::from_secs(1));
-            assert!(!append_size.timed_out(bytes));
+            append_size.timed_out(bytes);
             assert_eq!(append_size.bytes_max, REPLICATION_BYTES_MAX);
         }
     }

@@ -2,41 +2,47 @@
 //!
 //! | module | concern |
 //! | --- | --- |
+//! | `session` | a series of AppendEntries requests, and their replies |
 //! | `append_size` | how much one request carries |
-//! | `commit_notice` | which requests need no reply |
-//! | `known_entries` | which entries need no request |
-//! | `send_order`, `own_flush` | whether entries go during the leader's flush, and the waits that keep this safe |
+//! | `send_order` | whether entries go during the leader's flush |
+//! | `early_commit` | which requests announce the commit of their own entries |
+//! | `follower_state` | the knowledge that the clients of one follower share |
 
 mod append_size;
-mod commit_notice;
-mod known_entries;
-mod own_flush;
+mod early_commit;
+mod follower_state;
 mod send_order;
+mod session;
 
-use std::error::Error;
-use std::fmt;
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use openraft::error::{
-    Fatal, PayloadTooLarge, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use futures::{FutureExt, Stream, StreamExt};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{
+    Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
+    RaftNetworkFactory,
 };
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    ConflictHint, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use openraft::{AnyError, OptionalSend};
+use parking_lot::Mutex;
 use raftmq_proto::v1 as proto;
 use raftmq_proto::v1::raft_client::RaftClient;
-use tokio::sync::watch;
-use tonic::Streaming;
+use tokio::time::timeout;
 use tonic::transport::Channel;
+use tonic::{Status, Streaming};
 
 use self::append_size::AppendSize;
-use self::commit_notice::{Confirmed, commits_with};
-use self::known_entries::KnownEntries;
-use self::send_order::SendOrder;
+use self::follower_state::FollowerState;
+pub(crate) use self::send_order::SLOW_FLUSH;
+pub(crate) use self::session::REQUESTS_IN_FLIGHT_MAX;
+use self::session::Session;
 use super::snapshot_stream;
 use crate::clock::Moment;
 use crate::config::Timing;
@@ -47,17 +53,20 @@ use crate::network::purpose_of;
 use crate::node::local::LocalNode;
 use crate::raft::leader::LeaderSeen;
 use crate::raft::quorum::QuorumContact;
+use crate::raft::roles::Roles;
 use crate::raft::snapshot_receivers::SnapshotReceivers;
 use crate::storage::log::LogStore;
+use crate::types::snapshot_file::SnapshotFile;
 use crate::types::wire::{ToRaft, ToWire};
-use crate::types::{LogId, Member, RaftMetrics, ServerMetrics, Snapshot, TypeConfig, Vote};
+use crate::types::{
+    AppendRequest, AppendResult, LogId, Member, RaftMetrics, Snapshot, TypeConfig, Vote, watch,
+};
 
-/// Pause after a failed request. Short: while it lasts the peer gets no heartbeats.
-const BACKOFF: Duration = Duration::from_millis(50);
+type ClientError = RPCError<TypeConfig>;
+/// The group's own metrics, once it has started. They tell which entries a follower's copy commits.
+type OwnMetrics = Arc<OnceLock<watch::Receiver<RaftMetrics>>>;
 
-type ClientError = RPCError<u64, Member, RaftError<u64>>;
-
-/// Creates clients, which share the connections.
+/// The parts of the store that the clients of a group use.
 #[derive(Clone)]
 pub(crate) struct Network {
     /// The group that the requests belong to.
@@ -66,10 +75,7 @@ pub(crate) struct Network {
     pub(crate) pool: Arc<PeerPool>,
     /// The table's members, whose addresses override those of this group. A group cannot record a new address while
     /// it needs that member to elect a leader.
-    pub(crate) addresses: Option<watch::Receiver<ServerMetrics>>,
-    /// The group's own metrics and log, once it has started. They tell when an entry may go to a follower, and which
-    /// entries the follower may apply before the leader knows of the commit.
-    pub(crate) own_raft: Arc<OnceLock<(watch::Receiver<RaftMetrics>, LogStore)>>,
+    pub(crate) addresses: Option<Roles>,
     pub(crate) contact: Arc<QuorumContact>,
     pub(crate) receivers: Arc<SnapshotReceivers>,
     pub(crate) process_exits: ProcessExits,
@@ -77,38 +83,55 @@ pub(crate) struct Network {
     pub(crate) timing: Timing,
 }
 
-/// The Raft client for one peer.
-pub(crate) struct PeerClient {
+/// Creates the clients of a group, which share the connections.
+pub(super) struct Clients {
     network: Network,
-    raft_id: u64,
-    member: Member,
-    append_size: AppendSize,
-    /// Present between two requests while the peer answers. An error or a timeout ends it.
-    stream: Option<Exchanges<proto::AppendRequest, Streaming<proto::AppendReply>>>,
-    confirmed: Option<Confirmed>,
-    /// The last entry that the peer has confirmed to this client.
-    matched: Option<LogId>,
-    /// The peer has lost that entry, and has not been told yet.
-    has_lost_entries: bool,
-    known: KnownEntries,
-    order: SendOrder,
+    log: LogStore,
+    own_metrics: OwnMetrics,
+    /// By Raft id.
+    followers: BTreeMap<u64, Arc<Mutex<FollowerState>>>,
 }
 
-impl RaftNetworkFactory<TypeConfig> for Network {
+/// One of the Raft clients for a peer.
+pub(super) struct PeerClient {
+    network: Network,
+    log: LogStore,
+    own_metrics: OwnMetrics,
+    raft_id: u64,
+    member: Arc<Member>,
+    follower: Arc<Mutex<FollowerState>>,
+    append_size: AppendSize,
+    /// Present while the peer answers. An error or a timeout ends it.
+    stream: Option<Exchanges<proto::AppendRequest, Streaming<proto::AppendReply>>>,
+    /// [`FollowerState::failures`] when the stream was opened.
+    failures_before_stream: u64,
+}
+
+impl Clients {
+    pub(super) fn new(network: Network, log: LogStore, own_metrics: OwnMetrics) -> Self {
+        Self {
+            network,
+            log,
+            own_metrics,
+            followers: BTreeMap::new(),
+        }
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for Clients {
     type Network = PeerClient;
 
-    async fn new_client(&mut self, target: u64, node: &Member) -> PeerClient {
+    async fn new_client(&mut self, target: u64, node: &Arc<Member>) -> PeerClient {
         PeerClient {
-            network: self.clone(),
+            network: self.network.clone(),
+            log: self.log.clone(),
+            own_metrics: Arc::clone(&self.own_metrics),
             raft_id: target,
-            member: node.clone(),
-            append_size: AppendSize::new(&self.timing),
+            member: Arc::clone(node),
+            follower: Arc::clone(self.followers.entry(target).or_default()),
+            append_size: AppendSize::new(&self.network.timing),
             stream: None,
-            confirmed: None,
-            matched: None,
-            has_lost_entries: false,
-            known: KnownEntries::default(),
-            order: SendOrder::default(),
+            failures_before_stream: 0,
         }
     }
 }
@@ -116,21 +139,21 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 impl Network {
     /// Calls `work` with the latest address of a member.
     fn with_latest<T>(&self, raft_id: u64, member: &Member, work: impl FnOnce(&Member) -> T) -> T {
-        let table = self.addresses.as_ref().map(watch::Receiver::borrow);
+        let table = self.addresses.as_ref().map(Roles::borrow);
         let latest = table
             .as_ref()
             .and_then(|table| table.membership_config.membership().get_node(&raft_id));
-        work(latest.unwrap_or(member))
+        work(latest.map_or(member, Arc::as_ref))
     }
 }
 
 impl PeerClient {
-    fn client(&self, purpose: Purpose) -> Result<RaftClient<Channel>, tonic::Status> {
+    fn client(&self, purpose: Purpose) -> Result<RaftClient<Channel>, Status> {
         let client = |member: &Member| self.network.pool.client_of(member, purpose);
         self.network.with_latest(self.raft_id, &self.member, client)
     }
 
-    fn note_failure(&self, status: &tonic::Status) {
+    fn note_failure(&self, status: &Status) {
         let (network, purpose) = (&self.network, purpose_of(self.network.group));
         let note = |member: &Member| network.pool.note_failure(member, purpose, status);
         network.with_latest(self.raft_id, &self.member, note);
@@ -138,136 +161,119 @@ impl PeerClient {
 
     /// A client for a snapshot, if the member answers. Raft retries a dead member many times a second, and each
     /// transfer would read megabytes and log a warning.
-    async fn snapshot_client(&self) -> Result<RaftClient<Channel>, tonic::Status> {
+    async fn snapshot_client(&self) -> Result<RaftClient<Channel>, Status> {
         let mut client = self.client(Purpose::Snapshot)?;
         let request = proto::HelloRequest {
             header: self.header(),
             peers_hash: self.network.local.peers_hash,
         };
-        let reply = tokio::time::timeout(self.network.timing.answer(), client.hello(request)).await;
-        let reply = reply.map_err(|_| tonic::Status::deadline_exceeded("no answer in time"))??;
+        let reply = timeout(self.network.timing.answer(), client.hello(request)).await;
+        let reply = reply.map_err(|_| Status::deadline_exceeded("no answer in time"))??;
         match reply.get_ref().raft_id == self.raft_id {
             true => Ok(client),
-            false => Err(tonic::Status::not_found("another data directory answers")),
+            false => Err(Status::not_found("another data directory answers")),
         }
     }
 
-    async fn append(
-        &mut self,
-        request: proto::AppendRequest,
-    ) -> Result<proto::AppendReply, tonic::Status> {
-        if let Some(mut stream) = self.stream.take() {
-            let reply = stream.ask(request).await?;
-            self.stream = Some(stream);
-            return Ok(reply);
+    /// Whether the peer gets entries during the leader's flush.
+    fn is_during_flush(&self) -> bool {
+        let flush = self.log.average_flush();
+        self.follower.lock().order.is_during(flush)
+    }
+
+    /// Call this only while no reply is awaited. An idle stream does not notice that its connection has died, and an
+    /// earlier session can have left replies in it.
+    fn drop_suspect_stream(&mut self) {
+        let has_failed = self.follower.lock().failures != self.failures_before_stream;
+        self.stream
+            .take_if(|stream| has_failed || stream.is_awaited());
+    }
+
+    /// Sends a request, and opens a stream if there is none.
+    async fn send(&mut self, request: proto::AppendRequest) -> Result<(), Status> {
+        // No gRPC timeout: it could fire first and look like any other error. Dropping the stream ends its call.
+        let limit = self.network.timing.answer();
+        let sent = timeout(limit, self.send_without_limit(request)).await;
+        sent.map_err(|_| self.timed_out())?
+            .map_err(|status| self.failed(status))
+    }
+
+    async fn send_without_limit(&mut self, request: proto::AppendRequest) -> Result<(), Status> {
+        match &mut self.stream {
+            Some(stream) if request.is_notice => stream.notify(request).await,
+            Some(stream) => stream.send(request).await,
+            None => {
+                self.failures_before_stream = self.follower.lock().failures;
+                let mut client = self.client(purpose_of(self.network.group))?;
+                let opening = Exchanges::open(request, |all| client.append_entries(all));
+                self.stream = Some(Box::pin(opening).await?);
+                Ok(())
+            }
         }
-        let mut client = self.client(purpose_of(self.network.group))?;
-        let mut stream = Exchanges::open(request, |all| client.append_entries(all)).await?;
-        let reply = stream.reply().await?;
-        self.stream = Some(stream);
+    }
+
+    /// Waits for the reply to the oldest request, which has `bytes` and has been the oldest `since` then. May be cancelled.
+    async fn reply(&mut self, since: Moment, bytes: usize) -> Result<proto::AppendReply, Status> {
+        let left = self
+            .network
+            .timing
+            .answer()
+            .saturating_sub(Moment::now().since(since));
+        let stream = self.stream.as_mut();
+        let stream = stream.ok_or_else(|| Status::unavailable("the stream has ended"))?;
+        let Ok(reply) = timeout(left, stream.next_reply()).await else {
+            self.append_size.timed_out(bytes);
+            return Err(self.timed_out());
+        };
+        let reply = reply.map_err(|status| self.failed(status))?;
+        self.network.process_exits.may_run(self.member.node_id);
         Ok(reply)
     }
 
-    /// Handles a request that only announces a commit, without waiting for a reply. Returns whether it did.
-    async fn announce(&mut self, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
-        let (previous, commit) = (rpc.prev_log_id, rpc.leader_commit);
-        let is_notice = |known: Confirmed| known.is_notice(previous, commit, Moment::now());
-        if !rpc.entries.is_empty() || !self.confirmed.is_some_and(is_notice) {
-            return false;
-        }
-        if let Some(confirmed) = self.confirmed.as_mut().filter(|known| known.told >= commit) {
-            confirmed.commit = commit;
-            return true;
-        }
-        let is_sent = self.notify(rpc.clone()).await;
-        if let Some(confirmed) = self.confirmed.as_mut().filter(|_| is_sent) {
-            confirmed.commit = commit;
-        }
-        is_sent
+    fn timed_out(&mut self) -> Status {
+        self.end_stream();
+        self.network.process_exits.may_run(self.member.node_id);
+        Status::deadline_exceeded("no answer in time")
     }
 
-    /// Sends a request without entries as a notice, if a stream is open. Returns whether it did.
-    async fn notify(&mut self, rpc: AppendEntriesRequest<TypeConfig>) -> bool {
-        let commit = rpc.leader_commit;
-        let notice = proto::AppendRequest {
-            is_notice: true,
-            ..self.request(rpc)
-        };
-        let limit = self.network.timing.answer();
-        let (Some(confirmed), Some(mut stream)) = (&mut self.confirmed, self.stream.take()) else {
-            return false;
-        };
-        confirmed.told = commit;
-        let sent = tokio::time::timeout(limit, stream.notify(notice)).await;
-        let is_sent = matches!(sent, Ok(Ok(())));
-        self.stream = is_sent.then_some(stream);
-        is_sent
+    fn failed(&mut self, status: Status) -> Status {
+        self.end_stream();
+        self.network
+            .process_exits
+            .failed(self.member.node_id, &status);
+        self.note_failure(&status);
+        status
     }
 
-    /// Answers a request whose first entries the peer is known to have.
-    async fn skip_known(
-        &mut self,
-        rpc: &AppendEntriesRequest<TypeConfig>,
-    ) -> Option<AppendEntriesResponse<u64>> {
-        let last = rpc.entries.last()?.log_id;
-        if self.known.should_ask(self.matched, rpc.leader_commit) {
-            let end = Box::pin(self.log_end()).await;
-            self.known.note(end, rpc.leader_commit);
-        }
-        let ids = rpc.entries.iter().map(|entry| entry.log_id);
-        let held = ids.take_while(|id| self.known.contains(*id)).last()?;
-        (self.matched, self.confirmed) = (Some(held), None);
-        Some(match held == last {
-            true => AppendEntriesResponse::Success,
-            false => AppendEntriesResponse::PartialSuccess(Some(held)),
-        })
+    fn end_stream(&mut self) {
+        self.stream = None;
+        self.follower.lock().failures += 1;
     }
 
-    /// The peer's last entry. Without a quick answer, the ordinary requests find it.
-    async fn log_end(&self) -> Option<LogId> {
-        let mut client = self.client(purpose_of(self.network.group)).ok()?;
-        let asked = client.probe(proto::ProbeRequest {
-            header: self.header(),
-        });
-        let reply = tokio::time::timeout(self.network.timing.heartbeat * 2, asked).await;
-        reply
-            .ok()?
-            .ok()?
-            .into_inner()
-            .last_log_id
-            .map(ToRaft::to_raft)
-    }
-
-    /// Notes that the peer lacks the entry `previous`. If it had confirmed that one, openraft starts its search anew.
-    fn note_conflict(&mut self, previous: Option<LogId>) {
-        self.known.forget();
-        if previous <= self.matched {
+    /// Notes that the peer lacks the entry `missing`. If it had confirmed that one, openraft starts its search anew.
+    fn note_conflict(&self, vote: Vote, missing: LogId) {
+        if self.follower.lock().note_conflict(vote.leader_id, missing) {
             tracing::warn!(
                 node = self.member.node_id,
                 group = self.network.group,
                 "a node has lost entries that it had confirmed: its data directory went back in time. It gets them again"
             );
-            (self.matched, self.has_lost_entries) = (None, true);
         }
     }
 
-    /// `entry`, if it is committed as soon as the peer has it.
-    fn early_commit(&self, vote: Vote, entry: Option<LogId>) -> Option<LogId> {
-        let (metrics, log) = self.network.own_raft.get()?;
-        let entry = entry.filter(|entry| log.has_flushed(*entry))?;
-        commits_with(&metrics.borrow(), vote, self.raft_id, entry).then_some(entry)
-    }
-
-    fn request(&self, rpc: AppendEntriesRequest<TypeConfig>) -> proto::AppendRequest {
-        proto::AppendRequest {
+    /// The hint for a peer of protocol 18, whose refusal has none. Without one, Raft finds the end of the peer's log by
+    /// bisection. That takes seconds between distant nodes, and nothing may commit meanwhile.
+    async fn ask_for_hint(&self) -> Option<ConflictHint<TypeConfig>> {
+        let mut client = self.client(purpose_of(self.network.group)).ok()?;
+        let asked = client.probe(proto::ProbeRequest {
             header: self.header(),
-            vote: Some(rpc.vote.to_wire()),
-            previous: rpc.prev_log_id.map(ToWire::to_wire),
-            entries: rpc.entries.into_iter().map(ToWire::to_wire).collect(),
-            leader_commit: rpc.leader_commit.map(ToWire::to_wire),
-            is_notice: false,
-            has_lost_entries: self.has_lost_entries,
-        }
+        });
+        let reply = timeout(self.network.timing.heartbeat * 2, asked)
+            .await
+            .ok()?
+            .ok()?;
+        let last = reply.into_inner().last_log_id.map(ToRaft::to_raft);
+        Some(ConflictHint::new(last.into_iter().collect()))
     }
 
     fn header(&self) -> Option<proto::RaftHeader> {
@@ -279,98 +285,34 @@ impl PeerClient {
     }
 }
 
-impl RaftNetwork<TypeConfig> for PeerClient {
-    async fn append_entries(
-        &mut self,
-        mut rpc: AppendEntriesRequest<TypeConfig>,
+impl NetStreamAppend<TypeConfig> for PeerClient {
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, ClientError> {
-        if self.announce(&rpc).await {
-            return Ok(AppendEntriesResponse::Success);
-        }
-        if let Some(response) = self.skip_known(&rpc).await {
-            return Ok(response);
-        }
-        self.confirmed = None;
-        let vote = rpc.vote;
-        let wanted = rpc.entries.len();
-        let bytes = self.append_size.cut(&mut rpc.entries);
-        let count = rpc.entries.len();
-        let last = rpc.entries.last().map(|entry| entry.log_id);
-        let previous = rpc.prev_log_id;
-        let (matching, commit) = (last.or(previous), rpc.leader_commit);
-        self.await_turn(matching).await.map_err(unreachable)?;
-        let told = commit.max(self.early_commit(vote, matching));
-        rpc.leader_commit = told;
-        let request = self.request(rpc);
-        // No gRPC timeout: it could fire first and look like any other error. Dropping the request ends its call or stream.
-        let limit = self.network.timing.answer();
-        let sent = Moment::now();
-        let Ok(reply) = tokio::time::timeout(limit, self.append(request)).await else {
-            self.network.process_exits.may_run(self.member.node_id);
-            return Err(match self.append_size.timed_out(bytes) && count > 1 {
-                true => PayloadTooLarge::new_entries_hint(count as u64 / 2).into(),
-                false => unreachable(tonic::Status::deadline_exceeded("no answer in time")),
-            });
-        };
-        let reply = reply.map_err(|status| {
-            let process_exits = &self.network.process_exits;
-            process_exits.failed(self.member.node_id, &status);
-            self.note_failure(&status);
-            unreachable(status)
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult, ClientError>>, ClientError>>
+    where
+        S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
+    {
+        let session = Box::new(Session::new(self, requests));
+        let results = futures::stream::unfold(session, |mut session| async move {
+            let result = session.next_result().await?;
+            Some((result.map_err(unreachable), session))
         });
-        let response = append_response(reply?)?;
-        self.network.process_exits.may_run(self.member.node_id);
-        self.has_lost_entries = false;
-        if matches!(response, AppendEntriesResponse::Conflict) {
-            self.note_conflict(previous);
-        }
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            let term = vote.leader_id.term;
-            self.network.contact.acknowledged(self.raft_id, term, sent);
-        }
-        if let AppendEntriesResponse::PartialSuccess(up_to) = response {
-            self.await_own_flush(up_to).await.map_err(unreachable)?;
-        }
-        // A peer that rejects the entries does not flush, so its answer is not comparable.
-        if matches!(response, AppendEntriesResponse::Success) {
-            let took = Moment::now().since(sent);
-            self.append_size.answered(count, bytes, took);
-            if count == 0 {
-                self.order.note_round_trip(took);
-            }
-            self.choose_order(vote);
-            self.matched = matching;
-            self.await_own_flush(matching).await.map_err(unreachable)?;
-            self.confirmed = Some(Confirmed {
-                matching,
-                commit,
-                told,
-                sent,
-            });
-            if self.order.is_during_flush() {
-                Box::pin(self.announce_own_flush(vote, matching)).await;
-            }
-        }
-        Ok(match response {
-            AppendEntriesResponse::Success if count < wanted => {
-                AppendEntriesResponse::PartialSuccess(last)
-            }
-            response => response,
-        })
+        std::future::ready(Ok(results.boxed())).boxed()
     }
+}
 
+impl NetVote<TypeConfig> for PeerClient {
     async fn vote(
         &mut self,
-        rpc: VoteRequest<u64>,
+        rpc: VoteRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<VoteResponse<u64>, ClientError> {
+    ) -> Result<VoteResponse<TypeConfig>, ClientError> {
         // Raft has counted this node's own vote already, so it must not get any other.
         if rpc.last_log_id < self.network.local.votes_from(self.network.group) {
             self.network.leader_seen.note_rejection();
-            return Err(unreachable(tonic::Status::aborted(
-                "this node doubts its log",
-            )));
+            return Err(unreachable(Status::aborted("this node doubts its log")));
         }
         let mut request = tonic::Request::new(proto::VoteRequest {
             header: self.header(),
@@ -388,10 +330,12 @@ impl RaftNetwork<TypeConfig> for PeerClient {
             .inspect_err(|status| self.note_failure(status))
             .map_err(unreachable)?
             .into_inner();
-        let vote: Vote = reply.vote.ok_or_else(|| incomplete("vote"))?.to_raft();
-        match reply.granted {
-            true => self.network.leader_seen.stands_now(rpc.vote.leader_id),
-            false => self.network.leader_seen.note_rejection(),
+        let incomplete = || unreachable(Status::internal("the answer lacks its vote"));
+        let vote: Vote = reply.vote.ok_or_else(incomplete)?.to_raft();
+        if reply.granted {
+            self.network.leader_seen.stands_now(rpc.vote.leader_id);
+        } else {
+            self.network.leader_seen.note_rejection();
         }
         Ok(VoteResponse {
             vote,
@@ -399,6 +343,10 @@ impl RaftNetwork<TypeConfig> for PeerClient {
             last_log_id: reply.last_log_id.map(ToRaft::to_raft),
         })
     }
+}
+
+impl NetSnapshot<TypeConfig> for PeerClient {
+    type SnapshotData = SnapshotFile;
 
     async fn full_snapshot(
         &mut self,
@@ -406,11 +354,9 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
-    ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let client = self.snapshot_client().await;
-        let client = client.map_err(|error| {
-            StreamingError::Unreachable(Unreachable::new(&Described(error.to_string())))
-        })?;
+        let client = client.map_err(|status| because(status.message()))?;
         let sending = snapshot_stream::send(client, self.header(), vote, snapshot);
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
@@ -421,48 +367,36 @@ impl RaftNetwork<TypeConfig> for PeerClient {
                     tracing::warn!(to = self.member.name, reason, "a snapshot was not delivered");
                     let pool = &self.network.pool;
                     pool.redial(&pool.address_of(&self.member), Purpose::Snapshot);
-                    Err(StreamingError::Unreachable(Unreachable::new(&Described(reason))))
+                    Err(because(&reason).into())
                 }
             },
         }
     }
+}
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(BACKOFF))
+/// Raft tries this only for a leader that was removed. That one then steps down, and a normal election follows.
+impl NetTransferLeader<TypeConfig> for PeerClient {
+    async fn transfer_leader(
+        &mut self,
+        _request: TransferLeaderRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> Result<TransferLeaderResponse<TypeConfig>, ClientError> {
+        Err(because("a transfer would break the leases").into())
     }
 }
 
-fn append_response(reply: proto::AppendReply) -> Result<AppendEntriesResponse<u64>, ClientError> {
-    use proto::append_reply::Result as Reply;
-    Ok(match reply.result.ok_or_else(|| incomplete("result"))? {
-        Reply::Success(proto::AppendSuccess { up_to: None }) => AppendEntriesResponse::Success,
-        Reply::Success(proto::AppendSuccess { up_to }) => {
-            AppendEntriesResponse::PartialSuccess(up_to.map(ToRaft::to_raft))
-        }
-        Reply::Conflict(proto::AppendConflict {}) => AppendEntriesResponse::Conflict,
-        Reply::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote.to_raft()),
-    })
-}
-
-/// Every failure makes openraft pause and try again; the pause is short (`BACKOFF`).
-fn unreachable(status: tonic::Status) -> ClientError {
-    RPCError::Unreachable(Unreachable::new(&Described(status.message().to_owned())))
-}
-
-fn incomplete(part: &str) -> ClientError {
-    RPCError::Unreachable(Unreachable::new(&AnyError::error(format!(
-        "the answer lacks its {part}"
-    ))))
-}
-
-/// An error that consists only of a message.
-#[derive(Debug)]
-struct Described(String);
-
-impl fmt::Display for Described {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+impl NetBackoff<TypeConfig> for PeerClient {
+    /// The configuration has the pause.
+    fn backoff(&self) -> Option<Backoff> {
+        None
     }
 }
 
-impl Error for Described {}
+/// Every failure makes openraft pause briefly and try again.
+fn unreachable(status: Status) -> ClientError {
+    because(status.message()).into()
+}
+
+fn because(reason: &str) -> Unreachable<TypeConfig> {
+    Unreachable::new(&AnyError::error(reason))
+}

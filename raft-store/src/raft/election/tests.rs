@@ -1,13 +1,12 @@
 //! The rules of a pre-vote round.
 
-use openraft::CommittedLeaderId;
-
 use super::*;
+use crate::types::log_id;
 
 const SOON: Duration = Duration::from_millis(30);
 
 fn log(term: u64, index: u64) -> Option<LogId> {
-    Some(LogId::new(CommittedLeaderId::new(term, 1), index))
+    Some(log_id(term, 1, index))
 }
 
 /// A round of node 1; node 3 was the leader.

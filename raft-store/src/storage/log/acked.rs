@@ -80,7 +80,7 @@ pub(super) fn peek(path: &Path) -> io::Result<Option<Acked>> {
 }
 
 fn encode(acked: Acked) -> [u8; LENGTH] {
-    let vote = acked.vote.unwrap_or_default();
+    let vote = acked.vote.unwrap_or(Vote::new(0, 0));
     let flags = u64::from(acked.vote.is_some()) | (u64::from(vote.committed) << 1);
     let fields = [
         acked.next_index,

@@ -6,10 +6,8 @@
 use std::collections::VecDeque;
 use std::ops::{Bound, RangeBounds};
 
-use openraft::CommittedLeaderId;
-
 use super::entry_bytes;
-use crate::types::{LogEntry, LogId, Vote};
+use crate::types::{LeaderId, LogEntry, LogId, Vote};
 
 /// Size of the entry cache: two full entries of the table. Entries that are not yet on disk may exceed it.
 const RECENT_BYTES: usize = 256 << 10;
@@ -42,11 +40,17 @@ impl Written {
 
 #[derive(Clone, Copy, Debug)]
 struct Known {
-    leader: CommittedLeaderId<u64>,
+    leader: LeaderId,
     /// Size according to [`entry_bytes`].
     bytes: u32,
     /// Has length 0 until the entry is on disk.
     written: Written,
+}
+
+impl Known {
+    fn is_written(&self) -> bool {
+        self.written.segment().is_some()
+    }
 }
 
 // docs/internals/memory-budget.md derives the bound of the index from this size.
@@ -116,22 +120,31 @@ impl Memory {
     }
 
     pub(super) fn term_of(&self, index: u64) -> Option<u64> {
+        self.known_at(index).map(|known| known.leader.term)
+    }
+
+    fn known_at(&self, index: u64) -> Option<&Known> {
         let at = index.checked_sub(self.first)?;
-        let known = self.known.get(at as usize);
-        known.map(|known| known.leader.term)
+        self.known.get(at as usize)
     }
 
     /// Whether the log has this entry, and has it on the disk.
     pub(super) fn is_on_disk(&self, entry: LogId) -> bool {
-        self.term_of(entry.index) == Some(entry.leader_id.term) && !self.awaits_disk(entry.index)
+        let is_written = |known: &Known| known.leader == entry.leader_id && known.is_written();
+        self.purged == Some(entry) || self.known_at(entry.index).is_some_and(is_written)
     }
 
-    /// Whether the log has this entry in memory only.
-    pub(super) fn awaits_disk(&self, index: u64) -> bool {
-        let known = index
-            .checked_sub(self.first)
-            .and_then(|at| self.known.get(at as usize));
-        known.is_some_and(|known| known.written.segment().is_none())
+    /// The last committed entry that is on the disk. A start would fail on a commit beyond the end of the log.
+    pub(super) fn flushed_commit(&self) -> Option<LogId> {
+        let committed = self.committed?;
+        if self.known_at(committed.index).is_none() {
+            return self.committed;
+        }
+        let flushed = (self.first..=committed.index).rev().find_map(|index| {
+            let known = self.known_at(index)?;
+            known.is_written().then(|| LogId::new(known.leader, index))
+        });
+        flushed.or(self.purged)
     }
 
     /// Appends an entry, after removing any entries at or after its index.
@@ -296,10 +309,10 @@ mod tests {
     use openraft::EntryPayload;
 
     use super::*;
-    use crate::types::Command;
+    use crate::types::{Command, log_id};
 
     fn id(term: u64, index: u64) -> LogId {
-        LogId::new(CommittedLeaderId::new(term, 1), index)
+        log_id(term, 1, index)
     }
 
     fn entry(term: u64, index: u64, bytes: usize) -> LogEntry {
@@ -340,6 +353,21 @@ mod tests {
         assert!(memory.is_on_disk(id(2, 10)));
         assert!(!memory.is_on_disk(id(1, 10)), "a replaced entry");
         assert!(!memory.is_on_disk(id(2, 11)), "beyond the end");
+    }
+
+    #[test]
+    fn a_commit_is_stored_only_as_far_as_the_entries_are_flushed() {
+        let mut memory = long();
+        memory.insert(entry(2, 10, 1));
+        memory.insert(entry(2, 11, 1));
+        memory.committed = Some(id(2, 11));
+        assert_eq!(memory.flushed_commit(), Some(id(1, 9)));
+        memory.purge(id(1, 9));
+        assert_eq!(memory.flushed_commit(), Some(id(1, 9)), "in a snapshot");
+        memory.written(id(2, 10), place(10));
+        assert_eq!(memory.flushed_commit(), Some(id(2, 10)));
+        memory.written(id(2, 11), place(11));
+        assert_eq!(memory.flushed_commit(), Some(id(2, 11)));
     }
 
     #[test]

@@ -1,13 +1,13 @@
 //! The Raft logs of this node, one for each group.
 //!
-//! Raft §5.1 to §5.3: term, vote and entries are on stable storage before a node answers. openraft waits for each
-//! append, except a leader's `early` ones. The latest entries are cached (`memory`); older ones are read from disk for
+//! Raft §5.1 to §5.3: term, vote and entries are on stable storage before a node answers. openraft waits for votes
+//! and truncations, and learns of the flush of an append from a callback. The latest entries are cached (`memory`); older ones are read from disk for
 //! lagging followers. The log is purged after each snapshot, which bounds its length.
 //!
 //! | module | concern |
 //! | --- | --- |
 //! | `writer` | the thread that writes for all groups |
-//! | `early` | entries that a leader sends during its own flush |
+//! | `unflushed` | the writes that wait for the disk |
 //! | `disk`, `record` | entries in [segments](crate::storage::segments) |
 //! | `state`, `acked` | votes, and the last acknowledged position |
 //! | `offline` | the logs of a stopped node |
@@ -17,7 +17,6 @@
 
 mod acked;
 mod disk;
-mod early;
 mod flush_times;
 mod memory;
 pub(crate) mod offline;
@@ -29,9 +28,10 @@ mod sled_panics;
 mod state;
 #[cfg(test)]
 mod tests;
+mod unflushed;
 mod writer;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
 use std::ops::RangeBounds;
@@ -40,26 +40,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
-use openraft::{AnyError, EntryPayload, OptionalSend, RaftLogReader, StorageIOError};
+use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use openraft::{EntryPayload, LogIdOptionExt, OptionalSend, RaftLogReader};
 use parking_lot::{Mutex, RwLock};
 use raftmq_platform::raft::{Event, Recovered, report};
 use raftmq_platform::worker::Inbox;
 use tokio::sync::oneshot;
 
 use self::disk::{LogDisk, RAFT_DIR};
-pub(crate) use self::early::{EARLY_APPENDS_MAX, EarlyAppends, Permit};
 pub use self::flush_times::FlushTimes;
 use self::memory::Memory;
 pub use self::open_error::LogOpenError;
 use self::reader::EntryLoader;
 pub use self::sled_panics::is_panic_handled;
+pub(crate) use self::unflushed::Unflushed;
 use self::writer::{Flushed, Group, Job, Writer};
 use crate::storage::failure::{Failure, REPLACE};
 use crate::storage::reserve::Reserve;
 use crate::storage::segments::Owner;
 use crate::storage::snapshot::DurableSnapshot;
-use crate::types::{LogEntry, LogId, StorageError, TypeConfig, Vote};
+use crate::types::{LogEntry, LogId, TypeConfig, Vote};
 
 /// Bytes of entries in one AppendEntries request: far below the receiver's limit of 16 MiB, and small enough to send
 /// well within a heartbeat.
@@ -76,7 +76,7 @@ const GROUP_OF_THE_FIRST_VERSION: u32 = 0;
 pub(crate) struct LogStore {
     group: u32,
     memory: Arc<RwLock<Memory>>,
-    early: EarlyAppends,
+    unflushed: Unflushed,
     shared: Arc<Shared>,
 }
 
@@ -133,7 +133,6 @@ pub(crate) fn open(
         let group_of = Group {
             memory,
             snapshot: snapshot.clone(),
-            held: VecDeque::new(),
             committed,
         };
         Some((*group, group_of))
@@ -163,26 +162,20 @@ pub(crate) fn open(
     let store = |(group, memory): (u32, Arc<RwLock<Memory>>)| LogStore {
         group,
         memory,
-        early: EarlyAppends::default(),
+        unflushed: Unflushed::default(),
         shared: Arc::clone(&shared),
     };
     Ok(memories.into_iter().map(store).collect())
 }
 
 impl LogStore {
-    /// Whether the last entry waits for the disk.
-    pub(crate) fn is_flushing(&self) -> bool {
-        let memory = self.memory.read();
-        memory.last().is_some_and(|id| memory.awaits_disk(id.index))
+    pub(crate) fn unflushed(&self) -> &Unflushed {
+        &self.unflushed
     }
 
-    pub(crate) fn early(&self) -> &EarlyAppends {
-        &self.early
-    }
-
-    /// Makes the node `own` win another election if it was the leader. Call this before Raft starts, which would resume
-    /// the term. After the loss of an early append, or with an older copy of the log, it would then write other entries
-    /// under ids that its followers have.
+    /// Makes the node `own` win another election if it was the leader. Call this before Raft starts. A leader that
+    /// resumed its term after the loss of an unflushed entry, or with an older copy of the log, would write other entries
+    /// under ids that its followers have. openraft does not resume it, but would still report the vote as won.
     pub(crate) fn forget_leadership(&self, own: u64) {
         if let Some(vote) = &mut self.memory.write().vote {
             vote.committed &= vote.leader_id.node_id != own;
@@ -298,7 +291,7 @@ impl LogStore {
         &self,
         range: impl RangeBounds<u64> + Clone,
         bytes_max: usize,
-    ) -> Result<Vec<LogEntry>, StorageError> {
+    ) -> io::Result<Vec<LogEntry>> {
         loop {
             let (slice, purged) = {
                 let memory = self.memory.read();
@@ -327,7 +320,7 @@ impl LogStore {
                     self.shared.failure.set(&format!(
                         "the Raft log cannot be read: {error}. Start the node again. If it refuses its log, the file is damaged. {REPLACE}"
                     ));
-                    return Err(StorageIOError::read_logs(&error).into());
+                    return Err(error);
                 }
             }
         }
@@ -351,23 +344,23 @@ impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<LogEntry>, StorageError> {
+    ) -> io::Result<Vec<LogEntry>> {
         self.read(range, usize::MAX).await
     }
 
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<LogEntry>, StorageError> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<LogEntry>> {
         self.read(start..end, REPLICATION_BYTES_MAX).await
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.memory.read().vote)
     }
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let memory = self.memory.read();
         Ok(LogState {
             last_purged_log_id: memory.purged,
@@ -379,94 +372,71 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = *vote;
-        // The writer lets a vote overtake entries that wait behind a purge.
-        let flushed = self.early.flushed(u64::MAX).await;
-        flushed.map_err(|e| StorageIOError::write_logs(&e))?;
-        self.run(|done| Job::Vote { vote, done })
-            .await
-            .map_err(|e| StorageIOError::write_vote(&e))?;
+        let saved = self.run(|done| Job::Vote { vote, done });
+        self.unflushed.blocking_raft(saved).await?;
         self.memory.write().vote = Some(vote);
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        Ok(self.memory.read().vote)
-    }
-
-    /// The index is written to disk with the next batch.
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
+    /// The next batch takes the index to the disk, as far as the entries are flushed.
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let mut memory = self.memory.write();
-        // No commit may count this node's copy before its flush: see `early` and `raft::client::commit_notice`.
-        if let Some(early) = committed.filter(|id| memory.awaits_disk(id.index)) {
-            let error = AnyError::error(format!("entry {early} is committed before it is on disk"));
-            return Err(StorageIOError::write_logs(error).into());
-        }
         memory.committed = committed.or(memory.committed);
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.memory.read().committed)
     }
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: LogFlushed<TypeConfig>,
-    ) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<LogEntry> = entries.into_iter().collect();
-        let vote = {
+        let first = {
             let mut memory = self.memory.write();
-            let first = entries.first().map_or(0, |entry| entry.log_id.index);
+            let first = entries.first().map(|entry| entry.log_id.index);
+            let first = first.unwrap_or_else(|| memory.next_index());
             if memory.would_have_gap_before(first) {
-                let error = AnyError::error(format!("entry {first} does not follow the last one"));
-                return Err(StorageIOError::write_logs(error).into());
+                let gap = format!("entry {first} does not follow the last one");
+                return Err(io::Error::other(gap));
             }
             for entry in &entries {
                 crate::audit::appends(self.group, entry);
                 memory.insert(entry.clone());
             }
-            memory.vote
+            first
         };
-        let done = match self.early.begin(vote, &entries) {
-            true => {
-                callback.log_io_completed(Ok(()));
-                Flushed::Early(self.early.clone())
-            }
-            false => Flushed::Raft(callback),
+        self.unflushed.begin_append(first);
+        let done = Flushed {
+            unflushed: self.unflushed.clone(),
+            raft: callback,
         };
         self.send(Job::Append { entries, done })
-            .map_err(|e| StorageIOError::write_logs(AnyError::new(&e)).into())
     }
 
-    async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        // The `acked` file would pass the log's end if an append shared the batch. The successor's vote has waited for it.
-        debug_assert!(self.early.oldest_unflushed().is_none());
-        let since = log_id.index;
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let since = last.next_index();
         let before = {
             let mut memory = self.memory.write();
             memory.remove_since(since);
             memory.last()
         };
-        self.run(|done| Job::Truncate {
+        let truncated = self.run(|done| Job::Truncate {
             since,
             before,
             done,
-        })
-        .await
-        .map_err(|e| StorageIOError::write_logs(&e).into())
+        });
+        self.unflushed.blocking_raft(truncated).await
     }
 
-    /// Does not wait for the disk. The entries stay on disk until a durable snapshot covers them.
-    async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
+    /// Does not wait for the disk.
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         self.memory.write().purge(log_id);
         self.send(Job::Purge { upto: log_id })
-            .map_err(|e| StorageIOError::write_logs(AnyError::new(&e)).into())
     }
 }

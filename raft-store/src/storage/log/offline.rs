@@ -109,12 +109,13 @@ pub(crate) fn write_entries(
 
 #[cfg(test)]
 mod tests {
-    use openraft::{CommittedLeaderId, EntryPayload};
+    use openraft::EntryPayload;
 
     use super::*;
+    use crate::types::log_id;
 
     fn id(term: u64, index: u64) -> LogId {
-        LogId::new(CommittedLeaderId::new(term, 1), index)
+        log_id(term, 1, index)
     }
 
     #[test]

@@ -5,12 +5,12 @@
 //! Each record has its own checksum, because records are read individually for lagging followers.
 
 use bytes::Bytes;
-use openraft::{CommittedLeaderId, EntryPayload};
+use openraft::EntryPayload;
 use prost::Message;
 use raftmq_proto::v1 as proto;
 
 use crate::types::wire::{ToRaft, ToWire};
-use crate::types::{Command, LogEntry, LogId};
+use crate::types::{Command, LogEntry, LogId, log_id};
 
 const PREFIX_BYTES: usize = 4 + 4;
 
@@ -57,7 +57,7 @@ pub(super) fn put_entry(group: u32, entry: &LogEntry, out: &mut Vec<u8>) {
 }
 
 pub(super) fn put_truncated(group: u32, since: u64, out: &mut Vec<u8>) {
-    let at = LogId::new(CommittedLeaderId::new(0, 0), since);
+    let at = log_id(0, 0, since);
     put(TRUNCATED, group, at, &[], out);
 }
 
@@ -92,7 +92,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<(u32, Record, usize), Damage> {
     let kind = reader.take(1)?[0];
     let group = reader.u32()?;
     let (index, term, leader) = (reader.u64()?, reader.u64()?, reader.u64()?);
-    let log_id = LogId::new(CommittedLeaderId::new(term, leader), index);
+    let log_id = log_id(term, leader, index);
     let payload = match kind {
         BLANK => EntryPayload::Blank,
         COMMAND => EntryPayload::Normal(Command {
@@ -101,7 +101,12 @@ pub(super) fn read(bytes: &[u8]) -> Result<(u32, Record, usize), Damage> {
         }),
         MEMBERSHIP => {
             let membership = proto::RaftMembership::decode(reader.0);
-            EntryPayload::Membership(membership.map_err(|_| Damage::Unknown)?.to_raft())
+            EntryPayload::Membership(
+                membership
+                    .map_err(|_| Damage::Unknown)?
+                    .to_raft()
+                    .map_err(|_| Damage::Unknown)?,
+            )
         }
         TRUNCATED => return Ok((group, Record::Truncated(index), PREFIX_BYTES + length)),
         COMMITTED => return Ok((group, Record::Committed(log_id), PREFIX_BYTES + length)),
@@ -133,13 +138,13 @@ impl<'a> RecordFields<'a> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
+    use std::collections::BTreeMap;
 
     use super::*;
     use crate::types::{Member, Membership};
 
     fn id(index: u64) -> LogId {
-        LogId::new(CommittedLeaderId::new(7, 3), index)
+        log_id(7, 3, index)
     }
 
     fn entries() -> Vec<LogEntry> {
@@ -151,14 +156,14 @@ mod tests {
             address_is_fixed: true,
             founding_version: 0,
         };
-        let members = BTreeMap::from([(9, member)]);
+        let members = BTreeMap::from([(9, member.into())]);
         let payloads = [
             EntryPayload::Blank,
             EntryPayload::Normal(Command {
                 only_in_term: 7,
                 entry: vec![5; 100].into(),
             }),
-            EntryPayload::Membership(Membership::new(vec![BTreeSet::from([9])], members)),
+            EntryPayload::Membership(Membership::from(members)),
         ];
         let entry = |(index, payload)| LogEntry {
             log_id: id(index),

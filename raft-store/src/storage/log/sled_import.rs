@@ -141,16 +141,15 @@ fn decode(value: &[u8]) -> Result<LogEntry, &'static str> {
 
 #[cfg(test)]
 mod tests {
-    use openraft::storage::RaftLogStorage;
-    use openraft::{CommittedLeaderId, EntryPayload, RaftLogReader};
+    use openraft::{EntryPayload, RaftLogReader};
 
     use super::*;
     use crate::storage::failure::Failure;
     use crate::storage::log::{self, LogConfig};
     use crate::storage::reserve::Reserve;
     use crate::storage::snapshot::DurableSnapshot;
-    use crate::types::Command;
     use crate::types::wire::ToWire;
+    use crate::types::{Command, log_id};
 
     type TestResult = Result<(), Box<dyn std::error::Error>>;
 
@@ -166,7 +165,7 @@ mod tests {
 
     fn entry(index: u64) -> LogEntry {
         LogEntry {
-            log_id: LogId::new(CommittedLeaderId::new(TERM, 1), index),
+            log_id: log_id(TERM, 1, index),
             payload: EntryPayload::Normal(Command {
                 only_in_term: 0,
                 entry: vec![index as u8; 100].into(),

@@ -6,26 +6,26 @@ use std::process::{Command as Process, Stdio};
 use std::time::{Duration, Instant};
 
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
-use openraft::testing::{StoreBuilder, Suite};
-use openraft::{CommittedLeaderId, EntryPayload, RaftLogReader};
+use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::type_config::TypeConfigExt;
+use openraft::{EntryPayload, RaftLogReader, StorageError};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 
 use super::disk::{LogDisk, RAFT_DIR};
-use super::{LogConfig, LogOpenError, LogStore, Permit};
-use crate::commands::applied::Followers;
+use super::{LogConfig, LogOpenError, LogStore};
 use crate::fixtures;
 use crate::raft::state_machine::StateMachine;
 use crate::storage::failure::Failure;
 use crate::storage::reserve::Reserve;
 use crate::storage::segments::{Owner, SEGMENT_BYTES, fail_point, numbers, path_of, power_cut};
 use crate::storage::snapshot::DurableSnapshot;
-use crate::types::{Command, LogEntry, LogId, StorageError, TypeConfig, Vote};
+use crate::types::{Command, LogEntry, LogId, TypeConfig, Vote, log_id};
 
 type TestResult = Result<(), Box<dyn std::error::Error>>;
 
 fn id(term: u64, index: u64) -> LogId {
-    LogId::new(CommittedLeaderId::new(term, 1), index)
+    log_id(term, 1, index)
 }
 
 fn entry(term: u64, index: u64, bytes: usize) -> LogEntry {
@@ -81,7 +81,7 @@ fn owner() -> Owner {
     }
 }
 
-/// A snapshot that covers every index, so purges never wait.
+/// A snapshot that covers every index, so every purge is allowed.
 fn everything() -> DurableSnapshot {
     let snapshot = DurableSnapshot::default();
     snapshot.reaches(Some(u64::MAX - 1));
@@ -90,10 +90,10 @@ fn everything() -> DurableSnapshot {
 
 struct Builder;
 
-impl StoreBuilder<TypeConfig, LogStore, StateMachine<Followers>, TempDir> for Builder {
-    async fn build(&self) -> Result<(TempDir, LogStore, StateMachine<Followers>), StorageError> {
+impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
+    async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
         let broken = |error: &dyn std::error::Error| {
-            openraft::StorageIOError::read(openraft::AnyError::error(error.to_string()))
+            StorageError::read(TypeConfig::err_from_string(error.to_string()))
         };
         let dir = tempfile::tempdir().map_err(|error| broken(&error))?;
         let log = open(dir.path()).map_err(|error| broken(&error))?;
@@ -102,9 +102,9 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine<Followers>, TempDir> for Bu
     }
 }
 
-#[test]
-fn the_store_passes_the_suite_of_openraft() -> TestResult {
-    Suite::test_all(Builder)?;
+#[tokio::test]
+async fn the_store_passes_the_suite_of_openraft() -> TestResult {
+    Box::pin(Suite::test_all(Builder)).await?;
     Ok(())
 }
 
@@ -116,7 +116,7 @@ async fn entries_and_votes_survive_reopening() -> TestResult {
     log.save_vote(&Vote::new_committed(2, 1)).await?;
     log.blocking_append((0..50).map(|index| entry(2, index, 300)))
         .await?;
-    log.truncate(id(2, 40)).await?;
+    log.truncate_after(Some(id(2, 39))).await?;
     log.purge(id(2, 9)).await?;
     log.save_committed(Some(id(2, 39))).await?;
     log.close();
@@ -251,31 +251,6 @@ async fn the_waiting_entries_of_all_groups_share_one_flush() -> TestResult {
     Ok(())
 }
 
-/// A deposed leader would otherwise confirm the entry to its successor.
-#[tokio::test]
-async fn a_vote_waits_for_an_early_append_that_is_held_behind_a_purge() -> TestResult {
-    let dir = tempfile::tempdir()?;
-    let snapshot = DurableSnapshot::default();
-    let mut log = open_with(dir.path(), &snapshot)?;
-    let vote = Vote::new_committed(1, 1);
-    log.save_vote(&vote).await?;
-    log.blocking_append([entry(1, 0, 10)]).await?;
-    log.purge(id(1, 0)).await?;
-    let members = id(1, 0);
-    log.early().set_permit(Some(Permit { vote, members }));
-    log.blocking_append([entry(1, 1, 10)]).await?;
-    assert!(log.is_flushing(), "Raft has not waited");
-
-    let mut voter = log.clone();
-    let mut voting = Box::pin(async { voter.save_vote(&Vote::new(2, 2)).await });
-    let too_soon = tokio::time::timeout(Duration::from_millis(100), &mut voting).await;
-    assert!(too_soon.is_err());
-    snapshot.reaches(Some(0));
-    voting.await?;
-    assert!(log.has_flushed(id(1, 1)));
-    Ok(())
-}
-
 /// A second flush would report success for the pages that the first one lost.
 #[tokio::test]
 async fn nothing_is_acknowledged_or_written_after_a_failed_flush() -> TestResult {
@@ -291,7 +266,7 @@ async fn nothing_is_acknowledged_or_written_after_a_failed_flush() -> TestResult
 
     let at_failure = std::fs::read(&segment)?;
     assert!(log.blocking_append([entry(1, 2, 10)]).await.is_err());
-    assert!(log.truncate(id(1, 1)).await.is_err());
+    assert!(log.truncate_after(Some(id(1, 0))).await.is_err());
     assert!(log.save_vote(&Vote::new(5, 1)).await.is_err());
     assert!(std::fs::read(&segment)? == at_failure, "a later write");
     log.close();
@@ -363,7 +338,7 @@ async fn groups_do_not_mix() -> TestResult {
         second.blocking_append([entry(2, index, 10)]).await?;
     }
     first.purge(id(1, 7)).await?;
-    second.truncate(id(2, 5)).await?;
+    second.truncate_after(Some(id(2, 4))).await?;
     assert!(
         numbers(&dir.path().join(RAFT_DIR))?.contains(&1),
         "the other group needs it"
@@ -383,31 +358,26 @@ async fn groups_do_not_mix() -> TestResult {
     Ok(())
 }
 
-/// openraft purges the log before a received snapshot is installed. The process may end in between.
 #[tokio::test]
-async fn entries_stay_on_disk_until_a_durable_snapshot_covers_them() -> TestResult {
+async fn a_purge_that_no_durable_snapshot_covers_stops_the_log_and_keeps_its_entries() -> TestResult
+{
     let dir = tempfile::tempdir()?;
     let snapshot = DurableSnapshot::default();
+    snapshot.reaches(Some(98));
     let mut log = open_with(dir.path(), &snapshot)?;
     log.blocking_append((0..10).map(|index| entry(1, index, 10)))
         .await?;
     log.purge(id(1, 99)).await?;
-    let mut behind = log.clone();
-    let appended = tokio::spawn(async move { behind.blocking_append([entry(1, 100, 10)]).await });
-    log.save_vote(&Vote::new_committed(2, 1)).await?;
-    assert!(!appended.is_finished(), "it would leave a gap");
+    let appended = log.blocking_append([entry(1, 100, 10)]).await;
+    assert!(appended.is_err(), "it would leave a gap");
     log.close();
-    assert!(appended.await?.is_err());
     drop(log);
 
     let mut log = open_with(dir.path(), &snapshot)?;
     assert_eq!(log.try_get_log_entries(..).await?.len(), 10);
-    assert_eq!(log.read_vote().await?, Some(Vote::new_committed(2, 1)));
-    log.purge(id(1, 99)).await?;
-    let mut behind = log.clone();
-    let appended = tokio::spawn(async move { behind.blocking_append([entry(1, 100, 10)]).await });
     snapshot.reaches(Some(99));
-    appended.await??;
+    log.purge(id(1, 99)).await?;
+    log.blocking_append([entry(1, 100, 10)]).await?;
     log.close();
     drop(log);
     let state = open_with(dir.path(), &snapshot)?.get_log_state().await?;

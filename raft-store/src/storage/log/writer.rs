@@ -5,26 +5,27 @@
 //!
 //! After the first error the thread no longer touches the disk, and answers every job with that error ([`Failure`]).
 //!
-//! Entries are purged only when a snapshot on the disk contains them. Until then everything that changes the entries of
-//! that group waits behind the purge, so that the log on the disk never has a gap. Votes do not wait.
+//! A vote and a truncation come after the flush of all earlier appends. A voter has compared the candidate's log with
+//! entries that were only in memory. And the `acked` file would pass the end of the log, if an append shared the batch
+//! that truncates it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use openraft::storage::LogFlushed;
+use openraft::storage::IOFlushed;
 use parking_lot::{Mutex, RwLock};
 use raftmq_platform::worker::Worker;
 use tokio::sync::oneshot;
 
 use super::disk::LogDisk;
-use super::early::EarlyAppends;
 use super::flush_times::FlushTimes;
 use super::memory::Memory;
 use super::reader::EntryLoader;
+use super::unflushed::Unflushed;
 use crate::storage::failure::Failure;
 use crate::storage::reserve::Reserve;
 use crate::storage::snapshot::DurableSnapshot;
@@ -32,7 +33,7 @@ use crate::types::{LogEntry, LogId, TypeConfig, Vote};
 
 /// A committed index that no later batch has carried to the disk is written after this time.
 const COMMITTED_FLUSH: Duration = Duration::from_millis(500);
-/// Polling interval while a purge waits for its snapshot, or segments for their removal.
+/// Polling interval while segments wait for their removal.
 const PURGE_LOOK: Duration = Duration::from_millis(10);
 
 /// The pause after a slow flush is this part of its time, so it costs a client 5 % at most.
@@ -42,23 +43,20 @@ const PAUSE: Range<Duration> = Duration::from_micros(100)..Duration::from_millis
 
 type Done = oneshot::Sender<io::Result<()>>;
 
-/// The receiver of an append's result.
-pub(super) enum Flushed {
-    Raft(LogFlushed<TypeConfig>),
-    /// Raft has had its answer already.
-    Early(EarlyAppends),
+/// The receivers of an append's result.
+pub(super) struct Flushed {
+    pub(super) unflushed: Unflushed,
+    pub(super) raft: IOFlushed<TypeConfig>,
 }
 
 impl Flushed {
     fn report(self, result: io::Result<()>) {
-        match self {
-            Self::Raft(callback) => callback.log_io_completed(result),
-            Self::Early(appends) => appends.finish(&result),
-        }
+        self.unflushed.finish_append(&result);
+        self.raft.io_completed(result);
     }
 }
 
-/// A job for the writer thread. Raft waits for every job except a purge and a few early appends, so the queue is short.
+/// A job for the writer thread. The queue is short, because a leader has only a few entries and requests in flight.
 pub(super) enum Job {
     Append {
         entries: Vec<LogEntry>,
@@ -85,8 +83,6 @@ pub(super) enum Job {
 pub(super) struct Group {
     pub(super) memory: Arc<RwLock<Memory>>,
     pub(super) snapshot: DurableSnapshot,
-    /// A purge that waits for its snapshot, and the jobs queued after it.
-    pub(super) held: VecDeque<Job>,
     /// The committed index on disk.
     pub(super) committed: Option<LogId>,
 }
@@ -118,14 +114,7 @@ impl Worker for Writer {
     type Job = (u32, Job);
 
     fn take(&mut self, (group, job): (u32, Job)) {
-        if matches!(job, Job::Vote { .. }) {
-            return self.work(group, job);
-        }
-        let Some(known) = self.groups.get_mut(&group) else {
-            return job.fail(&io::Error::other("the log does not know this group"));
-        };
-        known.held.push_back(job);
-        self.run_held_jobs(group);
+        self.work(group, job);
     }
 
     fn finish_jobs(&mut self) {
@@ -144,36 +133,22 @@ impl Worker for Writer {
     }
 
     fn patience(&self) -> Option<Duration> {
-        match self.is_held() || self.has_obsolete() {
-            true => Some(PURGE_LOOK),
-            false => (!self.is_idle).then_some(COMMITTED_FLUSH),
+        if self.has_obsolete() {
+            return Some(PURGE_LOOK);
         }
+        (!self.is_idle).then_some(COMMITTED_FLUSH)
     }
 
-    /// Runs purges that have become due, or writes any new committed index.
+    /// Removes obsolete segments, and writes any new committed index.
     fn idle(&mut self) {
         if self.has_obsolete() {
             let _ = self.guarded(Self::roll_and_trim);
         }
-        if self.is_held() {
-            let groups: Vec<u32> = self.groups.keys().copied().collect();
-            groups
-                .into_iter()
-                .for_each(|group| self.run_held_jobs(group));
-            self.write();
-        } else {
-            self.write_committed();
-            self.is_idle = true;
-        }
+        self.write_committed();
+        self.is_idle = true;
     }
 
     fn close(mut self) {
-        // No held job was acknowledged. The next start finds the log as it was before the purge.
-        for group in self.groups.values_mut() {
-            for job in std::mem::take(&mut group.held) {
-                job.fail(&io::Error::other("the log is being closed"));
-            }
-        }
         self.write_committed();
         if self.failure.reason().is_none() {
             let _ = self.guarded(|writer| writer.disk.flush_votes());
@@ -182,26 +157,8 @@ impl Worker for Writer {
 }
 
 impl Writer {
-    fn is_held(&self) -> bool {
-        self.groups.values().any(|group| !group.held.is_empty())
-    }
-
     fn has_obsolete(&self) -> bool {
         self.disk.has_obsolete() && self.failure.reason().is_none()
-    }
-
-    fn run_held_jobs(&mut self, group: u32) {
-        while let Some(known) = self.groups.get_mut(&group)
-            && let Some(job) = known.held.pop_front()
-        {
-            let is_early =
-                matches!(job, Job::Purge { upto } if !known.snapshot.contains(upto.index));
-            if is_early && self.failure.reason().is_none() {
-                known.held.push_front(job);
-                return;
-            }
-            self.work(group, job);
-        }
     }
 
     fn work(&mut self, group: u32, job: Job) {
@@ -217,6 +174,7 @@ impl Writer {
                 before,
                 done,
             } => {
+                self.write();
                 let staged =
                     self.guarded(|writer| writer.disk.stage_truncation(group, since, before));
                 match staged {
@@ -239,12 +197,20 @@ impl Writer {
             }
             Job::Purge { upto } => {
                 self.write();
-                let _ = self.guarded(|writer| {
-                    writer.disk.purge(group, upto)?;
-                    writer.roll_and_trim()
-                });
+                let _ = self.guarded(|writer| writer.purge(group, upto));
             }
         }
+    }
+
+    /// openraft purges only after its snapshot is durable. The check is here because a mistake could not be undone.
+    fn purge(&mut self, group: u32, upto: LogId) -> io::Result<()> {
+        let is_covered = |known: &Group| known.snapshot.contains(upto.index);
+        if !self.groups.get(&group).is_some_and(is_covered) {
+            let why = format!("no snapshot on the disk has entry {upto}, which Raft purges");
+            return Err(io::Error::other(why));
+        }
+        self.disk.purge(group, upto)?;
+        self.roll_and_trim()
     }
 
     /// Writes the batch and answers its jobs.
@@ -299,8 +265,10 @@ impl Writer {
     fn stage_committed(&mut self) -> bool {
         let mut is_news = false;
         for (id, group) in &mut self.groups {
-            let committed = group.memory.read().committed;
-            if let Some(news) = committed.filter(|_| committed > group.committed) {
+            let committed = group.memory.read().flushed_commit();
+            if let Some(news) = committed
+                && committed > group.committed
+            {
                 self.disk.stage_committed(*id, news);
                 group.committed = committed;
                 is_news = true;
@@ -326,18 +294,6 @@ impl Writer {
                 .set(&format!("the Raft log cannot be written: {error}"));
         }
         result
-    }
-}
-
-impl Job {
-    fn fail(self, error: &io::Error) {
-        let error = io::Error::other(error.to_string());
-        match self {
-            Job::Append { done, .. } => done.report(Err(error)),
-            Job::Vote { done, .. } | Job::Truncate { done, .. } => answer(done, Err(error)),
-            Job::BeginSegment { done } => answer(done, Err(error)),
-            Job::Purge { .. } => {}
-        }
     }
 }
 

@@ -1,8 +1,7 @@
 //! The last index that a durable snapshot covers.
 //!
-//! openraft 0.9 purges the log as soon as it has handed a received snapshot to the state machine, which needs a while to
-//! install it. The log's writer waits for this index: without it a process that ends in between would leave neither
-//! the entries nor the snapshot.
+//! The log's writer checks each purge against it. Without the snapshot, a start would find neither the entries nor
+//! their result.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
