@@ -1,5 +1,9 @@
 //! Parts of a store for unit tests.
 
+pub(crate) mod group;
+pub(crate) mod peer;
+pub(crate) mod waiting;
+
 use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;

@@ -34,6 +34,8 @@ mod remove;
 pub(crate) mod request;
 mod rescue;
 mod spare;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -181,12 +183,18 @@ async fn change_members(
     change: ChangeMembers,
     former: Former,
 ) -> Result<(), MembershipError> {
+    let retain = former == Former::Stay;
+    confirmed(|| group.raft.change_membership(change.clone(), retain)).await
+}
+
+/// Waits for a write of new members, and repeats it while the leader is too new.
+async fn confirmed<T, Writing>(write: impl Fn() -> Writing) -> Result<(), MembershipError>
+where
+    Writing: Future<Output = Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>>,
+{
     let changed = async {
         loop {
-            let changing = group
-                .raft
-                .change_membership(change.clone(), former == Former::Stay);
-            match changing.await {
+            match write().await {
                 Err(RaftError::APIError(error)) if is_too_early(&error) => {
                     tokio::time::sleep(POLL).await;
                 }

@@ -6,11 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use openraft::{EntryPayload, Precondition};
+
 use super::{
-    Former, Members, MembershipError, STEP_TIMEOUT, change_members, holds_within, is_committed,
+    Former, Members, MembershipError, STEP_TIMEOUT, change_members, confirmed, holds_within,
+    is_committed, unavailable,
 };
 use crate::clock::Moment;
-use crate::types::{ChangeMembers, Member, voters};
+use crate::raft::leader::LeaderLink;
+use crate::types::{ChangeMembers, Member, Membership, voters};
 
 impl Members {
     /// Copies the table's membership, if that is possible now. `reconcile` calls it periodically.
@@ -46,8 +50,7 @@ impl Members {
         }
         if present.get_joint_config().as_slice() != std::slice::from_ref(voters) {
             self.check_quorum(voters).await?;
-            self.step_of_queues(ChangeMembers::ReplaceAllVoters(voters.clone()))
-                .await?;
+            change_voters_jointly(&self.queues.leader, voters).await?;
         }
         if !gone.is_empty() {
             self.step_of_queues(ChangeMembers::RemoveNodes(gone))
@@ -86,4 +89,37 @@ impl Members {
     async fn step_of_queues(&self, change: ChangeMembers) -> Result<(), MembershipError> {
         change_members(&self.queues.leader, change, Former::Stay).await
     }
+}
+
+/// Changes the voters by way of a joint membership, which openraft skips if old and new majorities overlap.
+///
+/// `rescue` stops a leader with only half of the old voters. Without the joint step, that leader could go on with the new
+/// ones: from the voters 1, 2, 3 and 4, the nodes 1 and 4 would remove node 3 and commit, unseen by the nodes 2 and 3.
+pub(super) async fn change_voters_jointly(
+    group: &LeaderLink,
+    wanted: &BTreeSet<u64>,
+) -> Result<(), MembershipError> {
+    let failed = |error: &dyn std::fmt::Display| unavailable("the change was not begun", error);
+    // The metrics can lack the previous step.
+    let stored = group
+        .raft
+        .with_raft_state(|state| Arc::clone(state.membership_state.effective()));
+    let stored = stored.await.map_err(|error| failed(&error))?;
+    let present = stored.membership();
+    if !present.get_joint_config().contains(wanted) {
+        let nodes = present.nodes().map(|(id, member)| (*id, member.clone()));
+        let sets = vec![voters(present), wanted.clone()];
+        let joint = Membership::new(sets, BTreeMap::from_iter(nodes));
+        let joint = joint.map_err(|error| failed(&error))?;
+        let append = || {
+            let unchanged = Precondition::LastMembershipLogId {
+                last_membership_log_id: *stored.log_id(),
+            };
+            let raft = &group.raft;
+            raft.append_membership(joint.clone(), EntryPayload::Blank, [unchanged])
+        };
+        confirmed(append).await?;
+    }
+    let change = ChangeMembers::ReplaceAllVoters(wanted.clone());
+    change_members(group, change, Former::Stay).await
 }

@@ -7,7 +7,8 @@
 //! So the table's leader acts as a leader of the queues for one entry, under an id that no member has:
 //!
 //! 1. It sends a heartbeat of a new term to at least half of each set of voters. These meet every majority, so no
-//!    earlier leader can commit any more, and the latest of their logs has every committed entry.
+//!    earlier leader can commit any more, and the latest of their logs has every committed entry. That leader cannot
+//!    turn to other voters either, because `queues` begins each change with a joint membership.
 //! 2. It appends the table's voters to that log. They differ from each present set by at most one node, so old and new
 //!    majorities overlap, and cannot elect two leaders (Raft thesis §4.1).
 //!

@@ -323,3 +323,31 @@ pub(crate) async fn stand(link: &LeaderLink) {
     let decided = metrics.wait_for(|now| now.vote != before && now.state != ServerState::Candidate);
     let _ = timeout((LOOK + begun.elapsed()) * 4, decided).await;
 }
+
+#[cfg(test)]
+mod tests {
+    use openraft::RaftLogReader;
+
+    use super::*;
+    use crate::config::StoreConfig;
+    use crate::fixtures::waiting::{TestResult, until};
+    use crate::fixtures::{self, NoObserver};
+    use crate::store::Store;
+
+    /// Several leaders of the table may write it, and so may those of protocol 18.
+    #[tokio::test]
+    async fn the_id_of_the_first_entry_does_not_name_its_writer() -> TestResult {
+        let dir = tempfile::tempdir()?;
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+        let config = StoreConfig {
+            rpc_address: listener.local_addr()?.to_string(),
+            ..fixtures::config(dir.path())
+        };
+        let store = Store::open(config, NoObserver).await?;
+        let mut log = store.queues().group.log.clone();
+        until(|| log.bytes() > 0).await?;
+        let first = log.try_get_log_entries(..1).await?;
+        assert_eq!(first[0].log_id, log_id(0, 0, 0));
+        Ok(())
+    }
+}

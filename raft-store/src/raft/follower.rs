@@ -55,9 +55,11 @@ impl Group {
         if request.leader_commit != Some(end) {
             return None;
         }
-        // A copy that came from a later leader does not commit the entry (Raft §5.4.2).
+        // A copy that came from a later leader does not commit the entry (Raft §5.4.2). That leader's vote is saved
+        // before its entries, so the vote is read last.
+        let is_flushed = self.log.has_flushed(end);
         let (vote, _) = self.log.vote_and_commit();
-        if vote == Some(request.vote) && self.log.has_flushed(end) {
+        if is_flushed && vote == Some(request.vote) {
             return None;
         }
         request.leader_commit.take()

@@ -32,6 +32,8 @@ pub(crate) mod roles;
 pub(crate) mod snapshot_receivers;
 pub(crate) mod snapshot_stream;
 pub(crate) mod state_machine;
+#[cfg(test)]
+mod tests;
 
 /// The handle of one group's Raft.
 pub(crate) type Raft = openraft::Raft<crate::types::TypeConfig, state_machine::StateMachine>;

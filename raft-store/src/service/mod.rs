@@ -7,6 +7,8 @@ pub(crate) mod admission;
 mod consensus;
 mod grpc;
 mod reply_batches;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -72,7 +72,7 @@ pub(crate) struct Inner {
     queue: ProposalQueue,
     read_index: ReadIndex,
     formation: watch::Receiver<Formation>,
-    service: Arc<ServiceParts>,
+    pub(crate) service: Arc<ServiceParts>,
     members: Arc<Members>,
     hand_over: Arc<LeadershipTransfer>,
     tasks: Mutex<Vec<JoinHandle<()>>>,

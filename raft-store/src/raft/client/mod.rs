@@ -13,6 +13,8 @@ mod early_commit;
 mod follower_state;
 mod send_order;
 mod session;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -189,12 +191,12 @@ impl PeerClient {
             .take_if(|stream| has_failed || stream.is_awaited());
     }
 
-    /// Sends a request, and opens a stream if there is none.
-    async fn send(&mut self, request: proto::AppendRequest) -> Result<(), Status> {
+    /// Sends a request that has `bytes`, and opens a stream if there is none.
+    async fn send(&mut self, request: proto::AppendRequest, bytes: usize) -> Result<(), Status> {
         // No gRPC timeout: it could fire first and look like any other error. Dropping the stream ends its call.
         let limit = self.network.timing.answer();
         let sent = timeout(limit, self.send_without_limit(request)).await;
-        sent.map_err(|_| self.timed_out())?
+        sent.map_err(|_| self.timed_out(bytes))?
             .map_err(|status| self.failed(status))
     }
 
@@ -222,15 +224,16 @@ impl PeerClient {
         let stream = self.stream.as_mut();
         let stream = stream.ok_or_else(|| Status::unavailable("the stream has ended"))?;
         let Ok(reply) = timeout(left, stream.next_reply()).await else {
-            self.append_size.timed_out(bytes);
-            return Err(self.timed_out());
+            return Err(self.timed_out(bytes));
         };
         let reply = reply.map_err(|status| self.failed(status))?;
         self.network.process_exits.may_run(self.member.node_id);
         Ok(reply)
     }
 
-    fn timed_out(&mut self) -> Status {
+    /// On a slow link, even a new stream times out, because it waits behind the previous request.
+    fn timed_out(&mut self, bytes: usize) -> Status {
+        self.append_size.timed_out(bytes);
         self.end_stream();
         self.network.process_exits.may_run(self.member.node_id);
         Status::deadline_exceeded("no answer in time")

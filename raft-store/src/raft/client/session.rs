@@ -166,7 +166,7 @@ impl<'a, Requests: Stream<Item = AppendRequest> + Unpin> Session<'a, Requests> {
         } else {
             self.in_flight.push_back(sent);
         }
-        self.client.send(message).await
+        self.client.send(message, bytes).await
     }
 
     /// `entry`, if it is committed as soon as the follower has flushed it.

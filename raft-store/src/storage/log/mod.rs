@@ -232,6 +232,12 @@ impl LogStore {
         self.shared.flush_times.lock().average
     }
 
+    /// Makes the disk count as slow or fast, whatever the machine of the test has.
+    #[cfg(test)]
+    pub(crate) fn set_average_flush(&self, average: Duration) {
+        self.shared.flush_times.lock().average = average;
+    }
+
     /// The last index known to be committed: recovered at startup, then updated by Raft.
     pub(crate) fn committed_index(&self) -> Option<u64> {
         self.memory.read().committed.map(|id| id.index)
@@ -325,6 +331,12 @@ impl LogStore {
             }
         }
     }
+}
+
+/// Holds the writer of the logs in the data directory `dir` in its next flush.
+#[cfg(test)]
+pub(crate) fn hold_writer(dir: &Path) -> crate::storage::segments::fail_point::Hold {
+    crate::storage::segments::fail_point::Hold::new(dir.join(RAFT_DIR))
 }
 
 fn stopped() -> io::Error {

@@ -1,3 +1,4 @@
+mod flush_order;
 mod histories;
 
 use std::io::{self, BufRead};
