@@ -167,10 +167,8 @@ async fn a_lone_write_succeeds_long_after_the_last_contact() -> TestResult {
     let (_dir, group) = start_leading(&peer).await?;
     let write = || group.leader.merger.submit(batch(), 0);
     assert_eq!(peer.follow_during(write()).await?, Ok(2));
-    // openraft reads tokio's clock.
-    tokio::time::pause();
-    tokio::time::advance(Duration::from_hours(1)).await;
-    tokio::time::resume();
+    // Longer than any lease that follows from the election timeout.
+    tokio::time::sleep(crate::config::Timing::default().answer()).await;
     assert_eq!(peer.follow_during(write()).await?, Ok(3));
     Ok(())
 }
