@@ -1,6 +1,8 @@
 //! Log compaction: takes a snapshot when a group's log has grown enough, then purges the entries that the snapshot
 //! covers. A tail is kept, so that a lagging follower can still catch up from the log.
 //!
+//! openraft's own policy counts entries, whatever their size, and knows only one group.
+//!
 //! The groups share the segments, and a segment is removed when neither needs it. So a group also *vacates* old
 //! segments, however short its log is: when they hold little else than purged entries of the other group, and when the
 //! disk is nearly full.

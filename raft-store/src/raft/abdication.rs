@@ -1,11 +1,12 @@
 //! Makes a leader give way if its heartbeats arrive but it cannot serve.
 //!
-//! Followers that hear a leader elect no other. Yet a firewall can drop their requests, and a wrong MTU can drop all large
-//! packets, so that the queues commit nothing. Every node therefore keeps sending requests for a lease, which also say
-//! whether its queues are stalled, and how fast its disk is.
+//! For openraft, a leader works while its heartbeats are answered, and its followers elect no other.
+//! Yet a firewall can drop their requests, and a wrong MTU can drop all large packets, so that the queues commit nothing.
+//! Every node therefore keeps sending requests for a lease, which also say whether its queues are stalled, and how fast
+//! its disk is.
 //!
-//! Each commit waits for the leader's flush, and a CONNECT needs several commits in a row. So a leader also gives way if
-//! only its own disk is slow.
+//! The leader applies a commit only after its own flush, and a CONNECT needs several commits in a row. So a leader also
+//! gives way if only its own disk is slow.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -44,7 +44,7 @@ const LOOK_MIN: Duration = Duration::from_millis(2);
 /// The signs of a leader that restart the election timeout.
 pub(crate) trait LeaderActivity: Send + Sync {
     /// The time since a leader, this node or another, was last active. Can be more recent than the local Raft's view,
-    /// because a flush can block Raft for a long time.
+    /// because the flush of a vote can block Raft for a long time.
     fn leader_seen_ago(&self) -> Option<Duration>;
 }
 

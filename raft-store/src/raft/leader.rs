@@ -1,4 +1,5 @@
-//! Access to the current leader: through the local Raft, or by RPC to another node.
+//! Access to the current leader: through the local Raft, or by RPC to another node. openraft only names the leader, and
+//! forwards nothing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The batches that one node has in flight for one group.
+//! The batches that one node has in flight for one group, on their way to the leader. openraft has no part in that way.
 //!
 //! On a slow disk a commit takes several flushes, and a proposal that first waits for the previous batch needs twice
 //! that. So small batches follow each other without waiting. Each entry that the node submits repeats the earlier batches

@@ -1,4 +1,5 @@
-//! The followers that receive a snapshot. They acknowledge nothing meanwhile, but will need the log behind it.
+//! The followers that receive a snapshot. They confirm no entry meanwhile, but will need the log behind it. openraft's
+//! metrics do not show a transfer.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -1,4 +1,4 @@
-//! Streams a snapshot file: begin (header, vote, metadata, length), chunks, end (checksum).
+//! Streams a snapshot file: begin (header, vote, metadata, length), chunks, end (checksum). openraft has no transport.
 //!
 //! The receiver writes to a temporary file and passes it to Raft only when length and checksum match and the file is on
 //! disk. There is an idle timeout, but no limit on the duration of the whole transfer.
@@ -9,9 +9,9 @@
 //!
 //! A snapshot of the queues then waits for [the segments of its streams](crate::stream_copy).
 //!
-//! openraft 0.9 sends no heartbeats to a node that is receiving a snapshot. So each part counts as a heartbeat, and so
-//! does the installation. Otherwise the receiver would stand for election, raise its term, and have to refuse the
-//! snapshot.
+//! Raft answers no heartbeat while it installs a snapshot, and a leader of protocol 18 sends none during the transfer.
+//! So each part counts as a heartbeat, and so does the installation. Otherwise the receiver would stand for election,
+//! raise its term, and have to refuse the snapshot.
 
 use std::io;
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Keeps a data directory that has gone back in time from harming the cluster.
 //!
-//! Such a node has forgotten entries that it has confirmed. A leader sends them again. The danger is a leader that lacks
-//! them: the node could elect one, or follow a deposed one. A node therefore *doubts* its log when there is a sign of a
+//! Such a node has forgotten entries that it has confirmed. openraft only sends them again. The danger is a leader that
+//! lacks them: the node could elect one, or follow a deposed one. A node therefore *doubts* its log when there is a sign of a
 //! rollback, and judges leaders and candidates as if it had the latest entries of the other voters.
 //!
 //! | module | concern |
