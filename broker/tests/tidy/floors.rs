@@ -12,7 +12,7 @@ const API: &str = "time config node event_row replicated reply error rate api ht
 /// From the bottom, with one module on each floor. The first three are those of `raftmq-state`. The other names that
 /// `lib.rs` exports are not listed, so no module can reach an item through them.
 const STORE: &str = "health table queues streams \
-    clock status types storage stream_files \
+    clock status types audit storage stream_files \
     dialer config error network node \
     raft \
     commands stream_copy queue_log operation_errors \
