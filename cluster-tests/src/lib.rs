@@ -19,6 +19,7 @@ mod bulk_sessions;
 mod callgrind;
 mod client;
 mod cluster;
+mod compiler;
 mod gateways;
 mod hooks;
 mod http;
@@ -52,6 +53,7 @@ mod stream;
 mod tail;
 mod timing;
 mod transports;
+mod volatile_disk;
 mod wait;
 
 pub use address::Loopback;
@@ -86,13 +88,14 @@ pub use scram::{ScramExchange, scram_line};
 pub use seed::Seed;
 pub use sender::Sender;
 pub use shared::SharedCluster;
-pub use slow_disk::slow_flushes;
+pub use slow_disk::{delayed_flushes, slow_flushes};
 pub use small_disk::SmallDisk;
 pub use stream::{NumberedStream, number_of, numbered};
 pub use tail::Tail;
 pub use transports::{
     Authority, Certificate, over_quic, over_tls, over_websocket, stream_of, tls_on,
 };
+pub use volatile_disk::VolatileDisk;
 pub use wait::{eventually, within};
 
 /// The deadline for operations that a healthy cluster completes at once. It is long because the machine may be busy.

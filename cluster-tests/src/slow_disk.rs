@@ -1,8 +1,9 @@
-//! Gives each flush of a node a fixed time.
+//! Gives each flush of a node a fixed time, or a delay.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
+
+use crate::compiler::compile_c;
 
 /// A preloaded library that replaces each flush with a sleep of FLUSH_US microseconds. A real flush on a busy disk
 /// would add an unknown time. A write that includes its flush is prolonged to that time.
@@ -29,18 +30,41 @@ ssize_t pwrite64(int file, const void *bytes, size_t length, off64_t offset) {
 }
 ";
 
-/// Compiles a library in the folder, and returns the value for `LD_PRELOAD`.
+/// A preloaded library that sleeps for FLUSH_US microseconds before each flush, and before each write that includes its flush.
+/// A process that is killed meanwhile has not made those bytes durable.
+const DELAYED_FLUSHES: &str = r"
+#define _GNU_SOURCE
+#include <fcntl.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+int fsync(int file) { usleep(FLUSH_US); return syscall(SYS_fsync, file); }
+int fdatasync(int file) { usleep(FLUSH_US); return syscall(SYS_fdatasync, file); }
+ssize_t pwrite64(int file, const void *bytes, size_t length, off64_t offset) {
+    if (fcntl(file, F_GETFL) & O_DSYNC) usleep(FLUSH_US);
+    return syscall(SYS_pwrite64, file, bytes, length, offset);
+}
+";
+
+/// Compiles a library in the folder, and returns the value for `LD_PRELOAD`. A node with it does not survive a power cut.
 ///
 /// # Panics
 /// When the compiler fails.
 #[must_use]
 pub fn slow_flushes(compiler: &Path, folder: &Path, flush: Duration) -> String {
-    let (source, library) = (folder.join("slow.c"), folder.join("slow.so"));
-    std::fs::write(&source, SLOW_FLUSHES).expect("a file");
-    let mut compile = Command::new(compiler);
-    compile.arg(format!("-DFLUSH_US={}", flush.as_micros()));
-    compile.args(["-shared", "-fPIC", "-o"]).arg(&library);
-    let compiled = compile.arg(&source).status().expect("cc runs");
-    assert!(compiled.success());
+    compile_library(compiler, SLOW_FLUSHES, flush, &folder.join("slow.so"))
+}
+
+/// Like [`slow_flushes`], but each flush really happens, after `delay`.
+///
+/// # Panics
+/// When the compiler fails.
+#[must_use]
+pub fn delayed_flushes(compiler: &Path, folder: &Path, delay: Duration) -> String {
+    compile_library(compiler, DELAYED_FLUSHES, delay, &folder.join("delayed.so"))
+}
+
+fn compile_library(compiler: &Path, source: &str, flush: Duration, library: &Path) -> String {
+    let flush_us = format!("-DFLUSH_US={}", flush.as_micros());
+    compile_c(compiler, source, &[&flush_us, "-shared", "-fPIC"], library);
     library.display().to_string()
 }

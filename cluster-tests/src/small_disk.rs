@@ -1,4 +1,4 @@
-//! A disk that a test can fill: a tmpfs of a few MiB.
+//! A disk that a test can fill: a tmpfs of a few MiB, or the file system of an image.
 
 use std::fs::File;
 use std::io::Write;
@@ -21,10 +21,19 @@ impl SmallDisk {
     /// As [`leave_out`].
     #[must_use]
     pub fn mount(mount_point: &Path, bytes: u64) -> Option<Self> {
-        std::fs::create_dir_all(mount_point).expect("a folder to mount on");
         let options = format!("size={bytes},mode=0700");
+        Self::mount_with(mount_point, &["-t", "tmpfs", "-o", &options, "raftmq-test"])
+    }
+
+    /// Like [`SmallDisk::mount`], for the file system in the file `image`.
+    pub(crate) fn mount_image(mount_point: &Path, image: &Path) -> Option<Self> {
+        Self::mount_with(mount_point, &["-o", "loop", &image.display().to_string()])
+    }
+
+    fn mount_with(mount_point: &Path, arguments: &[&str]) -> Option<Self> {
+        std::fs::create_dir_all(mount_point).expect("a folder to mount on");
         let mounted = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", &options, "raftmq-test"])
+            .args(arguments)
             .arg(mount_point)
             .output()
             .expect("the program mount");

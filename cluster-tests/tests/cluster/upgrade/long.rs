@@ -4,6 +4,7 @@ mod defaults;
 mod features;
 mod held;
 mod load;
+mod mixed;
 
 use std::collections::BTreeSet;
 

@@ -8,7 +8,7 @@ use raftmq_cluster_tests::{Cluster, Node, Setup, raftmq_binary};
 /// The version that the last release reports.
 pub(super) const RELEASED_VERSION: &str = "0.6.0";
 const RELEASED_COMMIT: &str = "1ad730dd";
-const HOLD: &str = "RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION";
+pub(super) const HOLD: &str = "RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION";
 
 /// A build of `raftmq`, for the nodes and for `ctl`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

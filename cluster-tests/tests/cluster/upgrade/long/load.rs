@@ -1,7 +1,7 @@
 //! Persistent clients that publish and receive numbers, and go to the next node when they lose their own.
 
 use std::assert_matches;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
@@ -48,6 +48,8 @@ pub struct Load {
     connected: Vec<Subscriber>,
     /// These connect only at the end.
     offline: Vec<Subscriber>,
+    /// The calls of [`Load::reconnect`] so far.
+    reconnects: usize,
 }
 
 impl Load {
@@ -60,6 +62,7 @@ impl Load {
             senders: BTreeMap::new(),
             connected: Vec::new(),
             offline: Vec::new(),
+            reconnects: 0,
         };
         let client = cluster.connect(1, UNCHANGED).open().await;
         let retained = client.publish_retained(UNCHANGED, 1, "7").await;
@@ -82,10 +85,7 @@ impl Load {
             let offline = Subscriber::new(cluster, id, topic, topic, promise).await;
             load.offline.push(offline);
 
-            let sender = Arc::new(Mutex::new(sender));
-            load.senders.insert(topic, sender.clone());
-            let dialer = load.dialer(format!("publisher {topic}"));
-            load.tasks.spawn(publish(dialer, sender, load.stop.clone()));
+            load.connect_publisher(topic, Arc::new(Mutex::new(sender)));
         }
         load
     }
@@ -108,6 +108,50 @@ impl Load {
         self.tasks
             .spawn(receive(dialer, subscriber.receiver.clone()));
         self.connected.push(subscriber);
+    }
+
+    fn connect_publisher(&mut self, topic: &'static str, sender: Arc<Mutex<Sender>>) {
+        self.senders.insert(topic, sender.clone());
+        let dialer = self.dialer(publisher_id(topic));
+        self.tasks.spawn(publish(dialer, sender, self.stop.clone()));
+    }
+
+    /// Moves the clients until messages flow with a publisher at each node. Restarts would gather them at one.
+    pub async fn spread(&mut self, cluster: &Cluster) {
+        eventually("a publisher at each node", START * 2, async || {
+            self.reconnect(cluster).await;
+            self.flows().await;
+            let mut nodes = BTreeSet::new();
+            for topic in self.senders.keys() {
+                let path = format!(
+                    "/api/v1/clients/{}",
+                    publisher_id(topic).replace('/', "%2F")
+                );
+                let client = cluster.node(1).http().try_json(&path).await?;
+                nodes.extend(client["node_id"].as_u64());
+            }
+            let is_spread = nodes.len() == cluster.nodes().len();
+            is_spread.then_some(()).ok_or(format!("at {nodes:?}"))
+        })
+        .await;
+    }
+
+    /// Cuts all connections. Each client begins one node further than at the last call.
+    async fn reconnect(&mut self, cluster: &Cluster) {
+        self.tasks.abort_all();
+        while let Some(ended) = self.tasks.join_next().await {
+            assert_matches!(ended, Err(error) if error.is_cancelled(), "a client has failed");
+        }
+        self.reconnects += 1;
+        self.nodes = cluster.nodes().iter().map(Node::mqtt).collect();
+        self.nodes
+            .rotate_left(self.reconnects % cluster.nodes().len());
+        for (topic, sender) in std::mem::take(&mut self.senders) {
+            self.connect_publisher(topic, sender);
+        }
+        for subscriber in std::mem::take(&mut self.connected) {
+            self.connect(subscriber);
+        }
     }
 
     /// The clients begin at different nodes.
@@ -247,6 +291,10 @@ impl Dialer {
             tokio::time::sleep(PAUSE).await;
         }
     }
+}
+
+fn publisher_id(topic: &str) -> String {
+    format!("publisher {topic}")
 }
 
 /// Never returns. After `stop`, the client only completes its exchanges.
