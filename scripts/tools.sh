@@ -25,6 +25,7 @@ jq             apt     jq
 kcat           apt     kcat
 keepalived     apt     keepalived
 mandoc         apt     mandoc
+mkfs.ext4      apt     e2fsprogs
 mosquitto      apt     mosquitto
 mosquitto_sub  apt     mosquitto-clients
 mvn            apt     maven
