@@ -11,7 +11,7 @@ pub use probe::Probe;
 pub use wire::{Closed, Wire};
 
 use crate::{
-    accounts::{Login, USERS},
+    accounts::{Identifier, Login, USERS},
     fleet::{Role, Session, Work},
     history::{ClientIndex, Connection, History, Sent, tag_of},
     machine::now_ms,
@@ -434,7 +434,17 @@ impl Client {
         }
     }
 
+    /// Whether the latest accounts deny the client its identifier. Its open connections outlast that.
+    fn has_lost_identifier(&self, history: &History) -> bool {
+        let account = self.role.user().zip(history.accounts.0.last());
+        account.is_some_and(|(user, edition)| edition.users[user].identifier != Identifier::Free)
+    }
+
     fn watch_ghost(&mut self, history: &mut History) {
+        // The history counts a ghost as ended. No CONNECT can replace this one, and its keep alive outlasts the run.
+        if self.is_calm && !self.is_ghost_replaced && self.has_lost_identifier(history) {
+            self.ghost = None;
+        }
         while let Some(ghost) = &mut self.ghost {
             ghost.flush();
             match ghost.receive() {
