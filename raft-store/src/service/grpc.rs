@@ -32,8 +32,10 @@ impl RaftRpc for RaftService {
         let replies = requests.into_inner().map_ok(move |request| {
             let parts = Arc::clone(&parts);
             let is_answered = !request.is_notice;
+            let reply = async move { Ok(is_answered.then_some(parts.append(request).await?)) };
             // If tokio made one request yield on its way into Raft, the next one could overtake it, and be refused.
-            unconstrained(async move { Ok(is_answered.then_some(parts.append(request).await?)) })
+            // The buffer would copy a future without a box several times.
+            unconstrained(Box::pin(reply))
         });
         let replies = replies
             .try_buffered(APPENDS_AT_ONCE)

@@ -195,6 +195,7 @@ impl<'a, Requests: Stream<Item = AppendRequest> + Unpin> Session<'a, Requests> {
         let result = match reply {
             Reply::Success(proto::AppendSuccess { up_to: None }) => {
                 self.note_success(&sent);
+                self.announce_confirmed(sent.vote).await?;
                 return Ok(Ok(sent.end));
             }
             Reply::Success(proto::AppendSuccess { up_to: Some(last) }) => Ok(Some(last.to_raft())),
@@ -211,6 +212,21 @@ impl<'a, Requests: Stream<Item = AppendRequest> + Unpin> Session<'a, Requests> {
         };
         self.end();
         Ok(result)
+    }
+
+    /// Tells the follower at once if its reply has completed a majority. Raft would first apply the entry here, or send
+    /// the news with the next entries.
+    async fn announce_confirmed(&mut self, vote: Vote) -> Result<(), Status> {
+        if self.announced >= self.confirmed {
+            return Ok(());
+        }
+        let announcement = AppendRequest {
+            vote,
+            prev_log_id: self.confirmed,
+            entries: Vec::new(),
+            leader_commit: self.early_commit(vote, self.confirmed),
+        };
+        self.send(announcement).await
     }
 
     fn note_success(&mut self, sent: &Sent) {

@@ -171,6 +171,29 @@ async fn the_first_request_of_a_session_is_never_a_notice() -> TestResult {
     Ok(())
 }
 
+#[tokio::test]
+async fn a_reply_that_completes_a_majority_is_followed_by_a_notice() -> TestResult {
+    for has_leader_flushed in [true, false] {
+        let mut leader = Leader::start(patient_timing()).await?;
+        let session = Running::start(leader.client().await, [request(1..2)])?;
+        let entries = leader.peer.next().await?;
+        assert_eq!(commit_of(&entries), None);
+        if has_leader_flushed {
+            let log = &mut leader.clients.log;
+            log.blocking_append([blank(0), blank(1)]).await?;
+        }
+        entries.confirm();
+        if has_leader_flushed {
+            let notice = leader.peer.next().await?;
+            assert!(notice.request.is_notice);
+            assert_eq!(commit_of(&notice), Some(1));
+        }
+        assert!(leader.peer.hears_nothing().await);
+        assert_eq!(session.finish().await?.1, [success(1)]);
+    }
+    Ok(())
+}
+
 /// The follower would take it for a true commit, because it is not the end of that request.
 #[tokio::test]
 async fn an_early_commit_is_not_repeated_before_its_reply() -> TestResult {
