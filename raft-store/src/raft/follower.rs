@@ -22,6 +22,12 @@ impl Group {
         let vote = request.vote;
         let early_commit = self.take_early_commit(&mut request);
         let result = raft.append_entries(request).await.map_err(unavailable)?;
+        // Raft takes other requests during the flush, so a later leader may have replaced the entries already.
+        if let (Some(own_vote), _) = self.log.vote_and_commit()
+            && own_vote > vote
+        {
+            return Ok(Err(AppendError::HigherVote(own_vote)));
+        }
         if let Ok(end) = result {
             crate::audit::confirms(self.leader.group, end);
         }

@@ -102,6 +102,21 @@ async fn a_copy_from_a_later_leader_does_not_make_an_early_commit_true() -> Test
 }
 
 #[tokio::test]
+async fn an_entry_that_a_later_leader_replaces_before_the_reply_is_not_confirmed() -> TestResult {
+    let (_dir, group) = start().await?;
+    accept(&group, request(0..1)).await?;
+    let mut appending = Box::pin(append(&group, request(1..2)));
+    assert!(appending.as_mut().now_or_never().is_none());
+    until(|| group.log.has_flushed(id(1))).await?;
+    let mut replacing = of_later_leader(request(1..2));
+    let later = replacing.vote;
+    replacing.entries[0].log_id.leader_id = later.leader_id;
+    accept(&group, replacing).await?;
+    assert_eq!(appending.await?, Err(AppendError::HigherVote(later)));
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_node_applies_a_committed_entry_only_after_its_own_flush() -> TestResult {
     let (dir, group) = start().await?;
     accept(&group, request(0..1)).await?;
