@@ -13,6 +13,7 @@
 //! A session ends when the follower has taken only a part of Raft's request. Raft then begins the next one there.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use openraft::raft::AppendError;
@@ -255,11 +256,16 @@ impl<'a, Requests: Stream<Item = AppendRequest> + Unpin> Session<'a, Requests> {
 async fn await_turn(client: &PeerClient, request: &AppendRequest) -> Result<(), Status> {
     let failed = |error: std::io::Error| Status::unavailable(error.to_string());
     let unflushed = client.log.unflushed();
-    let heartbeat = client.network.timing.heartbeat;
-    unflushed.await_stalled(heartbeat).await.map_err(failed)?;
-    if let Some(last) = request.entries.last()
-        && !client.is_during_flush()
-    {
+    if client.is_during_flush() {
+        let heartbeat = client.network.timing.heartbeat;
+        return unflushed.await_stalled(heartbeat).await.map_err(failed);
+    }
+    // One more heartbeat would delay the replacement of a leader whose disk has just stopped.
+    unflushed
+        .await_stalled(Duration::ZERO)
+        .await
+        .map_err(failed)?;
+    if let Some(last) = request.entries.last() {
         unflushed.flushed(last.log_id.index).await.map_err(failed)?;
     }
     Ok(())

@@ -326,18 +326,23 @@ async fn a_stream_is_used_until_the_other_client_fails() -> TestResult {
 
 #[tokio::test]
 async fn a_leader_with_a_stalled_flush_sends_no_heartbeat() -> TestResult {
-    let heartbeat = Duration::from_millis(1);
-    let timing = Timing {
-        heartbeat,
-        ..patient_timing()
-    };
-    let mut leader = Leader::start(timing).await?;
-    let hold = hold_writer(leader.dir.path());
-    let log = &mut leader.clients.log;
-    log.append([blank(0)], IOFlushed::noop()).await?;
-    until(|| log.unflushed().stalled_for() > heartbeat).await?;
-    let _session = Running::start(leader.client().await, [request(0..0)])?;
-    assert!(leader.peer.hears_nothing().await);
-    drop(hold);
-    leader.peer.next().await.map(drop)
+    // A slow disk has stalled after a heartbeat, and a fast one at once.
+    let brief = Duration::from_millis(1);
+    for (flush, heartbeat) in [(SLOW_DISK, brief), (FAST_DISK, patient_timing().heartbeat)] {
+        let timing = Timing {
+            heartbeat,
+            ..patient_timing()
+        };
+        let mut leader = Leader::start(timing).await?;
+        let client = leader.client_with(WITH_APPENDS_IN_FLIGHT, flush).await?;
+        let hold = hold_writer(leader.dir.path());
+        let log = &mut leader.clients.log;
+        log.append([blank(0)], IOFlushed::noop()).await?;
+        until(|| log.unflushed().stalled_for() > brief).await?;
+        let _session = Running::start(client, [request(0..0)])?;
+        assert!(leader.peer.hears_nothing().await, "{flush:?}");
+        drop(hold);
+        leader.peer.next().await?;
+    }
+    Ok(())
 }
