@@ -9,8 +9,6 @@ use crate::error::OpenError;
 /// openraft's lease. A leader refuses writes when its last answered request is older, which would hit each write after
 /// a pause and most of those to distant nodes. So it never ends, and [`Group::vote`](super::groups::Group::vote) waives it.
 const LEASE: Duration = Duration::from_hours(24);
-/// The pause after a failed request with entries. It delays a follower that has just returned.
-const BACKOFF: &str = "50ms";
 /// The commits that can wait while `apply` pauses. A full channel would keep Raft from answering. A place costs memory
 /// only while it is used.
 const WAITING_COMMITS_MAX: u64 = 1 << 20;
@@ -27,7 +25,6 @@ pub(crate) fn raft_config(timing: &Timing) -> Result<openraft::Config, OpenError
         heartbeat_interval: millis(timing.heartbeat),
         election_timeout_min: millis(LEASE) - 1,
         election_timeout_max: millis(LEASE),
-        backoff: Some(BACKOFF.into()),
         // A leader repairs a follower that has lost confirmed entries: see `rollback`.
         allow_log_reversion: Some(true),
         state_machine_channel_size: Some(WAITING_COMMITS_MAX),

@@ -19,6 +19,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -63,6 +64,10 @@ use crate::types::wire::{ToRaft, ToWire};
 use crate::types::{
     AppendRequest, AppendResult, LogId, Member, RaftMetrics, Snapshot, TypeConfig, Vote, watch,
 };
+
+/// The pause after each failed request with entries. openraft's own grows to a second, for which a node that has just
+/// returned would wait.
+const BACKOFF: Duration = Duration::from_millis(50);
 
 type ClientError = RPCError<TypeConfig>;
 /// The group's own metrics, once it has started. They tell which entries a follower's copy commits.
@@ -389,9 +394,8 @@ impl NetTransferLeader<TypeConfig> for PeerClient {
 }
 
 impl NetBackoff<TypeConfig> for PeerClient {
-    /// The configuration has the pause.
     fn backoff(&self) -> Option<Backoff> {
-        None
+        Some(Backoff::new(std::iter::repeat(BACKOFF)))
     }
 }
 

@@ -236,6 +236,14 @@ async fn only_a_slow_disk_in_a_cluster_of_protocol_19_has_several_requests_in_fl
 }
 
 #[tokio::test]
+async fn the_pause_between_attempts_does_not_grow_while_a_follower_is_away() -> TestResult {
+    let mut leader = Leader::start(patient_timing()).await?;
+    let mut pauses = leader.client().await.backoff().ok_or("Raft's own pauses")?;
+    assert_eq!(pauses.nth(100), Some(BACKOFF));
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_cut_request_ends_its_session() -> TestResult {
     let mut leader = Leader::start(patient_timing()).await?;
     let session = Running::start(leader.client().await, [large(1..4), request(4..5)])?;
