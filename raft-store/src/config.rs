@@ -255,6 +255,11 @@ impl Timing {
         self.election_max * 2
     }
 
+    /// The timeout of a request that needs no disk. A round trip may take two heartbeats, and the peer needs a moment.
+    pub(crate) fn quick_answer(&self) -> Duration {
+        self.heartbeat * 5 / 2
+    }
+
     /// The timeout of a TCP handshake with another node. A round trip may take two heartbeats.
     pub(crate) fn connect(&self) -> Duration {
         (self.heartbeat * 3).max(Duration::from_millis(300))

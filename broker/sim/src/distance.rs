@@ -10,6 +10,13 @@ pub struct Distance {
 }
 
 impl Distance {
+    pub const fn between_all(round_trip_ms: u64) -> Distance {
+        Distance {
+            round_trip_ms,
+            far_node: None,
+        }
+    }
+
     /// Every eleventh seed has a distance. That number has no factor in common with the other turns of the seeds.
     pub fn of(seed: u64) -> Distance {
         let turn = (seed / 11) as usize;

@@ -1,6 +1,7 @@
 //! One run: the cluster forms, suffers faults, recovers, survives an outage, recovers, and is checked.
 
 mod default_expiry;
+mod far_nodes;
 mod flushes;
 mod limping;
 mod mistakes;
@@ -69,6 +70,8 @@ const FIRST_SEED_OF_MISTAKES: u64 = 1_000_000_000;
 const FIRST_SEED_OF_LIMPING: u64 = 2_000_000_000;
 /// The seeds from this one on count the [`flushes`] for which a client waits.
 const FIRST_SEED_OF_FLUSHES: u64 = 3_000_000_000;
+/// The seeds from this one on have [`far_nodes`].
+const FIRST_SEED_OF_FAR_NODES: u64 = 3_500_000_000;
 /// The seeds from this one on change the [`default_expiry`] of sessions. The odd ones have a single node.
 const FIRST_SEED_OF_EXPIRY: u64 = 4_000_000_000;
 
@@ -84,8 +87,9 @@ pub fn run(seed: u64) -> Report {
     if has_limping {
         limping::adjust(&mut setup);
     }
-    let counts_flushes = (FIRST_SEED_OF_FLUSHES..FIRST_SEED_OF_EXPIRY).contains(&seed);
-    if counts_flushes {
+    let counts_flushes = (FIRST_SEED_OF_FLUSHES..FIRST_SEED_OF_FAR_NODES).contains(&seed);
+    let has_far_nodes = (FIRST_SEED_OF_FAR_NODES..FIRST_SEED_OF_EXPIRY).contains(&seed);
+    if counts_flushes || has_far_nodes {
         flushes::adjust(&mut setup);
     }
     if has_mistakes {
@@ -105,9 +109,12 @@ pub fn run(seed: u64) -> Report {
         setup.flushes_ms_min.rotate_right((seed % 7 % 3) as usize);
     }
     let mut cluster = Cluster::new(setup, dice);
-    match counts_flushes {
-        true => cluster.network.make_local(),
-        false => cluster.network.set_distance(Distance::of(seed)),
+    if counts_flushes {
+        cluster.network.make_local();
+    } else if has_far_nodes {
+        cluster.network.set_distance(far_nodes::DISTANCE);
+    } else {
+        cluster.network.set_distance(Distance::of(seed));
     }
     // Each slice of a broadcast waits for a commit. If commits are slow, the clients' repeats and wills pile up.
     if has_limping || outages::has_slow_commits(seed) || cluster.network.is_slow() {
@@ -140,6 +147,7 @@ pub fn run(seed: u64) -> Report {
         true => run.phases_with_mistakes(),
         false if changes_expiry => return run.change_default_expiry(),
         false if counts_flushes => return run.count_flushes(),
+        false if has_far_nodes => return run.write_from_afar(),
         false if has_limping => run.phases_with_limping(),
         false => run.phases(),
     };

@@ -61,6 +61,11 @@ fn a_client_waits_for_few_flushes_and_a_majority_restarts_on_slow_disks() {
     simulated(&["3000000000..3000000002"]);
 }
 
+#[test]
+fn writes_succeed_at_a_round_trip_of_200_ms() {
+    simulated(&["3500000000..3500000002"]);
+}
+
 /// A roll-out on three nodes, and the restart of a single one.
 #[test]
 fn a_raised_default_saves_an_offline_session() {

@@ -36,7 +36,7 @@ impl Members {
         } else {
             // The node may be about to begin a life, for example after an earlier attempt. A dead one must not delay this.
             for (raft_id, member) in of_node(&membership, node_id) {
-                let limit = self.hand_over.timing.heartbeat * 2;
+                let limit = self.hand_over.timing.quick_answer();
                 let _ = tokio::time::timeout(limit, self.ask_to_leave(raft_id, &member)).await;
             }
         }

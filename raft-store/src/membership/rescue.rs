@@ -64,7 +64,7 @@ impl Members {
 
     async fn probe_queues(&self, members: &Membership) -> Candidates {
         let (link, own) = (&self.queues.leader, self.local.raft_id);
-        let limit = self.hand_over.timing.heartbeat * 2;
+        let limit = self.hand_over.timing.quick_answer();
         let others = members.nodes().filter(|(id, _)| **id != own);
         let asked = others.map(|(id, member)| self.leader.probe(link.group, *id, member, limit));
         let mut answers: BTreeMap<_, _> = join_all(asked).await.into_iter().flatten().collect();

@@ -270,7 +270,7 @@ impl Leadership {
         let mut asked = FuturesUnordered::new();
         for (id, member) in members.nodes() {
             if *id != own {
-                let limit = self.timing.heartbeat * 2;
+                let limit = self.timing.quick_answer();
                 asked.push(self.table.leader.probe(link.group, *id, member, limit));
             }
         }

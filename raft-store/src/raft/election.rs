@@ -374,7 +374,7 @@ impl Election {
     }
 
     async fn ask(&self, id: u64, member: &Member) -> Answer {
-        let limit = self.timing.heartbeat * 2;
+        let limit = self.timing.quick_answer();
         let mut broken = false;
         loop {
             let asked = tokio::time::timeout(limit, self.greet(id, member)).await;

@@ -73,7 +73,7 @@ impl Review {
     async fn logs(&self, group: u32) -> BTreeMap<u64, ProbeReply> {
         let (members, own) = (self.table.membership(), self.table.local.raft_id);
         let others = members.nodes().filter(|(id, _)| **id != own);
-        let limit = self.timing.heartbeat * 2;
+        let limit = self.timing.quick_answer();
         let asked = others.map(|(id, member)| self.table.probe(group, *id, member, limit));
         join_all(asked).await.into_iter().flatten().collect()
     }

@@ -30,7 +30,7 @@ const PAUSE_MS: u64 = 300;
 const ANSWER_MS_MAX: u64 = 2000;
 
 #[derive(Clone, Copy, Debug)]
-enum Request {
+pub(super) enum Request {
     Publish,
     NewSubscription,
     RepeatedSubscription,
@@ -75,9 +75,7 @@ impl Run {
         self.await_health()?;
         let leader = self.cluster.leader().unwrap_or(1);
         let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
-        let mut archive = self.connect(leader, "archive")?;
-        self.ask(&mut archive, &subscribe("stored"))?;
-        archive.say_goodbye();
+        self.subscribe_archive(leader)?;
         let mut client = self.connect(followers[0], "client")?;
         self.ask(&mut client, &subscribe("known"))?;
         let mut counts = Vec::new();
@@ -88,6 +86,14 @@ impl Run {
             counts.push((request, count, limit));
         }
         Ok(counts)
+    }
+
+    /// Leaves an offline session that queues the messages of [`Request::Publish`].
+    pub(super) fn subscribe_archive(&mut self, node: usize) -> Result<(), Stuck> {
+        let mut archive = self.connect(node, "archive")?;
+        self.ask(&mut archive, &subscribe("stored"))?;
+        archive.say_goodbye();
+        Ok(())
     }
 
     /// The new leader is not up yet, and hears from no node of the table. Its own `NodeUp` must get through.
@@ -125,7 +131,12 @@ impl Run {
     }
 
     /// A device connects to `node`.
-    fn perform(&mut self, request: Request, client: &mut Wire, node: usize) -> Result<(), Stuck> {
+    pub(super) fn perform(
+        &mut self,
+        request: Request,
+        client: &mut Wire,
+        node: usize,
+    ) -> Result<(), Stuck> {
         match request {
             Request::Publish => self.ask(client, &publish())?,
             Request::NewSubscription => self.ask(client, &subscribe(&now_ms().to_string()))?,
@@ -142,7 +153,7 @@ impl Run {
     }
 
     /// A connection to a persistent session.
-    fn connect(&mut self, node: usize, client_id: &str) -> Result<Wire, Stuck> {
+    pub(super) fn connect(&mut self, node: usize, client_id: &str) -> Result<Wire, Stuck> {
         let mut wire = Wire::new(self.cluster.network.open(CLIENTS, node, MQTT_PORT));
         let connect = Connect {
             keep_alive: 600,

@@ -149,8 +149,9 @@ impl Renewal {
         }
     }
 
+    /// A round trip may take two intervals, as in [`Timing::quick_answer`].
     fn request_timeout(&self) -> Duration {
-        self.timing.lease_renewal * 2
+        self.timing.lease_renewal * 5 / 2
     }
 
     async fn exchange(

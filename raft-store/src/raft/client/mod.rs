@@ -276,7 +276,7 @@ impl PeerClient {
         let asked = client.probe(proto::ProbeRequest {
             header: self.header(),
         });
-        let reply = timeout(self.network.timing.heartbeat * 2, asked)
+        let reply = timeout(self.network.timing.quick_answer(), asked)
             .await
             .ok()?
             .ok()?;
