@@ -8,7 +8,8 @@ use crate::{cluster::Ending, distance::Distance, machine::now_ms};
 pub(super) const DISTANCE: Distance = Distance::between_all(200);
 /// Longer than an election timeout, so no lease of Raft's own may depend on a recent write.
 const IDLE_MS: u64 = 2000;
-const FAILOVER_MS_MAX: u64 = 10_000;
+/// The limit for forming the cluster, and for a failover.
+const START_MS_MAX: u64 = 10_000;
 
 impl Run {
     pub(super) fn write_from_afar(mut self) -> Report {
@@ -20,22 +21,27 @@ impl Run {
     }
 
     fn write_through_failover(&mut self) -> Result<(), Stuck> {
-        self.await_health()?;
+        self.await_service(&[1, 2, 3])?;
         let leader = self.cluster.leader().unwrap_or(1);
         let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
         self.subscribe_archive(leader)?;
         for node in [leader, followers[0], followers[1]] {
             self.write_after_pause(node)?;
         }
-        self.cluster.end(leader, Ending::Kill, 10 * FAILOVER_MS_MAX);
+        self.cluster.end(leader, Ending::Kill, 10 * START_MS_MAX);
         self.pass(IDLE_MS)?;
-        self.until("the failover between far nodes", FAILOVER_MS_MAX, |run| {
-            followers.iter().all(|id| run.cluster.is_ready(*id))
-        })?;
+        self.await_service(&followers)?;
         for node in followers {
             self.write_after_pause(node)?;
         }
         Ok(())
+    }
+
+    /// At this distance a lease can end a moment before the next one arrives, so the nodes need not serve without a gap.
+    fn await_service(&mut self, nodes: &[usize]) -> Result<(), Stuck> {
+        self.until("the service of far nodes", START_MS_MAX, |run| {
+            nodes.iter().all(|id| run.cluster.is_ready(*id))
+        })
     }
 
     /// Writes to both groups through `node`.

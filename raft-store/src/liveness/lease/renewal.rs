@@ -59,6 +59,7 @@ impl Renewal {
                 && !self.local.has_given_up()
                 && !self.local.is_removed();
             let spare_bytes = self.queue_health.measure();
+            let asked = Moment::now();
             let has_lease = tokio::select! {
                 renewed = self.renew(spare_bytes), if serves => renewed,
                 // Stop waiting for the old leader's answer when the leader changes.
@@ -70,9 +71,13 @@ impl Renewal {
                 () = self.greet(), if !serves => self.leases.time.is_known(),
                 Ok(()) = lives.changed(), if !serves => continue,
             };
-            let pause = match has_lease {
-                true => until_tick(self.timing.lease_renewal).min(self.latest_renewal()),
-                false => retry.min(self.timing.lease_renewal),
+            let pause = if !has_lease {
+                retry.min(self.timing.lease_renewal)
+            } else if Moment::now().since(asked) > self.timing.lease_renewal {
+                // The lease of a distant leader has little more left than the time for the next answer.
+                Duration::ZERO
+            } else {
+                until_tick(self.timing.lease_renewal).min(self.latest_renewal())
             };
             retry = if has_lease { RETRY } else { pause * 2 };
             // A new leader, or this node's own NodeUp, is a reason to ask at once.
