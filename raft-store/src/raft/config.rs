@@ -16,12 +16,13 @@ const WAITING_COMMITS_MAX: u64 = 1 << 20;
 pub(crate) fn raft_config(timing: &Timing) -> Result<openraft::Config, OpenError> {
     let config = openraft::Config {
         cluster_name: "raftmq".into(),
-        // `heartbeats` sends the heartbeats, and `election` decides on elections.
+        // `heartbeats`, `election` and `step_down` take the place of its timers.
         enable_tick: false,
         enable_heartbeat: false,
         enable_elect: false,
         enable_leader_restore: Some(false),
-        // Without those timers, it is only the time in which a removed leader steps down.
+        removed_leader_step_down: openraft::StepDownPolicy::Never,
+        // Without those timers, it only decides when openraft logs a heartbeat as late.
         heartbeat_interval: millis(timing.heartbeat),
         election_timeout_min: millis(LEASE) - 1,
         election_timeout_max: millis(LEASE),

@@ -8,7 +8,7 @@
 //! | `client`, `follower` | openraft's requests to a peer; their way into the peer's Raft |
 //! | `snapshot_stream`, `snapshot_receivers` | a snapshot file as a stream, both ends; the followers that receive one now |
 //! | `election`, `heartbeats`, `abdication` | the timers of group 0, the table |
-//! | `leader`, `leadership_transfer` | requests to the current leader; changing the leader on purpose |
+//! | `leader`, `leadership_transfer`, `step_down` | requests to the current leader; changing the leader on purpose, or after its removal |
 //! | `merger` | the leader merges batches into log entries |
 //! | `pipeline` | the batches that a node has in flight |
 //! | `quorum` | when a quorum last acknowledged the leader |
@@ -32,6 +32,7 @@ pub(crate) mod roles;
 pub(crate) mod snapshot_receivers;
 pub(crate) mod snapshot_stream;
 pub(crate) mod state_machine;
+pub(crate) mod step_down;
 #[cfg(test)]
 mod tests;
 

@@ -33,4 +33,5 @@ fn differ(old: &ServerMetrics, new: &ServerMetrics) -> bool {
         || old.vote != new.vote
         || old.current_leader != new.current_leader
         || old.membership_config.log_id() != new.membership_config.log_id()
+        || old.committed_membership_config.log_id() != new.committed_membership_config.log_id()
 }

@@ -36,10 +36,10 @@ use crate::raft::abdication::{Abdication, Served};
 use crate::raft::client::Network;
 use crate::raft::election::{Election, Search};
 use crate::raft::groups::{Group, Groups};
-use crate::raft::heartbeats;
 use crate::raft::leader::{LeaderLink, LeaderSeen};
 use crate::raft::leadership_transfer::LeadershipTransfer;
 use crate::raft::roles::Roles;
+use crate::raft::{heartbeats, step_down};
 use crate::rollback::origin::Origin;
 use crate::rollback::review::Review;
 use crate::service::ServiceParts;
@@ -138,6 +138,8 @@ impl Parts {
             tokio::spawn(Arc::clone(&leases.pings).run()),
             tokio::spawn(Arc::clone(&leases).run()),
             tokio::spawn(abdication.run()),
+            tokio::spawn(step_down::run(self.table.leader.clone())),
+            tokio::spawn(step_down::run(self.queues.group.leader.clone())),
             tokio::spawn(Arc::clone(&members).run()),
             tokio::spawn(Arc::clone(&members).manage()),
             tokio::spawn(self.sender(taker).run()),

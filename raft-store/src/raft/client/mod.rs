@@ -382,7 +382,7 @@ impl NetSnapshot<TypeConfig> for PeerClient {
     }
 }
 
-/// Raft tries this only for a leader that was removed. That one then steps down, and a normal election follows.
+/// The trait is required, but nothing asks Raft for a transfer: see `leadership_transfer`.
 impl NetTransferLeader<TypeConfig> for PeerClient {
     async fn transfer_leader(
         &mut self,
