@@ -36,7 +36,8 @@ pub const VERSIONS: [Version; 2] = [
         changes: "the table has the plugins that were loaded at run time; \
                   a bound client identifier is reserved, and a role can require a prefix of identifiers; \
                   grants to receive narrow their role; nodes report the skipped parts of PEM files; \
-                  a follower takes several AppendEntries requests at a time",
+                  a follower takes several AppendEntries requests at a time; \
+                  the backlogs of all queues share their files, and nodes report which disk they use",
     },
 ];
 
@@ -48,6 +49,8 @@ pub const WITH_OWNED_CLIENT_IDS: u32 = 19;
 pub const WITH_NARROWING_ROLES: u32 = 19;
 /// The version from which a follower flushes the entries of several requests together.
 pub const WITH_APPENDS_IN_FLIGHT: u32 = 19;
+/// The version from which the backlogs of all queues share their files.
+pub const WITH_SHARED_SPILLS: u32 = 19;
 
 /// The version that a node must speak to understand the command; 0 if the command is never held back.
 ///

@@ -87,4 +87,6 @@ pub use storage::reserve::free_bytes;
 pub use storage::segments;
 pub use store::Store;
 pub use stream_copy::{StreamCopyProgress, StreamRepairs};
-pub use stream_files::{Batch, ReadLimits, SpillPin, StoredEntry, StreamFiles, StreamReadError};
+pub use stream_files::{
+    Batch, ReadLimits, SpillFiles, SpillPin, StoredEntry, StreamFiles, StreamReadError,
+};

@@ -134,10 +134,10 @@ settings! {
         /// rejected with 0x97 (Quota exceeded). `auto` is a quarter of `node.max_memory`. The lowest value in the
         /// cluster applies.
         max_queued_bytes: MemoryLimit = MemoryLimit::Auto, KIB => 4_096 * GIB;
-        /// Disk space on each node for large backlogs. Once the queues use half of `max_queued_bytes`, the further
-        /// messages of up to 64 large queues wait in files. From 90 % on, the largest of these queues are full. `auto`
-        /// is a fifth of the smallest disk, and less if that would leave under a fifth free. With `0`, or less than
-        /// `max_queued_bytes`, all queues stay in memory.
+        /// Disk space on each node for backlogs. Once the queues use half of `max_queued_bytes`, their oldest messages
+        /// wait in files. From 90 % on, the largest queues are full. `auto` leaves a tenth of each disk free, and nodes
+        /// that share a disk each take a quarter of the rest. With `0`, or less than half of `max_queued_bytes`, all
+        /// queues stay in memory.
         max_queued_disk: MemoryLimit = MemoryLimit::Auto, 0 => 1_048_576 * GIB;
         /// Which QoS 1 or 2 message a full queue drops: `newest` is the one that arrives, `oldest` the one that has
         /// waited longest. With `refuse`, the queue of a persistent session drops none, and the publisher gets 0x97

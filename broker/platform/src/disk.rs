@@ -2,7 +2,7 @@
 
 use crate::{SIMULATION, os};
 use rustix::fs::OFlags;
-use std::{fs::File, io, ops::Range, path::Path};
+use std::{fs::File, io, ops::Range, os::unix::fs::MetadataExt, path::Path};
 
 /// Makes a file durable with its metadata, or the entries of a directory.
 ///
@@ -69,10 +69,29 @@ pub fn total_bytes(dir: &Path) -> u64 {
     disk.map_or(u64::MAX, |disk| disk.f_blocks.saturating_mul(disk.f_frsize))
 }
 
+/// A number that is equal for all directories on one file system of one running machine, also in its containers. `None`
+/// if it is unknown, as in a simulation.
+pub fn identity(dir: &Path) -> Option<u64> {
+    if SIMULATION.get().is_some() {
+        return None;
+    }
+    let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    let boot_id = u128::from_str_radix(&boot_id.trim().replace('-', ""), 16).ok()?;
+    let device = dir.metadata().ok()?.dev();
+    Some(boot_id as u64 ^ device)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use rustix::fs::{Mode, fcntl_getfl, open};
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn only_directories_of_one_file_system_share_a_disk() {
+        let [one, same, other] = ["/proc", "/proc/self", "/"].map(|dir| identity(Path::new(dir)));
+        assert!(one.is_some() && one == same && one != other);
+    }
 
     #[test]
     fn a_durable_write_waits_for_its_data_but_not_for_the_time_of_the_file() {

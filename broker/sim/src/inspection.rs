@@ -82,6 +82,13 @@ pub fn compare_nodes(run: &mut Run) -> Result<(), Stuck> {
             .history
             .violation(format!("the nodes differ in table or queues: {hashes:x?}"));
     }
+    for id in run.cluster.ids() {
+        let validate = |engine: &Arc<Engine>| engine.store.queues().read().validate();
+        let process = run.cluster.process(id);
+        if let Some(Err(broken)) = process.and_then(|process| process.ask(validate)) {
+            (run.cluster.history).violation(format!("on node {id}, {broken}"));
+        }
+    }
     compare_clients(run);
     Ok(())
 }
@@ -90,7 +97,7 @@ pub fn compare_nodes(run: &mut Run) -> Result<(), Stuck> {
 pub fn longest_spill(run: &Run) -> u64 {
     let longest = |engine: &Arc<Engine>| {
         let queues = engine.store.queues().read();
-        queues.spills().iter().map(|spill| spill.count()).max()
+        queues.iter().map(|(_, queue)| queues.spilled(queue)).max()
     };
     let process = run.cluster.process(1);
     process
@@ -117,11 +124,10 @@ pub fn await_spills(run: &mut Run) -> Result<(), Stuck> {
     run.until("the end of the backlogs on disk", RECOVERY_MS, |run| {
         let look = |engine: &Arc<Engine>| {
             let queues = engine.store.queues().read();
-            let spills = queues.spills().iter();
-            let mut spilled = spills.filter_map(|spill| queues.queue(spill.session()));
+            let all = queues.iter().map(|(_, queue)| queue);
+            let mut spilled = all.filter(|queue| queue.has_spill());
             let is_read = |queue: &Queue| !queue.is_connected() || queue.withheld_count() > 0;
-            let begun = queues.known_ids().version() - queues.streams_version();
-            spilled.all(is_read).then_some(begun)
+            spilled.all(is_read).then_some(queues.spills_begun())
         };
         let begun = (run.cluster.process(1)).and_then(|process| process.ask(look)?);
         run.cluster.history.spills = begun.unwrap_or(0);

@@ -4,7 +4,7 @@ use raftmq_api::{BackupExtent, BackupStream, ReplicationError};
 use raftmq_engine::Engine;
 use raftmq_store::{
     Store, StreamReadError, Urgency,
-    queues::{Queues, Records, Spill},
+    queues::{Queues, Records},
 };
 use raftmq_telemetry::clock::steady_ms;
 use raftmq_tools::backup::{ReadStream, Source};
@@ -71,6 +71,7 @@ pub async fn export(
             table: &table,
             queues: &queues,
             read_stream: read,
+            spill_files: &|| files.spill_files(),
             extent,
             now_ms: steady_ms(),
         };
@@ -94,8 +95,11 @@ async fn await_jobs(store: &Store) -> Result<(), ReplicationError> {
         let count = {
             let queues = store.queues().read();
             let table = store.table().read();
-            let with_jobs = queues.spills().iter().filter(|spill| spill.has_jobs());
-            members.extend(with_jobs.map(Spill::session));
+            members.extend(
+                queues
+                    .sessions_with_spilled_jobs()
+                    .map(|(session, _)| session),
+            );
             let ended = members.iter().filter_map(|id| {
                 let queue = queues.queue(*id)?;
                 let session = table.session(queue.client_id());

@@ -90,7 +90,7 @@ pub(super) fn purgeable(engine: &Engine, client_id: &str) -> Result<u64, Cleanup
         .and_then(|session| queues.queue(session))
         .ok_or(CleanupError::NoQueue)?;
     let removable = queue.removable(1..=queue.last_number()).count();
-    Ok((removable + queue.withheld_count()) as u64)
+    Ok((removable + queue.withheld_count()) as u64 + queues.purgeable_spilled(queue))
 }
 
 pub(super) async fn purge_queue(engine: &Engine, client_id: &str) -> Result<u64, CleanupError> {

@@ -104,6 +104,7 @@ impl Export {
             table: &node.table().freeze(),
             queues: node.queues(),
             read_stream: read,
+            spill_files: &|| node.streams().spill_files(),
             extent: match self.with_messages {
                 true => BackupExtent::WithMessages,
                 false => BackupExtent::WithoutMessages,
@@ -123,7 +124,9 @@ fn summary(node: &StoppedNode, contents: &Contents) -> String {
             .session(client_id)
             .is_some_and(|session| session.id == id)
     };
-    if let count @ 1.. = node.queues().spilled_without_session(exists) {
+    let with_jobs = node.queues().sessions_with_spilled_jobs();
+    let ended = with_jobs.filter(|(id, queue)| !exists(*id, queue.client_id()));
+    if let count @ 1.. = ended.map(|it| node.queues().spilled(it.1)).sum::<u64>() {
         sentences.push(format!(
             "The backup lacks {count} messages of an ended session that were on their way to other members of its share \
              group. 'raftmq recover' keeps them."

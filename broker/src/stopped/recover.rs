@@ -77,9 +77,9 @@ impl Recover {
         let table = node.table().freeze();
         let items = table.backup(node.queues(), steady_ms());
         items.for_each(|item| contents.add(&item));
-        let spills = node.queues().spills().iter();
-        let spills = spills.filter(|spill| table.has_session(spill.session()));
-        contents.queued_messages += spills.map(|spill| spill.count()).sum::<u64>();
+        let queues = node.queues().iter();
+        let queues = queues.filter(|(session, _)| table.has_session(*session));
+        contents.queued_messages += queues.map(|it| node.queues().spilled(it.1)).sum::<u64>();
         contents.connectors = table.connectors().len() as u64;
         for (stream, definition) in table.streams() {
             let state = node.queues().stream(stream);

@@ -9,6 +9,7 @@ mod broadcasts;
 mod dead_node;
 mod disk_use;
 mod exactly_once;
+mod fleet_backlogs;
 mod kills;
 mod limits;
 mod load;

@@ -84,7 +84,7 @@ definitions: {}
 # Whether that job may make changes that lose sessions or messages.
 definitionsAllowLoss: false
 
-# The volume of each pod. Large backlogs take up to a fifth of it. Kubernetes refuses later changes of these values.
+# The volume of each pod. Backlogs take up to nine tenths of it. Kubernetes refuses later changes of these values.
 persistence:
   size: 10Gi
   # Empty: the default class.

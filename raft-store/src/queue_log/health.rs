@@ -43,12 +43,26 @@ pub struct Disk {
     pub total_bytes: Option<u64>,
     /// The free space that neither the logs nor the streams need soon; negative if some is missing.
     pub usable_bytes: i64,
+    /// The free space that `usable_bytes` leaves out, without that for a snapshot.
+    pub reserved_bytes: u64,
+    /// The running voters that have their data on this disk, as with compose.
+    pub nodes: u64,
+}
+
+/// The facts about a node's disk that seldom change.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct DiskFacts {
+    /// Its size, if it is known.
+    pub(crate) bytes: Option<u64>,
+    /// See [`raftmq_platform::disk::identity`].
+    pub(crate) id: Option<u64>,
 }
 
 pub(crate) struct Health {
     group: Group,
     replica: Arc<Replica>,
     reserve: Reserve,
+    disk_id: Option<u64>,
     budget: Budget,
     age_max: Duration,
     /// 3 s by default: longer than a failover, and shorter than a CONNECT waits for its queue.
@@ -73,8 +87,8 @@ struct Reports {
     applied: VecDeque<(Moment, u64)>,
     /// Only on the leader: the spare bytes of each node.
     spare_bytes: BTreeMap<u64, (Moment, i64)>,
-    /// Only on the leader: the size of each disk, if it is known.
-    disk_bytes: BTreeMap<u64, Option<u64>>,
+    /// Only on the leader: the disk of each node.
+    disks: BTreeMap<u64, DiskFacts>,
     majority_spare_bytes: Option<i64>,
     /// When this node asked for that figure.
     asked_at: Option<Moment>,
@@ -101,6 +115,7 @@ impl Health {
             stall: (timing.answer() * 5 / 2).max(HEARTBEAT * 4),
             uncommitted_since: Mutex::default(),
             replica,
+            disk_id: reserve.disk_id(),
             reserve,
             budget,
             age_max: REPORT_AGE_MAX.max(timing.lease * 2),
@@ -210,16 +225,27 @@ impl Health {
         let reports = self.reports.lock();
         let recent = self.spare_bytes_of_voters(&reports);
         let margin = self.replica.streams.space().margin_bytes();
+        let facts_of = |node: &u64| reports.disks.get(node).copied().unwrap_or_default();
+        let nodes_on = |id| {
+            recent
+                .keys()
+                .filter(|it| facts_of(it).id == Some(id))
+                .count()
+        };
         let disks = recent.iter().map(|(node, spare_bytes)| Disk {
-            total_bytes: reports.disk_bytes.get(node).copied().flatten(),
+            total_bytes: facts_of(node).bytes,
+            reserved_bytes: margin.saturating_mul(SPILL_MARGINS + 1).unsigned_abs(),
+            nodes: facts_of(node).id.map_or(1, nodes_on) as u64,
             usable_bytes: spare_bytes.saturating_sub(margin.saturating_mul(SPILL_MARGINS)),
         });
         disks.filter(|_| recent.len() > self.voters() / 2).collect()
     }
 
-    /// The size of this node's disk, if it is known.
-    pub(crate) fn disk_bytes(&self) -> Option<u64> {
-        self.reserve.total_bytes()
+    pub(crate) fn disk(&self) -> DiskFacts {
+        DiskFacts {
+            bytes: self.reserve.total_bytes(),
+            id: self.disk_id,
+        }
     }
 
     pub(super) fn spill_shortfall_bytes(&self) -> u64 {
@@ -251,7 +277,7 @@ impl Health {
     pub(crate) fn report_to(
         &self,
         node_id: u64,
-        (spare_bytes, disk_bytes): (i64, Option<u64>),
+        (spare_bytes, disk): (i64, DiskFacts),
         shares: Option<MemoryShares>,
     ) -> QueuesReport {
         let (mut reports, now) = (self.reports.lock(), Moment::now());
@@ -265,7 +291,7 @@ impl Health {
             .shares
             .extend(shares.map(|shares| (node_id, (now, shares))));
         let smallest_shares = Some(self.memory_limits(&reports, now));
-        reports.disk_bytes.insert(node_id, disk_bytes);
+        reports.disks.insert(node_id, disk);
         let nodes = &mut reports.spare_bytes;
         nodes.insert(node_id, (now, spare_bytes));
         nodes.retain(|_, (at, _)| now.since(*at) <= self.age_max);

@@ -185,12 +185,14 @@ impl ServiceParts {
         );
         self.leases.heard(request.node_id, request.applied_index);
         let health = &self.queue_health;
+        let disk = crate::queue_log::health::DiskFacts {
+            bytes: request.disk_bytes,
+            id: request.disk_id,
+        };
         let queues = match granted {
-            Ok(_) => Some(health.report_to(
-                request.node_id,
-                (request.spare_bytes, request.disk_bytes),
-                request.shares,
-            )),
+            Ok(_) => {
+                Some(health.report_to(request.node_id, (request.spare_bytes, disk), request.shares))
+            }
             Err(_) => health.latest_report(),
         };
         let result = match granted {

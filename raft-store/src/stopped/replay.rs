@@ -162,6 +162,10 @@ pub(super) fn run(dir: &Path, identity: &Identity) -> Result<Replayed, StoppedEr
     latest.for_each(|segment| in_queues.note_time(segment.last_ms));
     let deliveries = queues.iter().flat_map(|(_, queue)| queue.after(0));
     deliveries.for_each(|delivery| in_queues.note_time(queues.message(delivery).at_ms));
+    for spill in queues.iter().filter_map(|(_, queue)| queue.spill()) {
+        let last = spill.tail_after(0).last();
+        in_queues.note_time(last.map_or(spill.front_ms(), |it| queues.message(it).at_ms));
+    }
     let table_end = in_table.end(dir, TABLE_GROUP)?;
     if in_table.last.is_none() {
         return Err(StoppedError::Unused(dir.to_owned()));

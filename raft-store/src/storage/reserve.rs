@@ -38,6 +38,11 @@ impl Reserve {
         Some(raftmq_platform::disk::total_bytes(&self.data_dir)).filter(|bytes| *bytes != u64::MAX)
     }
 
+    /// See [`raftmq_platform::disk::identity`].
+    pub(crate) fn disk_id(&self) -> Option<u64> {
+        raftmq_platform::disk::identity(&self.data_dir)
+    }
+
     fn free_bytes(&self) -> u64 {
         free_bytes(&self.data_dir)
     }

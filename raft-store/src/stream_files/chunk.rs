@@ -164,6 +164,15 @@ impl<B: Deref<Target = [u8]>> Chunk<B> {
         self.start.leads_to(wanted) && !self.end.leads_to(wanted)
     }
 
+    /// The entry that begins at this offset of the file, if the chunk has it.
+    pub(super) fn entry_at(&self, offset: u64) -> Option<Wanted> {
+        let begin = offset
+            .checked_sub(self.start.offset)
+            .filter(|it| *it < self.size())?;
+        let index = self.ends.partition_point(|end| u64::from(*end) <= begin);
+        Some(Wanted::Sequence(self.start.sequence + index as u64))
+    }
+
     /// All entries, as in the file.
     pub(super) fn encoded(&self) -> Cow<'_, [u8]> {
         match self.shared.is_empty() {

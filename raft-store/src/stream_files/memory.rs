@@ -3,7 +3,7 @@
 //! A message passes three stages: the open chunk of its stream, the backlog of the writer, and the written chunks.
 //! Readers find it in all three. So a message that is not in memory is in its file, unless that is damaged.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -31,7 +31,9 @@ pub(super) struct Memory {
     /// The exports that rely on `postponed`.
     pub(super) pins: Weak<()>,
     /// The streams whose readers have not been woken for the latest messages.
-    grown: Vec<Arc<Notify>>,
+    grown: Vec<StreamId>,
+    /// The streams that may have an open chunk. A terabyte of spills has 100,000 files, which no commit should visit.
+    open: BTreeSet<StreamId>,
     /// Sealed chunks that are not written, the oldest first.
     backlog: VecDeque<Arc<Chunk>>,
     /// The memory of `backlog`, and the entries of the open chunks.
@@ -170,6 +172,7 @@ impl Memory {
             postponed: None,
             pins: Weak::new(),
             grown: Vec::new(),
+            open: BTreeSet::new(),
             backlog: VecDeque::new(),
             backlog_bytes: 0,
             backlog_bytes_max: backlog_bytes_max.max(WRITE_BYTES),
@@ -216,7 +219,8 @@ impl Memory {
         }
         // The end of a spill always has an effect.
         let defined = self.streams.keys().copied();
-        let defined = defined.filter(|id| !id.is_spill() && !self.known.may_come(*id));
+        let defined = defined.take_while(|id| !id.is_spill());
+        let defined = defined.filter(|id| !self.known.may_come(*id));
         let ended = defined.filter(|id| queues.stream(*id).is_none());
         for id in ended.collect::<Vec<_>>() {
             self.drop_before(id, u64::MAX);
@@ -238,6 +242,37 @@ impl Memory {
 
     pub(super) fn segment(&self, key: SegmentKey) -> Option<&Segment> {
         self.streams.get(&key.stream)?.segment(key.first)
+    }
+
+    /// Where the entries from this offset of a segment on are. From memory they come up to `bytes`, and at least one.
+    pub(super) fn find_offset(
+        &self,
+        key: SegmentKey,
+        offset: u64,
+        bytes: u64,
+    ) -> Result<Place, StreamReadError> {
+        let stream = self.streams.get(&key.stream);
+        let found = stream.and_then(|it| Some((it, it.segment(key.first)?)));
+        let (stream, segment) = found.ok_or(StreamReadError::Ended)?;
+        let limits = ReadLimits {
+            messages: usize::MAX,
+            bytes: bytes as usize,
+        };
+        let sealed = stream.tail.partition_point(|it| it.end.offset <= offset);
+        let sealed = stream.tail.get(sealed);
+        if let Some((chunk, wanted)) = sealed.and_then(|it| Some((it, it.entry_at(offset)?))) {
+            return Ok(Place::Memory(chunk.slice(wanted, limits)));
+        }
+        let open = stream.open.as_ref();
+        if let Some((chunk, wanted)) = open.and_then(|it| Some((it, it.entry_at(offset)?))) {
+            return Ok(Place::Memory(chunk.copy(wanted, limits)));
+        }
+        let in_memory = sealed.map(|it| it.start).or(open.map(|it| it.start));
+        Ok(Place::File {
+            key,
+            bytes: in_memory.map_or(segment.bytes, |start| start.offset),
+            end: in_memory.map_or(segment.end(), |start| start.sequence),
+        })
     }
 
     /// Whether the segment is gone for good. One that is still to come is not.
@@ -316,6 +351,9 @@ impl Memory {
             false => stream.chunk_bytes.min(capacity_max).max(size as usize),
         };
         let new = || Chunk::new(key, start, Vec::with_capacity(capacity));
+        if stream.open.is_none() {
+            self.open.insert(key.stream);
+        }
         let open = stream.open.get_or_insert_with(new);
         match is_shared || open.has_shared() {
             true => open.share(user, message),
@@ -325,7 +363,7 @@ impl Memory {
         stream.next = entry.sequence + 1;
         self.backlog_bytes += size;
         if !std::mem::replace(&mut stream.has_grown, true) {
-            self.grown.push(Arc::clone(&stream.readers));
+            self.grown.push(key.stream);
         }
     }
 
@@ -353,7 +391,9 @@ impl Memory {
         }
         if before == u64::MAX {
             self.streams.remove(&id);
-            self.ended.push(id);
+            if self.known.may_come(id) {
+                self.ended.push(id);
+            }
         }
     }
 
@@ -388,10 +428,14 @@ impl Memory {
 
     /// The waiting places of the streams that have grown since the last call.
     pub(super) fn take_grown(&mut self) -> Vec<Arc<Notify>> {
-        self.streams
-            .values_mut()
-            .for_each(|it| it.has_grown = false);
-        std::mem::take(&mut self.grown)
+        let mut readers = Vec::with_capacity(self.grown.len());
+        for id in self.grown.drain(..) {
+            if let Some(stream) = self.streams.get_mut(&id) {
+                stream.has_grown = false;
+                readers.push(Arc::clone(&stream.readers));
+            }
+        }
+        readers
     }
 
     pub(super) fn job_for_writer(&mut self) -> Option<Job> {
@@ -416,8 +460,10 @@ impl Memory {
 
     /// Seals the open chunks, and returns the backlog without the chunks of dropped segments.
     pub(super) fn due_chunks(&mut self) -> Vec<Arc<Chunk>> {
-        for stream in self.streams.values_mut() {
-            self.backlog_bytes += stream.seal(&mut self.backlog);
+        for id in std::mem::take(&mut self.open) {
+            if let Some(stream) = self.streams.get_mut(&id) {
+                self.backlog_bytes += stream.seal(&mut self.backlog);
+            }
         }
         for chunk in std::mem::take(&mut self.backlog) {
             match self.has_dropped(chunk.key) {

@@ -1,6 +1,6 @@
 //! The messages of the streams on this node: one file for each segment, and the latest messages in memory.
 //!
-//! The [spills](crate::queues::Spill) of large queues have the same files, and count as streams here.
+//! The files of [spills](crate::queues::Spill) have the same format, and each counts as a stream here.
 //!
 //! The log of group 1 is the write-ahead log. So the files need a flush only before a snapshot, and a start cuts them
 //! back to the snapshot.
@@ -12,12 +12,14 @@
 //! | `writer`, `space` | the thread that writes, flushes and removes files; how much of the disk it may use |
 //! | `folder` | the names of the files; making the folder match a snapshot |
 //! | `reading`, `blocks`, `cache` | serving readers; verified reads of a file; their results and the sparse index |
+//! | `by_offset` | single entries of the files that spills share |
 //! | `damage`, `repair` | the segments that this node lacks; the interface for copying between nodes |
 //! | `resync` | the first intact message behind damage |
 //! | `pin` | keeps the files of spills for an export |
 //! | `offline` | the streams of a stopped node |
 
 mod blocks;
+mod by_offset;
 mod cache;
 mod capture;
 mod chunk;
@@ -47,6 +49,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, oneshot};
 
 pub(crate) use self::blocks::is_damage;
+pub use self::by_offset::SpillFiles;
 use self::cache::Cache;
 pub(crate) use self::capture::Capture;
 pub use self::chunk::{StoredEntry, UserName};
@@ -255,6 +258,11 @@ impl StreamFiles {
     /// Writes the backlog and ends the writer. Blocks.
     pub(crate) fn close(&self) {
         self.writer.close();
+    }
+
+    /// A reader of the files that the spills share, for a thread that may block.
+    pub fn spill_files(&self) -> SpillFiles<'_> {
+        SpillFiles::new(&self.shared.folder, &self.shared.memory)
     }
 
     /// The size and the free space of this node's disk.

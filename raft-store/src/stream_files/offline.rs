@@ -11,7 +11,7 @@ use super::cache::{self, Cache};
 use super::folder::{Folder, Sizes};
 use super::memory::{Memory, Place};
 use super::reading::{Reading, unavailable};
-use super::{Batch, Capture, ReadLimits, StreamReadError};
+use super::{Batch, Capture, ReadLimits, SpillFiles, StreamReadError};
 use crate::queues::{Effects, Queues};
 use crate::streams::StreamId;
 
@@ -96,6 +96,11 @@ impl OfflineStreams {
             };
             reading.add(&part)?;
         }
+    }
+
+    /// Like [`StreamFiles::spill_files`](super::StreamFiles::spill_files).
+    pub fn spill_files(&self) -> SpillFiles<'_> {
+        SpillFiles::new(&self.folder, &self.memory)
     }
 
     /// Durably adds the messages of the log to the files, so that a snapshot can replace the log. The directory stays

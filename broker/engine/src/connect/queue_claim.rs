@@ -36,6 +36,9 @@ use tokio::time::{Instant, timeout};
 /// How long a CONNECT waits for the queues. An election takes less.
 const QUEUE_CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long CONNACK waits for the first messages from the disk. A device may listen only briefly before it sleeps again.
+const LOAD_WAIT_MAX: Duration = Duration::from_millis(100);
+
 const NO_ANSWER: &str = "the queues of persistent sessions do not answer";
 
 /// How long a CONNECT waits for the leader to carry the will of the client's previous connection.
@@ -139,8 +142,31 @@ pub(super) async fn claim_queue(
         shard.records_applied()
     };
     match timeout(QUEUE_CLAIM_TIMEOUT, applied).await {
-        Ok(Ok(())) => Ok(None),
+        Ok(Ok(())) => {
+            if awaits_load(&engine, claim) {
+                let _ = Box::pin(timeout(LOAD_WAIT_MAX, await_load(&engine, claim))).await;
+            }
+            Ok(None)
+        }
         _ => Err(Refusal::try_again(NO_ANSWER)),
+    }
+}
+
+/// Whether the queue has deliveries, but none in its head.
+fn awaits_load(engine: &Engine, claim: Claim) -> bool {
+    let queues = engine.store.queues().read();
+    let queue = queues.served(claim);
+    queue.is_some_and(|queue| queue.spill().is_some() && queue.after(0).len() == 0)
+}
+
+async fn await_load(engine: &Engine, claim: Claim) {
+    let log = engine.store.queues();
+    loop {
+        let applied = log.applied_index();
+        if !awaits_load(engine, claim) {
+            return;
+        }
+        log.reached(applied + 1).await;
     }
 }
 
@@ -152,7 +178,7 @@ pub(super) async fn index_for_rest(engine: &Engine, request: &ConnectRequest) ->
         let table = engine.store.table().read();
         let session = table.session(&request.client_id);
         let queue = session.and_then(|session| queues.queue(session.id));
-        queue.is_some_and(|queue| queue.after(0).len() == 0)
+        queue.is_some_and(|queue| queue.after(0).len() == 0 && !queue.has_spill())
     };
     match may_rest {
         true => engine.store.queues().acknowledged_index().await,

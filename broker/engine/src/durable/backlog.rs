@@ -285,8 +285,8 @@ impl Page {
             }
             now_ms >= at_ms
         };
-        // A spill grows without giving the page a new version.
-        if queue.has_spill() {
+        // An own spill grows without giving the page a new version.
+        if queues.own_spill_of(queue).is_some() {
             has_come(now_ms + 1);
         }
         if let Some(session) = session {
@@ -408,12 +408,11 @@ impl Findings {
         (queue, queues): (&Queue, &Queues),
         has_come: &mut impl FnMut(u64) -> bool,
     ) {
-        let Some(first) = queue.after(0).next() else {
+        let Some(arrival_ms) = queues.oldest_ms(queue) else {
             return;
         };
         let (counts, found) = (queues.counts_of(queue), &mut self.so_far);
         let client_id = &*session.client_id;
-        let arrival_ms = queues.message(first).at_ms;
         keep_best(&mut self.oldest_ms, Less, client_id, arrival_ms);
         found.messages += counts.deliveries();
         let is_present = session.connected

@@ -15,6 +15,8 @@ pub struct Duties {
     pub(crate) hints: Mutex<Hints>,
     pub(crate) wake: Notify,
     pub chosen_ends: ChosenEnds,
+    /// The bytes of the spills that can give way, as the sweep has last found them. `None`: it has not looked yet.
+    pub(crate) evictable_spill_bytes: Mutex<Option<u64>>,
     /// See [`limits::await_room`].
     pub(super) room_awaited: tokio::sync::OnceCell<()>,
 }

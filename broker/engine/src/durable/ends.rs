@@ -3,7 +3,7 @@
 use super::walk::Walk;
 use raftmq_store::{
     Slice,
-    queues::{Claim, Queue, Queues, Record, Records, SessionId, Spill},
+    queues::{Claim, Queue, Queues, Record, Records, SessionId},
     table::{Epoch, Session, Table},
 };
 use std::{
@@ -78,7 +78,8 @@ impl Suspects {
                 Verdict::Needs(record) => {
                     records.push(&record);
                     // The end has no effect if a job enters a spill before it.
-                    if record == Record::Ended(session) && queues.spill_limits().is_some() {
+                    let may_spill = queues.uses_disk() || queues.own_spill_limits().is_some();
+                    if record == Record::Ended(session) && may_spill {
                         self.undecided.push((session, since));
                     }
                 }
@@ -122,7 +123,7 @@ fn judge(queues: &Queues, table: &Table, session: SessionId, waited: Duration) -
         return Verdict::Undecided;
     }
     // The jobs in a spill pass through the head, from where they go to the other members.
-    if record == Record::Ended(session) && queues.spill_of(queue).is_some_and(Spill::has_jobs) {
+    if record == Record::Ended(session) && queues.has_spilled_jobs(queue) {
         if queue.is_connected() {
             let (claim, sent_upto) = (Claim { session, epoch }, None);
             return Verdict::NeedsFirst(Record::Disconnected { claim, sent_upto });

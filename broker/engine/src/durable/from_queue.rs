@@ -2,6 +2,7 @@
 //!
 //! A connection reads only the deliveries that it sends at once. The rest stay in the queue, under its limit.
 
+use super::expiry::QueueTime;
 use crate::{
     access::reading::Readable,
     node::{
@@ -167,14 +168,11 @@ impl Reading<'_> {
         let queue = self.queue;
         self.session.inbound.restore_qos2(queue.fingerprints());
         self.cursor.has_more = true;
+        self.cursor.awaits_begun = queue.has_begun_on_disk();
         self.cursor.find_qos_0(queue, self.queues);
         for delivery in queue.after(0).take(queue.begun()) {
             self.cursor.read_upto = delivery.number;
-            let state = match delivery.stage {
-                Stage::Received => Some(InflightState::Released),
-                _ => self.unacknowledged(delivery),
-            };
-            if let Some(state) = state {
+            if let Some(state) = self.state_of_begun(delivery) {
                 self.session
                     .outbound
                     .restore(delivery.packet_id, delivery.number, state);
@@ -193,7 +191,10 @@ impl Reading<'_> {
 
     /// The state of a delivery that an earlier connection began. An expired message is resent only if it was certainly
     /// sent [MQTT-4.3.3-7], [MQTT-3.3.2-5]. Otherwise a QoS 2 identifier stays reserved, because the client may hold it.
-    fn unacknowledged(&mut self, delivery: &queues::Delivery) -> Option<InflightState> {
+    fn state_of_begun(&mut self, delivery: &queues::Delivery) -> Option<InflightState> {
+        if delivery.stage == Stage::Received {
+            return Some(InflightState::Released);
+        }
         let waiting = self.load(delivery)?;
         if !self.may_read(&waiting) {
             self.withhold(&waiting, delivery);
@@ -259,7 +260,25 @@ impl Reading<'_> {
         }
     }
 
+    /// Takes up the deliveries that an earlier connection began, and that were on disk when this one did.
+    #[cold]
+    fn resume_loaded(&mut self) {
+        let unread = self.queue.after(self.cursor.read_upto);
+        for delivery in unread.take_while(|delivery| delivery.stage != Stage::Waiting) {
+            self.cursor.read_upto = delivery.number;
+            if let Some(state) = self.state_of_begun(delivery) {
+                let ids = (delivery.packet_id, delivery.number);
+                let outbound = &mut self.session.outbound;
+                outbound.restore_late(ids, state, &mut self.connection.wire());
+            }
+        }
+        self.cursor.awaits_begun = self.queue.has_begun_on_disk();
+    }
+
     fn send(&mut self) {
+        if self.cursor.awaits_begun {
+            self.resume_loaded();
+        }
         self.session.outbound.repeat(
             &mut self.connection.wire(),
             self.now_ms,
@@ -375,10 +394,10 @@ impl Reading<'_> {
             return false;
         }
         let message = self.queues.message(delivery);
-        u128::from(self.now_ms.saturating_sub(message.at_ms)) >= limit.as_millis()
-            && crate::node::stored::publication_in(message).is_some_and(|publication| {
-                publication.expiry.is_none() && publication.origin != Origin::Retained
-            })
+        crate::node::stored::publication_in(message)
+            .filter(|publication| publication.expiry.is_none())
+            .and_then(|publication| QueueTime(limit).expiry_ms(message.at_ms, &publication))
+            .is_some_and(|expiry_ms| expiry_ms <= self.now_ms)
     }
 
     fn is_wanted(&mut self, waiting: &Waiting, delivery: &queues::Delivery) -> bool {

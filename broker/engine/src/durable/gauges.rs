@@ -3,7 +3,7 @@
 //! Every node has every queue, but only one counts it: the session's node, or the lowest node that is up.
 
 use crate::node::engine::Engine;
-use raftmq_store::queues::{Counts, Queues, Spill};
+use raftmq_store::queues::{Counts, OwnSpill, Queues};
 use raftmq_telemetry::counters::Stat;
 use std::sync::{Arc, Weak};
 
@@ -29,7 +29,7 @@ impl OfflineWatch {
             return;
         };
         let queues = engine.store.queues().read();
-        let spilled = queues.spills().iter().map(Spill::count).sum();
+        let spilled = queues.own_spills().iter().map(OwnSpill::count).sum();
         if std::mem::replace(&mut self.spilled, spilled) != spilled
             || self.counted != queues.offline_by_node()
         {

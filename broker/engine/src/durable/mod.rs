@@ -14,7 +14,9 @@
 //! | `limits`, `quotas` | the limits that records carry; the limit of each queue's user |
 //! | `duties` | hints for the leader's task, `runtime/leader_duties` |
 //! | `ends`, `chosen_ends` | finds queues whose session has ended, and tells an expiry from a wanted end |
-//! | `spill_loader`, `spill_limits` | large backlogs on disk: the leader loads them, and gives them their part of the disks |
+//! | `spill_loader`, `spill_sweep`, `spill_limits` | backlogs on disk: the leader loads them, frees their files, and gives them their part of the disks |
+//! | `own_spill_loader` | loads the backlogs of protocol version 18 |
+//! | `expiry` | when a queued message expires |
 //! | `inherited` | sessions whose queues are still being imported |
 //! | `purge` | empties a queue for an operator |
 //! | `backlog`, `gauges` | the longest and fullest queues, and their first losses; the messages of offline sessions |
@@ -33,6 +35,7 @@ pub(crate) mod broadcasts;
 mod chosen_ends;
 pub(crate) mod duties;
 pub(crate) mod ends;
+pub(crate) mod expiry;
 pub(crate) mod forwarding;
 mod from_queue;
 pub(crate) mod gauges;
@@ -41,6 +44,7 @@ pub mod inherited;
 pub(crate) mod limits;
 mod moved_replay;
 pub(crate) mod observer;
+pub(crate) mod own_spill_loader;
 pub(crate) mod parked;
 mod passed;
 pub(crate) mod purge;
@@ -48,4 +52,5 @@ pub(crate) mod quotas;
 mod replicate;
 pub(crate) mod spill_limits;
 pub(crate) mod spill_loader;
+pub(crate) mod spill_sweep;
 pub(crate) mod walk;

@@ -142,6 +142,9 @@ impl Effects for Observer {
     fn spilled(&mut self, queue: &Queue, message: &Message, options: Options<'_>) {
         if !queue.is_connected() {
             self.queued(queue, message, options);
+        } else if queue.spill().is_some_and(|spill| spill.count() == 1) {
+            // The leader may have to start its loader.
+            self.duties.wake();
         }
     }
 

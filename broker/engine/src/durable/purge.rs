@@ -3,7 +3,7 @@
 use crate::node::engine::Engine;
 use raftmq_store::{
     QueueLog, Urgency,
-    queues::{LAPSED_MAX, Queue, Record, Records, SessionId, SpillRecord},
+    queues::{LAPSED_MAX, OwnSpillRecord, Queue, Record, Records, SessionId, Spill, SpillRecord},
 };
 
 /// The most deliveries that one record removes, so that applying it takes a few milliseconds.
@@ -70,21 +70,24 @@ pub async fn purge(engine: &Engine, client_id: &str) -> Result<u64, PurgeError> 
     }
 }
 
-/// Returns the number of the messages that were on disk, without those that have reached the head meanwhile.
+/// Returns the number of the messages that were behind the head, without those that have reached the head meanwhile.
 async fn purge_spill(log: &QueueLog, session: SessionId) -> Result<u64, PurgeError> {
     let mut records = Records::default();
     let (count, last_number) = {
         let queues = log.read();
-        let queue = queues.queue(session);
-        let Some((queue, spill)) = queue.and_then(|queue| Some((queue, queues.spill_of(queue)?)))
-        else {
+        let Some(queue) = queues.queue(session).filter(|queue| queue.has_spill()) else {
             return Ok(0);
         };
-        records.push(&Record::Spill(SpillRecord::Purged {
-            spill: spill.id(),
-            before: spill.numbers().end,
-        }));
-        (spill.count(), queue.last_number())
+        if let Some(spill) = queue.spill().map(Spill::id) {
+            records.push(&Record::Spill(SpillRecord::Purged { session, spill }));
+        }
+        if let Some(own) = queues.own_spill_of(queue) {
+            records.push(&Record::OwnSpill(OwnSpillRecord::Purged {
+                spill: own.id(),
+                before: own.numbers().end,
+            }));
+        }
+        (queues.purgeable_spilled(queue), queue.last_number())
     };
     let applied = log.proposer().propose(records, Urgency::Awaited).await;
     applied.map_err(|_| PurgeError::Unavailable)?;

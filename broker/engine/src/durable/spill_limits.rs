@@ -1,20 +1,24 @@
 //! Gives the spills their part of the disks, and takes it back when the disks are nearly full. The leader does this.
 
 use raftmq_store::{
-    Disk,
-    queues::{DropPolicy, Queues, Record, Records, Spill, SpillLimits, SpillRecord},
+    Disk, QueueLog,
+    queues::{
+        DropPolicy, OwnSpill, OwnSpillRecord, Queues, Record, Records, SpillLimits, SpillRecord,
+    },
 };
 use raftmq_telemetry::log_limit::LogLimit;
 use std::time::{Duration, Instant};
 
-/// `auto` takes this part of a disk, because compose puts three nodes on one, and leaves as much of it free.
-const AUTO_PARTS: u64 = 5;
+/// `auto` leaves this part of a disk free, with the space that the streams and logs need.
+const AUTO_FREE_PARTS: u64 = 10;
+/// Nodes that share a disk each take this part of the rest, so that a replaced node and a backup fit.
+const SHARED_PARTS: u64 = 4;
 /// A fixed limit leaves this part of a disk free, beside the space that the streams need.
 const FREE_PARTS: u64 = 50;
 /// The free space changes all the time. A limit that differs by less than this part needs no record.
 const CHANGE_PARTS: u64 = 64;
 /// The time in which the nodes remove the files of one step, and report their free space again.
-const EVICTION_PAUSE: Duration = Duration::from_secs(2);
+pub(super) const EVICTION_PAUSE: Duration = Duration::from_secs(2);
 /// One step drops no further segment beyond this, so that an outdated report costs few messages.
 const EVICTED_BYTES_MAX: u64 = 512 << 20;
 
@@ -25,23 +29,30 @@ pub(crate) struct Offer<'a> {
     /// `mqtt.max_queued_disk`; `None` stands for `auto`.
     pub setting: Option<u64>,
     pub disks: &'a [Disk],
-    /// The memory of all queues. A smaller part of the disk would not be worth a spill.
+    /// The memory of all queues. With a disk below half of it, they would hold less than in memory alone.
     pub room_bytes: u64,
     /// See [`SpillLimits::memory_bytes`].
     pub memory_bytes: u64,
+    /// Whether all members know the spills that share their files.
+    pub may_share_files: bool,
 }
 
 impl Offer<'_> {
     /// The size of the spills that every disk can take. `None`: the disks are not known yet.
     fn bytes(&self, used_bytes: u64) -> Option<u64> {
         let of_disk = |disk: &Disk| {
-            let part = |parts| disk.total_bytes.map(|total| total / parts);
-            let (most, kept) = match self.setting {
-                None => (part(AUTO_PARTS).unwrap_or(u64::MAX), part(AUTO_PARTS)),
-                Some(bytes) => (bytes, part(FREE_PARTS)),
+            let total_bytes = disk.total_bytes.unwrap_or(0);
+            let kept_bytes = match self.setting {
+                None => (total_bytes / AUTO_FREE_PARTS).saturating_sub(disk.reserved_bytes),
+                Some(_) => total_bytes / FREE_PARTS,
             };
-            let available = used_bytes.saturating_add_signed(disk.usable_bytes);
-            available.saturating_sub(kept.unwrap_or(0)).min(most)
+            let all_bytes = (disk.nodes * used_bytes).saturating_add_signed(disk.usable_bytes);
+            let available = all_bytes.saturating_sub(kept_bytes);
+            match self.setting {
+                Some(bytes) => bytes.min(available / disk.nodes),
+                None if disk.nodes > 1 => available / SHARED_PARTS.max(disk.nodes + 1),
+                None => available,
+            }
         };
         self.disks.iter().map(of_disk).min()
     }
@@ -53,7 +64,7 @@ impl Offer<'_> {
         Some(SpillLimits {
             // Without its spill, a queue could have taken this much more memory, and as much disk for the snapshot.
             disk_bytes: (offered.max(self.room_bytes / 2)).max(kept.min(present.disk_bytes)),
-            may_begin: offered >= self.room_bytes,
+            may_begin: offered >= self.room_bytes / 2,
             memory_bytes: self.memory_bytes,
         })
     }
@@ -61,32 +72,46 @@ impl Offer<'_> {
 
 /// Appends new limits if the disks or the settings have changed.
 pub(crate) fn follow_disks(queues: &Queues, offer: &Offer<'_>, records: &mut Records) {
-    let present = queues.spill_limits().unwrap_or_default();
+    let present = queues.spill_limits().or(queues.own_spill_limits());
+    let present = present.unwrap_or_default();
+    let shares_files = offer.may_share_files || queues.spill_limits().is_some();
     let limits = offer.limits(present, queues.spilled_file_bytes());
     let differs = |limits: &SpillLimits| {
         let has_moved = limits.disk_bytes.abs_diff(present.disk_bytes)
             > present.disk_bytes / CHANGE_PARTS
             || limits.memory_bytes != present.memory_bytes;
-        let is_in_use = limits.may_begin || !queues.spills().is_empty();
-        limits.may_begin != present.may_begin || (is_in_use && has_moved)
+        let is_in_use = limits.may_begin || queues.has_spills();
+        limits.may_begin != present.may_begin
+            || (is_in_use && has_moved)
+            || (shares_files && queues.spill_limits().is_none())
     };
     if let Some(limits) = limits.filter(differs) {
-        records.push(&Record::Spill(SpillRecord::Limits(limits)));
+        records.push(&if shares_files {
+            Record::Spill(SpillRecord::Limits(limits))
+        } else {
+            Record::OwnSpill(OwnSpillRecord::Limits(limits))
+        });
     }
 }
 
-/// The spills that give way, each with the bytes of all its segments but the newest. A queue that refuses keeps its own.
-fn evictable(queues: &Queues) -> impl Iterator<Item = (&Spill, u64)> {
-    queues.spills().iter().filter_map(|spill| {
+/// The own spills that give way, each with the bytes of all its segments but the newest. A queue that refuses keeps its own.
+fn evictable(queues: &Queues) -> impl Iterator<Item = (&OwnSpill, u64)> {
+    queues.own_spills().iter().filter_map(|spill| {
         let policy = queues.queue(spill.session())?.limits().policy;
         let bytes = spill.file_bytes() - spill.segments().back()?.bytes;
         (policy != DropPolicy::Refuse).then_some((spill, bytes))
     })
 }
 
-/// The space that the spills can free for streams and logs.
-pub(crate) fn evictable_bytes(queues: &Queues) -> u64 {
+pub(super) fn evictable_own_bytes(queues: &Queues) -> u64 {
     evictable(queues).map(|(_, bytes)| bytes).sum()
+}
+
+/// The space that the spills of both kinds can free for streams and logs. `swept_bytes` is the finding of the sweep.
+pub(crate) fn evictable_bytes(queues: &Queues, swept_bytes: Option<u64>) -> u64 {
+    let own_bytes: u64 = queues.own_spills().iter().map(OwnSpill::file_bytes).sum();
+    let shared_bytes = queues.spilled_file_bytes() - own_bytes;
+    evictable_own_bytes(queues) + shared_bytes.min(swept_bytes.unwrap_or(u64::MAX))
 }
 
 /// The bytes that a majority of the disks lacks.
@@ -100,15 +125,43 @@ pub(crate) struct Shortage {
     pub droppable_bytes: u64,
 }
 
-/// Frees disk space in steps.
+impl Shortage {
+    /// `None`: the disks have enough space.
+    pub fn of(log: &QueueLog, droppable_bytes: impl FnOnce() -> u64) -> Option<Shortage> {
+        let of_spills = log.spill_shortfall_bytes();
+        (of_spills > 0).then(|| Shortage {
+            of_spills,
+            of_streams: log.stream_shortfall_bytes(),
+            droppable_bytes: droppable_bytes(),
+        })
+    }
+
+    /// The bytes that the spills give up in one step. If even with the streams they cannot end the shortage, something
+    /// else has filled the disks, and the spills stay.
+    pub fn bytes_to_evict(self, evictable_bytes: u64) -> Option<u64> {
+        let freeable = 1..=evictable_bytes + self.droppable_bytes;
+        let mut missing = [self.of_spills, self.of_streams].into_iter();
+        let missing_bytes = missing.find(|bytes| freeable.contains(bytes))?;
+        Some(missing_bytes.min(EVICTED_BYTES_MAX))
+    }
+}
+
+pub(super) fn warn_of_eviction() {
+    if EVICTED.admit(Instant::now()).is_some() {
+        tracing::warn!(
+            "disk space is short, so the largest backlogs drop their oldest messages; free some space"
+        );
+    }
+}
+
+/// Frees the disk space of own spills in steps.
 #[derive(Default)]
 pub(crate) struct Eviction {
     last_step_at: Option<Instant>,
 }
 
 impl Eviction {
-    /// Drops the oldest segments of the largest spills. If even with the streams they cannot end a shortage, something
-    /// else has filled the disks, and the spills stay.
+    /// Drops the oldest segments of the largest spills.
     pub fn step(
         &mut self,
         queues: &Queues,
@@ -119,15 +172,13 @@ impl Eviction {
         let has_paused = self
             .last_step_at
             .is_none_or(|at| now - at >= EVICTION_PAUSE);
-        let freeable = 1..=evictable_bytes(queues) + shortage.droppable_bytes;
-        let mut missing = [shortage.of_spills, shortage.of_streams].into_iter();
-        let Some(missing_bytes) = missing.find(|bytes| has_paused && freeable.contains(bytes))
-        else {
+        let missing_bytes = shortage.bytes_to_evict(evictable_bytes(queues, None));
+        let Some(missing_bytes) = missing_bytes.filter(|_| has_paused) else {
             return;
         };
         let mut all = Vec::from_iter(evictable(queues).map(|(spill, bytes)| (spill, bytes, 0)));
         let mut freed_bytes = 0;
-        while freed_bytes < missing_bytes.min(EVICTED_BYTES_MAX)
+        while freed_bytes < missing_bytes
             && let Some((spill, left @ 1.., dropped)) =
                 all.iter_mut().max_by_key(|(_, left, _)| *left)
         {
@@ -136,16 +187,13 @@ impl Eviction {
         }
         for (spill, _, dropped) in all.into_iter().filter(|(.., dropped)| *dropped > 0) {
             self.last_step_at = Some(now);
-            records.push(&Record::Spill(SpillRecord::Evicted {
+            records.push(&Record::OwnSpill(OwnSpillRecord::Evicted {
                 spill: spill.id(),
                 before: spill.segments()[dropped].first,
             }));
         }
-        if freed_bytes > 0 && EVICTED.admit(now).is_some() {
-            tracing::warn!(
-                freed_bytes,
-                "the disks are nearly full, so the largest backlogs drop their oldest messages; free some space"
-            );
+        if freed_bytes > 0 {
+            warn_of_eviction();
         }
     }
 }

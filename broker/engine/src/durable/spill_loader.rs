@@ -1,13 +1,14 @@
 //! Moves the deliveries of spills from this node's files into the heads of their queues. Only the leader does this, but
-//! each record counts once, so two leaders do no harm.
+//! each load counts once, so two leaders do no harm.
+//!
+//! A *round* takes the next queues that need a load, reads their files, and proposes one record for all of them.
 
+use super::expiry::{QueueTime, QueueTimes};
 use crate::node::engine::Engine;
 use futures::future::join_all;
-use raftmq_mqtt::publication::Publication;
 use raftmq_store::{
-    Batch, ReadLimits, StoredEntry, StreamFiles, StreamReadError, Urgency,
-    queues::{ImportedDelivery, Queues, Record, Records, Rights, Spill, SpillRecord},
-    streams::StreamId,
+    RecordsLost, StreamReadError, Urgency,
+    queues::{Loads, Portion, Queue, Queues, Record, Records, Rights, SessionId, SpillReader},
     table::Table,
 };
 use raftmq_telemetry::{clock::steady_ms, log_limit::LogLimit};
@@ -16,184 +17,199 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The loads of one round together. The messages of clients pass between two rounds.
-const ROUND_BYTES: u64 = 1 << 20;
+/// The loads of one round together. The log sends it in parts without waiting, so one round for each commit of 20 ms
+/// keeps up with live traffic.
+const ROUND_BYTES: u64 = 4 << 20;
+/// The queues that one round looks at, and those that it loads.
+const VISITS_MAX: usize = 4_096;
+const LOADS_MAX: usize = 512;
+/// So many reads wait for a cold disk at a time.
+const PARALLEL_READS: usize = 16;
+/// A thread of its own is worth so many loads.
+const LOADS_PER_THREAD_MIN: usize = 4;
 /// The longest wait for a commit. A file can also become readable without one, by its repair.
 const PAUSE: Duration = Duration::from_millis(200);
+/// After a pass that has found no work, the pause for each queue: about five times its visit.
+const PAUSE_PER_VISIT: Duration = Duration::from_micros(1);
+/// While heads that cannot be written fill the memory, so many empty heads at a time still get one delivery. Otherwise
+/// stalled clients would stop all others.
+const SCARCE_LOADS_MAX: usize = 16;
+/// A client that has not taken that delivery after this time leaves its turn to another.
+const SCARCE_TURN_MS: u64 = 10_000;
 
 static UNREADABLE: LogLimit = LogLimit::new(1);
 
 /// The next part of one spill.
-struct Load {
-    spill: StreamId,
-    from: u64,
-    bytes: u64,
+pub(super) struct Wanted {
+    pub reader: SpillReader,
+    pub portion: Portion,
+    pub queue_time: QueueTime,
+}
+
+/// Chooses the loads of each round. The queues take turns, by ascending session.
+#[derive(Default)]
+struct Planner {
+    /// The last session that the present pass has visited. `None`: no pass runs.
+    last: Option<SessionId>,
+    visits: u32,
+    /// The sessions that have got a load while memory was scarce, each with the end of its turn.
+    scarce: Vec<(SessionId, u64)>,
     has_jobs: bool,
+}
+
+pub(super) fn rights_of(queue: &Queue, table: &Table) -> Rights {
+    let client_id = queue.client_id();
+    if table.suspension_of(client_id).is_some()
+        && table.subscriptions_of(client_id).next().is_none()
+    {
+        Rights::Suspended
+    } else {
+        Rights::Some
+    }
+}
+
+impl Planner {
+    fn plan(
+        &mut self,
+        (queues, table): (&Queues, &Table),
+        times: &QueueTimes,
+        now_ms: u64,
+    ) -> Vec<Wanted> {
+        let has_unsent = |queue: &Queue| queue.after(0).len() > queue.fed().count;
+        self.scarce.retain(|(session, end_ms)| {
+            now_ms < *end_ms && queues.queue(*session).is_some_and(has_unsent)
+        });
+        let is_scarce = queues.memory_for_loads() == 0;
+        let mut left_bytes = queues.memory_for_loads().min(ROUND_BYTES);
+        let mut all = Vec::new();
+        let readers = queues.spill_readers(self.last.take().unwrap_or_default());
+        for (visited, (session, queue)) in readers.enumerate() {
+            self.visits += 1;
+            if let Some((reader, mut portion)) = queues.wanted_load(queue, rights_of(queue, table))
+            {
+                if let Portion::Deliveries(bytes) = &mut portion {
+                    if is_scarce {
+                        // A job that nobody takes must not use up a turn, but those of an ended session must move.
+                        let known = table.session(queue.client_id());
+                        let is_awaited =
+                            queue.is_connected() || known.is_none_or(|it| it.id != session);
+                        let is_starved = !has_unsent(queue) || !queue.is_connected();
+                        if !is_awaited || !is_starved || self.scarce.len() >= SCARCE_LOADS_MAX {
+                            continue;
+                        }
+                        self.scarce.push((session, now_ms + SCARCE_TURN_MS));
+                    }
+                    *bytes = (*bytes).min(left_bytes).max(1);
+                    left_bytes = left_bytes.saturating_sub((*bytes).min(queues.bytes_of(queue)));
+                    self.has_jobs |= queues.has_spilled_jobs(queue);
+                }
+                all.push(Wanted {
+                    reader,
+                    portion,
+                    queue_time: times.of_client(queue.client_id(), table),
+                });
+            }
+            if (left_bytes == 0 && !is_scarce) || visited >= VISITS_MAX || all.len() >= LOADS_MAX {
+                self.last = Some(session);
+                break;
+            }
+        }
+        all
+    }
 }
 
 /// Runs while this node leads and there is a spill.
 pub(crate) async fn run(engine: Arc<Engine>) {
     let log = engine.store.queues();
-    while log.leads() && engine.lease.is_held() && !log.read().spills().is_empty() {
-        let applied = log.applied_index();
-        let loads = wanted(&log.read(), &engine.store.table().read());
-        let mut records = Records::default();
-        let reads = loads.iter().map(|load| read(log.streams(), load));
-        for (load, read) in loads.iter().zip(join_all(reads).await) {
-            match read {
-                Ok(batch) => push_loaded(load, &batch, steady_ms(), &mut records),
-                Err(StreamReadError::Ended) => {}
-                Err(error) if UNREADABLE.admit(Instant::now()).is_some() => {
-                    tracing::warn!(%error, "a backlog on disk waits for the repair of its file");
-                }
-                Err(_) => {}
-            }
+    let times = QueueTimes::of(&engine);
+    let mut planner = Planner::default();
+    // The index at which the present pass began, as long as it has loaded nothing.
+    let mut idle_since = None;
+    while log.leads() && engine.lease.is_held() && log.read().has_spills() {
+        if planner.last.is_none() {
+            planner.visits = 0;
+            idle_since = Some(log.applied_index());
         }
-        if records.is_empty() {
-            let _ = tokio::time::timeout(PAUSE, log.reached(applied + 1)).await;
-        } else if (log.proposer().propose(records, Urgency::Awaited).await).is_err() {
-            return;
-        } else if loads.iter().any(|load| load.has_jobs) {
+        let wanted = planner.plan(
+            (&log.read(), &engine.store.table().read()),
+            &times,
+            steady_ms(),
+        );
+        match load(&engine, wanted).await {
+            Err(RecordsLost) => return,
+            Ok(Round::Loaded) => idle_since = None,
+            Ok(Round::Unreadable) => tokio::time::sleep(PAUSE).await,
+            Ok(Round::Empty) => tokio::task::yield_now().await,
+        }
+        if std::mem::take(&mut planner.has_jobs) {
             engine.queue_duties.note_loaded_jobs();
         }
-    }
-}
-
-async fn read(files: &StreamFiles, load: &Load) -> Result<Batch, StreamReadError> {
-    let read_bytes = |bytes: u64| {
-        let limits = ReadLimits {
-            messages: usize::MAX,
-            bytes: bytes as usize,
-        };
-        files.read(load.spill, load.from, limits)
-    };
-    let now_ms = steady_ms();
-    read_past_expired(load.bytes, read_bytes, |entry| has_expired(entry, now_ms)).await
-}
-
-/// Expired messages take no place in the head, so many of them pass in one load. The reads grow in steps, because all
-/// loads of a round wait for the longest, and a single expired message is common.
-async fn read_past_expired<F: Future<Output = Result<Batch, StreamReadError>>>(
-    wanted_bytes: u64,
-    read: impl Fn(u64) -> F,
-    has_expired: impl Fn(&StoredEntry) -> bool,
-) -> Result<Batch, StreamReadError> {
-    let mut bytes = wanted_bytes;
-    loop {
-        let mut batch = read(bytes).await?;
-        match batch.entries.iter().position(|entry| !has_expired(entry)) {
-            None if !batch.at_end && bytes < ROUND_BYTES => {
-                bytes = (2 * bytes + 1).min(ROUND_BYTES)
+        if let Some(applied) = idle_since.filter(|_| planner.last.is_none()) {
+            if planner.visits as usize > VISITS_MAX {
+                tokio::time::sleep(PAUSE_PER_VISIT * planner.visits).await;
             }
-            Some(live) if bytes > wanted_bytes => {
-                batch.next = batch.entries[live].sequence;
-                batch.entries.truncate(live);
-                return Ok(batch);
-            }
-            _ => return Ok(batch),
+            let _ = tokio::time::timeout(PAUSE, log.reached(applied + 1)).await;
         }
     }
 }
 
-fn wanted(queues: &Queues, table: &Table) -> Vec<Load> {
-    let load = |spill: &Spill| {
-        let client_id = queues.queue(spill.session())?.client_id();
-        let is_suspended = table.suspension_of(client_id).is_some()
-            && table.subscriptions_of(client_id).next().is_none();
-        let rights = if is_suspended {
-            Rights::Suspended
-        } else {
-            Rights::Some
-        };
-        Some(Load {
-            spill: spill.id(),
-            from: spill.numbers().start,
-            bytes: queues.wanted_load(spill, rights)?,
-            has_jobs: spill.has_jobs(),
-        })
-    };
-    let mut loads = Vec::from_iter(queues.spills().iter().filter_map(load));
-    let part_bytes = ROUND_BYTES / loads.len().max(1) as u64;
-    for load in &mut loads {
-        load.bytes = load.bytes.min(part_bytes);
-    }
-    loads
+/// The result of [`load`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Round {
+    Loaded,
+    Empty,
+    /// Nothing is loaded, and a file awaits its repair.
+    Unreadable,
 }
 
-/// A gap is a part that no member has intact. If the spill has dropped it instead, the record does not count.
-fn push_loaded(load: &Load, batch: &Batch, now_ms: u64, records: &mut Records) {
-    if batch.next == load.from {
-        return;
+/// Reads these parts, and waits until their record is applied.
+pub(super) async fn load(engine: &Engine, mut all: Vec<Wanted>) -> Result<Round, RecordsLost> {
+    let log = engine.store.queues();
+    let per_thread = all.len().div_ceil(PARALLEL_READS).max(LOADS_PER_THREAD_MIN);
+    let mut reads = Vec::new();
+    while !all.is_empty() {
+        let part = all.split_off(all.len().saturating_sub(per_thread));
+        let streams = log.streams().clone();
+        let now_ms = steady_ms();
+        reads.push(raftmq_platform::spawn_blocking(move || {
+            let mut files = streams.spill_files();
+            let read = |mut wanted: Wanted| {
+                let has_expired = |at_ms, frame: &[u8]| {
+                    let expiry_ms = wanted.queue_time.expiry_of_frame(at_ms, frame);
+                    expiry_ms.is_some_and(|expiry_ms| expiry_ms <= now_ms)
+                };
+                wanted.reader.load(wanted.portion, &mut files, &has_expired)
+            };
+            Vec::from_iter(part.into_iter().map(read))
+        }));
     }
-    let (mut deliveries, mut expired) = (Vec::new(), 0);
-    for entry in &batch.entries {
-        if has_expired(entry, now_ms) {
-            expired += 1;
-        } else {
-            // An entry with another label counts as damaged.
-            let _ = ImportedDelivery::append_spilled(
-                &entry.user,
-                entry.at_ms,
-                &entry.frame,
-                &mut deliveries,
-            );
+    let mut loads = Loads::default();
+    let mut round = Round::Empty;
+    for part in join_all(reads).await {
+        // A thread fails only while the node stops.
+        for read in part.map_err(|_| RecordsLost)? {
+            match read {
+                Ok(load) => loads.push(&load),
+                Err(StreamReadError::Ended) => {}
+                Err(error) => {
+                    round = Round::Unreadable;
+                    warn_unreadable(&error);
+                }
+            }
         }
     }
-    records.push(&Record::Spill(SpillRecord::Loaded {
-        spill: load.spill,
-        from: load.from,
-        next: batch.next,
-        expired,
-        deliveries: &deliveries,
-    }));
+    let Some(record) = loads.record() else {
+        return Ok(round);
+    };
+    let mut records = Records::default();
+    records.push(&Record::Spill(record));
+    drop(loads);
+    log.proposer().propose(records, Urgency::Awaited).await?;
+    Ok(Round::Loaded)
 }
 
-fn has_expired(entry: &StoredEntry, now_ms: u64) -> bool {
-    let parsed = Publication::parse(&entry.frame).ok();
-    let expiry = parsed.and_then(|(publication, _)| publication.expiry);
-    expiry.is_some_and(|expiry| expiry.remaining_seconds(now_ms).is_none())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use futures::FutureExt;
-    use std::{cell::Cell, future::ready};
-
-    const ENTRY_BYTES: u64 = 100;
-
-    /// Loads one message's bytes from an endless spill whose first messages have expired. Returns how many messages
-    /// the load has, and how many the longest read had.
-    fn load_behind(expired: u64) -> (u64, u64) {
-        let longest = Cell::new(0);
-        let read = |bytes: u64| {
-            let count = bytes / ENTRY_BYTES;
-            longest.set(longest.get().max(count));
-            let entries = (1..=count).map(|sequence| StoredEntry {
-                sequence,
-                at_ms: 0,
-                written_ms: 0,
-                user: Default::default(),
-                frame: Default::default(),
-            });
-            ready(Ok(Batch {
-                entries: entries.collect(),
-                next: count + 1,
-                ..Batch::default()
-            }))
-        };
-        let loading = read_past_expired(ENTRY_BYTES, read, |entry| entry.sequence <= expired);
-        let batch = loading.now_or_never().expect("no wait").expect("a batch");
-        assert_eq!(batch.next, batch.entries.len() as u64 + 1);
-        (batch.next - 1, longest.get())
-    }
-
-    #[test]
-    fn a_load_reads_little_more_than_the_expired_messages() {
-        assert_eq!(load_behind(0), (1, 1));
-        assert_eq!(load_behind(1), (1, 2));
-        assert_eq!(load_behind(50), (50, 64));
-        let round = ROUND_BYTES / ENTRY_BYTES;
-        assert_eq!(load_behind(u64::MAX), (round, round));
+pub(super) fn warn_unreadable(error: &StreamReadError) {
+    if UNREADABLE.admit(Instant::now()).is_some() {
+        tracing::warn!(%error, "a backlog on disk waits for the repair of its file");
     }
 }

@@ -12,12 +12,12 @@ use super::{
 use crate::{
     access::members::MemberRules,
     durable::{
+        expiry::QueueTimes,
         idle::{PageValidity, Revision, Validity},
         walk::Walk,
     },
     node::stored::publication_in,
 };
-use raftmq_mqtt::publication::Publication;
 use raftmq_store::{
     Slice,
     queues::{Claim, Queue, Queues, Record, Records, SessionId},
@@ -56,6 +56,7 @@ pub(crate) struct StaleSearch {
     next_pass_ms: u64,
     /// Whether the next pass begins without a pause, because a spill has refilled a queue with jobs.
     pub is_hurried: bool,
+    pub times: QueueTimes,
     /// When `given` was last cleared. Hurried passes share it, so an ordinary member gets no more jobs through them.
     given_since_ms: u64,
     validity: Validity,
@@ -123,6 +124,7 @@ impl StaleSearch {
             table,
             heirs: Heirs::new(queues, table, members, now_ms, rules.ordinary_places),
             rules,
+            times: &self.times,
             now_ms,
             slice: Slice::default(),
             given: &mut self.given,
@@ -171,12 +173,6 @@ impl StaleSearch {
     }
 }
 
-/// When a message expires, Unix milliseconds.
-fn expiry_ms_of(publication: &Publication<'_>) -> Option<u64> {
-    let expiry = publication.expiry?;
-    Some(expiry.received_at_ms + 1_000 * u64::from(expiry.seconds))
-}
-
 fn places_after((jobs, bytes): (usize, usize), rules: Rules) -> usize {
     match bytes < ORDINARY_PASS_BYTES {
         true => rules.ordinary_places.saturating_sub(jobs),
@@ -189,6 +185,7 @@ struct Round<'s, 'r> {
     table: &'s Table,
     heirs: Heirs<'s>,
     rules: Rules,
+    times: &'r QueueTimes,
     now_ms: u64,
     slice: Slice,
     given: &'r mut FxHashMap<SessionId, (usize, usize)>,
@@ -223,6 +220,7 @@ impl<'s> Round<'s, '_> {
         if queue.is_connected() || queue.counts().deliveries() > SHORT_DELIVERIES {
             return None;
         }
+        let queue_time = self.times.of_client(queue.client_id(), self.table);
         let mut has_expired = false;
         for delivery in queue.after(0) {
             if !delivery.options().group.is_empty() {
@@ -230,9 +228,11 @@ impl<'s> Round<'s, '_> {
             }
             self.slice.spend(1);
             // `read` reports a damaged message, but here that would repeat in each pass.
-            let parsed = Publication::parse(&self.queues.message(delivery).frame).ok();
-            let expiry_ms = parsed.and_then(|(publication, _)| expiry_ms_of(&publication));
-            match expiry_ms {
+            let message = self.queues.message(delivery);
+            match queue_time
+                .of(delivery)
+                .expiry_of_frame(message.at_ms, &message.frame)
+            {
                 Some(expiry_ms) if expiry_ms <= self.now_ms => has_expired = true,
                 Some(expiry_ms) => self.end_by(expiry_ms),
                 None => {}
@@ -325,6 +325,7 @@ impl<'s> Round<'s, '_> {
 
     fn read(&mut self, claim: Claim, queue: &'s Queue, notes: &mut Notes, worst: Option<Fitness>) {
         let (mut expired, mut moves) = (Vec::new(), Vec::new());
+        let queue_time = self.times.of_client(queue.client_id(), self.table);
         let mut unsent = queue.unsent(notes.read_upto + 1..=u64::MAX).peekable();
         while let Some((_, delivery)) = unsent.next_if(|_| self.slice.admit(1)) {
             notes.read_upto = delivery.number;
@@ -332,7 +333,9 @@ impl<'s> Round<'s, '_> {
             let Some(publication) = publication_in(message) else {
                 continue;
             };
-            let expiry_ms = expiry_ms_of(&publication);
+            let expiry_ms = queue_time
+                .of(delivery)
+                .expiry_ms(message.at_ms, &publication);
             if expiry_ms.is_some_and(|expiry_ms| expiry_ms <= self.now_ms) {
                 expired.push(delivery.number.to_le_bytes());
                 continue;

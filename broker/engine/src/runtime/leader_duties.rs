@@ -6,13 +6,15 @@ use crate::{
     durable::{
         broadcasts,
         ends::Suspects,
+        expiry::QueueTimes,
         forwarding,
         idle::Revision,
         limits::room,
         observer::Observer,
+        own_spill_loader,
         quotas::QuotaReview,
         spill_limits::{self, Eviction, Offer, Shortage},
-        spill_loader,
+        spill_loader, spill_sweep,
     },
     jobs::{
         heirs::ordinary_places,
@@ -27,7 +29,7 @@ use crate::{
     },
 };
 use raftmq_platform::clock::until_tick;
-use raftmq_proto::v1;
+use raftmq_proto::{v1, versions::WITH_SHARED_SPILLS};
 use raftmq_store::{
     RecordsLost, Urgency,
     queues::{Queues, Record, Records, Room},
@@ -61,12 +63,38 @@ struct Work {
     room_set_at: Option<Instant>,
     freeing: Freeing,
     eviction: Eviction,
-    /// Ends by itself when no spill is left, or this node no longer leads.
-    loader: Option<JoinHandle<()>>,
     holders: Holders,
     readers: ReaderReview,
     /// Whether this leader has proposed its own salt. Its data directory may be a copy.
     has_salted: bool,
+}
+
+/// The tasks for the spills. Each ends by itself when no spill is left, or this node no longer leads.
+#[derive(Default)]
+struct SpillTasks {
+    loader: Option<JoinHandle<()>>,
+    sweep: Option<JoinHandle<()>>,
+    own_loader: Option<JoinHandle<()>>,
+}
+
+impl SpillTasks {
+    fn start_missing(&mut self, engine: &Arc<Engine>) {
+        let is_missing =
+            |task: &Option<JoinHandle<()>>| task.as_ref().is_none_or(JoinHandle::is_finished);
+        let queues = engine.store.queues().read();
+        if !queues.own_spills().is_empty() && is_missing(&self.own_loader) {
+            self.own_loader = Some(tokio::spawn(own_spill_loader::run(engine.clone())));
+        }
+        if queues.spill_limits().is_none() || !queues.has_spills() {
+            return;
+        }
+        if is_missing(&self.loader) {
+            self.loader = Some(tokio::spawn(spill_loader::run(engine.clone())));
+        }
+        if is_missing(&self.sweep) {
+            self.sweep = Some(tokio::spawn(spill_sweep::run(engine.clone())));
+        }
+    }
 }
 
 impl Work {
@@ -91,7 +119,9 @@ impl Work {
         }
         limits::enforce(queues, table, steady_ms(), records);
         // Spills give way first.
-        let missing_bytes = missing_bytes.saturating_sub(spill_limits::evictable_bytes(queues));
+        let swept_bytes = *engine.queue_duties.evictable_spill_bytes.lock();
+        let evictable_bytes = spill_limits::evictable_bytes(queues, swept_bytes);
+        let missing_bytes = missing_bytes.saturating_sub(evictable_bytes);
         self.freeing.step(queues, missing_bytes, now, records);
         self.holders.check(queues, table, now, records);
         self.readers.advance(queues, table, now, records);
@@ -99,25 +129,17 @@ impl Work {
 
     fn tend_spills(
         &mut self,
-        engine: &Arc<Engine>,
+        engine: &Engine,
         queues: &Queues,
         offer: &Offer<'_>,
         records: &mut Records,
     ) {
         spill_limits::follow_disks(queues, offer, records);
-        if queues.spills().is_empty() {
+        if queues.own_spills().is_empty() {
             return;
         }
-        if self.loader.as_ref().is_none_or(JoinHandle::is_finished) {
-            self.loader = Some(tokio::spawn(spill_loader::run(engine.clone())));
-        }
-        let log = engine.store.queues();
-        if let of_spills @ 1.. = log.spill_shortfall_bytes() {
-            let shortage = Shortage {
-                of_spills,
-                of_streams: log.stream_shortfall_bytes(),
-                droppable_bytes: limits::droppable_bytes(queues),
-            };
+        let droppable_bytes = || limits::droppable_bytes(queues);
+        if let Some(shortage) = Shortage::of(engine.store.queues(), droppable_bytes) {
             self.eviction
                 .step(queues, shortage, Instant::now(), records);
         }
@@ -129,6 +151,7 @@ impl Work {
             .is_none_or(|at| at.elapsed() >= SHEDDING_PAUSE);
         if queues.room() != Some(room)
             || queues.must_evict()
+            || queues.wants_write_out()
             || (has_paused && queues.is_beyond_mark())
         {
             self.room_set_at = Some(Instant::now());
@@ -152,6 +175,7 @@ pub(super) async fn run(engine: Arc<Engine>) {
     let duties = &engine.queue_duties;
     // `None` while this node is not on duty.
     let mut on_duty: Option<Work> = None;
+    let mut spill_tasks = SpillTasks::default();
     let mut revision = Revision::default();
     while !*engine.ended.borrow() {
         let earlier = std::mem::replace(&mut revision, Revision::of(&engine));
@@ -169,6 +193,7 @@ pub(super) async fn run(engine: Arc<Engine>) {
         if !engine.store.queues().leads() || !engine.lease.is_held() {
             continue;
         }
+        spill_tasks.start_missing(&engine);
         let examines_all = hints.all || earlier.is_none();
         let mut work = earlier.unwrap_or_default();
         work.suspects.needs_walk |= examines_all;
@@ -211,6 +236,7 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
                     .queues()
                     .spill_memory_bytes
                     .unwrap_or(room.bytes),
+                may_share_files: table.protocol_in_use() >= WITH_SHARED_SPILLS,
             };
             work.tend_spills(engine, &queues, &offer, &mut records);
         }
@@ -221,6 +247,7 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
         let uncaptured = forwarding::carry(&queues, &table, &mut records);
         let members = MemberRules::new(engine, &table);
         let unwanted = orphans::hand_on(&queues, &table, &members, &mut records);
+        work.search.times = QueueTimes::of(engine);
         // After the orphans, because they would be dropped if a move took their places.
         if let Some(rules) = room.map(|room| search_rules(engine, room))
             && work.search.round(

@@ -20,13 +20,15 @@ use raftmq_mqtt::{
 };
 use raftmq_store::{
     Urgency,
-    queues::{Claim, Queue, Queues, Record, Spill},
+    queues::{Claim, Queue, Queues, Record},
 };
 use std::cell::Cell;
 
 /// The shard's state of a persistent session. Each claim gets a new one.
 pub(crate) struct Cursor {
     pub claim: Claim,
+    /// Whether deliveries that an earlier connection began have yet to come from the disk.
+    pub awaits_begun: bool,
     /// With `Memory`, no packet waits for a record.
     pub durability: Durability,
     /// The number of the last delivery that the connection has read.
@@ -62,6 +64,7 @@ impl Cursor {
             withheld_in: 0,
             has_completed_any: Cell::new(false),
             done_urgency: Urgency::Lazy,
+            awaits_begun: false,
             reserved: None,
             pending_claim: None,
         })
@@ -69,7 +72,7 @@ impl Cursor {
 
     /// Notes how far the QoS 0 deliveries reach. Those in a spill have no numbers yet.
     pub(crate) fn find_qos_0(&mut self, queue: &Queue, queues: &Queues) {
-        self.qos_0_upto = match queues.spill_of(queue).is_some_and(Spill::has_qos_0) {
+        self.qos_0_upto = match queues.has_spilled_qos_0(queue) {
             true => u64::MAX,
             false => queue.last_qos_0().unwrap_or(0),
         };
@@ -255,6 +258,12 @@ impl SessionEntry {
         }
         let connection = self.connection.as_deref_mut()?;
         connection.end_silence();
+        // PUBREL would free an identifier whose PUBLISH comes again once it is loaded. The client then repeats PUBREC.
+        let is_unknown =
+            || !(self.session.outbound.packet_ids_in_flight()).any(|id| id == packet_id);
+        if self.cursor.as_ref().is_some_and(|it| it.awaits_begun) && is_unknown() {
+            return None;
+        }
         OutputHold::around(connection, records, |connection, records, hold| {
             let acked = self
                 .session

@@ -24,6 +24,24 @@ impl Outbound {
             .push_back(Inflight::new(packet_id, number, state));
     }
 
+    /// Like [`Outbound::restore`], after [`Outbound::resume`]: the queue had the delivery on disk. [`Outbound::repeat`]
+    /// sends its PUBLISH.
+    pub fn restore_late(
+        &mut self,
+        (packet_id, number): (u16, u64),
+        state: InflightState,
+        wire: &mut Wire<'_>,
+    ) {
+        let mut delivery = Inflight::new(packet_id, number, state);
+        delivery.awaits_repeat = !matches!(delivery.state, InflightState::Released);
+        if delivery.awaits_repeat {
+            self.unrepeated += 1;
+        } else {
+            wire.pubrel(packet_id, ReasonCode::Success);
+        }
+        self.inflight.push_back(delivery);
+    }
+
     /// Sends PUBREL for a [forgone](Pumped::Forgone) delivery, which then waits for PUBCOMP.
     pub fn release(&mut self, packet_id: u16, number: u64, wire: &mut Wire<'_>) {
         let at = self

@@ -21,7 +21,7 @@ const MAGIC: [u8; 8] = *b"RAFTMQBK";
 const FORMAT_VERSION: u32 = 5;
 // The file contains frames, imported deliveries and entries of streams. A change of one of these layouts needs a new
 // format, and a reader for this one. All formats of the queues have the same deliveries.
-const _: () = assert!(FRAME_VERSION == 6 && QUEUES_FORMAT == 11 && STREAM_SEGMENT_FORMAT == 1);
+const _: () = assert!(FRAME_VERSION == 6 && QUEUES_FORMAT == 12 && STREAM_SEGMENT_FORMAT == 1);
 /// The size of a backup without items, in all formats. cluster.sh relies on it.
 const EMPTY_BYTES: usize = 20;
 const ITEM_BYTES_MAX: usize = 280 << 20;

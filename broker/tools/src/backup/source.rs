@@ -9,8 +9,8 @@ use raftmq_api::BackupExtent;
 use raftmq_connector_api::exported_url;
 use raftmq_proto::v1::{self, backup_item::Kind, backup_stream::Part};
 use raftmq_store::{
-    Batch, ReadLimits, StoredEntry, StreamReadError,
-    queues::{Queues, Spill, SpilledParts},
+    Batch, ReadLimits, SpillFiles, StoredEntry, StreamReadError,
+    queues::{FileEntry, Queues, ReadEntry, SessionId, SpilledParts},
     streams::{Entry, StreamId, connector_of},
     table::Frozen,
 };
@@ -36,10 +36,37 @@ pub struct Source<'a> {
     pub queues: &'a Queues,
     /// Reads the messages of streams.
     pub read_stream: ReadStream<'a>,
+    /// Makes a reader of the backlogs on disk.
+    pub spill_files: &'a dyn Fn() -> SpillFiles<'a>,
     /// Without messages, a backup still has those that wait in the own streams of connectors, as it has the queues.
     pub extent: BackupExtent,
     /// The steady time of the export.
     pub now_ms: u64,
+}
+
+/// Reads the backlogs on disk for an export. It leaves out only the messages that no node has intact.
+struct Reading<'a>(SpillFiles<'a>);
+
+impl ReadEntry for Reading<'_> {
+    type Error = io::Error;
+
+    fn entry_at(
+        &mut self,
+        file: StreamId,
+        offset: u64,
+        until: u64,
+    ) -> io::Result<Option<FileEntry>> {
+        self.0.entry_at(file, offset, until).map_err(|error| {
+            io::Error::other(match error {
+                StreamReadError::Ended => {
+                    "a backlog on disk: this node has removed a file, because its disk is \
+                    nearly full, or it fell behind the others"
+                        .to_owned()
+                }
+                StreamReadError::Unavailable(_) => format!("a backlog on disk: {error}"),
+            })
+        })
+    }
 }
 
 impl Source<'_> {
@@ -65,12 +92,15 @@ impl Source<'_> {
         for stored in self.table.connectors() {
             self.push_connector(stored, &mut push)?;
         }
-        let mut spills = self.spills();
-        for item in self.table.backup(self.queues, self.now_ms) {
-            if let Kind::Queue(front @ v1::BackupQueue { place: 0, .. }) = &item
-                && let Some(parts) = spills.remove(&*front.client_id)
+        let spilled = self.spilled_sessions();
+        for mut item in self.table.backup(self.queues, self.now_ms) {
+            if let Kind::Queue(front @ v1::BackupQueue { place: 0, .. }) = &mut item
+                && let Some(session) = spilled.get(&*front.client_id)
+                && let Some(mut parts) = self.queues.spilled_parts(*session)
             {
-                self.push_spill(&front.client_id, parts, &mut push)?;
+                self.push_own_spill(&front.client_id, &mut parts, &mut push)?;
+                let mut files = Reading((self.spill_files)());
+                parts.write_spill(front, &mut files, &mut |part| push(Kind::Queue(part)))?;
             }
             push(item)?;
         }
@@ -78,22 +108,19 @@ impl Source<'_> {
         Ok(contents)
     }
 
-    /// The backlogs on disk, by client identifier. A queue can outlast its session.
-    fn spills(&self) -> HashMap<&str, SpilledParts<'_>> {
-        let sessions = self.queues.spills().iter().map(Spill::session);
-        let sessions = sessions.filter(|session| self.table.has_session(*session));
-        let parts = sessions.filter_map(|session| {
-            let client_id = &**self.queues.queue(session)?.client_id();
-            Some((client_id, self.queues.spilled_parts(session)?))
-        });
-        parts.collect()
+    /// The sessions with a backlog on disk, by client identifier. A queue can outlast its session.
+    fn spilled_sessions(&self) -> HashMap<&str, SessionId> {
+        let all = self.queues.iter();
+        let all = all.filter(|(session, it)| it.has_spill() && self.table.has_session(*session));
+        all.map(|(session, it)| (&**it.client_id(), session))
+            .collect()
     }
 
     /// Leaves out only the messages that no node has intact, which the client would not get either.
-    fn push_spill(
+    fn push_own_spill(
         &self,
         client_id: &str,
-        mut parts: SpilledParts<'_>,
+        parts: &mut SpilledParts<'_>,
         push: &mut dyn FnMut(Kind) -> io::Result<()>,
     ) -> io::Result<()> {
         let failed = |error: &dyn Display| {

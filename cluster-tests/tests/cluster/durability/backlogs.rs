@@ -18,13 +18,13 @@ use crate::accounts::{add_role, add_user, change};
 use crate::membership::changes::{join, members_become};
 
 const MEMORY_BYTES: u64 = 1 << 20;
-const PAYLOAD_BYTES: usize = 8 << 10;
+pub(super) const PAYLOAD_BYTES: usize = 8 << 10;
 /// So many payloads fill the memory of the queues.
-const IN_MEMORY: u64 = MEMORY_BYTES / PAYLOAD_BYTES as u64;
+pub(super) const IN_MEMORY: u64 = MEMORY_BYTES / PAYLOAD_BYTES as u64;
 /// The unacknowledged messages of a publisher. They are a small part of the memory.
 const WINDOW: usize = 16;
 
-async fn start(nodes: u64) -> Cluster {
+pub(super) async fn start(nodes: u64) -> Cluster {
     start_with_disk(nodes, "64MiB").await
 }
 
@@ -49,7 +49,7 @@ async fn start_with_disk(nodes: u64, disk: &str) -> Cluster {
 }
 
 /// Publishes these numbers with QoS 1, and waits until all are acknowledged.
-async fn publish(publisher: &Client, topic: &str, numbers: Range<u64>) {
+pub(super) async fn publish(publisher: &Client, topic: &str, numbers: Range<u64>) {
     for window in Vec::from_iter(numbers).chunks(WINDOW) {
         let mut waiting = Vec::new();
         for number in window {
@@ -64,7 +64,7 @@ async fn publish(publisher: &Client, topic: &str, numbers: Range<u64>) {
 }
 
 /// Expects these numbers, each once and in order.
-async fn receive(client: &mut Client, numbers: Range<u64>) {
+pub(super) async fn receive(client: &mut Client, numbers: Range<u64>) {
     for number in numbers {
         assert_eq!(number_of(&client.next_message(START).await), number);
     }
@@ -76,7 +76,7 @@ async fn kick(cluster: &Cluster, id: &str) {
 }
 
 /// The size of a node's segment files. These clusters have no stream, so all belong to backlogs.
-fn file_bytes(node: &Node) -> u64 {
+pub(super) fn file_bytes(node: &Node) -> u64 {
     let folder = node.data_dir().join("streams").read_dir();
     let files = folder.into_iter().flatten().flatten();
     let sizes = files.filter_map(|file| Some(file.metadata().ok()?.len()));
@@ -84,7 +84,7 @@ fn file_bytes(node: &Node) -> u64 {
 }
 
 /// Waits until each node has files for `count` messages, less those that fit into memory.
-async fn is_on_disk(cluster: &Cluster, count: u64) {
+pub(super) async fn is_on_disk(cluster: &Cluster, count: u64) {
     for node in cluster.nodes() {
         eventually(&format!("files on node {}", node.id()), START, async || {
             let bytes = file_bytes(node);
@@ -95,7 +95,7 @@ async fn is_on_disk(cluster: &Cluster, count: u64) {
     }
 }
 
-async fn files_are_gone(cluster: &Cluster) {
+pub(super) async fn files_are_gone(cluster: &Cluster) {
     for node in cluster.nodes() {
         let what = format!("no files on node {}", node.id());
         eventually(&what, START, async || match file_bytes(node) {
@@ -107,7 +107,7 @@ async fn files_are_gone(cluster: &Cluster) {
 }
 
 /// Waits until each node reports this length of the client's queue.
-async fn has_queued(cluster: &Cluster, id: &str, count: u64) {
+pub(super) async fn has_queued(cluster: &Cluster, id: &str, count: u64) {
     let path = format!("/api/v1/clients/{id}");
     for node in cluster.nodes() {
         eventually(&format!("{count} messages for {id}"), START, async || {

@@ -118,7 +118,7 @@ impl Renewal {
                     health.heard(
                         health.report_to(
                             node_id,
-                            (spare_bytes, health.disk_bytes()),
+                            (spare_bytes, health.disk()),
                             Some(health.shares()),
                         ),
                         sent,
@@ -186,13 +186,15 @@ impl Renewal {
         applied_index: u64,
         spare_bytes: i64,
     ) -> Result<Duration, String> {
+        let disk = self.queue_health.disk();
         let request = proto::LeaseRequest {
             header: Some(self.local.header(id, &member.disk_id)),
             node_id: self.local.node_id,
             incarnation,
             applied_index,
             spare_bytes,
-            disk_bytes: self.queue_health.disk_bytes(),
+            disk_bytes: disk.bytes,
+            disk_id: disk.id,
             shares: Some(self.queue_health.shares()),
             copy: self.stream_copy.own_progress(),
             is_stalled: self.queue_health.is_stalled(),

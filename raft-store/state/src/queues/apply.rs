@@ -72,7 +72,10 @@ impl Queues {
                     self.sums.change(queue, |queue| {
                         queue.disconnect(sent_upto, &mut self.messages, self.id_space)
                     });
+                    let head_bytes = queue.bytes();
                     self.give_back_if_short(claim.session);
+                    self.settle(claim.session, effects);
+                    self.note_writable(head_bytes);
                 }
             }
             Record::Published {
@@ -96,7 +99,9 @@ impl Queues {
                     self.messages.release(slot);
                     // If memory is short, the largest queues drop messages. An import makes none drop.
                     match source {
-                        Source::Carried { log, .. } if log != TABLE_LOG => self.keep_all(),
+                        Source::Carried { log, .. } if log != TABLE_LOG => {
+                            self.keep_imported(effects)
+                        }
                         _ => self.drop_beyond_mark(at_ms, effects),
                     }
                 }
@@ -113,11 +118,14 @@ impl Queues {
                         queue.unreleased_mut().remove(&packet_id)
                     });
             }
-            Record::Received { claim, number } => self
-                .sums
-                .change(owned(&mut self.sessions, claim)?, |queue| {
-                    queue.received(number)
-                }),
+            Record::Received { claim, number } => {
+                let queue = owned(&mut self.sessions, claim)?;
+                let is_noted = self.sums.change(queue, |queue| queue.received(number));
+                // The leader has ended the connection, and the delivery may have gone to disk. PUBREL must not be sent.
+                if !is_noted && !queue.is_connected() && self.spill_limits().is_some() {
+                    return Err(Refusal::Stale(claim));
+                }
+            }
             Record::Done { claim, first, last } => {
                 if let Ok(queue) = owned(&mut self.sessions, claim) {
                     self.sums
@@ -143,8 +151,12 @@ impl Queues {
                 deliveries,
             } => {
                 let owner = self.completed(owner);
+                if owner.claim.epoch != 0 {
+                    self.move_live_behind_restored(owner.claim.session);
+                }
                 self.import(&owner, unreleased, deliveries, effects)?;
-                self.keep_all();
+                self.settle(owner.claim.session, effects);
+                self.keep_imported(effects);
             }
             Record::Struck { pair, at_ms } => effects.struck(pair, at_ms),
             Record::Room { room, at_ms } => self.set_room(room, at_ms, effects),
@@ -160,6 +172,7 @@ impl Queues {
             Record::LiveFirst => self.streams.put_live_first(),
             Record::Quota { session, quota } => self.set_quota(session, quota, effects),
             Record::Stream(record) => self.apply_to_streams(record, effects)?,
+            Record::OwnSpill(record) => self.apply_to_own_spills(record, effects)?,
             Record::Spill(record) => self.apply_to_spills(record, effects)?,
             Record::Moved {
                 claim,
@@ -173,6 +186,11 @@ impl Queues {
             } => self.hand_on(claim, at_ms, moves, effects)?,
         }
         Ok(())
+    }
+
+    fn keep_imported(&mut self, effects: &mut dyn Effects) {
+        self.write_out(effects);
+        self.keep_all();
     }
 
     /// Fills in the limits that the claim of an older node lacks, and notes whether any queue refuses messages.
@@ -272,7 +290,7 @@ impl Queues {
     fn end(&mut self, session: SessionId, effects: &mut dyn Effects) {
         if let Some(queue) = self.queue(session) {
             // A job can enter the spill after the proposal. The leader then moves it, and proposes the end again.
-            if self.spill_of(queue).is_some_and(super::Spill::has_jobs) {
+            if self.has_spilled_jobs(queue) {
                 return;
             }
             for (id, stream) in self.streams() {
@@ -282,6 +300,7 @@ impl Queues {
             }
         }
         self.streams.end_session(session);
+        self.end_own_spill(session, effects);
         self.end_spill(session, effects);
         self.orphan_withheld_jobs(session, effects);
         self.shrink_withheld(session, u64::MAX, Loss::Purged, effects);
@@ -362,7 +381,7 @@ impl Queues {
         }
         queue.assign_ids(self.id_space);
         self.sums.add(queue);
-        if owner.claim.epoch != 0 {
+        if owner.claim.epoch != 0 && self.spill_limits().is_none() {
             self.spill_later_messages(owner.claim.session, effects);
         }
         Ok(())

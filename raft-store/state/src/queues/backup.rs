@@ -8,7 +8,8 @@ use super::enqueue::Audience;
 use super::fields::{Fields, Malformed};
 use super::streams::{Entry, StreamId};
 use super::{
-    ImportedDelivery, Owner, Path, Queue, Queues, Record, Records, SessionId, Source, Stage, Target,
+    Delivery, ImportedDelivery, OwnSpill, Owner, Path, Portion, Queue, Queues, ReadEntry, Record,
+    Records, SessionId, Source, Stage, Target,
 };
 
 /// A part ends with the first message beyond this size.
@@ -31,21 +32,23 @@ pub(super) fn restored(source: Source) -> Option<Audience> {
     }
 }
 
-/// Makes the parts for the [`Spill`](super::Spill) of a queue. They belong before its front, and behind its other parts.
+/// Makes the parts for the deliveries behind the head of a queue. They belong before its front, and behind its other
+/// parts: first those of an own spill, then those of [`SpilledParts::write_spill`].
 #[derive(Debug)]
 pub struct SpilledParts<'q> {
-    /// The files to read.
+    /// The files of the own spill.
     pub id: StreamId,
-    /// The sequence numbers that no part has yet.
+    /// Its sequence numbers that no part has yet.
     pub numbers: Range<u64>,
-    client_id: &'q str,
+    queues: &'q Queues,
+    queue: &'q Queue,
     place: u64,
     /// The import sorts by time.
     at_ms: u64,
 }
 
 impl SpilledParts<'_> {
-    /// The part with the next entries.
+    /// The part with the next entries of the own spill.
     ///
     /// # Errors
     /// An entry is not of a spill.
@@ -59,24 +62,81 @@ impl SpilledParts<'_> {
             ImportedDelivery::append_spilled(entry.user, self.at_ms, entry.frame, &mut deliveries)?;
         }
         Ok(BackupQueue {
-            client_id: self.client_id.to_owned(),
+            client_id: self.queue.client_id().to_string(),
             place,
             deliveries: deliveries.into(),
             ..Default::default()
         })
+    }
+
+    /// Passes the parts of the [`Spill`](super::Spill) to `push`, and adds its begun deliveries to the `front`.
+    ///
+    /// # Errors
+    /// Those of `files` and `push`.
+    pub fn write_spill<F: ReadEntry>(
+        &mut self,
+        front: &mut BackupQueue,
+        files: &mut F,
+        push: &mut dyn FnMut(BackupQueue) -> Result<(), F::Error>,
+    ) -> Result<(), F::Error> {
+        let queues = self.queues;
+        let Some(spill) = self.queue.spill() else {
+            return Ok(());
+        };
+        // The importing cluster judges the expiry by its own time.
+        let (portion, has_expired) = (Portion::Deliveries(PART_BYTES as u64), |_, _: &[u8]| false);
+        let mut deliveries = front.deliveries.to_vec();
+        let mut begun = queues.begun_reader(spill);
+        while !begun.is_finished() {
+            let load = begun.load(portion, files, &has_expired)?;
+            load.deliveries()
+                .for_each(|it| it.append_to(&mut deliveries));
+        }
+        front.deliveries = deliveries.into();
+        let mut waiting = queues.waiting_reader(spill);
+        while !waiting.is_finished() {
+            let load = waiting.load(portion, files, &has_expired)?;
+            self.push_part(&mut load.deliveries(), push)?;
+        }
+        self.push_part(&mut spill.tail_after(0).map(|it| queues.imported(it)), push)
+    }
+
+    fn push_part<E>(
+        &mut self,
+        all: &mut dyn Iterator<Item = ImportedDelivery<'_>>,
+        push: &mut dyn FnMut(BackupQueue) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut all = all.peekable();
+        while all.peek().is_some() {
+            let (place, mut deliveries) = (self.place, Vec::new());
+            while let Some(delivery) = all.next_if(|_| deliveries.len() < PART_BYTES) {
+                self.place += 1;
+                self.at_ms = self.at_ms.max(delivery.at_ms);
+                let at_ms = self.at_ms;
+                ImportedDelivery { at_ms, ..delivery }.append_to(&mut deliveries);
+            }
+            push(BackupQueue {
+                client_id: self.queue.client_id().to_string(),
+                place,
+                deliveries: deliveries.into(),
+                ..Default::default()
+            })?;
+        }
+        Ok(())
     }
 }
 
 impl Queues {
     /// `None` if the session's queue has no spill.
     pub fn spilled_parts(&self, session: SessionId) -> Option<SpilledParts<'_>> {
-        let queue = self.queue(session)?;
-        let spill = self.spill_of(queue)?;
+        let queue = self.queue(session).filter(|queue| queue.has_spill())?;
+        let own = self.own_spill_of(queue);
         let last = self.as_if_offline(queue).last();
         Some(SpilledParts {
-            id: spill.id(),
-            numbers: spill.numbers(),
-            client_id: queue.client_id(),
+            id: own.map_or_default(OwnSpill::id),
+            numbers: own.map_or_default(OwnSpill::numbers),
+            queues: self,
+            queue,
             place: SPILLED_PLACES,
             at_ms: last.map_or(0, |delivery| delivery.at_ms),
         })
@@ -112,6 +172,17 @@ impl Queues {
         let unreleased = queue.into_iter().flat_map(Queue::unreleased);
         front.unreleased = unreleased.flat_map(u16::to_le_bytes).collect();
         parts.chain([front])
+    }
+
+    fn imported<'a>(&'a self, delivery: &'a Delivery) -> ImportedDelivery<'a> {
+        let message = self.message(delivery);
+        ImportedDelivery {
+            stage: delivery.stage,
+            packet_id: delivery.packet_id,
+            options: delivery.options(),
+            at_ms: message.at_ms,
+            frame: &message.frame,
+        }
     }
 
     /// The deliveries as they would be if the client's node died now.

@@ -4,6 +4,7 @@
 //! messages of a connected client.
 
 use super::quota::UserBytes;
+use super::spill::SpillSums;
 use super::{Queue, Queues};
 
 /// The counts of one session, or their sum over several.
@@ -51,30 +52,45 @@ impl Queue {
             unreleased: self.held.unreleased.len() as u64,
         }
     }
+
+    fn counts_with_spill(&self) -> Counts {
+        let head = self.counts();
+        let Some(spill) = self.spill() else {
+            return head;
+        };
+        let begun =
+            (self.delivery_count() as u64 + spill.begun_count()).min(self.in_flight() as u64);
+        Counts {
+            sessions_with_messages: 1,
+            in_flight: begun,
+            waiting: head.deliveries() + spill.count() - begun,
+            ..head
+        }
+    }
 }
 
 impl Queues {
-    /// The counts of a queue of this state, with its spill.
+    /// The counts of a queue of this state, with the deliveries behind its head.
     pub fn counts_of(&self, queue: &Queue) -> Counts {
-        queue
-            .counts()
-            .combined(self.counts_of_spill(queue), u64::saturating_add)
+        let counts = queue.counts_with_spill();
+        counts.combined(self.counts_of_own_spill(queue), u64::saturating_add)
     }
 
-    fn counts_of_spill(&self, queue: &Queue) -> Counts {
+    fn counts_of_own_spill(&self, queue: &Queue) -> Counts {
+        let is_all = queue.delivery_count() == 0 && queue.spill().is_none();
         Counts {
-            sessions_with_messages: u64::from(queue.has_spill() && queue.delivery_count() == 0),
-            waiting: self.spilled(queue),
+            sessions_with_messages: u64::from(queue.has_own_spill() && is_all),
+            waiting: self.own_spilled(queue),
             ..Counts::default()
         }
     }
 
-    /// The counts of the heads of offline sessions for each [`Queue::node`], in an order that differs between nodes.
+    /// The counts of offline sessions for each [`Queue::node`], without own spills, in an order that differs between nodes.
     pub fn offline_by_node(&self) -> &[(u64, Counts)] {
         &self.sums.offline
     }
 
-    /// The sum of [`Queues::offline_by_node`] over the selected nodes, with the spills.
+    /// The sum of [`Queues::offline_by_node`] over the selected nodes, with the own spills.
     pub fn offline_on(&self, is_selected: impl Fn(u64) -> bool) -> Counts {
         let selected = self
             .sums
@@ -82,12 +98,12 @@ impl Queues {
             .iter()
             .filter(|(node, _)| is_selected(*node));
         let spilled = self
-            .spills()
+            .own_spills()
             .iter()
             .filter_map(|spill| self.queue(spill.session()));
         let spilled = spilled.filter(|queue| !queue.is_connected() && is_selected(queue.node()));
         let all = selected.map(|(_, counts)| *counts);
-        all.chain(spilled.map(|queue| self.counts_of_spill(queue)))
+        all.chain(spilled.map(|queue| self.counts_of_own_spill(queue)))
             .fold(Counts::default(), |sum, counts| {
                 sum.combined(counts, u64::saturating_add)
             })
@@ -100,6 +116,7 @@ pub(super) struct Sums {
     /// By node.
     offline: Vec<(u64, Counts)>,
     pub users: UserBytes,
+    pub spills: SpillSums,
     /// The sum of [`Fed::bytes`](super::Fed::bytes) over the offline sessions.
     pub offline_fed_bytes: u64,
 }
@@ -111,7 +128,10 @@ impl Sums {
             self.combine(queue, u64::saturating_add);
         }
         if let Some(quota) = &queue.quota {
-            self.users.add(quota, queue.bytes());
+            self.users.add(quota, queue.bytes_with_spill());
+        }
+        if queue.is_spilled {
+            self.spills.add(queue);
         }
     }
 
@@ -121,7 +141,10 @@ impl Sums {
             self.combine(queue, u64::saturating_sub);
         }
         if let Some(quota) = &queue.quota {
-            self.users.subtract(quota, queue.bytes());
+            self.users.subtract(quota, queue.bytes_with_spill());
+        }
+        if queue.is_spilled {
+            self.spills.subtract(queue);
         }
     }
 
@@ -142,8 +165,8 @@ impl Sums {
             .iter_mut()
             .find(|(node, _)| *node == queue.node())
         {
-            Some((_, sum)) => *sum = sum.combined(queue.counts(), by),
-            None => self.offline.push((queue.node(), queue.counts())),
+            Some((_, sum)) => *sum = sum.combined(queue.counts_with_spill(), by),
+            None => self.offline.push((queue.node(), queue.counts_with_spill())),
         }
     }
 }

@@ -3,10 +3,8 @@
 use super::apply::created;
 use super::fields::Malformed;
 use super::messages::Slot;
-use super::quota::weight_of;
-use super::room::STEPS_MAX;
 use super::streams::StreamId;
-use super::{Delivery, DropPolicy, Effects, Loss, Path, Queue, Queues, SPILLS_MAX, Target};
+use super::{Delivery, DropPolicy, Effects, Loss, OWN_SPILLS_MAX, Path, Queue, Queues, Target};
 use crate::collections::Handle;
 
 /// The fate of a share group's job whose member is full.
@@ -18,7 +16,7 @@ pub(super) enum Overflow {
     Stay,
 }
 
-/// How many queues get a message. That decides whether it can begin a [`Spill`](super::Spill).
+/// How many queues get a message. That decides whether it can begin a [`OwnSpill`](super::OwnSpill).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Audience {
     Few,
@@ -30,13 +28,18 @@ pub(super) enum Audience {
 }
 
 impl Audience {
+    #[inline(always)]
+    pub fn is_restored(self) -> bool {
+        matches!(self, Audience::RestoredHead | Audience::RestoredSpill)
+    }
+
     /// That of a message for these encoded targets.
     #[inline(always)]
     pub fn of(mut targets: &[u8]) -> Audience {
         /// The least that an encoded target takes.
         const TARGET_BYTES_MIN: usize = 10;
-        let is_few = targets.len() <= SPILLS_MAX * TARGET_BYTES_MIN
-            || (0..=SPILLS_MAX).any(|_| Target::take(&mut targets).is_err());
+        let is_few = targets.len() <= OWN_SPILLS_MAX * TARGET_BYTES_MIN
+            || (0..=OWN_SPILLS_MAX).any(|_| Target::take(&mut targets).is_err());
         if is_few {
             Audience::Few
         } else {
@@ -64,8 +67,7 @@ impl Queues {
 
     /// Whether a queue of this state is full at `now_ms`, by its own limit, its user's, or for lack of space.
     pub fn is_at_limit(&self, queue: &Queue, now_ms: u64) -> bool {
-        self.excess(queue, 1, 1, now_ms, queue.has_spill())
-            .is_some()
+        self.is_too_full_for(queue, 1, now_ms)
     }
 
     /// Whether a queue of this state is so far from all limits that its acknowledged deliveries may stay for a while.
@@ -81,43 +83,20 @@ impl Queues {
 
     /// Whether the publisher of a message of `bytes` for this queue must be refused.
     pub fn refuses(&self, queue: &Queue, bytes: u64, now_ms: u64) -> bool {
-        queue.limits().policy == DropPolicy::Refuse
-            && self
-                .excess(queue, bytes, 1, now_ms, queue.has_spill())
-                .is_some()
+        queue.limits().policy == DropPolicy::Refuse && self.is_too_full_for(queue, bytes, now_ms)
+    }
+
+    fn is_too_full_for(&self, queue: &Queue, bytes: u64, now_ms: u64) -> bool {
+        let loss = match self.spill_limits() {
+            Some(_) => self.loss_of_next(queue, bytes, now_ms),
+            None => self.excess(queue, bytes, 1, now_ms, queue.has_spill()),
+        };
+        loss.is_some()
     }
 
     /// Whether the client of a queue of this state would be sent a new message at once, and is likely to take it.
     pub fn is_idle(&self, queue: &Queue, now_ms: u64) -> bool {
         queue.delivery_count() < queue.in_flight() && queue.is_up_to_date(now_ms, &self.messages)
-    }
-
-    /// The limit that a further message exceeds. `spills` tells whether the message would go into a file.
-    #[inline]
-    fn excess(
-        &self,
-        queue: &Queue,
-        bytes: u64,
-        qos: u8,
-        now_ms: u64,
-        spills: bool,
-    ) -> Option<Loss> {
-        if spills {
-            return self.excess_on_disk(queue, bytes, now_ms);
-        }
-        if queue.is_full(now_ms, &self.messages) || self.exceeds_quota(queue, bytes, now_ms) {
-            return Some(Loss::QueueFull);
-        }
-        (self.lacks_room(queue, bytes, qos, now_ms) && !self.can_evict()).then_some(Loss::NoRoom)
-    }
-
-    #[inline(never)]
-    fn excess_on_disk(&self, queue: &Queue, bytes: u64, now_ms: u64) -> Option<Loss> {
-        if self.places_by_length(queue, now_ms) == 0 || self.exceeds_quota(queue, bytes, now_ms) {
-            return Some(Loss::QueueFull);
-        }
-        // An import checks the limit itself.
-        (queue.epoch() != 0 && self.free_disk_for(queue) == 0).then_some(Loss::NoDisk)
     }
 
     /// Whether memory is so short that the queue is too large for `bytes` more with this QoS.
@@ -189,7 +168,7 @@ impl Queues {
         if self.can_evict() {
             self.evict_for(slot, target, effects);
         }
-        let (options, message) = (target.options, self.messages.get(slot));
+        let options = target.options;
         let Some(handle) = self.sessions.find(&target.session) else {
             // The session has ended since the message was routed.
             if !options.group.is_empty() {
@@ -198,94 +177,20 @@ impl Queues {
             }
             return;
         };
-        let queue = self.sessions.at(handle);
-        let spills = self.spills_next(queue, slot, audience);
-        match self.excess(
-            queue,
-            message.frame.len() as u64,
-            options.qos,
-            message.at_ms,
-            spills,
-        ) {
-            None if spills => self.append_to_spill(slot, target, effects),
-            None => self.append(handle, slot, target, effects),
-            // Orphans belong to no queue, so nothing could make them give way.
-            Some(_)
-                if overflow == Overflow::Orphan
-                    && !options.group.is_empty()
-                    && self.room().is_some_and(|room| !room.pins)
-                    && !self.is_beyond_mark() =>
-            {
-                let delivery = self.messages.delivery(slot, options);
-                self.orphan(delivery, effects);
-            }
-            Some(loss) if self.make_place(slot, target, loss, effects) => match spills {
-                true => self.append_to_spill(slot, target, effects),
-                false => self.append(handle, slot, target, effects),
-            },
-            Some(loss) => {
-                if let Some(queue) = self.queue(target.session) {
-                    effects.lost(queue, self.messages.get(slot), loss);
-                }
-            }
+        if self.spill_limits().is_some() {
+            self.admit_delivery(handle, (slot, target), (overflow, audience), effects);
+        } else {
+            self.admit_by_own_spills(handle, (slot, target), (overflow, audience), effects);
         }
     }
 
-    /// Applies the policy of a full queue. Returns whether the new message enters it.
-    #[cold]
-    fn make_place(
-        &mut self,
-        slot: Slot,
-        target: Target<'_>,
-        loss: Loss,
-        effects: &mut dyn Effects,
-    ) -> bool {
-        if loss == Loss::NoDisk {
-            return self.make_place_on_disk(target, effects);
-        }
-        let (session, qos, message) = (target.session, target.options.qos, self.messages.get(slot));
-        let frame_bytes = message.frame.len() as u64;
-        // If bytes are short: those that must be freed, and those that a search for QoS 0 messages frees.
-        let lack = match self.shortage().filter(|_| loss == Loss::NoRoom) {
-            Some(shortage) => Some((frame_bytes, shortage.slice)),
-            None => self
-                .queue(session)
-                .filter(|queue| self.exceeds_quota(queue, frame_bytes, message.at_ms))
-                .map(|queue| (weight_of(frame_bytes), queue.bytes() / STEPS_MAX)),
-        };
-        let Some(queue) = self.sessions.get_mut(&session) else {
-            return false;
-        };
-        let policy = queue.limits().policy;
-        if policy == DropPolicy::Refuse {
-            return qos > 0;
-        }
-        if let Some((needed, slice)) = lack {
-            let before = queue.bytes();
-            // The search for QoS 0 messages can read the whole queue, so it makes room for many messages.
-            let wanted = if queue.has_qos_0() {
-                needed.max(slice)
-            } else {
-                needed
-            };
-            let gives_way = match queue.has_qos_0() {
-                true => qos > 0,
-                false => qos > 0 && policy == DropPolicy::Oldest,
-            };
-            return gives_way
-                && before - queue.fed().bytes >= needed
-                && self
-                    .shrink(session, wanted, loss, effects)
-                    .is_some_and(|left| before - left >= needed);
-        }
-        let displaced = self
-            .sums
-            .change(queue, |queue| queue.displace(qos, &self.messages));
-        displaced.is_some_and(|displaced| {
-            effects.lost(queue, self.messages.get(displaced.slot), loss);
-            self.messages.finish(displaced);
-            true
-        })
+    /// Whether a delivery for a full queue is a job for which the leader looks for another member.
+    pub(super) fn becomes_orphan(&self, target: Target<'_>, overflow: Overflow) -> bool {
+        // Orphans belong to no queue, so nothing could make them give way.
+        overflow == Overflow::Orphan
+            && !target.options.group.is_empty()
+            && self.room().is_some_and(|room| !room.pins)
+            && !self.is_beyond_mark()
     }
 
     /// Adds a delivery to the head of the target's queue at `handle`, whatever the limits say.

@@ -24,6 +24,9 @@ impl Queues {
 
     /// The bytes that this queue may have from streams at present; 0: its readers must wait.
     pub fn fed_allowance(&self, queue: &Queue) -> u64 {
+        if queue.has_begun_on_disk() {
+            return 0;
+        }
         let of_user = queue.quota().map_or(u64::MAX, |quota| {
             match self.live_bytes_of_user(quota.user) {
                 used if used >= quota.bytes.saturating_mul(QUOTA_FACTOR) => 0,
@@ -55,6 +58,9 @@ impl Queues {
         let fits_quota = queue.quota().is_none_or(|quota| {
             self.live_bytes_of_user(quota.user) + bytes <= quota.bytes.saturating_mul(QUOTA_FACTOR)
         });
+        if count > 0 && queue.has_begun_on_disk() {
+            return false;
+        }
         count == 0
             || !self.streams.rules.has_room_for_fed()
             || (self.fed_allowance(queue) > 0 && (count == 1 || fits_quota))

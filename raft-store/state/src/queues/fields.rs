@@ -37,6 +37,12 @@ impl<'a> Fields<'a> {
         self.array().map(u64::from_le_bytes)
     }
 
+    /// A number so small that no sum of a few overflows.
+    pub fn counter(&mut self) -> Result<u64, Malformed> {
+        let number = self.u64()?;
+        (number <= u64::MAX / 2).then_some(number).ok_or(Malformed)
+    }
+
     pub fn non_zero(&mut self) -> Result<NonZeroU64, Malformed> {
         NonZeroU64::new(self.u64()?).ok_or(Malformed)
     }
@@ -73,6 +79,10 @@ pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 pub(super) fn put_u64(out: &mut Vec<u8>, number: u64) {
+    out.extend_from_slice(&number.to_le_bytes());
+}
+
+pub(super) fn put_u32(out: &mut Vec<u8>, number: u32) {
     out.extend_from_slice(&number.to_le_bytes());
 }
 

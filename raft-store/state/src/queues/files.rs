@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use super::Queues;
 use super::streams::{Segment, StreamId};
 
-/// The files of one stream or spill.
+/// The files of one stream or own spill, or one file that the spills share.
 #[derive(Clone, Copy, Debug)]
 pub struct SegmentList<'q> {
     /// The stream or spill.
@@ -46,11 +46,12 @@ impl Queues {
             segments: stream.segments(),
             next: stream.next(),
         });
-        streams.chain(self.spills().iter().map(|spill| SegmentList {
+        let own = self.own_spills().iter().map(|spill| SegmentList {
             id: spill.id(),
             segments: spill.segments(),
             next: spill.numbers().end,
-        }))
+        });
+        streams.chain(own).chain(self.spills.segment_lists())
     }
 
     /// The ids that the state has had.
@@ -58,7 +59,7 @@ impl Queues {
     pub fn known_ids(&self) -> KnownIds {
         KnownIds {
             streams_version: self.streams_version(),
-            spills: self.last_spill().0 - StreamId::SPILLS.0,
+            spills: self.own_spills.begun().max(self.spills.last_file()),
         }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::fed::FedPart;
 use super::source::Fingerprint;
 use super::withheld::WithheldPart;
-use super::{Delivery, Queue};
+use super::{Delivery, Queue, Spill};
 use crate::collections::{Chunked, unshared};
 
 /// The deliveries of a queue, and the QoS 2 packet identifiers of its client.
@@ -23,6 +23,8 @@ pub(super) struct Content {
     pub fed: Option<Box<FedPart>>,
     /// Never an empty list. `bytes` includes these.
     pub withheld: Option<Box<WithheldPart>>,
+    /// The deliveries behind `deliveries`. `bytes` does not include these.
+    pub spill: Option<Box<Spill>>,
 }
 
 static NOTHING: Content = Content {
@@ -32,6 +34,7 @@ static NOTHING: Content = Content {
     unreleased: BTreeMap::new(),
     fed: None,
     withheld: None,
+    spill: None,
 };
 
 /// [`Content`] that is allocated by its first change. A clone shares it until it changes.
@@ -61,6 +64,7 @@ impl Held {
             && self.unreleased.is_empty()
             && self.fed.is_none()
             && self.withheld.is_none()
+            && self.spill.is_none()
         {
             self.0 = None;
         } else if head.capacity() > head.len() {
@@ -70,6 +74,42 @@ impl Held {
 }
 
 impl Queue {
+    /// Whether further deliveries wait behind the head: in a [`Spill`], or in an [`OwnSpill`](super::OwnSpill).
+    #[inline]
+    pub fn has_spill(&self) -> bool {
+        self.is_spilled || self.has_own_spill()
+    }
+
+    /// The deliveries behind the head, and behind an [`OwnSpill`](super::OwnSpill).
+    #[inline]
+    pub fn spill(&self) -> Option<&Spill> {
+        self.is_spilled.then(|| self.held.spill.as_deref())?
+    }
+
+    pub(super) fn spill_mut(&mut self) -> &mut Spill {
+        let spill = self.held.change().spill.as_deref_mut();
+        spill.expect("the queue has a spill")
+    }
+
+    pub(super) fn set_spill(&mut self, spill: Option<Spill>) {
+        self.is_spilled = spill.is_some();
+        self.held.change().spill = spill.map(Box::new);
+        if !self.is_connected() {
+            self.held.trim();
+        }
+    }
+
+    /// Whether deliveries that an earlier connection has begun are still on disk. No other one enters the head meanwhile.
+    pub fn has_begun_on_disk(&self) -> bool {
+        self.spill().is_some_and(|spill| spill.begun_count() > 0)
+    }
+
+    /// [`Queue::bytes`] with those of the [`Spill`].
+    #[inline]
+    pub(super) fn bytes_with_spill(&self) -> u64 {
+        self.bytes() + self.spill().map_or(0, Spill::bytes)
+    }
+
     /// The identifiers of the client's QoS 2 messages between PUBLISH and PUBREL, ascending.
     pub fn unreleased(&self) -> impl ExactSizeIterator<Item = u16> {
         self.held.unreleased.keys().copied()

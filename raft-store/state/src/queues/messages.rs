@@ -5,7 +5,10 @@
 //! blocks remain, and a message that outlasts its block gets an allocation of its own.
 
 use std::collections::VecDeque;
+use std::num::NonZeroU32;
 use std::sync::Arc;
+
+use rustc_hash::FxHashMap;
 
 use super::fed_frames::FedFrames;
 use super::fields::{Fields, Malformed};
@@ -103,7 +106,7 @@ impl Delivery {
         }
     }
 
-    fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         let rare = self.rare.as_ref();
         let rare = rare.map_or(0, |rare| 4 * rare.packed_ids.len() + rare.group.len());
         DELIVERY_BYTES + rare as u64
@@ -114,10 +117,29 @@ impl Delivery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Slot(Handle);
 
+#[derive(Clone, Debug)]
+struct Stored {
+    message: Message,
+    holders: u32,
+    /// Its offset in the open file of the spills, plus one.
+    written_at: Option<NonZeroU32>,
+}
+
+impl Stored {
+    #[inline]
+    fn new(frame: Frame, at_ms: u64) -> Stored {
+        Stored {
+            message: Message { frame, at_ms },
+            holders: 1,
+            written_at: None,
+        }
+    }
+}
+
 /// All messages, each with the number of its holders.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Messages {
-    slots: Paged<(Message, u32)>,
+    slots: Paged<Stored>,
     bytes: u64,
     /// Consecutive deliveries of one share group share this allocation.
     last_rare: Option<Arc<RareOptions>>,
@@ -155,14 +177,14 @@ impl Messages {
     pub fn insert(&mut self, frame: &[u8], at_ms: u64) -> Slot {
         self.bytes += MESSAGE_BYTES + frame.len() as u64;
         let frame = Frame::copy_of(frame);
-        Slot(self.slots.insert((Message { frame, at_ms }, 1)))
+        Slot(self.slots.insert(Stored::new(frame, at_ms)))
     }
 
     /// Like `insert`, for the frame of another message.
     pub fn insert_again(&mut self, other: Slot, at_ms: u64) -> Slot {
         let frame = self.get(other).frame.clone();
         self.bytes += MESSAGE_BYTES + frame.len() as u64;
-        Slot(self.slots.insert((Message { frame, at_ms }, 1)))
+        Slot(self.slots.insert(Stored::new(frame, at_ms)))
     }
 
     /// Like `insert`, for a frame that is a part of the proposal's records.
@@ -178,7 +200,7 @@ impl Messages {
         };
         self.bytes += MESSAGE_BYTES + frame.len() as u64;
         let frame = Frame::part_of(&block.bytes, records, frame);
-        let slot = Slot(self.slots.insert((Message { frame, at_ms }, 1)));
+        let slot = Slot(self.slots.insert(Stored::new(frame, at_ms)));
         block.slots.push(slot);
         slot
     }
@@ -192,8 +214,8 @@ impl Messages {
             }
             for slot in oldest.slots.iter().take_while(|_| is_used) {
                 let stored = self.slots.get(slot.0);
-                if stored.is_some_and(|(message, _)| message.frame.is_part_of(&oldest.bytes)) {
-                    self.slots[slot.0].0.frame.detach();
+                if stored.is_some_and(|it| it.message.frame.is_part_of(&oldest.bytes)) {
+                    self.slots[slot.0].message.frame.detach();
                 }
             }
             self.blocks_bytes -= oldest.bytes.len();
@@ -206,7 +228,7 @@ impl Messages {
     }
 
     pub fn get(&self, slot: Slot) -> &Message {
-        &self.slots[slot.0].0
+        &self.slots[slot.0].message
     }
 
     /// The memory of a delivery, with the whole of its message.
@@ -215,9 +237,44 @@ impl Messages {
         MESSAGE_BYTES + self.get(delivery.slot).frame.len() as u64 + delivery.bytes()
     }
 
+    /// The memory of a delivery, with an equal part of its message.
+    pub fn share_of(&self, delivery: &Delivery) -> u64 {
+        let stored = &self.slots[delivery.slot.0];
+        let message_bytes = MESSAGE_BYTES + stored.message.frame.len() as u64;
+        delivery.bytes() + message_bytes / u64::from(stored.holders)
+    }
+
+    pub fn is_shared(&self, slot: Slot) -> bool {
+        self.slots[slot.0].holders > 1
+    }
+
+    /// The offset of the message in the open file of the spills.
+    pub fn written_at(&self, slot: Slot) -> Option<u32> {
+        Some(self.slots.get(slot.0)?.written_at?.get() - 1)
+    }
+
+    /// The slot may be empty if `offset` is `None`.
+    pub fn set_written_at(&mut self, slot: Slot, offset: Option<u32>) {
+        if self.written_at(slot) != offset {
+            self.slots[slot.0].written_at = offset.and_then(|offset| NonZeroU32::new(offset + 1));
+        }
+    }
+
+    /// Whether these are the holders of all messages, if their deliveries take `delivery_bytes`.
+    pub fn is_held_by(&self, holders: &FxHashMap<Slot, u32>, delivery_bytes: u64) -> bool {
+        let sizes = self.slots.iter().map(|it| it.message.frame.len() as u64);
+        let message_bytes: u64 = sizes.map(|bytes| MESSAGE_BYTES + bytes).sum();
+        let is_counted = |(slot, count): (&Slot, &u32)| self.slots[slot.0].holders == *count;
+        holders.len() == self.slots.len()
+            && holders.iter().all(is_counted)
+            && self.bytes == message_bytes + delivery_bytes
+    }
+
     /// Returns the memory of the message, whether or not it has other holders.
     pub fn release(&mut self, slot: Slot) -> u64 {
-        let (message, holders) = &mut self.slots[slot.0];
+        let Stored {
+            message, holders, ..
+        } = &mut self.slots[slot.0];
         let bytes = MESSAGE_BYTES + message.frame.len() as u64;
         *holders -= 1;
         if *holders == 0 {
@@ -229,7 +286,7 @@ impl Messages {
 
     /// A delivery without a number. It holds the message until [`Messages::finish`].
     pub fn delivery(&mut self, slot: Slot, options: Options<'_>) -> Delivery {
-        self.slots[slot.0].1 += 1;
+        self.slots[slot.0].holders += 1;
         let is_rare = options.packed_ids.len() > 1 || !options.group.is_empty();
         let delivery = Delivery {
             number: 0,
@@ -251,7 +308,7 @@ impl Messages {
         delivery.is_fed = true;
         let weight = self.weight(delivery);
         self.fed
-            .add(&mut self.slots[delivery.slot.0].0.frame, weight);
+            .add(&mut self.slots[delivery.slot.0].message.frame, weight);
     }
 
     fn rare(
@@ -276,7 +333,7 @@ impl Messages {
         if delivery.is_fed {
             let weight = self.weight(&delivery);
             self.fed
-                .subtract(&self.slots[delivery.slot.0].0.frame, weight);
+                .subtract(&self.slots[delivery.slot.0].message.frame, weight);
         }
         let bytes = delivery.bytes();
         self.bytes -= bytes;

@@ -10,7 +10,8 @@
 //! | `enqueue` | whether a new message enters a queue |
 //! | `broadcasts` | messages that enter their queues in slices |
 //! | `room` | the memory of all queues together |
-//! | `spill` | the end of a large backlog, which waits in files |
+//! | `spill` | the part of a queue that waits in shared files, and the policy of a full queue |
+//! | `own_spill` | the same in protocol version 18, in which a queue has files of its own |
 //! | `files` | the segments of streams and spills, for the store |
 //! | `quota` | the memory of the queues of one user |
 //! | `space` | the space that a queue has left under each limit |
@@ -24,7 +25,7 @@
 //! | `packet_ids` | packet identifiers, equal on all nodes |
 //! | `messages`, `frame` | message bodies, stored once for all their deliveries |
 //! | `session_map`, `held` | the compact storage of the queues, which a snapshot shares with the live state |
-//! | `counts` | message counts for operators |
+//! | `counts`, `validate` | message counts for operators; the check of all sums |
 //! | `snapshot`, `formats`, `backup` | the state as bytes; one queue in a backup |
 
 mod apply;
@@ -46,6 +47,7 @@ mod largest;
 mod limits;
 mod loans;
 mod messages;
+mod own_spill;
 mod packet_ids;
 mod queue;
 mod quota;
@@ -63,6 +65,7 @@ pub mod streams;
 mod target;
 #[cfg(test)]
 mod tests;
+mod validate;
 mod withheld;
 
 use std::collections::BTreeMap;
@@ -83,6 +86,8 @@ pub use self::frame::Frame;
 pub use self::limits::{DropPolicy, Growth, QueueLimits};
 use self::messages::Messages;
 pub use self::messages::{Delivery, Message, Stage};
+use self::own_spill::OwnSpills;
+pub use self::own_spill::{OWN_SPILLS_MAX, OwnSpill, OwnSpillRecord};
 pub use self::packet_ids::IdSpace;
 pub use self::queue::Queue;
 pub use self::quota::Quota;
@@ -95,10 +100,14 @@ use self::session_map::SessionMap;
 pub use self::source::Source;
 pub use self::space::{Limit, Space};
 use self::spill::Spills;
-pub use self::spill::{Rights, SPILLS_MAX, Spill, SpillLimits, SpillRecord};
+pub use self::spill::{
+    Ceiling, FileEntry, Judge, Load, Loads, Portion, ReadEntry, Rights, Spill, SpillFile, SpillId,
+    SpillLimits, SpillReader, SpillRecord, Survey, Witness,
+};
 pub use self::streams::StreamRecord;
 use self::streams::{StreamId, Streams};
 pub use self::target::{Options, Path, Target};
+pub use self::validate::Broken;
 pub use self::withheld::{LAPSED_MAX, Withheld};
 use crate::collections::Chunked;
 pub use crate::table::SessionId;
@@ -128,6 +137,7 @@ pub struct Queues {
     streams: Streams,
     broadcasts: Broadcasts,
     spills: Spills,
+    own_spills: OwnSpills,
 }
 
 /// Why a queue lost a message.
@@ -165,7 +175,7 @@ pub trait Effects {
     fn sendable(&mut self, _session: SessionId, _queue: &Queue) {}
     /// A message will never reach this queue's client.
     fn lost(&mut self, _queue: &Queue, _message: &Message, _loss: Loss) {}
-    /// A message was added to the [`Spill`] of a queue. `stream_appended` has told its place.
+    /// A message was added to the [`Spill`] of a queue.
     fn spilled(&mut self, _queue: &Queue, _message: &Message, _options: Options<'_>) {}
     /// So many messages of this queue's [`Spill`] will never reach its client.
     fn lost_spilled(&mut self, _queue: &Queue, _count: u64, _loss: Loss) {}

@@ -4,8 +4,8 @@
 //! take a later message with the same packet identifier for a duplicate. The serving node sends in order, and at most
 //! `window` QoS 2 messages whose PUBREC is not recorded. So the state knows which messages these can be.
 
-use std::cell::LazyCell;
-use std::ops::RangeInclusive;
+mod victims;
+
 use std::sync::Arc;
 
 use super::fed::FedPart;
@@ -13,7 +13,7 @@ use super::held::Held;
 use super::messages::Messages;
 use super::packet_ids::IdCounter;
 use super::quota::StoredQuota;
-use super::{Delivery, DropPolicy, Growth, IdSpace, Owner, QueueLimits, Stage};
+use super::{Delivery, DropPolicy, Growth, IdSpace, Owner, QueueLimits, Spill, Stage};
 use crate::collections::Chunked;
 
 /// The queue of a client that keeps up may grow to this multiple of its limit. Messages arrive by the commit, and those
@@ -48,8 +48,10 @@ pub struct Queue {
     pub(super) limits: QueueLimits,
     pub(super) quota: Option<Box<StoredQuota>>,
     pub(super) presence: Presence,
-    /// The key of its [`Spill`](super::Spill); 0: none.
-    pub(super) spill: u8,
+    /// The key of its [`OwnSpill`](super::OwnSpill); 0: none.
+    pub(super) own_spill: u8,
+    /// Whether `held` has a spill. It spares the usual message a look into that.
+    pub(super) is_spilled: bool,
     pub(super) held: Held,
     pub(super) last_number: u64,
     pub(super) ids: IdCounter,
@@ -70,7 +72,8 @@ impl Queue {
             },
             quota: None,
             presence: Presence::Offline,
-            spill: 0,
+            own_spill: 0,
+            is_spilled: false,
             held: Held::default(),
             last_number: 0,
             ids: IdCounter::default(),
@@ -146,6 +149,21 @@ impl Queue {
             .partition_point(|d| d.stage != Stage::Waiting)
     }
 
+    /// [`Queue::begun`] with those on disk.
+    pub(super) fn begun_with_spill(&self) -> usize {
+        self.begun() + self.spill().map_or(0, Spill::begun_count) as usize
+    }
+
+    /// Whether the present connection has completed a delivery.
+    pub(super) fn has_acknowledged(&self) -> bool {
+        self.presence == Presence::Acknowledging
+    }
+
+    /// The deliveries of the head, from its end.
+    pub(super) fn last_first(&self) -> impl Iterator<Item = &Delivery> {
+        self.held.deliveries.iter().rev()
+    }
+
     pub(super) fn delivery_count(&self) -> usize {
         self.held.deliveries.len()
     }
@@ -219,7 +237,7 @@ impl Queue {
         if self.is_connected() {
             window
         } else {
-            self.begun().min(window)
+            self.begun_with_spill().min(window)
         }
     }
 
@@ -229,7 +247,7 @@ impl Queue {
             && self.places(now_ms, messages) == 0
     }
 
-    /// The number of further messages that stay within the limit.
+    /// The number of further messages that keep the head within the limit.
     pub(super) fn places(&self, now_ms: u64, messages: &Messages) -> usize {
         if self.limits.growth == Growth::Auto {
             return usize::MAX;
@@ -237,9 +255,10 @@ impl Queue {
         let takes_burst = match self.limits.growth {
             Growth::CoversWindow => self.is_connected(),
             _ => {
-                self.presence == Presence::Acknowledging
-                    && !self.held.deliveries.is_empty()
-                    && self.is_up_to_date(now_ms, messages)
+                self.has_acknowledged()
+                    && (!self.held.deliveries.is_empty() || self.is_spilled)
+                    && !self.has_own_spill()
+                    && self.has_only_recent(now_ms, messages)
             }
         };
         let most = self.limits.waiting_max as usize + self.in_flight();
@@ -249,114 +268,15 @@ impl Queue {
 
     /// Whether the client is connected, and no message has waited long for it.
     pub(super) fn is_up_to_date(&self, now_ms: u64, messages: &Messages) -> bool {
-        let is_recent = |d: &Delivery| now_ms.saturating_sub(messages.get(d.slot).at_ms) < BURST_MS;
+        self.is_connected() && !self.has_spill() && self.has_only_recent(now_ms, messages)
+    }
+
+    fn has_only_recent(&self, now_ms: u64, messages: &Messages) -> bool {
         // A message from a stream is old when it enters the queue.
-        self.is_connected()
-            && !self.has_spill()
-            && self
-                .held
-                .deliveries
-                .iter()
-                .find(|d| !d.is_fed)
-                .is_none_or(is_recent)
-    }
-
-    /// Whether there is a QoS 0 delivery that may be dropped.
-    pub(super) fn has_qos_0(&self) -> bool {
-        self.held.qos_0_count > self.fed().qos_0_count
-    }
-
-    /// The ascending positions of at least one delivery, and of about `bytes`, that give way when memory is short: QoS
-    /// 0 first, then as the policy says.
-    pub(super) fn victims(&self, bytes: u64, messages: &Messages) -> Vec<usize> {
-        let (reach, len) = (self.lazy_reach(), self.held.deliveries.len());
-        let is_removable = |at: &usize| self.is_droppable(*at, &reach);
-        let enough = |all: &mut dyn Iterator<Item = usize>| {
-            let (mut positions, mut freed) = (Vec::new(), 0);
-            while freed < bytes.max(1)
-                && let Some(at) = all.next()
-            {
-                freed += messages.weight(&self.held.deliveries[at]);
-                positions.push(at);
-            }
-            positions.sort_unstable();
-            positions
-        };
-        if self.has_qos_0() {
-            return enough(
-                &mut (0..len)
-                    .rev()
-                    .filter(|at| is_droppable_qos_0(&self.held.deliveries[*at])),
-            );
-        }
-        let waiting = match self.limits.policy {
-            DropPolicy::Oldest => self.in_flight().min(len),
-            DropPolicy::Newest | DropPolicy::Refuse => len,
-        };
-        let oldest = enough(&mut (waiting..len).filter(is_removable));
-        match oldest.is_empty() {
-            true => enough(&mut (0..waiting).rev().filter(is_removable)),
-            false => oldest,
-        }
-    }
-
-    /// Removes the delivery that gives way to a new one with this QoS. `None`: the new one is dropped.
-    pub(super) fn displace(&mut self, qos: u8, messages: &Messages) -> Option<Delivery> {
-        let at = match self.limits.policy {
-            _ if qos > 0 && self.has_qos_0() => {
-                self.held.deliveries.iter().position(is_droppable_qos_0)
-            }
-            DropPolicy::Newest | DropPolicy::Refuse => None,
-            DropPolicy::Oldest => self
-                .oldest()
-                .filter(|at| qos > 0 || self.held.deliveries[*at].qos == 0),
-        };
-        self.remove(at?, messages)
-    }
-
-    fn remove(&mut self, at: usize, messages: &Messages) -> Option<Delivery> {
-        let held = self.held.change();
-        let removed = held.deliveries.remove(at)?;
-        held.qos_0_count -= usize::from(removed.qos == 0);
-        held.bytes -= messages.weight(&removed);
-        Some(removed)
-    }
-
-    /// The deliveries with these numbers that can leave the queue, with their positions: all but the QoS 2 messages that
-    /// the client may have seen.
-    pub fn removable(
-        &self,
-        numbers: RangeInclusive<u64>,
-    ) -> impl Iterator<Item = (usize, &Delivery)> {
-        let start = self.count_upto(numbers.start().saturating_sub(1));
-        let end = self.count_upto(*numbers.end()).max(start);
-        let reach = self.lazy_reach();
-        (start..end)
-            .zip(self.held.deliveries.range(start..end))
-            .filter(move |(at, _)| self.is_removable(*at, &reach))
-    }
-
-    /// The [removable](Queue::removable) deliveries that wait behind those in flight.
-    pub fn unsent(&self, numbers: RangeInclusive<u64>) -> impl Iterator<Item = (usize, &Delivery)> {
-        let in_flight = self.in_flight();
-        // No window holds QoS 0 back, and it must not come twice.
-        let may_be_sent = |d: &Delivery| d.qos == 0 && d.packet_id != 0 && self.is_connected();
-        self.removable(numbers)
-            .filter(move |(at, d)| *at >= in_flight && d.stage != Stage::Sent && !may_be_sent(d))
-    }
-
-    fn lazy_reach(&self) -> LazyCell<usize, impl FnOnce() -> usize> {
-        LazyCell::new(|| if self.is_connected() { self.reach() } else { 0 })
-    }
-
-    fn is_removable(&self, at: usize, reach: &LazyCell<usize, impl FnOnce() -> usize>) -> bool {
-        let delivery = &self.held.deliveries[at];
-        let is_unsent = || delivery.packet_id == 0 || at >= **reach;
-        delivery.qos < 2 || (delivery.stage == Stage::Waiting && is_unsent())
-    }
-
-    fn is_droppable(&self, at: usize, reach: &LazyCell<usize, impl FnOnce() -> usize>) -> bool {
-        !self.held.deliveries[at].is_fed && self.is_removable(at, reach)
+        let oldest = self.held.deliveries.iter().find(|d| !d.is_fed);
+        let oldest_ms = oldest.map(|d| messages.get(d.slot).at_ms);
+        let oldest_ms = oldest_ms.or_else(|| self.spill().map(Spill::front_ms));
+        oldest_ms.is_none_or(|at_ms| now_ms.saturating_sub(at_ms) < BURST_MS)
     }
 
     /// Removes the deliveries at these ascending positions, in one pass.
@@ -394,17 +314,25 @@ impl Queue {
         }
     }
 
-    /// The position of the oldest delivery that may be dropped.
-    fn oldest(&self) -> Option<usize> {
-        let reach = self.lazy_reach();
-        (self.in_flight()..self.held.deliveries.len()).find(|at| self.is_droppable(*at, &reach))
-    }
-
     /// Appends a delivery under the next number.
     pub(super) fn push(&mut self, mut delivery: Delivery, messages: &Messages) {
         self.last_number += 1;
         delivery.number = self.last_number;
         self.restore(delivery, messages);
+    }
+
+    /// Like [`Queue::push`], for a delivery from the spill. A begun one brings its packet identifier.
+    pub(super) fn push_loaded(&mut self, delivery: Delivery, messages: &Messages) {
+        if delivery.packet_id != 0 {
+            self.ids = IdCounter::after(self.ids.last);
+        }
+        self.push(delivery, messages);
+    }
+
+    /// Removes the last `count` deliveries of the head.
+    pub(super) fn take_last(&mut self, count: usize, messages: &Messages) -> Vec<Delivery> {
+        let len = self.delivery_count();
+        self.extract(&Vec::from_iter(len - count..len), messages)
     }
 
     /// Appends a delivery that has its number.
@@ -447,10 +375,13 @@ impl Queue {
         true
     }
 
-    pub(super) fn received(&mut self, number: u64) {
-        if let Some(at) = self.held.deliveries.position_of(number, |d| d.number) {
-            self.held.change().deliveries[at].stage = Stage::Received;
-        }
+    /// Returns `false` if the head has no such delivery.
+    pub(super) fn received(&mut self, number: u64) -> bool {
+        let Some(at) = self.held.deliveries.position_of(number, |d| d.number) else {
+            return false;
+        };
+        self.held.change().deliveries[at].stage = Stage::Received;
+        true
     }
 
     pub(super) fn done(&mut self, first: u64, last: u64, messages: &mut Messages) {
@@ -473,10 +404,6 @@ impl Queue {
             self.free_spare_capacity();
         }
     }
-}
-
-fn is_droppable_qos_0(delivery: &Delivery) -> bool {
-    delivery.qos == 0 && !delivery.is_fed
 }
 
 #[cfg(test)]

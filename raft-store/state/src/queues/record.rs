@@ -2,7 +2,8 @@
 
 use super::fields::{Fields, Malformed, put_bytes, put_u16, put_u64};
 use super::{
-    Options, QueueLimits, Quota, Room, SessionId, Source, SpillRecord, Stage, StreamRecord,
+    Options, OwnSpillRecord, QueueLimits, Quota, Room, SessionId, Source, SpillRecord, Stage,
+    StreamRecord,
 };
 
 /// One connection's right to a session. A later claim invalidates it.
@@ -124,7 +125,9 @@ pub enum Record<'a> {
     },
     /// A change of the streams. Protocol version 10.
     Stream(StreamRecord<'a>),
-    /// A change of the spills. Protocol version 18.
+    /// A change of the own spills. Protocol version 18.
+    OwnSpill(OwnSpillRecord<'a>),
+    /// A change of the spills. Protocol version 19.
     Spill(SpillRecord<'a>),
     /// The waiting message with this number goes to the encoded targets: its subscribers with client identifiers above
     /// `after`, and up to `upto`. An empty `upto` ends the message's wait. Counts if `number` and `after` are those of
@@ -175,7 +178,8 @@ const WITHHELD: u8 = 20;
 const REINSTATED: u8 = 21;
 const LAPSED: u8 = 22;
 const LIVE_FIRST: u8 = 23;
-const SPILL: u8 = 24;
+const OWN_SPILL: u8 = 24;
+const SPILL: u8 = 25;
 const HANDED_ON: u8 = 40;
 
 /// The encoding of an unknown `sent_upto`.
@@ -312,6 +316,10 @@ impl<'a> Record<'a> {
                 out.push(STREAM);
                 record.append_to(out);
             }
+            Record::OwnSpill(record) => {
+                out.push(OWN_SPILL);
+                record.append_to(out);
+            }
             Record::Spill(record) => {
                 out.push(SPILL);
                 record.append_to(out);
@@ -421,6 +429,7 @@ impl<'a> Record<'a> {
             },
             STREAM => Record::Stream(StreamRecord::read(from)?),
             SPILL => Record::Spill(SpillRecord::read(from)?),
+            OWN_SPILL => Record::OwnSpill(OwnSpillRecord::read(from)?),
             DISTRIBUTED => Record::Distributed {
                 number: from.u64()?,
                 after: from.text()?,

@@ -165,9 +165,12 @@ impl Queues {
         });
         match (target.path, heir) {
             (Path::Direct(_), _) => effects.passed(target, self.messages.get(slot)),
+            (_, Some(heir)) if self.spill_limits().is_some() => {
+                self.place(heir, slot, target, effects);
+            }
             // Jobs that come from a spill would otherwise fill the memory.
             (_, Some(heir)) if self.spills_next(self.sessions.at(heir), slot, Audience::Few) => {
-                self.append_to_spill(slot, target, effects);
+                self.append_to_own_spill(slot, target, effects);
             }
             (_, Some(heir)) => self.append(heir, slot, target, effects),
             _ => return false,

@@ -1,5 +1,7 @@
 //! Shares the memory of all queues, so that a queue that nobody reads hurts only itself.
 //!
+//! These rules drop messages only if the queues cannot [use the disk](Queues::uses_disk).
+//!
 //! Queues grow freely up to the *mark*. Beyond it the largest ones drop a slice, and the size at which they end becomes
 //! the *ceiling* of all queues until the pressure ends. Nodes refuse publishers only when the whole room is used, so
 //! the space above the mark serves the clients that keep up.
@@ -173,6 +175,7 @@ impl Queues {
             .map_or(0, |pressure| pressure.room.bytes / 2);
         self.message_bytes()
             + self.broadcasts.bytes()
+            + self.bytes_of_spills()
             + most.min(QUEUE_BYTES * self.sessions.len() as u64 + self.streams.readers_bytes)
     }
 
@@ -190,6 +193,13 @@ impl Queues {
         self.pressure
             .as_ref()
             .is_some_and(|pressure| self.bytes() > pressure.mark())
+    }
+
+    /// Whether the queues are more than a write-out beyond the mark, even without a message of `bytes`.
+    pub(super) fn is_far_beyond_mark(&self, bytes: u64) -> bool {
+        self.pressure.as_ref().is_some_and(|pressure| {
+            self.bytes().saturating_sub(bytes) > pressure.mark() + 2 * pressure.room.slice()
+        })
     }
 
     /// Whether a few thousand more deliveries could make the largest queues drop.
@@ -244,11 +254,11 @@ impl Queues {
         }
     }
 
-    /// `None` while no queue can be too large.
+    /// `None` while no queue can be too large. None is while the queues can use the disk.
     #[inline]
     pub(super) fn shortage(&self) -> Option<Shortage> {
         let (pressure, bytes) = (self.pressure.as_ref()?, self.bytes());
-        (bytes > pressure.room.bytes / 2).then(|| pressure.shortage_at(bytes))
+        (bytes > pressure.room.bytes / 2 && !self.uses_disk()).then(|| pressure.shortage_at(bytes))
     }
 
     /// The bytes that all queues together can gain before this one is short of memory, if it is the largest. It needs
@@ -284,9 +294,11 @@ impl Queues {
         result
     }
 
-    /// Has the largest queues drop messages if all together are beyond the mark. Withheld deliveries go first.
+    /// Frees memory: by writing to disk, or else the largest queues drop messages beyond the mark. Withheld deliveries
+    /// go before those.
     #[inline]
     pub(super) fn drop_beyond_mark(&mut self, now_ms: u64, effects: &mut dyn Effects) {
+        self.write_out(effects);
         if self.can_evict() {
             self.evict_while_crowded(effects);
         }

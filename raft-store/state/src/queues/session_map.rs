@@ -1,5 +1,7 @@
 //! The queues by session. They lie in pages, without an allocation for each.
 
+use rustc_hash::FxHashSet;
+
 use super::{DropPolicy, Queue, SessionId};
 use crate::collections::{Handle, PagedMap};
 
@@ -22,6 +24,8 @@ pub(super) struct SessionMap {
     /// The queue that was lent last. Only its entry in `sizes` can be outdated. The next record often names it again.
     lent: Option<(SessionId, Handle)>,
     versions: PageVersions,
+    /// See [`SessionMap::take_changed`]. `None` until its first call, and in a clone.
+    changed: Option<FxHashSet<SessionId>>,
 }
 
 /// Numbers the changes of the pages, so that a scan can pass those that it knows.
@@ -52,6 +56,7 @@ impl Default for SessionMap {
             sizes: Some(Vec::new()),
             lent: None,
             versions: PageVersions::default(),
+            changed: None,
         }
     }
 }
@@ -63,6 +68,7 @@ impl Clone for SessionMap {
             sizes: None,
             lent: None,
             versions: PageVersions::default(),
+            changed: None,
         }
     }
 }
@@ -116,7 +122,8 @@ impl SessionMap {
 
     #[inline]
     pub fn lend(&mut self, handle: Handle) -> &mut Queue {
-        if let Some((_, previous)) = self.lent.filter(|(_, lent)| *lent != handle) {
+        if let Some((session, previous)) = self.lent.filter(|(_, lent)| *lent != handle) {
+            self.note_changed(session);
             self.note(previous, size_of_queue(&self.queues[previous]));
         }
         let (session, queue) = &mut self.queues[handle];
@@ -136,6 +143,28 @@ impl SessionMap {
         } else if size != NO_SIZE {
             add_block(sizes, number)[place] = size;
         }
+    }
+
+    #[inline(always)]
+    fn note_changed(&mut self, session: SessionId) {
+        if let Some(changed) = &mut self.changed {
+            changed.insert(session);
+        }
+    }
+
+    /// The sessions whose queues may have changed or ended since the last call, in any order.
+    pub fn take_changed(&mut self) -> Vec<SessionId> {
+        let changed = self.changed.replace(FxHashSet::default());
+        let lent = self.lent.map(|(session, _)| session);
+        changed.into_iter().flatten().chain(lent).collect()
+    }
+
+    pub fn changed_count(&self) -> usize {
+        self.changed.as_ref().map_or(0, FxHashSet::len)
+    }
+
+    pub fn stop_noting_changes(&mut self) {
+        self.changed = None;
     }
 
     /// Visits the queues that have messages, and do not refuse. The newest tend to come first.
@@ -174,6 +203,7 @@ impl SessionMap {
         let handle = self.queues.find(session)?;
         self.lent.take_if(|(_, lent)| *lent == handle);
         self.note(handle, NO_SIZE);
+        self.note_changed(*session);
         Some(self.queues.remove(handle).1)
     }
 

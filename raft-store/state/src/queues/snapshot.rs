@@ -14,7 +14,7 @@ use self::loader::Loader;
 use super::broadcasts::Waiting;
 use super::fed::FedPart;
 use super::fed_frames::SHARED_FRAME_BYTES_MIN;
-use super::fields::{Fields, Malformed, put_bytes, put_u16, put_u64};
+use super::fields::{Fields, Malformed, put_bytes, put_u16, put_u32, put_u64};
 use super::formats::{WITHOUT_FINGERPRINTS, is_known};
 use super::loans::Loans;
 use super::messages::Slot;
@@ -22,10 +22,11 @@ use super::packet_ids::IdCounter;
 use super::queue::Presence;
 use super::recent::GENERATION_MAX;
 use super::room::Pressure;
+use super::spill::Spills;
 use super::streams::StreamId;
 use super::{
-    Claim, Delivery, DropPolicy, IdSpace, Options, Owner, Queue, Queues, Quota, SessionId, Stage,
-    Withheld,
+    Claim, Delivery, DropPolicy, IdSpace, Options, Owner, Queue, Queues, Quota, SessionId, Spill,
+    Stage, Withheld,
 };
 
 const HEADER: u8 = 1;
@@ -48,9 +49,15 @@ const WITHHELD: u8 = 16;
 const LIVE_FIRST: u8 = 17;
 /// Those of the unreleased identifiers of the latest queue.
 const FINGERPRINTS: u8 = 18;
-const SPILLS: u8 = 19;
-const SPILL: u8 = 20;
+const OWN_SPILLS: u8 = 19;
+const OWN_SPILL: u8 = 20;
 const SPILLED_COPY: u8 = 21;
+const SPILLS: u8 = 22;
+/// That of the latest queue.
+const SPILL: u8 = 23;
+const TAIL_DELIVERY: u8 = 24;
+/// The offset of the latest message in the open file of the spills.
+const WRITTEN: u8 = 25;
 
 impl Queues {
     /// Whether this program reads the format that the first item names.
@@ -105,11 +112,14 @@ impl Queues {
             self.streams
                 .write_items(|item| writer.item(STREAMS, |out| out.extend_from_slice(item)))?;
         }
-        if self.spills.is_used() {
-            writer.item(SPILLS, |out| self.spills.append_header_to(out))?;
+        if self.own_spills.is_used() {
+            writer.item(OWN_SPILLS, |out| self.own_spills.append_header_to(out))?;
         }
-        for spill in self.spills() {
-            writer.item(SPILL, |out| spill.append_to(out))?;
+        for spill in self.own_spills() {
+            writer.item(OWN_SPILL, |out| spill.append_to(out))?;
+        }
+        if self.spill_limits().is_some() {
+            writer.item(SPILLS, |out| self.spills.append_to(out))?;
         }
         writer.broadcasts(self)?;
         self.orphans()
@@ -139,6 +149,9 @@ impl Queues {
                     put_u64(out, delivery.number);
                     put_u64(out, *until_ms);
                 })?;
+            }
+            if let Some(spill) = queue.spill() {
+                writer.spill(self, spill)?;
             }
         }
         writer.spilled_copies(self)?;
@@ -229,8 +242,20 @@ impl<W: Write> Writer<'_, W> {
         })
     }
 
+    fn spill(&mut self, queues: &Queues, spill: &Spill) -> io::Result<()> {
+        self.item(SPILL, |out| spill.append_to(out))?;
+        spill.tail_after(0).try_for_each(|delivery| {
+            let position = self.message(queues, delivery)?;
+            self.item(TAIL_DELIVERY, |out| {
+                put_u32(out, position);
+                delivery.options().append_to(out);
+                put_u64(out, delivery.number);
+            })
+        })
+    }
+
     fn spilled_copies(&mut self, queues: &Queues) -> io::Result<()> {
-        for spill in queues.spills() {
+        for spill in queues.own_spills() {
             for copy in spill.copies() {
                 let position = self.message(queues, copy)?;
                 self.item(SPILLED_COPY, |out| {
@@ -262,6 +287,9 @@ impl<W: Write> Writer<'_, W> {
                     put_u64(out, message.at_ms);
                     put_bytes(out, &message.frame);
                 })?,
+            }
+            if let Some(offset) = queues.messages.written_at(delivery.slot) {
+                self.item(WRITTEN, |out| put_u32(out, offset))?;
             }
         }
         Ok(position)

@@ -34,9 +34,11 @@ impl Queues {
         let of_user = queue.quota().zip(self.quota_bytes(queue, now_ms));
         let of_user = of_user
             .map(|(quota, most)| most.saturating_sub(self.live_bytes_of_user(quota.user) + margin));
-        let on_disk = self
-            .free_disk_ahead(queue)
-            .filter(|_| !self.keeps_up(queue, now_ms));
+        let on_disk = match self.spill_limits() {
+            Some(_) => self.uses_disk().then(|| self.free_disk_of(queue)),
+            None => self.free_disk_ahead(queue),
+        };
+        let on_disk = on_disk.filter(|_| !self.keeps_up(queue, now_ms));
         let in_memory = self.free_memory_for(queue, margin, now_ms);
         [
             (Limit::Length, places.map(|free| free as u64)),

@@ -133,7 +133,11 @@ impl Queue {
         all.sort_by_key(|delivery| delivery.number);
         for mut delivery in all {
             delivery.packet_id = 0;
-            self.push(delivery, messages);
+            if self.has_begun_on_disk() {
+                self.spill_mut().push_to_tail(delivery, messages);
+            } else {
+                self.push(delivery, messages);
+            }
         }
     }
 }

@@ -165,8 +165,8 @@ impl Forecaster {
 }
 
 fn is_behind(queue: &Queue, queues: &Queues, now_ms: u64) -> bool {
-    let oldest = queue.after(0).next();
-    oldest.is_some_and(|oldest| queues.message(oldest).at_ms.saturating_add(BEHIND_MS) <= now_ms)
+    let oldest_ms = queues.oldest_ms(queue);
+    oldest_ms.is_some_and(|at_ms| at_ms.saturating_add(BEHIND_MS) <= now_ms)
 }
 
 /// The expiry of an offline session, and the limits of the streams that it has yet to read.

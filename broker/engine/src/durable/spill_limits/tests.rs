@@ -10,6 +10,8 @@ fn disk(total_gib: u64, usable_gib: i64) -> Disk {
     Disk {
         total_bytes: Some(total_gib * GIB),
         usable_bytes: usable_gib * GIB as i64,
+        reserved_bytes: 0,
+        nodes: 1,
     }
 }
 
@@ -19,25 +21,67 @@ fn offer(setting: Option<u64>, disks: &[Disk]) -> Offer<'_> {
         disks,
         room_bytes: GIB,
         memory_bytes: GIB,
+        may_share_files: false,
     }
 }
 
 #[test]
-fn auto_is_a_fifth_of_the_smallest_disk_and_leaves_a_fifth_free() {
+fn auto_leaves_a_tenth_of_each_disk_free() {
     let gib = |disks: &[Disk], used_gib| {
         offer(None, disks)
             .bytes(used_gib * GIB)
             .map(|bytes| bytes / GIB)
     };
-    assert_eq!(gib(&[disk(500, 400), disk(100, 90)], 0), Some(20));
-    assert_eq!(gib(&[disk(500, 400), disk(100, 25)], 0), Some(5));
+    assert_eq!(gib(&[disk(500, 400), disk(100, 90)], 0), Some(80));
+    assert_eq!(gib(&[disk(500, 400), disk(100, 19)], 0), Some(9));
     assert_eq!(
         gib(&[disk(100, 22)], 3),
-        Some(5),
+        Some(15),
         "the spills' own files count as free"
     );
     assert_eq!(gib(&[disk(100, -1)], 3), Some(0));
     assert_eq!(gib(&[], 0), None);
+}
+
+#[test]
+fn the_tenth_includes_the_reserves() {
+    let reserved_bytes = 4 * GIB;
+    let disk = Disk {
+        reserved_bytes,
+        ..disk(100, 96)
+    };
+    assert_eq!(offer(None, &[disk]).bytes(0), Some(90 * GIB));
+}
+
+#[test]
+fn nodes_that_share_a_disk_leave_space_for_a_replaced_node_and_a_backup() {
+    let bytes = |nodes, usable_gib, used_gib| {
+        let disk = Disk {
+            nodes,
+            ..disk(100, usable_gib)
+        };
+        offer(None, &[disk]).bytes(used_gib * GIB)
+    };
+    assert_eq!(bytes(3, 90, 0), Some(20 * GIB));
+    assert_eq!(bytes(3, 30, 20), Some(20 * GIB));
+    assert_eq!(bytes(2, 50, 20), Some(20 * GIB), "one disk is replaced");
+}
+
+#[test]
+fn the_first_limits_of_a_new_protocol_are_proposed_even_without_a_disk() {
+    let mut cluster = Cluster::up().formed();
+    let disks = [disk(100, 90)];
+    for (may_share_files, is_expected) in [(true, true), (true, false), (false, false)] {
+        let offer = Offer {
+            may_share_files,
+            ..offer(Some(0), &disks)
+        };
+        let mut records = Records::default();
+        follow_disks(&cluster.queues, &offer, &mut records);
+        cluster.apply(&records);
+        assert_eq!(!records.is_empty(), is_expected);
+        assert!(cluster.queues.spill_limits().is_some() && !cluster.queues.uses_disk());
+    }
 }
 
 #[test]
@@ -97,7 +141,7 @@ fn spilled() -> Cluster {
     );
     cluster.record(Record::Room { room, at_ms: 0 });
     cluster.record(Record::Disconnected { claim, sent_upto });
-    cluster.record(Record::Spill(SpillRecord::Limits(SpillLimits {
+    cluster.record(Record::OwnSpill(OwnSpillRecord::Limits(SpillLimits {
         disk_bytes: GIB,
         may_begin: true,
         memory_bytes: bytes,
@@ -135,9 +179,9 @@ fn a_spill_gives_way_to_a_shortage_that_it_can_end_and_to_no_other() {
         let (mut cluster, mut records) = (spilled(), Records::default());
         Eviction::default().step(&cluster.queues, shortage, Instant::now(), &mut records);
         cluster.apply(&records);
-        cluster.queues.spills()[0].count()
+        cluster.queues.own_spills()[0].count()
     };
-    let all = spilled().queues.spills()[0].count();
+    let all = spilled().queues.own_spills()[0].count();
     assert_eq!(left_after((300_000, 0, 0)), all - 30);
     assert_eq!(left_after((5_000_000, 0, 0)), all);
     assert_eq!(left_after((5_000_000, 300_000, 0)), all - 30);

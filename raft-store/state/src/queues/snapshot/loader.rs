@@ -12,19 +12,12 @@ fn read_queue(from: &mut Fields<'_>) -> Result<(SessionId, Queue), Malformed> {
         Presence::Acknowledging,
     ];
     queue.presence = *all.get(usize::from(from.u8()?)).ok_or(Malformed)?;
-    queue.last_number = read_counter(from)?;
+    queue.last_number = from.counter()?;
     queue.ids = IdCounter::after(from.u16()?);
     while !from.is_empty() {
         queue.hold_id(from.u16()?, None);
     }
     Ok((owner.claim.session, queue))
-}
-
-/// Refuses a value so high that the counter could overflow.
-fn read_counter(from: &mut Fields<'_>) -> Result<u64, Malformed> {
-    Some(from.u64()?)
-        .filter(|value| *value <= u64::MAX / 2)
-        .ok_or(Malformed)
 }
 
 #[derive(Default)]
@@ -59,8 +52,19 @@ impl Loader {
                 queue.set_quota(Quota::read(from)?);
             }
             STREAMS => self.state.streams.read_item(from)?,
-            SPILLS => self.state.spills.read_header(from)?,
-            SPILL => self.state.spills.read_spill(from)?,
+            OWN_SPILLS => self.state.own_spills.read_header(from)?,
+            OWN_SPILL => self.state.own_spills.read_spill(from)?,
+            SPILLS => self.state.spills = Spills::read(from)?,
+            SPILL => {
+                let (session, queue) = self.last.as_mut().ok_or(Malformed)?;
+                queue.set_spill(Some(Spill::read(*session, from)?));
+            }
+            TAIL_DELIVERY => self.tail_delivery(from)?,
+            WRITTEN => {
+                let slot = *self.slots.last().ok_or(Malformed)?;
+                let messages = &mut self.state.messages;
+                (self.state.spills).restore_written(slot, from.u32()?, messages)?;
+            }
             SPILLED_COPY => {
                 let slot = *self.slots.get(from.u32()? as usize).ok_or(Malformed)?;
                 let copy = self.state.messages.delivery(slot, Options::read(from)?);
@@ -90,7 +94,7 @@ impl Loader {
                     .push(self.state.messages.insert(from.bytes()?, at_ms));
             }
             BROADCASTS => {
-                self.state.broadcasts.finished = read_counter(from)?;
+                self.state.broadcasts.finished = from.counter()?;
                 self.state.broadcasts.after = from.text()?.into();
             }
             WAITING => {
@@ -168,6 +172,15 @@ impl Loader {
         Ok(())
     }
 
+    fn tail_delivery(&mut self, from: &mut Fields<'_>) -> Result<(), Malformed> {
+        let last = self.last.as_mut().filter(|(_, it)| it.spill().is_some());
+        let (_, queue) = last.ok_or(Malformed)?;
+        let slot = *self.slots.get(from.u32()? as usize).ok_or(Malformed)?;
+        let mut delivery = self.state.messages.delivery(slot, Options::read(from)?);
+        delivery.number = from.u64()?;
+        (queue.spill_mut()).restore_to_tail(delivery, &self.state.messages)
+    }
+
     fn withheld(&mut self, from: &mut Fields<'_>) -> Result<(), Malformed> {
         let (_, queue) = self.last.as_mut().ok_or(Malformed)?;
         let slot = *self.slots.get(from.u32()? as usize).ok_or(Malformed)?;
@@ -189,7 +202,7 @@ impl Loader {
             highest,
             front: front.into(),
         };
-        self.state.last_orphan = read_counter(from)?;
+        self.state.last_orphan = from.counter()?;
         while !from.is_empty() {
             self.state.carried.insert(from.u64()?, from.u64()?);
         }

@@ -1,33 +1,57 @@
-//! The end of a large backlog, which waits in files instead of memory.
+//! The part of a queue behind its head: deliveries in files that all queues share, and the latest ones in memory.
 //!
-//! A queue has a *head* in memory, and may have a *spill* behind it: a list of segments, as a stream has. While it has a
-//! spill, each new delivery goes there. The leader reads the files, and moves the deliveries into the head with
-//! [`SpillRecord::Loaded`]. Numbers, packet identifiers and stages arise only in the head, so no rule for delivery knows
-//! of spills. The state never reads a file, so a damaged one cannot make the replicas differ.
+//! ```text
+//! Published -> tail (memory) -> write-out -> extents (files) -> Loaded -> head (memory) -> client
+//! ```
+//!
+//! Numbers and packet identifiers arise only in the *head*, so the rules for delivery know nothing of files. The state
+//! computes each address from sizes, and never reads a file. So a damaged one cannot make the replicas differ.
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | `writing` | when a spill begins, and what happens at the limit |
-//! | `loading` | how much the leader loads, and how a spill ends |
-//! | `label` | the options of a delivery in a file |
+//! | `parts` | [`Spill`]: the extents and the tail of one queue, and their counts |
+//! | `admission` | whether a new delivery enters the head or the tail, and which one gives way to it |
+//! | `write_out`, `candidates` | moving deliveries into the open file; the order of the queues |
+//! | `files`, `entries` | the files that exist; their content |
+//! | `reading` | finds the next deliveries of a spill in the files, for the leader and for an export |
+//! | `loading` | how much the leader loads, and how deliveries leave a spill |
+//! | `survey`, `thinning` | the part of a file that is still needed; replacing the file by that part |
 //! | `record`, `snapshot` | the encodings |
 
-mod label;
+mod admission;
+mod candidates;
+mod entries;
+mod files;
 mod loading;
+mod parts;
+mod reading;
 mod record;
 mod snapshot;
-mod writing;
+mod survey;
+mod thinning;
+mod write_out;
 
-use std::collections::VecDeque;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use self::candidates::{Candidates, Key};
+pub use self::entries::FileEntry;
+use self::files::Files;
+pub use self::files::SpillFile;
 pub use self::loading::Rights;
-pub use self::record::SpillRecord;
-use super::quota::weight_of;
-use super::streams::{Entry, Segment, StreamId};
-use super::{Delivery, Queue, Queues, SessionId};
+pub use self::parts::{Spill, SpillId};
+pub use self::reading::{Load, Portion, ReadEntry, SpillReader};
+pub use self::record::{Loads, SpillRecord};
+pub use self::survey::{Judge, Survey, Witness};
+use super::{OwnSpill, Queue, Queues, SessionId};
 
-/// The most queues that have a spill. Each has an open file on every node, and its own copy of a shared message.
-pub const SPILLS_MAX: usize = 64;
+/// The most that a file takes before it closes. One record carries the rest of a file that is thinned.
+const FILE_BYTES_MAX: u64 = 8 << 20;
+/// A new node copies the files one by one, so even a tiny memory puts several messages into each.
+const FILE_BYTES_MIN: u64 = 4 << 10;
+
+/// See [`Spills::files_memory_bytes`].
+const FILES_MEMORY_PARTS: u64 = 16;
 
 /// The leader's settings for spills.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,233 +60,251 @@ pub struct SpillLimits {
     pub disk_bytes: u64,
     /// Whether a further queue may get a spill.
     pub may_begin: bool,
-    /// The memory from which the sizes of heads and segments follow: the [`Room`](super::Room), except in simulations.
+    /// The memory from which the sizes of heads and files follow: the [`Room`](super::Room), except in simulations.
     pub memory_bytes: u64,
 }
 
 impl SpillLimits {
-    /// A queue up to this size gets no spill. The heads of [`SPILLS_MAX`] queues then take a quarter of the memory.
-    fn head_bytes(self) -> u64 {
-        self.memory_bytes / 4 / SPILLS_MAX as u64
-    }
-
-    /// The size of a file. A spill frees the disk, and drops its oldest messages, in these steps.
-    pub fn segment_bytes(self) -> u64 {
-        (self.memory_bytes / 16).min(super::streams::SEGMENT_BYTES_MAX)
+    /// The size at which a file closes.
+    pub fn file_bytes(self) -> u64 {
+        (self.memory_bytes / 16).clamp(FILE_BYTES_MIN, FILE_BYTES_MAX)
     }
 
     /// From this size of all files on, the large spills are full. The rest of the limit serves the small ones.
-    fn mark_bytes(self) -> u64 {
+    pub fn mark_bytes(self) -> u64 {
         self.disk_bytes / 10 * 9
     }
 }
 
-/// The part of one queue that is in files. It has at least one delivery.
-#[derive(Clone, Debug)]
-pub struct Spill {
-    id: StreamId,
-    session: SessionId,
-    /// The value of `Queue::spill`. It differs between nodes.
-    key: u8,
-    /// The sequence number of the first delivery that is not in the head yet.
-    position: u64,
-    /// Without gaps. The first has `position`.
-    segments: VecDeque<Segment>,
-    /// The size of the segments.
-    bytes: u64,
-    /// The sequence numbers of the last job of a share group, and of the last QoS 0 delivery; 0: none.
-    last_job: u64,
-    last_qos_0: u64,
-    /// Whether the leader has loaded from it. From then on the leader bounds the head.
-    is_loading: bool,
-    copies: Option<Copies>,
+/// The findings of the leader's sweep that decide which spills are full.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ceiling {
+    /// While the files are beyond their [mark](SpillLimits::mark_bytes), a spill of this size is full.
+    pub spill_bytes: u64,
+    /// The part of the files that thinning will free. It does not count towards the mark.
+    pub dead_bytes: u64,
 }
 
-/// The latest deliveries of a spill that is nearly empty, kept in memory, too. New ones arrive while a load is on its way,
-/// so the leader alone would never reach the end.
-#[derive(Clone, Debug, Default)]
-struct Copies {
-    /// The sequence number of the first.
-    first: u64,
-    deliveries: Vec<Delivery>,
-    bytes: u64,
-}
-
-impl Spill {
-    /// The name of its files. No stream has it, and no other spill ever gets it.
-    pub fn id(&self) -> StreamId {
-        self.id
-    }
-
-    /// The session of its queue.
-    pub fn session(&self) -> SessionId {
-        self.session
-    }
-
-    /// The sequence numbers of its deliveries.
-    pub fn numbers(&self) -> std::ops::Range<u64> {
-        self.position..self.segments.back().map_or(self.position, Segment::end)
-    }
-
-    /// The number of its deliveries.
-    pub fn count(&self) -> u64 {
-        self.numbers().end - self.position
-    }
-
-    /// Its files, the oldest first. The first can begin with deliveries that are loaded already.
-    pub fn segments(&self) -> &VecDeque<Segment> {
-        &self.segments
-    }
-
-    /// The size of its files.
-    pub fn file_bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    /// About the memory that its deliveries would take, as [`Queue::bytes`] counts it.
-    pub fn bytes(&self) -> u64 {
-        let loaded = self.segments.front().map_or(0, |oldest| {
-            oldest.bytes / oldest.count * (self.position - oldest.first)
-        });
-        self.bytes - loaded + self.count() * (weight_of(0) - Entry::OVERHEAD_BYTES)
-    }
-
-    /// Whether it has a job of a share group.
-    pub fn has_jobs(&self) -> bool {
-        self.last_job >= self.position
-    }
-
-    /// Whether it has a QoS 0 delivery.
-    pub fn has_qos_0(&self) -> bool {
-        self.last_qos_0 >= self.position
-    }
-}
-
-/// All spills of the state.
-#[derive(Clone, Debug)]
-pub(super) struct Spills {
-    /// By ascending id.
-    all: Vec<Spill>,
-    /// The number of spills that have ever begun.
-    begun: u64,
-    limits: Option<SpillLimits>,
-    /// No queue up to this size begins a spill. It spares the usual message all other checks.
-    small_bytes: u64,
-    /// The sum of [`Spill::file_bytes`].
-    bytes: u64,
-}
-
-impl Default for Spills {
-    fn default() -> Spills {
-        Spills {
-            all: Vec::new(),
-            begun: 0,
-            limits: None,
-            small_bytes: u64::MAX,
-            bytes: 0,
+impl Default for Ceiling {
+    /// Nothing is dropped before the sweep has looked.
+    fn default() -> Ceiling {
+        Ceiling {
+            spill_bytes: u64::MAX,
+            dead_bytes: 0,
         }
     }
 }
 
+/// The state that all spills share. Each [`Spill`] itself lies in its queue.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Spills {
+    /// `None` while the rules of protocol version 18 apply.
+    limits: Option<SpillLimits>,
+    ceiling: Ceiling,
+    last_id: SpillId,
+    files: Files,
+    /// The write-out continues with the queues from this key on.
+    hand: Key,
+    /// Whether the hand has returned to the oldest queue since the last piece was written.
+    has_turned: bool,
+    /// After a write-out has found nothing that is worth writing, the next one waits until the messages have this size.
+    /// 0: it does not wait.
+    retry_bytes: u64,
+    candidates: Candidates,
+}
+
 impl Spills {
-    pub fn is_used(&self) -> bool {
-        self.limits.is_some()
-    }
-
-    fn set_limits(&mut self, limits: SpillLimits) {
-        self.limits = Some(limits);
-        self.small_bytes = match limits.may_begin {
-            true => limits.head_bytes(),
-            false => u64::MAX,
-        };
-    }
-
-    fn limits(&self) -> SpillLimits {
-        self.limits.unwrap_or_default()
-    }
-
-    fn index_of(&self, queue: &Queue) -> Option<usize> {
-        let mut keys = self.all.iter().take_while(|_| queue.has_spill());
-        keys.position(|spill| spill.key == queue.spill)
+    /// The files count for at most a part of the memory, or a small memory would limit the disk.
+    #[inline]
+    fn files_memory_bytes(&self) -> u64 {
+        match self.files.memory_bytes() {
+            0 => 0,
+            bytes => bytes.min(self.limits.unwrap_or_default().memory_bytes / FILES_MEMORY_PARTS),
+        }
     }
 }
 
-impl Queue {
-    /// Whether further deliveries wait in files: see [`Queues::spill_of`].
-    #[inline]
-    pub fn has_spill(&self) -> bool {
-        self.spill != 0
+/// The sums over all spills. They are derived from the queues.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct SpillSums {
+    count: u64,
+    /// The memory of the spills without their tails.
+    own_bytes: u64,
+    /// The sessions whose queues may need a load.
+    readers: Arc<BTreeSet<SessionId>>,
+}
+
+impl SpillSums {
+    #[inline(never)]
+    pub fn add(&mut self, queue: &Queue) {
+        let Some(spill) = queue.spill() else {
+            return;
+        };
+        self.count += 1;
+        self.own_bytes += spill.own_bytes();
+        if is_reader(queue, spill) {
+            Arc::make_mut(&mut self.readers).insert(spill.session());
+        }
     }
+
+    #[inline(never)]
+    pub fn subtract(&mut self, queue: &Queue) {
+        let Some(spill) = queue.spill() else {
+            return;
+        };
+        self.count -= 1;
+        self.own_bytes -= spill.own_bytes();
+        if is_reader(queue, spill) {
+            Arc::make_mut(&mut self.readers).remove(&spill.session());
+        }
+    }
+}
+
+fn is_reader(queue: &Queue, spill: &Spill) -> bool {
+    queue.is_connected() || spill.has_jobs() || spill.needs_trim()
 }
 
 impl Queues {
-    /// All spills, by ascending id.
-    pub fn spills(&self) -> &[Spill] {
-        &self.spills.all
-    }
-
-    /// The spill of a queue of this state.
+    /// Those of the latest [`SpillRecord::Limits`]. `None`: the rules of protocol version 18 still apply.
     #[inline]
-    pub fn spill_of(&self, queue: &Queue) -> Option<&Spill> {
-        Some(&self.spills.all[self.spills.index_of(queue)?])
-    }
-
-    /// The number of a queue's deliveries that wait in files.
-    #[inline]
-    pub fn spilled(&self, queue: &Queue) -> u64 {
-        self.spill_of(queue).map_or(0, Spill::count)
-    }
-
-    /// [`Queue::bytes`] with the queue's spill.
-    pub fn bytes_of(&self, queue: &Queue) -> u64 {
-        queue.bytes() + self.spill_of(queue).map_or(0, Spill::bytes)
-    }
-
-    /// The size of the files of all spills.
-    pub fn spilled_file_bytes(&self) -> u64 {
-        self.spills.bytes
-    }
-
-    /// Whether the spills of queues that await their import may gain so many bytes. The state drops nothing of an import.
-    pub fn has_disk_to_restore(&self, bytes: u64) -> bool {
-        let is_restored = |spill: &Spill| {
-            self.queue(spill.session)
-                .is_some_and(|queue| queue.epoch() == 0)
-        };
-        self.spills.bytes + bytes <= self.spills.limits().disk_bytes
-            || !self.spills().iter().any(is_restored)
-    }
-
-    /// The deliveries in spills with jobs whose session `exists` no longer. The jobs are on their way to other members.
-    pub fn spilled_without_session(&self, exists: impl Fn(SessionId, &str) -> bool) -> u64 {
-        let has_ended = |spill: &&Spill| {
-            let queue = self.queue(spill.session).filter(|_| spill.has_jobs());
-            queue.is_some_and(|queue| !exists(spill.session, queue.client_id()))
-        };
-        self.spills()
-            .iter()
-            .filter(has_ended)
-            .map(Spill::count)
-            .sum()
-    }
-
-    /// Those of the latest [`SpillRecord::Limits`].
     pub fn spill_limits(&self) -> Option<SpillLimits> {
         self.spills.limits
     }
 
-    /// The id of the latest spill. It may have ended.
-    pub(super) fn last_spill(&self) -> StreamId {
-        StreamId(StreamId::SPILLS.0 + self.spills.begun)
+    /// Whether a lack of memory moves deliveries to disk, and drops none.
+    #[inline]
+    pub fn uses_disk(&self) -> bool {
+        let limits = self.spills.limits;
+        limits.is_some_and(|limits| limits.may_begin || self.has_spills())
     }
 
-    /// The sum of [`Spill::bytes`] over the queues that have a quota of this user.
-    pub(super) fn spilled_bytes_of_user(&self, user: &str) -> u64 {
-        let is_of_user = |spill: &&Spill| {
-            let quota = self.queue(spill.session).and_then(Queue::quota);
-            quota.is_some_and(|quota| quota.user == user)
+    /// Whether any queue has a spill of either kind.
+    #[inline]
+    pub fn has_spills(&self) -> bool {
+        self.sums.spills.count > 0 || !self.own_spills().is_empty()
+    }
+
+    /// The number of spills of either kind that have ever begun.
+    pub fn spills_begun(&self) -> u64 {
+        self.spills.last_id.0 + self.own_spills.begun()
+    }
+
+    /// The id of the latest spill. It may have ended.
+    pub fn last_spill(&self) -> SpillId {
+        self.spills.last_id
+    }
+
+    /// That of the latest [`SpillRecord::Swept`], less the bytes that were freed since.
+    pub fn ceiling(&self) -> Ceiling {
+        self.spills.ceiling
+    }
+
+    /// The number of a queue's deliveries that are behind its head.
+    #[inline]
+    pub fn spilled(&self, queue: &Queue) -> u64 {
+        queue.spill().map_or(0, Spill::count) + self.own_spilled(queue)
+    }
+
+    /// About when the first delivery of a queue arrived, in Unix milliseconds.
+    pub fn oldest_ms(&self, queue: &Queue) -> Option<u64> {
+        let of_head = queue.after(0).next().map(|it| self.message(it).at_ms);
+        of_head.or_else(|| queue.spill().map(Spill::front_ms))
+    }
+
+    /// The number of the deliveries behind the head that a purge removes.
+    pub fn purgeable_spilled(&self, queue: &Queue) -> u64 {
+        queue.spill().map_or(0, Spill::purgeable_count) + self.own_spilled(queue)
+    }
+
+    /// Whether a job of a share group is behind the queue's head.
+    pub fn has_spilled_jobs(&self, queue: &Queue) -> bool {
+        queue.spill().is_some_and(Spill::has_jobs)
+            || self.own_spill_of(queue).is_some_and(OwnSpill::has_jobs)
+    }
+
+    /// Whether a QoS 0 delivery is behind the queue's head.
+    pub fn has_spilled_qos_0(&self, queue: &Queue) -> bool {
+        queue.spill().is_some_and(Spill::has_qos_0)
+            || self.own_spill_of(queue).is_some_and(OwnSpill::has_qos_0)
+    }
+
+    /// The sessions that have a job behind the head of their queue.
+    pub fn sessions_with_spilled_jobs(&self) -> impl Iterator<Item = (SessionId, &Queue)> {
+        let readers = self.sums.spills.readers.iter().copied();
+        let own = self.own_spills().iter().map(OwnSpill::session);
+        let own = own.filter(|session| !self.sums.spills.readers.contains(session));
+        let all = readers.chain(own);
+        all.filter_map(|session| Some((session, self.queue(session)?)))
+            .filter(|(_, queue)| self.has_spilled_jobs(queue))
+    }
+
+    /// [`Queue::bytes`] with about the memory that the deliveries behind the head would take.
+    pub fn bytes_of(&self, queue: &Queue) -> u64 {
+        queue.bytes_with_spill() + self.own_spill_of(queue).map_or(0, OwnSpill::bytes)
+    }
+
+    /// The size of the files of all spills.
+    pub fn spilled_file_bytes(&self) -> u64 {
+        self.spills.files.bytes() + self.own_spills.file_bytes()
+    }
+
+    /// Whether an import may add so many bytes to the queues. The state drops nothing of an import.
+    pub fn has_disk_to_restore(&self, bytes: u64) -> bool {
+        let Some(limits) = self.spills.limits else {
+            return self.has_own_disk_to_restore(bytes);
         };
-        let spills = self.spills.all.iter().filter(is_of_user);
-        spills.map(Spill::bytes).sum()
+        !self.uses_disk()
+            || self.spilled_file_bytes() + bytes <= limits.disk_bytes
+            || self.bytes() + bytes <= limits.memory_bytes / 10 * 9
+    }
+
+    /// The memory of the spills and of the list of their files, without any message.
+    #[inline]
+    pub(super) fn bytes_of_spills(&self) -> u64 {
+        self.sums.spills.own_bytes + self.spills.files_memory_bytes()
+    }
+
+    /// The memory that is left to messages.
+    fn memory_for_messages(&self) -> u64 {
+        let limits = self.spills.limits.unwrap_or_default();
+        let fixed_bytes = self.bytes() - self.message_bytes();
+        limits.memory_bytes.saturating_sub(fixed_bytes)
+    }
+
+    /// Whether the messages take more than half of their memory. New ones then go to disk.
+    #[inline]
+    fn is_half_full(&self) -> bool {
+        self.message_bytes() > self.memory_for_messages() / 2
+    }
+
+    /// Whether the files have reached their limit, so that nothing more is written.
+    pub fn is_disk_full(&self) -> bool {
+        self.spilled_file_bytes() >= self.spills.limits.unwrap_or_default().disk_bytes
+    }
+
+    /// The bytes that the files can gain before the large spills are full.
+    fn free_below_mark(&self) -> u64 {
+        let dead_bytes = self.spills.ceiling.dead_bytes;
+        let needed_bytes = self.spilled_file_bytes().saturating_sub(dead_bytes);
+        let limits = self.spills.limits.unwrap_or_default();
+        limits.mark_bytes().saturating_sub(needed_bytes)
+    }
+
+    /// The bytes that all queues together can gain before this one lacks disk space, if it is among the largest.
+    pub(super) fn free_disk_of(&self, queue: &Queue) -> u64 {
+        let limits = self.spills.limits.unwrap_or_default();
+        let half_bytes = self.memory_for_messages() / 2;
+        match self.free_below_mark() {
+            0 if self.is_at_ceiling(queue) => 0,
+            0 => limits.disk_bytes.saturating_sub(self.spilled_file_bytes()),
+            free_bytes => free_bytes + half_bytes.saturating_sub(self.message_bytes()),
+        }
+    }
+
+    /// Whether the queue is among the largest while disk space is short.
+    fn is_at_ceiling(&self, queue: &Queue) -> bool {
+        queue.has_spill()
+            && self.bytes_of(queue) >= self.spills.ceiling.spill_bytes
+            && self.free_below_mark() == 0
     }
 }

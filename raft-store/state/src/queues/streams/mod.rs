@@ -66,7 +66,7 @@ pub const SEQUENCE_MAX: u64 = u64::MAX / 4;
 pub struct StreamId(pub u64);
 
 impl StreamId {
-    /// The files of [spills](super::Spill) have the ids above this one, which no epoch reaches.
+    /// The files of [spills](super::OwnSpill) have the ids above this one, which no epoch reaches.
     pub(super) const SPILLS: StreamId = StreamId(1 << 63);
 
     /// Whether it names the files of a spill, and no stream.

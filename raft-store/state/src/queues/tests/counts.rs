@@ -2,38 +2,6 @@
 
 use super::*;
 
-/// Compares the sums with a recount. All tests do so after each record.
-pub(super) fn check(queues: &Queues) {
-    // A recount of a long queue after each record would take quadratic time.
-    for (_, queue) in queues
-        .iter()
-        .filter(|(_, queue)| queue.delivery_count() <= 1_000)
-    {
-        let weights = queue
-            .after(0)
-            .chain(queue.withheld().map(|withheld| &withheld.delivery))
-            .map(|delivery| queues.messages.weight(delivery));
-        assert_eq!(queue.bytes(), weights.sum::<u64>());
-    }
-    let mut recounted = Queues::default();
-    queues
-        .iter()
-        .for_each(|(_, queue)| recounted.sums.add(queue));
-    assert_eq!(queues.sums.users, recounted.sums.users);
-    for (session, queue) in queues.iter() {
-        recounted.withheld.add(session, queue);
-    }
-    assert_eq!(queues.withheld, recounted.withheld);
-    for (node, _) in queues
-        .offline_by_node()
-        .iter()
-        .chain(recounted.offline_by_node())
-    {
-        let is_node = |other: u64| other == *node;
-        assert_eq!(queues.offline_on(is_node), recounted.offline_on(is_node));
-    }
-}
-
 #[test]
 fn a_session_counts_for_its_last_node_while_it_is_offline() {
     let mut replica = Replica::connected(ROOMY);

@@ -1,5 +1,6 @@
 //! The bytes of records and snapshots. Disks hold them, so the pinned ones change only with [`QUEUES_FORMAT`].
 
+use super::super::formats::WITH_OWN_SPILLS;
 use super::*;
 
 /// [`every_record`] in format 1.
@@ -71,7 +72,7 @@ fn bytes(hex: &str) -> Vec<u8> {
 /// A pinned snapshot as this program writes it: only the number of the format differs.
 fn rewritten(hex: &str) -> Vec<u8> {
     let mut snapshot = bytes(hex);
-    snapshot[5..7].copy_from_slice(&QUEUES_FORMAT.to_le_bytes());
+    snapshot[5..7].copy_from_slice(&WITH_OWN_SPILLS.to_le_bytes());
     snapshot
 }
 

@@ -286,7 +286,7 @@ fn add_fingerprint_and_spill(replica: &mut Replica) {
         fingerprint: NonZeroU64::new(20),
     };
     replica.publish(source, &[]);
-    replica.apply(Record::Spill(SpillRecord::Limits(SpillLimits {
+    replica.apply(Record::OwnSpill(OwnSpillRecord::Limits(SpillLimits {
         disk_bytes: 1 << 20,
         may_begin: true,
         memory_bytes: ROOM_BYTES,
@@ -352,7 +352,7 @@ fn assert_content(queues: &Queues, format: u8) {
         ("standing", 10, own.is_some_and(is_suspended)),
         ("bookmarks", 10, bookmarks == Some(b"{}")),
         ("fingerprint", 11, fingerprint == NonZeroU64::new(20)),
-        ("spill", 11, queues.spills().len() == 1),
+        ("spill", 11, queues.own_spills().len() == 1),
     ];
     for (fact, since, is_there) in facts {
         assert_eq!(is_there, format >= since, "{fact} in format {format}");
@@ -397,7 +397,7 @@ fn each_addition_of_format_11_selects_it() {
     };
     for record in [
         Record::Claimed(owner(SECOND, covering)),
-        Record::Spill(SpillRecord::Limits(spills)),
+        Record::OwnSpill(OwnSpillRecord::Limits(spills)),
     ] {
         let mut replica = Replica::connected(ROOMY);
         replica.apply(Record::LiveFirst);

@@ -9,6 +9,7 @@ mod fed_room;
 mod fingerprints;
 mod formats;
 mod limits;
+mod own_spills;
 mod packet_ids;
 mod publishers;
 mod quotas;
@@ -139,7 +140,11 @@ impl Replica {
             .queues
             .apply(records.as_bytes(), &mut self.seen)
             .unwrap();
-        counts::check(&self.queues);
+        // A recount of a large state after each record would take quadratic time.
+        let mut lengths = self.queues.iter().map(|it| it.1.delivery_count());
+        if lengths.len() <= 100 && lengths.all(|length| length <= 1_000) {
+            self.queues.validate().unwrap();
+        }
         stale
     }
 

@@ -1,4 +1,4 @@
-//! Backlogs on disk. The tests keep the files, and play the leader.
+//! The backlogs on disk of protocol version 18. The tests keep the files, and play the leader.
 
 use std::collections::BTreeMap;
 
@@ -78,7 +78,7 @@ impl Node {
         };
         node.apply(Record::Room { room, at_ms: 0 });
         node.apply(Record::LiveFirst);
-        node.apply(Record::Spill(SpillRecord::Limits(SpillLimits {
+        node.apply(Record::OwnSpill(OwnSpillRecord::Limits(SpillLimits {
             disk_bytes,
             may_begin: disk_bytes > 0,
             memory_bytes: MEMORY_BYTES,
@@ -163,8 +163,8 @@ impl Node {
 
     /// The record that the leader would propose for the first spill now.
     fn next_load(&self) -> Option<Records> {
-        let spill = self.queues.spills().first()?;
-        let count = self.queues.wanted_load(spill, Rights::Some)? as usize / FRAME_BYTES;
+        let spill = self.queues.own_spills().first()?;
+        let count = self.queues.wanted_own_load(spill, Rights::Some)? as usize / FRAME_BYTES;
         let (from, mut deliveries) = (spill.numbers().start, Vec::new());
         let mut next = from;
         for entry in self.entries(spill.id(), from).take(count.max(1)) {
@@ -173,7 +173,7 @@ impl Node {
             next += 1;
         }
         let mut records = Records::default();
-        records.push(&Record::Spill(SpillRecord::Loaded {
+        records.push(&Record::OwnSpill(OwnSpillRecord::Loaded {
             spill: spill.id(),
             from,
             next,
@@ -247,7 +247,7 @@ fn a_backlog_of_many_times_the_memory_arrives_whole_and_in_order_while_new_messa
     let serials = node.drain(3);
     assert!(serials.into_iter().eq(1..=node.last_serial));
     assert!(
-        node.queues.spills().is_empty()
+        node.queues.own_spills().is_empty()
             && node.files.entries.is_empty()
             && node.files.lost.is_empty()
     );
@@ -263,7 +263,7 @@ fn a_backlog_of_many_times_the_memory_arrives_whole_and_in_order_while_new_messa
 #[test]
 fn nothing_goes_to_disk_before_the_queues_use_half_of_their_memory() {
     let mut node = Node::new(DropPolicy::Newest);
-    while node.queues.spills().is_empty() {
+    while node.queues.own_spills().is_empty() {
         node.publish(1);
     }
     assert!(node.queues.bytes().abs_diff(MEMORY_BYTES / 2) < 2 * FRAME_BYTES as u64);
@@ -280,13 +280,13 @@ fn without_a_part_of_the_disk_the_rules_for_memory_apply() {
 #[test]
 fn messages_for_a_fleet_begin_no_spill_and_no_more_than_the_most_queues_get_one() {
     let mut node = Node::with_disk(DISK_BYTES);
-    let fleet = Vec::from_iter((1..=SPILLS_MAX as u64 + 1).map(|id| claim(id, id)));
+    let fleet = Vec::from_iter((1..=OWN_SPILLS_MAX as u64 + 1).map(|id| claim(id, id)));
     let targets = Vec::from_iter(fleet.iter().map(|device| target(*device, 1)));
     (fleet.iter()).for_each(|device| node.add_offline(*device, growing(DropPolicy::Newest)));
     node.publish_to(&targets, 10);
-    assert!(node.queues.bytes() > MEMORY_BYTES / 2 && node.queues.spills().is_empty());
+    assert!(node.queues.bytes() > MEMORY_BYTES / 2 && node.queues.own_spills().is_empty());
     targets.iter().for_each(|one| node.publish_to(&[*one], 1));
-    assert_eq!(node.queues.spills().len(), SPILLS_MAX);
+    assert_eq!(node.queues.own_spills().len(), OWN_SPILLS_MAX);
 }
 
 #[test]
@@ -308,7 +308,7 @@ fn a_delivery_keeps_its_options_on_disk() {
             1,
         );
     }
-    let spill = node.queues.spill_of(node.queue()).unwrap();
+    let spill = node.queues.own_spill_of(node.queue()).unwrap();
     assert!(spill.has_jobs() && spill.has_qos_0());
     node.connect(SECOND, ROOMY);
     node.take_head();
@@ -394,10 +394,10 @@ fn a_purge_and_the_end_of_a_session_drop_the_files_and_count_the_messages() {
     let mut node = Node::new(DropPolicy::Newest);
     node.publish(1_000);
     let (first, count) = (
-        node.queues.spills()[0].id(),
+        node.queues.own_spills()[0].id(),
         node.queues.spilled(node.queue()),
     );
-    node.apply(Record::Spill(SpillRecord::Purged {
+    node.apply(Record::OwnSpill(OwnSpillRecord::Purged {
         spill: first,
         before: count + 1,
     }));
@@ -405,21 +405,21 @@ fn a_purge_and_the_end_of_a_session_drop_the_files_and_count_the_messages() {
     node.publish(500);
     let ids = node.queues.known_ids();
     assert!(
-        node.queues.spills()[0].id() > first
+        node.queues.own_spills()[0].id() > first
             && !ids.may_come(first)
             && ids.may_come(StreamId(first.0 + 2))
     );
     node.apply(Record::Ended(FIRST.session));
     assert_eq!(node.lost(FIRST, Loss::SessionEnded), 1_500 - count);
-    assert!(node.files.entries.is_empty() && node.queues.spills().is_empty());
+    assert!(node.files.entries.is_empty() && node.queues.own_spills().is_empty());
 }
 
 #[test]
 fn a_load_counts_what_has_expired_and_what_no_member_has() {
     let mut node = Node::new(DropPolicy::Newest);
     node.publish(1_000);
-    node.apply(Record::Spill(SpillRecord::Loaded {
-        spill: node.queues.spills()[0].id(),
+    node.apply(Record::OwnSpill(OwnSpillRecord::Loaded {
+        spill: node.queues.own_spills()[0].id(),
         from: 1,
         next: 11,
         expired: 3,
@@ -449,7 +449,7 @@ fn withheld_messages_stop_the_loading_only_while_all_subscriptions_are_suspended
     });
     let loads = |rights| {
         node.queues
-            .wanted_load(&node.queues.spills()[0], rights)
+            .wanted_own_load(&node.queues.own_spills()[0], rights)
             .is_some()
     };
     assert_eq!([Rights::Some, Rights::Suspended].map(loads), [true, false]);
@@ -465,7 +465,7 @@ fn the_jobs_of_an_absent_member_are_loaded_in_large_parts_and_other_messages_in_
             upto: u64::MAX,
         });
         node.queues
-            .wanted_load(&node.queues.spills()[0], Rights::Some)
+            .wanted_own_load(&node.queues.own_spills()[0], Rights::Some)
     };
     assert_eq!(wanted(job(FIRST)), Some(MEMORY_BYTES / 4));
     assert_eq!(wanted(target(FIRST, 1)), Some(MEMORY_BYTES / 512));
@@ -572,4 +572,35 @@ fn the_space_of_a_large_queue_is_that_on_disk() {
         assert!((DISK_BYTES * 8 / 10..earlier).contains(&free));
         earlier = free;
     }
+}
+
+#[test]
+fn an_own_spill_drains_before_the_later_messages_of_the_next_protocol() {
+    let mut node = Node::new(DropPolicy::Newest);
+    node.publish(1_000);
+    let limits = node.queues.own_spill_limits().unwrap();
+    node.apply(Record::Spill(SpillRecord::Limits(limits)));
+    let own_count = node.queues.own_spills()[0].count();
+    node.publish(1);
+    node.reload();
+    assert_eq!(node.queues.own_spills()[0].count(), own_count);
+    node.connect(SECOND, growing(DropPolicy::Newest));
+    assert!(
+        node.queues
+            .wanted_load(node.queue(), Rights::Some)
+            .is_none()
+    );
+    let mut serials = node.take_head();
+    while let Some(records) = node.next_load() {
+        node.load(&records);
+        node.queues.validate().unwrap();
+        serials.extend(node.take_head());
+    }
+    assert!(serials.into_iter().eq(1..=1_000));
+    assert_eq!(node.length(FIRST), 1);
+    assert!(
+        node.queues
+            .wanted_load(node.queue(), Rights::Some)
+            .is_some()
+    );
 }

@@ -7,7 +7,7 @@ use super::super::messages::Slot;
 use super::super::streams::{Entry, Segment};
 use super::super::{DropPolicy, Effects, Loss, Message, Queue, Queues, SessionId, Target};
 use super::label::label_of;
-use super::{SPILLS_MAX, Spill};
+use super::{OWN_SPILLS_MAX, OwnSpill};
 
 impl Queues {
     /// Whether the next delivery of this queue goes into a file.
@@ -18,7 +18,7 @@ impl Queues {
         slot: Slot,
         audience: Audience,
     ) -> bool {
-        (queue.has_spill() || queue.bytes() > self.spills.small_bytes)
+        (queue.has_own_spill() || queue.bytes() > self.own_spills.small_bytes)
             && self.spills_large(queue, slot, audience)
     }
 
@@ -26,11 +26,11 @@ impl Queues {
     fn spills_large(&self, queue: &Queue, slot: Slot, audience: Audience) -> bool {
         // Live messages belong behind all that a backup has yet to restore, so they wait in the head.
         let awaits_import = queue.epoch() == 0;
-        if queue.has_spill() {
+        if queue.has_own_spill() {
             return !awaits_import
                 || matches!(audience, Audience::RestoredHead | Audience::RestoredSpill);
         }
-        let is_half_full = self.bytes() > self.spills.limits().memory_bytes / 2;
+        let is_half_full = self.bytes() > self.own_spills.limits().memory_bytes / 2;
         let may_begin = match audience {
             Audience::Many => false,
             Audience::RestoredHead => is_half_full,
@@ -49,25 +49,25 @@ impl Queues {
 
     /// Whether the queue is large enough for a spill, and the disk has space for one.
     fn could_spill(&self, queue: &Queue) -> bool {
-        let (spills, limits) = (&self.spills, self.spills.limits());
+        let (spills, limits) = (&self.own_spills, self.own_spills.limits());
         queue.bytes() - queue.fed().bytes - queue.withheld_bytes() > spills.small_bytes
-            && spills.all.len() < SPILLS_MAX
+            && spills.all.len() < OWN_SPILLS_MAX
             && (spills.bytes < limits.disk_bytes || self.largest_beyond_its_part().is_some())
     }
 
     /// The part of the limit that each spill may have, however large the others are.
     fn fair_bytes(&self) -> u64 {
-        self.spills.limits().mark_bytes() / self.spills.all.len().max(1) as u64
+        self.own_spills.limits().mark_bytes() / self.own_spills.all.len().max(1) as u64
     }
 
     /// The spill that gives way to one that is below its fair part. It refuses no publisher.
     fn largest_beyond_its_part(&self) -> Option<usize> {
         let fair_bytes = self.fair_bytes();
-        let drops = |spill: &Spill| {
+        let drops = |spill: &OwnSpill| {
             let policy = self.queue(spill.session).map(|queue| queue.limits().policy);
             spill.bytes > fair_bytes && policy != Some(DropPolicy::Refuse)
         };
-        let all = self.spills.all.iter().enumerate();
+        let all = self.own_spills.all.iter().enumerate();
         let dropping = all.filter(|(_, spill)| drops(spill));
         dropping
             .max_by_key(|(_, spill)| spill.bytes)
@@ -76,8 +76,8 @@ impl Queues {
 
     /// The bytes that the files of this queue's spill can gain before it is full.
     pub(in crate::queues) fn free_disk_for(&self, queue: &Queue) -> u64 {
-        let (spills, limits) = (&self.spills, self.spills.limits());
-        let own_bytes = self.spill_of(queue).map_or(0, Spill::file_bytes);
+        let (spills, limits) = (&self.own_spills, self.own_spills.limits());
+        let own_bytes = self.own_spill_of(queue).map_or(0, OwnSpill::file_bytes);
         let below_part = self.fair_bytes().saturating_sub(own_bytes);
         let below_mark = limits.mark_bytes().saturating_sub(spills.bytes);
         let below_limit = limits.disk_bytes.saturating_sub(spills.bytes);
@@ -89,11 +89,11 @@ impl Queues {
 
     /// The bytes that a queue can gain before it is full, if it has a spill or is about to begin one.
     pub(in crate::queues) fn free_disk_ahead(&self, queue: &Queue) -> Option<u64> {
-        if queue.has_spill() {
+        if queue.has_own_spill() {
             return Some(self.free_disk_for(queue));
         }
         // A large queue that is still in memory by then gets only messages that begin no spill.
-        let memory_bytes = self.spills.limits().memory_bytes;
+        let memory_bytes = self.own_spills.limits().memory_bytes;
         let is_early = self.bytes() < memory_bytes / 4 * 3;
         (is_early && self.could_spill(queue))
             .then(|| self.free_disk_for(queue) + (memory_bytes / 2).saturating_sub(self.bytes()))
@@ -102,11 +102,11 @@ impl Queues {
     /// The memory that a queue keeps when all together are short of it; `None`: it has no spill. If its head could be
     /// emptied, the leader would fill it again, and so the whole spill would be lost.
     pub(in crate::queues) fn kept_head_bytes(&self, queue: &Queue) -> Option<u64> {
-        Some(match self.spill_of(queue)?.is_loading {
+        Some(match self.own_spill_of(queue)?.is_loading {
             // A load can exceed its target by a few messages of any size.
             true if queue.delivery_count() <= 2 * super::loading::COPIES_MIN => u64::MAX,
             true => 2 * self.head_bytes_max(),
-            false => self.spills.limits().head_bytes(),
+            false => self.own_spills.limits().head_bytes(),
         })
     }
 
@@ -122,7 +122,7 @@ impl Queues {
         else {
             return false;
         };
-        match (queue.limits().policy, self.spills.index_of(queue)) {
+        match (queue.limits().policy, self.own_spills.index_of(queue)) {
             (DropPolicy::Newest, _) => return false,
             (DropPolicy::Oldest, Some(index)) => self.drop_oldest_segment(index, effects),
             // The nodes refuse further publishers. This one may have its acknowledgement on the way.
@@ -132,7 +132,7 @@ impl Queues {
     }
 
     fn drop_oldest_segment(&mut self, index: usize, effects: &mut dyn Effects) {
-        let before = self.spills.all[index]
+        let before = self.own_spills.all[index]
             .segments
             .front()
             .map_or(0, Segment::end);
@@ -141,7 +141,7 @@ impl Queues {
 
     /// Adds a delivery to the spill of the target's queue, whatever the limits say. Begins one if there is none.
     #[inline(never)]
-    pub(in crate::queues) fn append_to_spill(
+    pub(in crate::queues) fn append_to_own_spill(
         &mut self,
         slot: Slot,
         target: Target<'_>,
@@ -150,13 +150,13 @@ impl Queues {
         let Target {
             session, options, ..
         } = target;
-        let limits = self.spills.limits();
+        let limits = self.own_spills.limits();
         // A spill that is being restored lets nothing give way. The import checks the limit itself.
         let is_small = |queue: &Queue| {
             queue.epoch() != 0
-                && self.spill_of(queue).map_or(0, Spill::file_bytes) < self.fair_bytes()
+                && self.own_spill_of(queue).map_or(0, OwnSpill::file_bytes) < self.fair_bytes()
         };
-        if self.spills.bytes >= limits.disk_bytes
+        if self.own_spills.bytes >= limits.disk_bytes
             && self.queue(session).is_some_and(is_small)
             && let Some(largest) = self.largest_beyond_its_part()
         {
@@ -166,7 +166,7 @@ impl Queues {
             return;
         };
         let copies_bytes_max = self.head_bytes_max() / 2;
-        let (spill, message) = (&mut self.spills.all[index], self.messages.get(slot));
+        let (spill, message) = (&mut self.own_spills.all[index], self.messages.get(slot));
         let (label, sequence) = (label_of(options), spill.numbers().end);
         let bytes = Entry::OVERHEAD_BYTES + (label.len() + message.frame.len()) as u64;
         // The times in a file ascend.
@@ -187,7 +187,7 @@ impl Queues {
         (open.count, open.bytes, open.last_ms) = (open.count + 1, open.bytes + bytes, at_ms);
         spill.segments.push_back(open);
         spill.bytes += bytes;
-        self.spills.bytes += bytes;
+        self.own_spills.bytes += bytes;
         if !options.group.is_empty() {
             spill.last_job = sequence;
         }
@@ -211,15 +211,15 @@ impl Queues {
 
     /// The index of the session's spill, which begins if there is none.
     fn spill_for(&mut self, session: SessionId) -> Option<usize> {
-        if let Some(index) = self.spills.index_of(self.queue(session)?) {
+        if let Some(index) = self.own_spills.index_of(self.queue(session)?) {
             return Some(index);
         }
-        let is_free = |key: &u8| self.spills.all.iter().all(|spill| spill.key != *key);
+        let is_free = |key: &u8| self.own_spills.all.iter().all(|spill| spill.key != *key);
         let key = (1..=u8::MAX).find(is_free).expect("at most 64 spills");
-        self.sessions.get_mut(&session)?.spill = key;
-        self.spills.begun += 1;
-        let id = self.last_spill();
-        self.spills.all.push(Spill {
+        self.sessions.get_mut(&session)?.own_spill = key;
+        self.own_spills.begun += 1;
+        let id = self.last_own_spill();
+        self.own_spills.all.push(OwnSpill {
             id,
             session,
             key,
@@ -231,7 +231,7 @@ impl Queues {
             is_loading: false,
             copies: None,
         });
-        Some(self.spills.all.len() - 1)
+        Some(self.own_spills.all.len() - 1)
     }
 
     /// Ends the import of a queue: the live messages that have waited in its head go behind the restored ones.
@@ -243,7 +243,10 @@ impl Queues {
         let Some(queue) = self.queue(session) else {
             return;
         };
-        let Some(last) = self.spill_of(queue).and_then(|spill| spill.segments.back()) else {
+        let Some(last) = self
+            .own_spill_of(queue)
+            .and_then(|spill| spill.segments.back())
+        else {
             return;
         };
         let later = queue.removable(0..=u64::MAX);
@@ -256,7 +259,7 @@ impl Queues {
                 path: super::super::Path::Queue,
                 options: delivery.options(),
             };
-            self.append_to_spill(delivery.slot, target, effects);
+            self.append_to_own_spill(delivery.slot, target, effects);
         }
         self.remove(session, &positions, None, effects);
     }
