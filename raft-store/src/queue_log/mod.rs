@@ -209,6 +209,11 @@ impl QueueLog {
             .load(std::sync::atomic::Ordering::Relaxed)
     }
 
+    /// [`Queues::unreleased_max`], without the lock.
+    pub fn unreleased_max(&self) -> u64 {
+        self.replica.unreleased_max.load(Ordering::Relaxed)
+    }
+
     /// [`Queues::may_refuse`], without the lock.
     #[inline]
     pub fn may_refuse(&self) -> bool {

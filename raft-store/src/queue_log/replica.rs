@@ -54,6 +54,7 @@ pub(crate) struct Replica {
     applied: watch::Sender<u64>,
     bytes: AtomicU64,
     pub(super) fed_bytes: AtomicU64,
+    pub(super) unreleased_max: AtomicU64,
     sessions: AtomicU64,
     pub(super) may_refuse: AtomicBool,
     frozen_bytes: AtomicU64,
@@ -78,6 +79,7 @@ impl Replica {
             applied: watch::Sender::new(0),
             bytes: AtomicU64::new(0),
             fed_bytes: AtomicU64::new(0),
+            unreleased_max: AtomicU64::new(u64::MAX),
             sessions: AtomicU64::new(0),
             may_refuse: AtomicBool::new(false),
             frozen_bytes: AtomicU64::new(0),
@@ -121,6 +123,8 @@ impl Replica {
     fn measure(&self, queues: &Queues) {
         self.bytes.store(queues.bytes(), Ordering::Relaxed);
         self.fed_bytes.store(queues.fed_bytes(), Ordering::Relaxed);
+        self.unreleased_max
+            .store(queues.unreleased_max(), Ordering::Relaxed);
         self.may_refuse
             .store(queues.may_refuse(), Ordering::Relaxed);
         self.sessions

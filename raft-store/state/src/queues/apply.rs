@@ -115,7 +115,8 @@ impl Queues {
             Record::Released { claim, packet_id } => {
                 self.sums
                     .change(owned(&mut self.sessions, claim)?, |queue| {
-                        queue.unreleased_mut().remove(&packet_id)
+                        self.unreleased
+                            .change(queue, |queue| queue.unreleased_mut().remove(&packet_id))
                     });
             }
             Record::Received { claim, number } => {
@@ -264,9 +265,10 @@ impl Queues {
     ) -> Result<bool, Refusal> {
         let queue = owned(&mut self.sessions, claim)?;
         Ok(packet_id == 0
-            || self
-                .sums
-                .change(queue, |queue| queue.hold_id(packet_id, fingerprint)))
+            || self.sums.change(queue, |queue| {
+                self.unreleased
+                    .change(queue, |queue| queue.hold_id(packet_id, fingerprint))
+            }))
     }
 
     /// Refuses a message that a later connection of its client has overtaken (G6).
@@ -308,6 +310,7 @@ impl Queues {
             return;
         };
         self.sums.subtract(&queue);
+        self.unreleased.subtract(&queue);
         queue.disconnect(None, &mut self.messages, self.id_space);
         for delivery in queue.take_all() {
             let is_waiting = delivery.stage == Stage::Waiting;
@@ -353,7 +356,9 @@ impl Queues {
             .filter(|delivery| delivery.stage != Stage::Waiting);
         let used: FxHashSet<u16> = begun.map(|delivery| delivery.packet_id).collect();
         for packet_id in unreleased {
-            queue.hold_id(u16::from_le_bytes(*packet_id), None);
+            let packet_id = u16::from_le_bytes(*packet_id);
+            self.unreleased
+                .change(queue, |queue| queue.hold_id(packet_id, None));
         }
         let (mut from, mut all) = (Fields(deliveries), Vec::new());
         while !from.is_empty() {

@@ -22,7 +22,7 @@
 //! | [`streams`], `fed` | sequence numbers, segments and readers; the deliveries that a queue has from streams |
 //! | `fed_room`, `fed_frames`, `loans` | the memory for those deliveries; sharing their messages; giving them back |
 //! | `recent` | the bounded map of publishers |
-//! | `packet_ids` | packet identifiers, equal on all nodes |
+//! | `packet_ids`, `unreleased` | packet identifiers, equal on all nodes; the memory of those of publishers |
 //! | `messages`, `frame` | message bodies, stored once for all their deliveries |
 //! | `session_map`, `held` | the compact storage of the queues, which a snapshot shares with the live state |
 //! | `counts`, `validate` | message counts for operators; the check of all sums |
@@ -65,6 +65,7 @@ pub mod streams;
 mod target;
 #[cfg(test)]
 mod tests;
+mod unreleased;
 mod validate;
 mod withheld;
 
@@ -107,6 +108,7 @@ pub use self::spill::{
 pub use self::streams::StreamRecord;
 use self::streams::{StreamId, Streams};
 pub use self::target::{Options, Path, Target};
+use self::unreleased::Unreleased;
 pub use self::validate::Broken;
 pub use self::withheld::{LAPSED_MAX, Withheld};
 use crate::collections::Chunked;
@@ -129,6 +131,7 @@ pub struct Queues {
     publishers: Recent<u64>,
     sums: Sums,
     withheld: WithheldIndex,
+    unreleased: Unreleased,
     id_space: IdSpace,
     /// `None` until the first [`Record::Room`].
     pressure: Option<Pressure>,

@@ -176,6 +176,7 @@ impl Queues {
         self.message_bytes()
             + self.broadcasts.bytes()
             + self.bytes_of_spills()
+            + self.unreleased_bytes()
             + most.min(QUEUE_BYTES * self.sessions.len() as u64 + self.streams.readers_bytes)
     }
 

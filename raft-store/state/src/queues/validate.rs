@@ -28,6 +28,7 @@ impl Queues {
         for (session, queue) in self.iter() {
             self.validate_queue(session, queue)?;
             recounted.sums.add(queue);
+            recounted.unreleased.add(queue);
             recounted.withheld.add(session, queue);
         }
         let (sums, expected) = (&self.sums, &recounted.sums);
@@ -35,6 +36,8 @@ impl Queues {
         require(sums.spills == expected.spills, "the sums of the spills")?;
         let has_fed = sums.offline_fed_bytes == expected.offline_fed_bytes;
         require(has_fed, "the fed bytes of offline sessions")?;
+        let has_ids = self.unreleased == recounted.unreleased;
+        require(has_ids, "the sums of unreleased identifiers")?;
         let has_index = self.withheld == recounted.withheld;
         require(has_index, "the index of withheld deliveries")?;
         let counts_on = |queues: &Queues, node| {

@@ -65,6 +65,14 @@ impl Publishing<'_> {
         {
             return Err(ReasonCode::ReceiveMaximumExceeded);
         }
+        // No limit on its window stops a client with MQTT 3 that never sends PUBREL, or one that reconnects.
+        if inbound.unreleased() > usize::from(receive_maximum)
+            && entry.cursor.is_some()
+            && inbound.unreleased() as u64 >= self.engine.store.queues().unreleased_max()
+            && inbound.exceeds(publish.qos, packet_id, 0)
+        {
+            return Err(ReasonCode::QuotaExceeded);
+        }
         match inbound.accept(
             publish.qos,
             packet_id,

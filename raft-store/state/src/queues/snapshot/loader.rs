@@ -142,6 +142,7 @@ impl Loader {
         if let Some((session, mut queue)) = self.last.take() {
             queue.held.trim();
             self.state.sums.add(&queue);
+            self.state.unreleased.add(&queue);
             self.state.withheld.add(session, &queue);
             self.state.has_refusing |= queue.limits().policy == DropPolicy::Refuse;
             self.state.sessions.get_or_insert_with(session, || queue);

@@ -69,3 +69,28 @@ fn a_queue_with_a_later_claim_drops_the_message_of_a_holder() {
     let other = replica.queues.queue(earlier.session).unwrap();
     assert_eq!(other.after(0).len(), 1);
 }
+
+#[test]
+fn unreleased_identifiers_take_room_and_only_the_client_that_holds_most_is_at_their_limit() {
+    let mut replica = Replica::connected(ROOMY);
+    replica.connect(OTHER, ROOMY);
+    let room = Room {
+        bytes: 256 * 100,
+        ..Room::default()
+    };
+    replica.apply(Record::Room { room, at_ms: 0 });
+    let empty_bytes = replica.queues.bytes();
+    let hold = |replica: &mut Replica, claim, packet_id| {
+        replica.publish(Source::Session { claim, packet_id }, &[]);
+    };
+    (1..=100).for_each(|packet_id| hold(&mut replica, FIRST, packet_id));
+    assert_eq!(replica.queues.bytes(), empty_bytes, "not in protocol 18");
+    replica.apply(Record::Spill(SpillRecord::Limits(SpillLimits::default())));
+    assert_eq!(replica.queues.bytes(), empty_bytes + 100 * 32);
+    assert_eq!(replica.queues.unreleased_max(), u64::MAX);
+    hold(&mut replica, OTHER, 1);
+    replica.reload();
+    assert_eq!(replica.queues.unreleased_max(), 50);
+    replica.apply(Record::Ended(FIRST.session));
+    assert_eq!(replica.queues.unreleased_max(), u64::MAX);
+}
