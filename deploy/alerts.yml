@@ -324,7 +324,7 @@ groups:
           description: raftmq ctl doctor names the oldest message and the last error.
 
       - alert: RaftmqBridgeBacklog
-        # Half of the default message_channel_capacity. That does not limit a bridge with a stream.
+        # A bridge with a stream is made for long outages, and has alerts of its own.
         expr: max by (job, namespace, cluster, bridge, entry) (raftmq_bridge_backlog_messages{entry!~".bridge:stream:.*"}) > 50000
         for: 5m
         labels:
@@ -332,7 +332,7 @@ groups:
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqbridgebacklog
           summary: "{{ $value }} messages wait for the bridge {{ $labels.bridge }}"
-          description: Beyond message_channel_capacity they are dropped. The other broker or the link is too slow.
+          description: A full queue drops messages. The other broker or the link is too slow.
 
       - alert: RaftmqBridgeLate
         expr: max by (job, namespace, cluster, bridge, entry) (raftmq_bridge_backlog_seconds) > 3600

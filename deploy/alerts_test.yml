@@ -808,7 +808,7 @@ tests:
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqbridgebacklog
               summary: "60000 messages wait for the bridge bad"
-              description: Beyond message_channel_capacity they are dropped. The other broker or the link is too slow.
+              description: A full queue drops messages. The other broker or the link is too slow.
       - alertname: RaftmqBridgeDrops
         eval_time: 10m
         exp_alerts:

@@ -14,8 +14,6 @@ use std::{net::IpAddr, time::Duration};
 
 /// Session Expiry Interval that means "never" (MQTT 5 §3.1.2.11.2).
 pub const EXPIRY_NEVER: u32 = u32::MAX;
-/// Default queue limit of a bridge (`message_channel_capacity`).
-pub const BRIDGE_QUEUE_MESSAGES: u32 = 100_000;
 
 /// The settings that apply to listeners, connections and sessions.
 #[derive(Clone, Debug)]
@@ -208,12 +206,12 @@ impl EngineSettings {
     /// Without `queues_qos_0`, `mqtt.queue_qos0` applies.
     pub fn for_bridge(
         mut self,
-        queue_messages_max: u32,
+        queue_length: QueueLength,
         queues_qos_0: Option<bool>,
     ) -> EngineSettings {
         self.outbound_limits.queue_qos_0 = self.qos_0_of_bridge(queues_qos_0);
-        self.outbound_limits.queue_messages_max = queue_messages_max;
-        self.outbound_limits.grows = false;
+        self.outbound_limits.queue_messages_max = queue_messages_max(queue_length);
+        self.outbound_limits.grows = queue_length == QueueLength::Auto;
         self.max_queue_time = Duration::ZERO;
         self.proxy_protocol = ProxyProtocol::Off;
         self
@@ -234,17 +232,18 @@ impl EngineSettings {
         self.has_default_queue_drop && self.window_limits(request).adapts()
     }
 
-    /// Limits for a session whose client has not connected here yet. A bridge has the default bridge limit until it
+    /// Limits for a session whose client has not connected here yet. A bridge has the limit `auto` until it
     /// connects with its own.
     pub fn outbound_limits_of(&self, client_id: &str) -> OutboundLimits {
         let own = self.outbound_limits;
-        match connect_request::is_reserved(client_id) {
-            false => own,
-            true => OutboundLimits {
-                queue_messages_max: own.queue_messages_max.max(BRIDGE_QUEUE_MESSAGES),
-                queue_qos_0: self.qos_0_of_bridge(None),
-                ..own
-            },
+        if !connect_request::is_reserved(client_id) {
+            return own;
+        }
+        OutboundLimits {
+            queue_messages_max: AUTO_QUEUE_MESSAGES_MIN,
+            grows: true,
+            queue_qos_0: self.qos_0_of_bridge(None),
+            ..own
         }
     }
 
@@ -394,6 +393,18 @@ fn seconds(duration: Duration) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_queue_of_a_bridge_has_its_own_length_whatever_other_sessions_have() {
+        let mut config = Config::default();
+        config.mqtt.max_queued_messages = QueueLength::Fixed(10);
+        let settings = EngineSettings::new(&config);
+        assert!(settings.outbound_limits_of("$bridge:egress:b:0").grows);
+        let limits = |length| settings.clone().for_bridge(length, None).outbound_limits;
+        assert!(limits(QueueLength::Auto).grows);
+        let fixed = limits(QueueLength::Fixed(5));
+        assert_eq!((fixed.queue_messages_max, fixed.grows), (5, false));
+    }
 
     #[test]
     fn only_loopback_may_send_a_proxy_header_until_the_printed_line_is_added() {

@@ -2,6 +2,7 @@
 
 use super::{Agreement, Fingerprint};
 use futures::future::BoxFuture;
+use raftmq_config::QueueLength;
 use raftmq_mqtt::codec::QoS;
 use raftmq_telemetry::counters::{LossReason, Metrics, Stats};
 use std::{io, sync::Arc};
@@ -189,7 +190,7 @@ pub struct LocalClient<'a> {
     /// The listener name under which operators see the client.
     pub listener: &'static str,
     /// The most messages that the client's session queues.
-    pub queue_messages_max: u32,
+    pub queue_length: QueueLength,
     /// Whether QoS 0 messages wait in that queue, too. `None`: as `mqtt.queue_qos0` says.
     pub queues_qos_0: Option<bool>,
 }

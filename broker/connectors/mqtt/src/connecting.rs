@@ -7,6 +7,7 @@ use super::{
     settings::{Direction, Entry},
     two_way::StateTopic,
 };
+use raftmq_config::QueueLength;
 use raftmq_mqtt::codec::{
     ConnAck, Connect, ConnectProperties, PACKET_SIZE_MAX, Packet, QoS, ReasonCode, UserProperties,
     Version,
@@ -55,7 +56,9 @@ pub(super) async fn local(host: &dyn Host, entry: &Entry) -> Result<Accepted, Br
     let client = LocalClient {
         client_id: &client_id,
         listener: LISTENER,
-        queue_messages_max: entry.queue_messages_max,
+        queue_length: entry
+            .queue_messages_max
+            .map_or(QueueLength::Auto, QueueLength::Fixed),
         queues_qos_0: entry.remote.queues_qos_0,
     };
     let stream = host
@@ -99,7 +102,7 @@ pub(super) async fn marker(host: &dyn Host, client_id: &str) -> Result<Accepted,
     let client = LocalClient {
         client_id,
         listener: LISTENER,
-        queue_messages_max: 1,
+        queue_length: QueueLength::Fixed(1),
         queues_qos_0: None,
     };
     let stream = host

@@ -34,8 +34,8 @@ pub(super) struct Entry {
     pub retain: Retain,
     /// Message Expiry Interval for messages that have none.
     pub expiry_seconds: Option<u32>,
-    /// Queue limit of the local session.
-    pub queue_messages_max: u32,
+    /// Queue limit of the local session. `None`: `auto`.
+    pub queue_messages_max: Option<u32>,
     pub supply: Supply,
     pub remote: Arc<Remote>,
     /// A hash of all settings of the entry. A reload restarts the entry only if this changes.

@@ -5,6 +5,9 @@
 use super::settings::{BridgeSettings, Entry};
 use raftmq_plugin_api::{Agreement, Fingerprint, Host};
 
+/// The queue limit that stands for `auto` in a fingerprint. It is the default of 0.6.0, so equal files agree during an upgrade.
+const REPORTED_FOR_AUTO: u32 = 100_000;
+
 fn selection_part(id: &str) -> String {
     format!("bridge {id}")
 }
@@ -40,7 +43,7 @@ impl Entry {
         let settings = serde_json::json!([
             Vec::from_iter(self.filters()),
             Vec::from_iter(incoming),
-            self.queue_messages_max,
+            self.queue_messages_max.unwrap_or(REPORTED_FOR_AUTO),
             self.expiry_seconds,
         ]);
         Fingerprint::of(&settings.to_string())

@@ -2,6 +2,7 @@
 
 pub(super) use super::entry::Entry;
 use super::{
+    checks::queue_limit,
     defaults::Defaults,
     entries::{EgressEntry, Flow, IngressEntry, Written},
     findings::Findings,
@@ -12,7 +13,6 @@ use super::{
 };
 use raftmq_config::Compatibility;
 use raftmq_mqtt::{codec::QoS, stream_filter::StreamFilter};
-use raftmq_net::engine_settings::BRIDGE_QUEUE_MESSAGES;
 use raftmq_plugin_api::{Mistake, file};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -26,8 +26,6 @@ use std::{
 
 /// Maximum number of entries in a file. Each costs a task and two connections.
 const ENTRIES_MAX: usize = 256;
-/// Upper limit for the queue of an entry's local session, in messages.
-const QUEUE_MAX: u32 = 10_000_000;
 /// Maximum length of the name of a bridge or a stream, in characters.
 const NAME_MAX: usize = 64;
 
@@ -86,7 +84,7 @@ struct Bridge<E> {
     #[serde(default = "one")]
     concurrent_client_limit: u32,
     expiry_interval: Option<String>,
-    message_channel_capacity: Option<u32>,
+    message_channel_capacity: Option<toml::Value>,
     #[serde(default = "Vec::new")]
     entries: Vec<toml::Spanned<E>>,
     queue_qos0: Option<bool>,
@@ -221,6 +219,7 @@ impl<E: Written> Bridge<E> {
         self.check()?;
         let remote = Arc::new(self.link(defaults).read()?);
         let expiry_seconds = self.expiry_seconds(defaults)?;
+        let capacity = queue_limit(self.message_channel_capacity.as_ref())?;
         let mut entries: Vec<Entry> = Vec::new();
         for written in &self.entries {
             // The caller already prefixes the line of the bridge.
@@ -230,7 +229,14 @@ impl<E: Written> Bridge<E> {
                 false => format!("entry at line {own}: {problem}"),
             };
             let flow = written.get_ref().read(defaults.retain).map_err(at)?;
-            let entry = self.entry(flow, own, expiry_seconds, &remote, written.get_ref());
+            let entry = self.entry(
+                flow,
+                own,
+                expiry_seconds,
+                capacity,
+                &remote,
+                written.get_ref(),
+            );
             if entries.iter().any(|other| other.id == entry.id) {
                 return Err(at(format!("another entry has {:?} already", entry.filter)));
             }
@@ -240,9 +246,6 @@ impl<E: Written> Bridge<E> {
             if E::DIRECTION == Direction::Ingress {
                 return Err("two_way belongs into rmqtt-bridge-egress-mqtt.toml".into());
             }
-            let capacity = self
-                .message_channel_capacity
-                .unwrap_or(BRIDGE_QUEUE_MESSAGES);
             entries.push(two_way.entry(&self.name, line, capacity, &remote)?);
         }
         Ok(entries)
@@ -390,15 +393,7 @@ impl<E: Written> Bridge<E> {
         if self.concurrent_client_limit == 0 {
             return Err("concurrent_client_limit is out of range: at least 1".into());
         }
-        let capacity = self
-            .message_channel_capacity
-            .unwrap_or(BRIDGE_QUEUE_MESSAGES);
-        match (1..=QUEUE_MAX).contains(&capacity) {
-            true => Ok(()),
-            false => Err(format!(
-                "message_channel_capacity is out of range: 1 to {QUEUE_MAX}"
-            )),
-        }
+        Ok(())
     }
 
     fn expiry_seconds(&self, defaults: &Defaults) -> Result<Option<u32>, String> {
@@ -416,11 +411,10 @@ impl<E: Written> Bridge<E> {
         flow: Flow,
         line: usize,
         expiry_seconds: Option<u32>,
+        queue_messages_max: Option<u32>,
         remote: &Arc<Remote>,
         written: &E,
     ) -> Entry {
-        let capacity = self.message_channel_capacity;
-        let queue_messages_max = capacity.unwrap_or(BRIDGE_QUEUE_MESSAGES);
         let mut hasher = DefaultHasher::new();
         format!("{written:?}").hash(&mut hasher);
         (expiry_seconds, queue_messages_max, remote.fingerprint).hash(&mut hasher);
@@ -464,8 +458,9 @@ impl<E: Written> Bridge<E> {
             shown["expiry_interval"] = interval.clone().into();
         }
         if E::DIRECTION == Direction::Egress {
-            let capacity = self.message_channel_capacity;
-            shown["message_channel_capacity"] = capacity.unwrap_or(BRIDGE_QUEUE_MESSAGES).into();
+            let capacity = self.message_channel_capacity.as_ref();
+            shown["message_channel_capacity"] =
+                capacity.map_or(json!("auto"), |given| json!(given));
         }
         let entries = self.entries.iter().map(|entry| entry.get_ref().shown());
         shown["entries"] = entries.collect();

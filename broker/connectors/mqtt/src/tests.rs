@@ -75,10 +75,21 @@ fn a_file_of_rmqtt_is_read() {
         "local.topic_filter = 'a/#'\nremote.qos = 1\nremote.retain = false\n\
          remote.topic = 'x/${local.topic}'\nremote.skip_levels = 1",
     ));
-    assert_eq!(entry.queue_messages_max, 5);
+    assert_eq!(entry.queue_messages_max, Some(5));
     assert_eq!(entry.remote.receive_maximum, 16);
     let will = entry.remote.will.as_ref().expect("a will");
     assert_eq!((&*will.payload, will.qos), (&b"hi"[..], QoS::AtLeastOnce));
+}
+
+#[test]
+fn a_queue_has_the_limit_auto_unless_the_file_names_a_number() {
+    for keys in ["", "message_channel_capacity = 'auto'"] {
+        let settings = egress(keys, &out_to("a", "b")).expect("good settings");
+        assert_eq!(settings.entries[0].queue_messages_max, None);
+        // A node of 0.6.0 reports this for the same file.
+        let released = raftmq_plugin_api::Fingerprint::of(r#"[["a"],[],100000,null]"#);
+        assert!(settings.fingerprints().any(|(_, own)| own == released));
+    }
 }
 
 #[test]

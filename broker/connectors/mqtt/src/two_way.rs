@@ -159,7 +159,7 @@ impl TwoWayTable {
         &self,
         bridge: &str,
         line: usize,
-        queue_messages_max: u32,
+        queue_messages_max: Option<u32>,
         remote: &Arc<Remote>,
     ) -> Result<Entry, String> {
         if !(1..=TOPICS_MAX).contains(&self.topics.len()) {

@@ -24,7 +24,7 @@ pub fn connect(engine: &Engine, client: &LocalClient<'_>) -> io::Result<UnixStre
     let (of_plugin, of_shard) = UnixStream::pair()?;
     let of_shard = of_shard.into_std()?;
     let settings = engine.settings.clone();
-    let settings = settings.for_bridge(client.queue_messages_max, client.queues_qos_0);
+    let settings = settings.for_bridge(client.queue_length, client.queues_qos_0);
     let listener = Arc::new(Listener::internal(client.listener, settings));
     let tickets = engine.entrance.admission.enter();
     let tickets =

@@ -12,7 +12,6 @@ use crate::convert::{
     report::Report,
 };
 use raftmq_config::quoted;
-use raftmq_net::engine_settings::BRIDGE_QUEUE_MESSAGES;
 
 /// A bridge trusts the CAs in this directory by default.
 const SYSTEM_AUTHORITIES: &str = "/etc/ssl/certs";
@@ -214,13 +213,6 @@ fn connection(scope: &Scope, general: &Scope, bridge: &mut Section, report: &mut
     if general.on("queue_qos0_messages").is_some() || general.on("upgrade_outgoing_qos").is_some() {
         bridge.set("queue_qos0", true);
     }
-    let queue = general
-        .number("max_queued_messages")
-        .map(|count| if count == 0 { 10_000_000 } else { count });
-    bridge.offer(
-        "message_channel_capacity",
-        queue.filter(|count| *count > u64::from(BRIDGE_QUEUE_MESSAGES)),
-    );
 }
 
 fn two_way(scope: &Scope, name: &str, general: &Scope) -> Section {
