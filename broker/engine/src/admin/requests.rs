@@ -27,6 +27,11 @@ use raftmq_proto::v1::AdminPublication;
 use std::{borrow::Cow, sync::Arc};
 use tokio::sync::oneshot;
 
+/// The most topics of one request whose messages are on their way together. It bounds the time that they hold their shard.
+const BATCH_TOPICS: usize = 512;
+/// The most bytes of those messages without their topics. Each topic gets a copy of the payload.
+const BATCH_BYTES: usize = 256 << 10;
+
 /// Why a publication of the HTTP API failed. Each variant has the message for the caller.
 #[derive(Debug)]
 pub enum PublishError {
@@ -86,15 +91,25 @@ pub async fn publish(engine: &Arc<Engine>, admin: AdminPublication) -> Result<()
         topics.push((topic, delay_seconds));
     }
     let mut outcome = Ok(());
-    for (topic, delay_seconds) in &topics {
-        let publication = &Publication { topic, ..common };
-        // Messages of one publisher go through one shard, so they keep their order.
-        let by = publication.publisher;
-        match submit_later(engine, by, publication, *delay_seconds).await {
-            Ok(PublishOutcome::Kept) => {}
-            Ok(PublishOutcome::Failed) => outcome = Err(not_kept()),
-            Ok(PublishOutcome::NotRetained(why)) => outcome = Err(not_retained(publication, why)),
-            Err(_) => return Err(PublishError::NotServing("this node stops".to_owned())),
+    let batch_topics = BATCH_BYTES / common.frame_len();
+    for batch in topics.chunks(batch_topics.clamp(1, BATCH_TOPICS)) {
+        // All messages of a batch are on their way before the first is awaited, so they share commits.
+        let mut answers = Vec::with_capacity(batch.len());
+        for (topic, delay_seconds) in batch {
+            let publication = Publication { topic, ..common };
+            // Messages of one publisher go through one shard, so they keep their order.
+            let answer = submit_later(engine, common.publisher, &publication, *delay_seconds);
+            answers.push((publication, answer));
+        }
+        for (publication, answer) in answers {
+            match answer.await {
+                Ok(PublishOutcome::Kept) => {}
+                Ok(PublishOutcome::Failed) => outcome = Err(not_kept()),
+                Ok(PublishOutcome::NotRetained(why)) => {
+                    outcome = Err(not_retained(&publication, why))
+                }
+                Err(_) => return Err(PublishError::NotServing("this node stops".to_owned())),
+            }
         }
     }
     outcome

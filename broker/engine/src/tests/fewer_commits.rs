@@ -206,3 +206,31 @@ fn a_connection_ends_if_its_claim_is_not_applied_in_time() {
     rig.pass(3_000);
     assert!(!device.is_connected());
 }
+
+#[test]
+fn the_topics_of_an_http_publish_share_commits_and_keep_their_order() {
+    const TOPICS: u64 = 600;
+    let rig = Rig::start();
+    let subscriber = rig.persistent_client("a");
+    subscriber.subscribe("t/#");
+    let request = raftmq_proto::v1::AdminPublication {
+        topics: (0..TOPICS).map(|number| format!("t/{number}")).collect(),
+        qos: 1,
+        ..Default::default()
+    };
+    let engine = rig.engine().clone();
+    let commits = subscriber.task(|_| async move {
+        let before = engine.store.queues().applied_index();
+        let published = crate::admin::publish(&engine, request).await;
+        published.expect("all messages are kept");
+        engine.store.queues().applied_index() - before
+    });
+    assert!(commits < TOPICS / 10, "{commits} commits");
+    for topic in ["t/0", "t/1", "t/2"] {
+        assert!(
+            subscriber
+                .receive(PUBLISH_QOS_1)
+                .starts_with(&string(topic))
+        );
+    }
+}
