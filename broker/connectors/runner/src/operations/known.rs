@@ -112,7 +112,5 @@ fn unread_bytes(stream: &Stream, position: u64) -> u64 {
         .iter()
         .rev()
         .take_while(|it| it.end() > position);
-    segments
-        .map(|it| it.bytes * (it.end() - position.max(it.first)) / it.count)
-        .sum()
+    segments.map(|segment| segment.bytes_from(position)).sum()
 }

@@ -21,11 +21,14 @@ impl Stream {
             .segments
             .partition_point(|segment| segment.end() <= position);
         let oldest = self.segments.get(read)?;
-        let unread_bytes = self
+        let mut unread_bytes: u64 = self
             .segments
             .range(read..)
             .map(|segment| segment.bytes)
             .sum();
+        if self.limits.refuses {
+            unread_bytes -= self.read_bytes_of_oversized_segment(position);
+        }
         let recent = self.segments.iter().rev().take(RECENT_SEGMENTS);
         let free_bytes = self.limits.max_bytes.saturating_sub(unread_bytes);
         let by_size_ms = filled_in_ms(free_bytes, recent, now_ms);

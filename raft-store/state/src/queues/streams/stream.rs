@@ -38,6 +38,12 @@ impl Segment {
     pub fn end(&self) -> u64 {
         self.first + self.count
     }
+
+    /// The size of its messages from `position` on. The state knows no single sizes, so it assumes equal ones.
+    pub fn bytes_from(&self, position: u64) -> u64 {
+        let messages = self.end().saturating_sub(position.max(self.first));
+        self.bytes * messages / self.count
+    }
 }
 
 /// The replicated state of one stream.
@@ -142,6 +148,10 @@ impl Stream {
             return false;
         }
         let passed = self.droppable_before();
+        excess = excess.saturating_sub(self.read_bytes_of_oversized_segment(passed));
+        if excess == 0 {
+            return false;
+        }
         let mut droppable = self
             .segments
             .iter()
@@ -150,6 +160,20 @@ impl Stream {
             excess = excess.saturating_sub(segment.bytes);
             excess == 0
         })
+    }
+
+    /// The bytes before `position` in its segment, if that segment is larger than the limit allows. They do not count
+    /// against the limit.
+    ///
+    /// Read messages stay until their whole segment can go, which usually costs a small part of the limit. But a segment
+    /// from before the limit was lowered can exceed all of it.
+    pub(super) fn read_bytes_of_oversized_segment(&self, position: u64) -> u64 {
+        match self.segment_of(position) {
+            Some(segment) if segment.bytes > self.limits.segment_bytes() => {
+                segment.bytes - segment.bytes_from(position)
+            }
+            _ => 0,
+        }
     }
 
     /// A durable reader.

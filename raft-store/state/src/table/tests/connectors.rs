@@ -353,3 +353,24 @@ fn a_recovery_ends_the_claims_and_follows_queues_that_are_ahead_or_behind() {
         (0, 3, 40, 1)
     );
 }
+
+#[test]
+fn sent_messages_do_not_count_against_a_lowered_limit() {
+    let mut rig = Rig::new(v1::Connector {
+        max_bytes: 1 << 30,
+        ..own("c")
+    });
+    rig.fill();
+    assert_eq!(rig.stream().segments().len(), 1);
+    rig.change(|connector| connector.max_bytes = streams::MAX_BYTES_MIN);
+    assert!(rig.stream().refuses(0), "nothing is sent yet");
+
+    let last = rig.stream().next() - 1;
+    rig.advance(rig.state().revision, last);
+    let stream = rig.stream();
+    assert!(stream.bytes() > streams::MAX_BYTES_MIN);
+    assert!(!stream.refuses(streams::MAX_BYTES_MIN / 2));
+    assert!(stream.refuses(streams::MAX_BYTES_MIN));
+    let outlook = stream.outlook(last, stream.last_ms() + 60_000);
+    assert!(outlook.is_some_and(|outlook| outlook.in_ms > 0));
+}
