@@ -65,6 +65,20 @@ pub trait Host: Send + Sync {
     /// The node does not run, or `mqtt.max_connections` is reached.
     fn connect(&self, client: LocalClient<'_>) -> io::Result<UnixStream>;
 
+    /// Reads a file of the plugin in this node's data directory. Returns `None` if it does not exist. This also works before
+    /// the node runs.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    fn read_file(&self, name: &str) -> io::Result<Option<String>>;
+
+    /// Replaces such a file in one step, and waits for the disk. Do not call it before the node has been available: the store
+    /// refuses a new directory that has other files.
+    ///
+    /// # Errors
+    /// The file cannot be written, and keeps its content.
+    fn write_file(&self, name: &str, text: &str) -> io::Result<()>;
+
     /// Reports that the plugin's [`Accounts`](super::Accounts) have changed without a reload. Call it after the change.
     /// The node then checks the logins of all its clients again.
     fn access_changed(&self);
@@ -116,6 +130,8 @@ pub struct KnownClient {
     pub user_name: Option<String>,
     /// `ip:port` of its last connection.
     pub peer_address: Option<String>,
+    /// The number of its subscriptions.
+    pub subscriptions: usize,
 }
 
 /// A stream, as one of its readers sees it.

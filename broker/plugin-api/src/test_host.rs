@@ -32,6 +32,7 @@ struct State {
     connections: VecDeque<(String, UnixStream)>,
     losses: Vec<(String, LossReason, u64)>,
     access_changes: usize,
+    files: BTreeMap<String, String>,
 }
 
 /// A [`Message`] that a plugin has published to a [`TestHost`].
@@ -59,6 +60,7 @@ impl TestHost {
             connections: VecDeque::new(),
             losses: Vec::new(),
             access_changes: 0,
+            files: BTreeMap::new(),
         };
         Arc::new(TestHost {
             state: Mutex::new(state),
@@ -194,6 +196,16 @@ impl Host for TestHost {
 
     fn keep_message_storage(&self) -> BoxFuture<'_, Result<crate::StorageCounts, String>> {
         Box::pin(ready(Ok(Default::default())))
+    }
+
+    fn read_file(&self, name: &str) -> io::Result<Option<String>> {
+        Ok(self.state.lock().files.get(name).cloned())
+    }
+
+    fn write_file(&self, name: &str, text: &str) -> io::Result<()> {
+        let mut state = self.state.lock();
+        state.files.insert(name.to_owned(), text.to_owned());
+        Ok(())
     }
 
     fn access_changed(&self) {

@@ -53,7 +53,7 @@ impl Preparation {
             None
         });
         let (http_control, later_listeners) = HttpControl::new(&config.http, tls.clone());
-        let host = Arc::new(NodeHost::new(config.node.id));
+        let host = Arc::new(NodeHost::new(config.node.id, config.node.data_dir.clone()));
         let plugins = plugins(loaded, &http_control, &host);
         let plugins = plugins.map_err(|error| problems.push(error));
         let listeners = listener::all(config);

@@ -6,9 +6,10 @@ use rustix::fs::Mode;
 use std::{fs, io, os::unix::fs::PermissionsExt, path::Path};
 
 /// The beginnings of the names of a node's entries, which also cover their temporary and former copies.
-const OURS: [&str; 8] = [
+const OURS: [&str; 9] = [
     "acked",
     "before-recovery-",
+    "bridge-entries-",
     "history",
     "identity",
     "origin",

@@ -12,7 +12,12 @@ use crate::tree::{read, root};
 const LAST_WITHOUT_RULE: &str = "127ce49f";
 
 /// The key of each format, the source file that defines its version, and the pattern that precedes the number.
-const FORMATS: [(&str, &str, &str); 14] = [
+const FORMATS: [(&str, &str, &str); 15] = [
+    (
+        "bridge_entries",
+        "broker/connectors/mqtt/src/handover/file.rs",
+        r"const FORMAT_VERSION: u32 = ",
+    ),
     (
         "timeline",
         "broker/src/node/history/timeline.rs",

@@ -7,13 +7,13 @@ use super::{
 };
 use raftmq_mqtt::codec::QoS;
 use serde::{
-    Deserialize,
+    Deserialize, Serialize,
     de::{DeserializeOwned, IgnoredAny},
 };
 use serde_json::{Value, json};
 
 /// An ingress or egress entry as written in the file.
-pub(super) trait Written: DeserializeOwned + std::fmt::Debug {
+pub(super) trait Written: DeserializeOwned {
     const DIRECTION: Direction;
     /// Name of the setting that controls RETAIN.
     const RETAIN: &str;
@@ -36,12 +36,13 @@ pub(super) trait Written: DeserializeOwned + std::fmt::Debug {
 }
 
 /// The source and the target of an entry's messages.
+#[derive(Clone, Hash, PartialEq, Deserialize, Serialize)]
 pub(super) struct Flow {
     pub filter: String,
-    pub source_qos: QoS,
+    pub source_qos: u8,
     pub topic: String,
     pub skip_levels: usize,
-    pub qos: Option<QoS>,
+    pub qos: Option<u8>,
     pub retain: Retain,
 }
 
@@ -118,10 +119,15 @@ impl Written for IngressEntry {
         check_topic("local.topic", topic, REMOTE_TOPIC)?;
         Ok(Flow {
             filter: checked_filter("remote.topic", &self.remote.topic)?,
-            source_qos: qos("remote.qos", self.remote.qos)?,
+            source_qos: qos("remote.qos", self.remote.qos)?.number(),
             topic: topic.clone(),
             skip_levels: 0,
-            qos: self.local.qos.map(|q| qos("local.qos", q)).transpose()?,
+            qos: self
+                .local
+                .qos
+                .map(|q| qos("local.qos", q))
+                .transpose()?
+                .map(QoS::number),
             retain: self.local.retain.unwrap_or(retain),
         })
     }
@@ -161,10 +167,10 @@ impl Written for EgressEntry {
         }
         Ok(Flow {
             filter,
-            source_qos: fixed.unwrap_or(QoS::ExactlyOnce),
+            source_qos: fixed.unwrap_or(QoS::ExactlyOnce).number(),
             topic: topic.clone(),
             skip_levels: self.remote.skip_levels,
-            qos: fixed,
+            qos: fixed.map(QoS::number),
             retain: self.remote.retain.unwrap_or(retain),
         })
     }

@@ -3,6 +3,7 @@
 use super::{
     from_stream::Supply,
     mapping::Retain,
+    recipe::Recipe,
     remote::Remote,
     settings::Direction,
     two_way::{Prefixed, TwoWay},
@@ -14,7 +15,7 @@ use std::sync::Arc;
 /// One flow of messages.
 pub(super) struct Entry {
     /// Made of the bridge's name, the direction and a hash of the filter, or of the name and the stream. Unique, and stable when the file is
-    /// reordered.
+    /// reordered. It names the sessions that hold the backlog, so its form must never change.
     pub id: String,
     pub bridge: String,
     pub direction: Direction,
@@ -40,6 +41,9 @@ pub(super) struct Entry {
     pub remote: Arc<Remote>,
     /// A hash of all settings of the entry. A reload restarts the entry only if this changes.
     pub fingerprint: u64,
+    /// Whether the files have lost the entry, so that it only forwards its backlog; see `handover`.
+    pub is_leaving: bool,
+    pub recipe: Arc<Recipe>,
 }
 
 impl Entry {
@@ -65,8 +69,26 @@ impl Entry {
         format!("{}:{id}", prefix.unwrap_or(cluster_id))
     }
 
+    /// The direction from this cluster to the remote broker, if the entry has it.
+    pub fn outgoing(&self) -> Option<&Entry> {
+        (self.direction == Direction::Egress).then_some(self)
+    }
+
+    /// The direction from the remote broker to this cluster, if the entry has it.
+    pub fn incoming(self: &Arc<Self>) -> Option<&Arc<Entry>> {
+        match self.direction {
+            Direction::Ingress => Some(self),
+            Direction::Egress => Some(&self.two_way.as_ref()?.back),
+        }
+    }
+
     /// The filter without `$share/<group>/`.
     pub fn plain_filter(&self) -> &str {
-        SharedFilter::parse(&self.filter).map_or(&self.filter, |parsed| parsed.filter)
+        without_share(&self.filter)
     }
+}
+
+/// A filter without `$share/<group>/`.
+pub(super) fn without_share(filter: &str) -> &str {
+    SharedFilter::parse(filter).map_or(filter, |parsed| parsed.filter)
 }

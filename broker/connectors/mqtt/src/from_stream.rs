@@ -6,7 +6,7 @@
 //! A bridge that had no stream before still has its former session, with a queue. The entry first ends the
 //! subscriptions of that session, and sends its messages.
 
-use super::settings::Entry;
+use super::entry::{Entry, without_share};
 use raftmq_connector_api::retry::RetryPolicy;
 use raftmq_mqtt::text::shell_word;
 use raftmq_mqtt::{
@@ -20,10 +20,7 @@ use raftmq_mqtt::{
 };
 use raftmq_net::connect_request::{RESERVED_PREFIX, STREAM_BRIDGE_PREFIX};
 use raftmq_plugin_api::{Host, KnownStream};
-use std::{
-    hash::{DefaultHasher, Hash, Hasher},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 /// Where the messages of an entry wait.
 pub(super) enum Supply {
@@ -43,7 +40,6 @@ pub(super) enum Supply {
 }
 
 /// The settings that only a bridge with a stream has.
-#[derive(Hash)]
 pub(super) struct StreamOptions {
     pub retry_policy: RetryPolicy,
     /// The users whose messages keep the id and the time that an earlier bridge gave them.
@@ -112,6 +108,12 @@ pub(super) fn filter_of(stream: &str) -> String {
     format!("$stream/{stream}@earliest")
 }
 
+/// The [`Entry::id`] of a bridge with a stream.
+pub(super) fn id_of(bridge: &str, stream: &str) -> String {
+    let kind = &STREAM_BRIDGE_PREFIX[RESERVED_PREFIX.len()..];
+    format!("{kind}{bridge}:{stream}")
+}
+
 impl Entry {
     /// Makes the entry send from a stream. `former` is a second copy of it.
     ///
@@ -129,12 +131,10 @@ impl Entry {
             );
         }
         former.supply = Supply::FormerQueue(stream.to_owned());
-        let kind = &STREAM_BRIDGE_PREFIX[RESERVED_PREFIX.len()..];
         Ok(Entry {
-            id: format!("{kind}{}:{stream}", self.bridge),
+            id: id_of(&self.bridge, stream),
             // A broker may pass on QoS 2 only at PUBREL, so that a later message with QoS 1 would overtake it.
             qos: self.qos.or(Some(QoS::AtLeastOnce)),
-            fingerprint: crate::mirror::fingerprint((self.fingerprint, &options)),
             supply: Supply::Stream {
                 name: stream.to_owned(),
                 former: Arc::new(former),
@@ -142,17 +142,6 @@ impl Entry {
             },
             ..self
         })
-    }
-
-    /// Marks an entry without a stream, in a file that has one.
-    pub fn beside_stream(self) -> Entry {
-        let mut hasher = DefaultHasher::new();
-        self.fingerprint.hash(&mut hasher);
-        Entry {
-            supply: Supply::QueueBesideStream,
-            fingerprint: hasher.finish(),
-            ..self
-        }
     }
 
     /// The stream that the entry reads, or that replaces its queue.
@@ -182,8 +171,12 @@ impl Entry {
         self.former().is_some()
     }
 
-    /// The former entry, while it has a session. A node with an older file can bring that session back.
+    /// The former entry, while it has a session. A node with an older file can bring that session back. If the
+    /// entry is leaving, that session is its successor's.
     pub fn unfinished_former(&self, host: &dyn Host) -> Option<&Arc<Entry>> {
+        if self.is_leaving {
+            return None;
+        }
         self.former()
             .filter(|former| host.session(&former.local_client_id()).is_some())
     }
@@ -194,9 +187,10 @@ impl Entry {
         prefixed.map(|one| &*one.filter).chain(plain)
     }
 
-    /// Whether a message of the stream is one of the entry's.
+    /// Whether a message of the source is one of the entry's.
     pub fn wants(&self, name: &str) -> bool {
-        self.filters().any(|filter| topic::matches(filter, name))
+        self.filters()
+            .any(|filter| topic::matches(without_share(filter), name))
     }
 
     /// The reason why the stream does not bring all messages of the entry. `known` is `None` for a missing stream.

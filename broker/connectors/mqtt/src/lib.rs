@@ -16,11 +16,12 @@
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | `settings`, `entry`, `defaults`, `entries`, `limits`, `checks`, `remote`, `last_will` | parse and validate the files |
+//! | `settings`, `recipe`, `entry`, `defaults`, `entries`, `limits`, `checks`, `remote`, `last_will` | parse and validate the files |
 //! | `two_way`, `two_way_flow` | both directions over one connection |
 //! | `from_stream` | outgoing messages that wait in a stream |
 //! | `findings` | warnings about valid files |
 //! | `majority` | compares the entries with those of the other nodes |
+//! | `handover` | keeps the backlog of a removed entry, and passes its topics to its successor |
 //! | `loop_check` | detects configurations that loop |
 //! | `mapping` | maps topic, QoS and RETAIN, and adds marks against loops |
 //! | `relay`, `pending` | messages in flight and their acknowledgements, without socket or clock |
@@ -31,6 +32,7 @@
 //! | `mirror` | makes the retained messages agree after an outage |
 //! | `connecting` | CONNECT and CONNACK |
 //! | `election`, `reach` | elect the node that runs an entry, and replace one that cannot connect |
+//! | `marker` | shows a fact about an entry to all nodes |
 //! | `runner`, `io_loop` | the task of an entry |
 //! | `service` | runs all tasks on a dedicated thread |
 //! | `tally` | status and counters of an entry |
@@ -44,6 +46,7 @@ mod entries;
 mod entry;
 mod findings;
 mod from_stream;
+mod handover;
 #[cfg(test)]
 mod host_tests;
 mod io_loop;
@@ -52,12 +55,14 @@ mod limits;
 mod loop_check;
 mod majority;
 mod mapping;
+mod marker;
 mod mirror;
 mod pace;
 mod pending;
 #[cfg(test)]
 mod progress_tests;
 mod reach;
+mod recipe;
 mod refused_topics;
 mod relay;
 mod remote;
@@ -74,10 +79,11 @@ mod two_way;
 mod two_way_flow;
 
 use futures::future::BoxFuture;
+use handover::Handover;
 use loop_check::{LoopCheck, LoopSettings};
 use parking_lot::Mutex;
 use raftmq_config::Compatibility;
-use raftmq_plugin_api::{Extensions, Host, Plugin, Prepared};
+use raftmq_plugin_api::{Extensions, Fingerprint, Host, Plugin, Prepared};
 use serde_json::Value;
 use service::Service;
 use settings::{BridgeSettings, Direction};
@@ -90,6 +96,7 @@ struct Bridge {
     compatibility: Compatibility,
     host: Arc<dyn Host>,
     loop_check: Arc<LoopCheck>,
+    handover: Arc<Handover>,
     /// Created by the first `prepare` and kept across reloads.
     service: Mutex<Option<Arc<Service>>>,
 }
@@ -97,12 +104,14 @@ struct Bridge {
 /// Creates the egress plugin and the ingress plugin. Each checks its settings against the other's for loops.
 pub fn plugins(host: &Arc<dyn Host>, compatibility: Compatibility) -> [Box<dyn Plugin>; 2] {
     let loop_check = Arc::new(LoopCheck::default());
+    let handover = Arc::new(Handover::new(host.clone()));
     [Direction::Egress, Direction::Ingress].map(|direction| -> Box<dyn Plugin> {
         Box::new(Bridge {
             direction,
             compatibility,
             host: host.clone(),
             loop_check: loop_check.clone(),
+            handover: handover.clone(),
             service: Mutex::new(None),
         })
     })
@@ -112,6 +121,8 @@ struct PreparedBridge {
     service: Arc<Service>,
     settings: BridgeSettings,
     loop_settings: Arc<LoopSettings>,
+    /// See [`Handover::votes`].
+    votes: Vec<(String, Fingerprint)>,
 }
 
 impl Plugin for Bridge {
@@ -132,9 +143,17 @@ impl Plugin for Bridge {
             .loop_check
             .set_loop_settings(self.direction, &settings)?;
         let mut service = self.service.lock();
-        let made = || Arc::new(Service::new(self.host.clone(), self.loop_check.clone()));
+        let made = || {
+            Arc::new(Service::new(
+                self.direction,
+                self.host.clone(),
+                self.loop_check.clone(),
+                self.handover.clone(),
+            ))
+        };
         Ok(Box::new(PreparedBridge {
             service: service.get_or_insert_with(made).clone(),
+            votes: self.handover.votes(self.direction, &settings),
             settings,
             loop_settings,
         }))
@@ -168,6 +187,7 @@ impl Prepared for PreparedBridge {
 
     fn extend(&self, extensions: &mut Extensions) {
         extensions.fingerprints.extend(self.settings.fingerprints());
+        extensions.fingerprints.extend(self.votes.iter().cloned());
     }
 
     fn begin(&self) {

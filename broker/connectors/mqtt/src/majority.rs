@@ -8,6 +8,9 @@ use raftmq_plugin_api::{Agreement, Fingerprint, Host};
 /// The queue limit that stands for `auto` in a fingerprint. It is the default of 0.6.0, so equal files agree during an upgrade.
 const REPORTED_FOR_AUTO: u32 = 100_000;
 
+/// A node's vote on the selection of an entry that its file has replaced by another.
+const REPLACED: Fingerprint = Fingerprint(0);
+
 fn selection_part(id: &str) -> String {
     format!("bridge {id}")
 }
@@ -49,8 +52,17 @@ impl Entry {
         Fingerprint::of(&settings.to_string())
     }
 
+    /// The part that a node reports if its file has replaced the entry. A majority of such reports keeps a node with the
+    /// old file from running the entry beside its successor.
+    pub fn vote_as_replaced(&self) -> (String, Fingerprint) {
+        (selection_part(&self.id), REPLACED)
+    }
+
     /// Whether the other nodes with this entry select the same messages.
     pub fn agreement(&self, host: &dyn Host) -> Agreement {
+        if self.is_leaving {
+            return host.agreement(&session_part(&self.id), None);
+        }
         host.agreement(&selection_part(&self.id), Some(self.selection()))
     }
 

@@ -27,7 +27,7 @@ pub(super) const REMOTE_TOPIC: &str = "${remote.topic}";
 pub(super) const LOCAL_TOPIC: &str = "${local.topic}";
 
 /// How RETAIN is set on a forwarded message.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, Hash, PartialEq, Eq)]
 pub(super) enum Retain {
     #[default]
     Never,
@@ -237,6 +237,7 @@ impl Entry {
     pub fn mirrors(&self) -> bool {
         self.retain != Retain::Never
             && self.stream().is_none()
+            && !self.is_leaving
             && match &self.prefixed {
                 Some(prefixed) => !prefixed.is_empty(),
                 None => {

@@ -3,8 +3,12 @@
 //! The runner shows its failure to all nodes by a second local client. While that is connected, the other nodes try the remote
 //! broker, and one that succeeds claims the entry. So an outage of the remote broker moves nothing.
 
-use super::{connecting, settings::Entry};
-use raftmq_net::{connect_request::RESERVED_PREFIX, mqtt_client::SessionEnd};
+use super::{
+    connecting,
+    marker::{Fact, Marker},
+    settings::Entry,
+};
+use raftmq_net::mqtt_client::SessionEnd;
 use raftmq_plugin_api::Host;
 use std::{
     sync::Arc,
@@ -22,36 +26,19 @@ const GRACE_MAX: Duration = Duration::from_secs(60);
 /// Each node waits this much longer than the one before it, so that usually only one claims.
 const HEAD_START: Duration = Duration::from_secs(1);
 
-fn marker_id(entry: &Entry) -> String {
-    format!("{RESERVED_PREFIX}failing:{}", entry.id)
-}
-
 /// The runner's side. Dropping it ends the marker.
 #[derive(Default)]
 pub(super) struct Distress {
     since: Option<Instant>,
-    marker: JoinSet<()>,
+    marker: Marker,
 }
 
 impl Distress {
     /// Call it while the remote broker is not connected.
     pub fn tick(&mut self, host: &Arc<dyn Host>, entry: &Entry, now: Instant) {
-        if now - *self.since.get_or_insert(now) < FAILING_TIME
-            || !self.marker.is_empty()
-            || host.nodes().len() < 2
-        {
-            return;
+        if now - *self.since.get_or_insert(now) >= FAILING_TIME && host.nodes().len() > 1 {
+            self.marker.show(Fact::Failing, host, entry);
         }
-        let host = host.clone();
-        let client_id = marker_id(entry);
-        self.marker.spawn(async move {
-            loop {
-                if let Ok(mut marker) = connecting::marker(&*host, &client_id).await {
-                    while marker.wire.incoming.receive().await.is_ok() {}
-                }
-                sleep(FAILING_TIME).await;
-            }
-        });
     }
 }
 
@@ -72,8 +59,7 @@ impl Relief {
         runner: u64,
         now: Instant,
     ) -> bool {
-        let marker = host.session(&marker_id(entry));
-        if !marker.is_some_and(|marker| marker.is_online && marker.node_id == runner) {
+        if Fact::Failing.shown_by(host, entry) != Some(runner) {
             *self = Relief::default();
             return false;
         }

@@ -3,13 +3,14 @@
 use super::{
     connecting,
     election::{self, Claim, ClaimDelay, LOOK_INTERVAL},
+    handover::Handover,
     io_loop::{Ended, Serving},
     loop_check::LoopCheck,
     reach::Relief,
     settings::Entry,
     tally::{Role, Tally},
 };
-use raftmq_plugin_api::Host;
+use raftmq_plugin_api::{Agreement, Host, NodeStatus};
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -25,26 +26,16 @@ pub(super) enum Order {
     Work,
     /// Stop, and keep the sessions with their queued messages.
     StepDown,
-    /// Stop and end the sessions, because the entry was removed from the file.
+    /// Forward the backlog and then end the sessions, because the entry was removed from the file.
     Retire,
 }
 
-impl Order {
-    /// The order to follow now. An entry works on until a majority has removed it, and a closed channel stops it.
-    pub fn in_force(orders: &watch::Receiver<Order>, host: &dyn Host, entry: &Entry) -> Order {
-        let given = *orders.borrow();
-        match given {
-            Order::Retire if entry.is_removal_agreed(host) => Order::Retire,
-            Order::Work | Order::Retire if orders.has_changed().is_ok() => Order::Work,
-            _ => Order::StepDown,
-        }
-    }
-}
-
 /// The state of an entry's task.
+#[derive(Clone)]
 pub(super) struct Runner {
     pub host: Arc<dyn Host>,
     pub loop_check: Arc<LoopCheck>,
+    pub handover: Arc<Handover>,
     pub entry: Arc<Entry>,
     pub tally: Arc<Tally>,
     pub orders: watch::Receiver<Order>,
@@ -58,10 +49,9 @@ impl Runner {
         }
         let mut delay = ClaimDelay::default();
         let mut relief = Relief::default();
-        while self.is_wanted() {
-            let former = self.entry.unfinished_former(&*self.host);
-            let entry = former.unwrap_or(&self.entry).clone();
-            let claim = election::look(&*self.host, &entry);
+        while let Some(entry) = self.entry_to_run() {
+            let claim = self.look(&entry);
+            self.handover.store_changes(entry.direction);
             self.tally.set_role(match claim {
                 Claim::Taken { by } => Role::Standby { runner: by },
                 Claim::NotServing | Claim::Free { .. } => Role::Idle,
@@ -71,7 +61,10 @@ impl Runner {
             if delay.is_over(claim, Instant::now()) || is_needed {
                 relief = Relief::default();
                 delay = ClaimDelay::default();
-                rest = self.run_once(entry).await;
+                let Some(delay) = self.run_once(entry).await else {
+                    break;
+                };
+                rest = delay;
             }
             tokio::select! {
                 () = sleep(rest) => {}
@@ -81,22 +74,73 @@ impl Runner {
         self.tally.set_role(Role::Idle);
     }
 
-    fn is_wanted(&self) -> bool {
-        Order::in_force(&self.orders, &*self.host, &self.entry) == Order::Work
+    /// The order to follow now. An entry works on until a majority has removed it, and a closed channel stops it.
+    pub fn order(&self) -> Order {
+        let given = *self.orders.borrow();
+        match given {
+            _ if self.orders.has_changed().is_err() => Order::StepDown,
+            Order::Retire if self.handover.is_inherited(&self.entry) => Order::StepDown,
+            Order::Retire if !self.entry.is_removal_agreed(&*self.host) => Order::Work,
+            given => given,
+        }
     }
 
-    /// Claims the local client and runs the entry. Returns the delay before the next attempt.
-    async fn run_once(&mut self, entry: Arc<Entry>) -> Duration {
+    /// The form of the entry that is to run now. `None`: the task ends.
+    fn entry_to_run(&self) -> Option<Arc<Entry>> {
+        match self.order() {
+            Order::StepDown => None,
+            Order::Work => {
+                let former = self.entry.unfinished_former(&*self.host);
+                Some(former.unwrap_or(&self.entry).clone())
+            }
+            Order::Retire if self.has_lost_local_session() => {
+                self.retired();
+                None
+            }
+            Order::Retire => self.entry.leaving().ok().map(Arc::new),
+        }
+    }
+
+    /// Whether a node or the operator has ended the session with the outgoing messages.
+    fn has_lost_local_session(&self) -> bool {
+        self.entry.outgoing().is_some()
+            && self.host.status() == NodeStatus::Serving
+            && self.host.session(&self.entry.local_client_id()).is_none()
+    }
+
+    fn retired(&self) {
+        tracing::info!(entry = self.entry.id, "bridge: a removed entry has ended");
+        self.handover.forget(&self.entry);
+    }
+
+    /// Whether the other nodes' files keep this node from running the entry in this form.
+    pub fn is_outvoted(&self, entry: &Entry) -> bool {
+        // The former queue of an outvoted entry with a stream can be the queue of its successor.
+        let voted_on = if entry.is_leaving { entry } else { &self.entry };
+        voted_on.agreement(&*self.host) == Agreement::Minority
+    }
+
+    fn look(&self, entry: &Arc<Entry>) -> Claim {
+        match election::look(&*self.host, entry) {
+            Claim::Free { .. } if self.is_outvoted(entry) || !self.handover.may_begin(entry) => {
+                Claim::NotServing
+            }
+            claim => claim,
+        }
+    }
+
+    /// Claims the local client and runs the entry. Returns the delay before the next attempt, or `None` if the task ends.
+    async fn run_once(&mut self, entry: Arc<Entry>) -> Option<Duration> {
         let mut orders = self.orders.clone();
         let near = tokio::select! {
             near = connecting::local(&*self.host, &entry) => near,
-            _ = orders.changed() => return Duration::ZERO,
+            _ = orders.changed() => return Some(Duration::ZERO),
         };
         let near = match near {
             Ok(near) => near,
             Err(broken) => {
                 self.tally.local_failed(&self.entry, &broken.0);
-                return REFUSED_WAIT;
+                return Some(REFUSED_WAIT);
             }
         };
         self.tally.set_role(Role::Running);
@@ -107,11 +151,16 @@ impl Runner {
         }
         self.tally.set_role(Role::Idle);
         match ended {
-            Ended::Ordered => Duration::ZERO,
-            Ended::NotServing | Ended::Emptied | Ended::FormerReturned => LOOK_INTERVAL,
+            Ended::Ordered => Some(Duration::ZERO),
+            // An ingress entry has no local session whose end would show this.
+            Ended::Emptied if self.entry.outgoing().is_none() => {
+                self.retired();
+                None
+            }
+            Ended::NotServing | Ended::Emptied | Ended::FormerReturned => Some(LOOK_INTERVAL),
             Ended::Lost(broken) => {
                 self.tally.local_failed(&self.entry, &broken.0);
-                REFUSED_WAIT
+                Some(REFUSED_WAIT)
             }
         }
     }

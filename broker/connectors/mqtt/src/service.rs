@@ -1,12 +1,14 @@
 //! Runs all entries of one plugin on a dedicated thread, so that a remote broker cannot delay a shard or a heartbeat.
 
 use super::{
+    handover::Handover,
     loop_check::LoopCheck,
     runner::{Order, Runner},
-    settings::{BridgeSettings, Entry},
+    settings::{BridgeSettings, Direction, Entry},
     tally::Tally,
 };
 use parking_lot::Mutex;
+use raftmq_mqtt::text::shell_word;
 use raftmq_plugin_api::Host;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -25,8 +27,10 @@ const TROUBLES_MAX: usize = 5;
 
 /// The running entries.
 pub(super) struct Service {
+    direction: Direction,
     host: Arc<dyn Host>,
     loop_check: Arc<LoopCheck>,
+    handover: Arc<Handover>,
     state: Mutex<State>,
 }
 
@@ -35,7 +39,7 @@ struct State {
     threads: Option<Threads>,
     running: BTreeMap<String, RunningEntry>,
     /// Tasks that are stopping. An entry's next task waits for its previous one.
-    leaving: BTreeMap<String, JoinHandle<()>>,
+    stopping: BTreeMap<String, JoinHandle<()>>,
     /// Incremented by each load, reload and unload.
     revision: u64,
 }
@@ -45,6 +49,33 @@ struct RunningEntry {
     tally: Arc<Tally>,
     orders: watch::Sender<Order>,
     task: JoinHandle<()>,
+}
+
+impl RunningEntry {
+    fn is_removed(&self) -> bool {
+        *self.orders.borrow() == Order::Retire
+    }
+
+    fn trouble(&self) -> Option<String> {
+        let trouble = self.tally.trouble(&self.entry)?;
+        if !self.is_removed() || self.entry.outgoing().is_none() {
+            return Some(trouble);
+        }
+        Some(format!(
+            "{trouble}; the file has lost the entry {:?}, which ends when it has sent its messages, or without them by: \
+             raftmq ctl kick {}",
+            self.entry.filter,
+            shell_word(&self.entry.local_client_id())
+        ))
+    }
+
+    fn shown(&self) -> Value {
+        let mut shown = self.tally.shown(&self.entry);
+        if self.is_removed() {
+            shown["removed"] = true.into();
+        }
+        shown
+    }
 }
 
 /// The bridge's runtime. Dropping it does not wait for its thread.
@@ -75,10 +106,17 @@ impl Threads {
 
 impl Service {
     /// Creates the service without starting it.
-    pub fn new(host: Arc<dyn Host>, loop_check: Arc<LoopCheck>) -> Service {
+    pub fn new(
+        direction: Direction,
+        host: Arc<dyn Host>,
+        loop_check: Arc<LoopCheck>,
+        handover: Arc<Handover>,
+    ) -> Service {
         Service {
+            direction,
             host,
             loop_check,
+            handover,
             state: Mutex::default(),
         }
     }
@@ -96,10 +134,14 @@ impl Service {
                 }
             }
         }
-        state.stop_changed_entries(&*self.host, settings);
-        for entry in &settings.entries {
+        let removed = self.handover.apply(self.direction, settings);
+        let present = settings.entries.iter().map(|entry| (entry, Order::Work));
+        let removed = removed.iter().map(|entry| (entry, Order::Retire));
+        let wanted: Vec<_> = present.chain(removed).collect();
+        state.stop_changed_entries(&wanted);
+        for (entry, order) in wanted {
             if !state.running.contains_key(&entry.id) {
-                state.start_entry(self, entry);
+                state.start_entry(self, entry, order);
             }
         }
     }
@@ -110,6 +152,7 @@ impl Service {
         state.revision += 1;
         let revision = state.revision;
         state.stop_all_entries();
+        self.handover.unloaded(self.direction);
         let service = self.clone();
         let Some(threads) = &state.threads else {
             return;
@@ -128,7 +171,7 @@ impl Service {
         if state.revision != revision {
             return true;
         }
-        let is_over = state.leaving.values().all(JoinHandle::is_finished);
+        let is_over = state.stopping.values().all(JoinHandle::is_finished);
         if is_over {
             state.threads = None;
         }
@@ -137,13 +180,13 @@ impl Service {
 
     /// Stops all entries at node shutdown, and waits for them until the deadline.
     pub async fn stop(&self, deadline: Instant) {
-        let leaving = {
+        let stopping = {
             let mut state = self.state.lock();
             state.revision += 1;
             state.stop_all_entries();
-            std::mem::take(&mut state.leaving)
+            std::mem::take(&mut state.stopping)
         };
-        let all = futures::future::join_all(leaving.into_values());
+        let all = futures::future::join_all(stopping.into_values());
         let _ = tokio::time::timeout_at(deadline, all).await;
         self.state.lock().threads = None;
     }
@@ -153,9 +196,7 @@ impl Service {
         let mut state = self.state.lock();
         state.forget_finished();
         let entries = state.running.values();
-        let mut all: Vec<_> = entries
-            .filter_map(|at| at.tally.trouble(&at.entry))
-            .collect();
+        let mut all: Vec<_> = entries.filter_map(RunningEntry::trouble).collect();
         all.dedup();
         all.truncate(TROUBLES_MAX);
         (!all.is_empty()).then(|| all.join(". "))
@@ -165,8 +206,9 @@ impl Service {
     pub fn shown(&self) -> Value {
         let mut state = self.state.lock();
         state.forget_finished();
-        let entries = state.running.values();
-        let entries: Vec<_> = entries.map(|at| at.tally.shown(&at.entry)).collect();
+        let mut entries: Vec<_> = state.running.values().collect();
+        entries.sort_by_key(|at| at.is_removed());
+        let entries: Vec<_> = entries.into_iter().map(RunningEntry::shown).collect();
         json!({ "entries": entries })
     }
 
@@ -179,18 +221,19 @@ impl Service {
 }
 
 impl State {
-    fn start_entry(&mut self, service: &Service, entry: &Arc<Entry>) {
+    fn start_entry(&mut self, service: &Service, entry: &Arc<Entry>, order: Order) {
         let host = &service.host;
-        let (orders, receiver) = watch::channel(Order::Work);
+        let (orders, receiver) = watch::channel(order);
         let tally = Arc::new(Tally::new(host.clone(), entry));
         let runner = Runner {
             host: host.clone(),
             loop_check: service.loop_check.clone(),
+            handover: service.handover.clone(),
             entry: entry.clone(),
             tally: tally.clone(),
             orders: receiver,
         };
-        let before = self.leaving.remove(&entry.id);
+        let before = self.stopping.remove(&entry.id);
         let threads = self.threads.as_ref();
         let Some(task) = threads.and_then(|threads| threads.spawn(runner.run(before))) else {
             return;
@@ -205,46 +248,40 @@ impl State {
     }
 
     fn forget_finished(&mut self) {
-        self.leaving.retain(|_, task| !task.is_finished());
+        self.stopping.retain(|_, task| !task.is_finished());
         self.running
-            .retain(|_, at| *at.orders.borrow() != Order::Retire || !at.task.is_finished());
+            .retain(|_, at| !at.is_removed() || !at.task.is_finished());
     }
 
-    /// Stops the entries that were changed, disabled or removed.
-    fn stop_changed_entries(&mut self, host: &dyn Host, settings: &BridgeSettings) {
+    /// Stops the tasks whose entry or order differs from the wanted ones. A task that works goes on if it is to retire.
+    fn stop_changed_entries(&mut self, wanted: &[(&Arc<Entry>, Order)]) {
         self.forget_finished();
-        let running = std::mem::take(&mut self.running);
-        for (id, at) in running {
-            let wanted = settings.entries.iter().find(|entry| entry.id == id);
-            let was_removed = *at.orders.borrow() == Order::Retire;
-            if !was_removed && wanted.is_some_and(|entry| entry.fingerprint == at.entry.fingerprint)
-            {
-                self.running.insert(id, at);
-                continue;
+        for (id, at) in std::mem::take(&mut self.running) {
+            let is_same =
+                |entry: &Entry| entry.id == id && entry.fingerprint == at.entry.fingerprint;
+            match wanted.iter().find(|(entry, _)| is_same(entry)) {
+                Some((_, Order::Work)) if !at.is_removed() => {}
+                Some((_, Order::Retire)) if !at.is_removed() => {
+                    _ = at.orders.send_replace(Order::Retire)
+                }
+                // A task that retires may be about to end, so it begins anew.
+                _ => {
+                    self.stop_entry(id, at);
+                    continue;
+                }
             }
-            if wanted.is_some() || settings.disabled.contains(&id) {
-                self.stop_entry(id, at, Order::StepDown);
-            } else if at.entry.is_removal_agreed(host) {
-                self.stop_entry(id, at, Order::Retire);
-            } else {
-                tracing::info!(
-                    entry = id,
-                    "a removed bridge entry runs until a majority of the nodes has removed it"
-                );
-                at.orders.send_replace(Order::Retire);
-                self.running.insert(id, at);
-            }
+            self.running.insert(id, at);
         }
     }
 
     fn stop_all_entries(&mut self) {
         for (id, at) in std::mem::take(&mut self.running) {
-            self.stop_entry(id, at, Order::StepDown);
+            self.stop_entry(id, at);
         }
     }
 
-    fn stop_entry(&mut self, id: String, at: RunningEntry, order: Order) {
-        at.orders.send_replace(order);
-        self.leaving.insert(id, at.task);
+    fn stop_entry(&mut self, id: String, at: RunningEntry) {
+        at.orders.send_replace(Order::StepDown);
+        self.stopping.insert(id, at.task);
     }
 }

@@ -4,25 +4,19 @@ pub(super) use super::entry::Entry;
 use super::{
     checks::queue_limit,
     defaults::Defaults,
-    entries::{EgressEntry, Flow, IngressEntry, Written},
+    entries::{EgressEntry, IngressEntry, Written},
     findings::Findings,
-    from_stream::{StreamOptions, Supply},
     limits::LimitsTable,
+    recipe::{Recipe, Topics},
     remote::{Link, ProtocolVersion, Remote, V4, V5},
     two_way::TwoWayTable,
 };
 use raftmq_config::Compatibility;
 use raftmq_mqtt::{codec::QoS, stream_filter::StreamFilter};
-use raftmq_plugin_api::{Mistake, file};
-use serde::{Deserialize, de::DeserializeOwned};
+use raftmq_plugin_api::{Fingerprint, Mistake, file};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
-use std::{
-    collections::BTreeSet,
-    hash::{DefaultHasher, Hash, Hasher},
-    path::PathBuf,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 /// Maximum number of entries in a file. Each costs a task and two connections.
 const ENTRIES_MAX: usize = 256;
@@ -30,7 +24,8 @@ const ENTRIES_MAX: usize = 256;
 const NAME_MAX: usize = 64;
 
 /// Which way messages go.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Hash, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub(super) enum Direction {
     Ingress,
     Egress,
@@ -58,8 +53,18 @@ pub(super) struct BridgeSettings {
     pub entries: Vec<Arc<Entry>>,
     /// Identifiers of the entries of disabled bridges, and of those that a stream replaces. Their sessions are kept.
     pub disabled: BTreeSet<String>,
+    pub bridges: Vec<KnownBridge>,
     pub shown: Value,
     pub findings: Findings,
+}
+
+/// A bridge of the file, which may have no entries.
+pub(super) struct KnownBridge {
+    pub name: String,
+    /// See [`Recipe::connection`].
+    pub connection: u64,
+    pub remote: Arc<Remote>,
+    pub is_enabled: bool,
 }
 
 #[derive(Deserialize)]
@@ -158,6 +163,7 @@ impl BridgeSettings {
     ) -> Result<BridgeSettings, String> {
         let file: File<E> = file::parse(text)?;
         let mut names = BTreeSet::new();
+        let mut bridges = Vec::new();
         let (mut entries, mut shown) = (Vec::new(), Vec::new());
         let (mut disabled, mut findings) = (BTreeSet::new(), Findings::new(compatibility));
         let defaults = Defaults::new(compatibility);
@@ -169,27 +175,20 @@ impl BridgeSettings {
             if !names.insert(&bridge.name) {
                 return Err(at(format!("there are two bridges {:?}", bridge.name)));
             }
-            let read = || bridge.read(text, line, &defaults).map_err(at);
-            let all: Vec<Arc<Entry>> = match (&bridge.stream, read()?.into_iter()) {
-                (Some(stream), all) => all
-                    .zip(read()?)
-                    .map(|(entry, former)| {
-                        entry
-                            .sending_from(stream, former, bridge.stream_options())
-                            .map(Arc::new)
-                    })
-                    .collect::<Result<_, _>>()
-                    .map_err(at)?,
-                (None, all) if has_stream => all.map(Entry::beside_stream).map(Arc::new).collect(),
-                (None, all) => all.map(Arc::new).collect(),
-            };
+            let known = bridge.known(&defaults).map_err(at)?;
+            let mut all = Vec::new();
+            for (own_line, mut recipe) in bridge.recipes(text, line, &defaults).map_err(at)? {
+                recipe.is_beside_stream = has_stream;
+                all.push(Arc::new(recipe.entry(&known.remote, own_line).map_err(at)?));
+            }
             disabled.extend(
                 all.iter()
                     .filter_map(|entry| Some(entry.former()?.id.clone())),
             );
             all.iter()
                 .for_each(|entry| remark_on_stream(entry, &mut findings));
-            let is_enabled = bridge.enable.unwrap_or(defaults.enable);
+            let is_enabled = known.is_enabled;
+            bridges.push(known);
             match is_enabled {
                 true => entries.extend(all),
                 false => disabled.extend(all.iter().map(|entry| entry.id.clone())),
@@ -208,6 +207,7 @@ impl BridgeSettings {
         Ok(BridgeSettings {
             entries,
             disabled,
+            bridges,
             shown,
             findings,
         })
@@ -215,12 +215,42 @@ impl BridgeSettings {
 }
 
 impl<E: Written> Bridge<E> {
-    fn read(&self, text: &str, line: usize, defaults: &Defaults) -> Result<Vec<Entry>, String> {
+    fn known(&self, defaults: &Defaults) -> Result<KnownBridge, String> {
         self.check()?;
-        let remote = Arc::new(self.link(defaults).read()?);
+        Ok(KnownBridge {
+            name: self.name.clone(),
+            connection: self.connection(defaults),
+            remote: Arc::new(self.link(defaults).read()?),
+            is_enabled: self.enable.unwrap_or(defaults.enable),
+        })
+    }
+
+    fn connection(&self, defaults: &Defaults) -> u64 {
+        Fingerprint::of(&self.link(defaults).shown().to_string()).0
+    }
+
+    /// The recipe of each entry, with its line.
+    fn recipes(
+        &self,
+        text: &str,
+        line: usize,
+        defaults: &Defaults,
+    ) -> Result<Vec<(usize, Recipe)>, String> {
         let expiry_seconds = self.expiry_seconds(defaults)?;
-        let capacity = queue_limit(self.message_channel_capacity.as_ref())?;
-        let mut entries: Vec<Entry> = Vec::new();
+        let queue_messages_max = queue_limit(self.message_channel_capacity.as_ref())?;
+        let recipe_of = |topics: Topics| Recipe {
+            bridge: self.name.clone(),
+            connection: self.connection(defaults),
+            topics,
+            expiry_seconds,
+            queue_messages_max,
+            stream: self.stream.clone(),
+            retry_dead_letters: self.retry_dead_letters,
+            keep_ids_from: self.keep_ids_from.clone().unwrap_or_default(),
+            is_beside_stream: false,
+        };
+        let mut recipes: Vec<(usize, Recipe)> = Vec::new();
+        let mut ids = BTreeSet::new();
         for written in &self.entries {
             // The caller already prefixes the line of the bridge.
             let own = file::line_of(text, written.span().start);
@@ -229,26 +259,20 @@ impl<E: Written> Bridge<E> {
                 false => format!("entry at line {own}: {problem}"),
             };
             let flow = written.get_ref().read(defaults.retain).map_err(at)?;
-            let entry = self.entry(
-                flow,
-                own,
-                expiry_seconds,
-                capacity,
-                &remote,
-                written.get_ref(),
-            );
-            if entries.iter().any(|other| other.id == entry.id) {
-                return Err(at(format!("another entry has {:?} already", entry.filter)));
+            let filter = flow.filter.clone();
+            let recipe = recipe_of(Topics::OneWay(E::DIRECTION, flow));
+            if !ids.insert(recipe.id()) {
+                return Err(at(format!("another entry has {filter:?} already")));
             }
-            entries.push(entry);
+            recipes.push((own, recipe));
         }
         if let Some(two_way) = &self.two_way {
             if E::DIRECTION == Direction::Ingress {
                 return Err("two_way belongs into rmqtt-bridge-egress-mqtt.toml".into());
             }
-            entries.push(two_way.entry(&self.name, line, capacity, &remote)?);
+            recipes.push((line, recipe_of(Topics::TwoWay(two_way.clone()))));
         }
-        Ok(entries)
+        Ok(recipes)
     }
 
     /// Records the settings that have no effect.
@@ -329,13 +353,6 @@ impl<E: Written> Bridge<E> {
         }
     }
 
-    fn stream_options(&self) -> StreamOptions {
-        StreamOptions {
-            retry_policy: self.retry_dead_letters.into(),
-            trusted_users: self.keep_ids_from.clone().unwrap_or_default(),
-        }
-    }
-
     fn link(&self, defaults: &Defaults) -> Link<'_> {
         Link {
             queue_qos0: self.queue_qos0,
@@ -406,44 +423,6 @@ impl<E: Written> Bridge<E> {
         Ok(whole_seconds(interval).filter(|seconds| *seconds > 0))
     }
 
-    fn entry(
-        &self,
-        flow: Flow,
-        line: usize,
-        expiry_seconds: Option<u32>,
-        queue_messages_max: Option<u32>,
-        remote: &Arc<Remote>,
-        written: &E,
-    ) -> Entry {
-        let mut hasher = DefaultHasher::new();
-        format!("{written:?}").hash(&mut hasher);
-        (expiry_seconds, queue_messages_max, remote.fingerprint).hash(&mut hasher);
-        Entry {
-            id: format!(
-                "{}:{}:{:08x}",
-                E::DIRECTION.word(),
-                self.name,
-                crc32fast::hash(flow.filter.as_bytes())
-            ),
-            bridge: self.name.clone(),
-            direction: E::DIRECTION,
-            line,
-            filter: flow.filter,
-            source_qos: flow.source_qos,
-            topic: flow.topic,
-            skip_levels: flow.skip_levels,
-            prefixed: None,
-            two_way: None,
-            qos: flow.qos,
-            retain: flow.retain,
-            expiry_seconds,
-            queue_messages_max,
-            supply: Supply::Queue,
-            remote: remote.clone(),
-            fingerprint: hasher.finish(),
-        }
-    }
-
     fn shown(&self, defaults: &Defaults) -> Value {
         let mut shown = self.link(defaults).shown();
         shown["enable"] = self.enable.unwrap_or(defaults.enable).into();
@@ -452,7 +431,7 @@ impl<E: Written> Bridge<E> {
         if let Some(stream) = &self.stream {
             shown["stream"] = stream.clone().into();
             shown["retry_dead_letters"] = self.retry_dead_letters.unwrap_or(true).into();
-            shown["keep_ids_from"] = self.stream_options().trusted_users.into();
+            shown["keep_ids_from"] = self.keep_ids_from.clone().unwrap_or_default().into();
         }
         if let Some(interval) = &self.expiry_interval {
             shown["expiry_interval"] = interval.clone().into();

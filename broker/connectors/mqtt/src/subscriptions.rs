@@ -38,6 +38,16 @@ impl Subscription {
     }
 }
 
+/// The aim for the subscriptions of the file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Goal {
+    Subscribe,
+    /// The entry is leaving, and its session keeps the subscriptions that it has.
+    Keep,
+    /// UNSUBSCRIBE and UNSUBACK stand for SUBSCRIBE and SUBACK.
+    End,
+}
+
 /// All subscriptions of one relay. The packet identifier of a SUBSCRIBE follows from its place in the list.
 pub(super) struct Subscriptions {
     all: Vec<Subscription>,
@@ -50,8 +60,9 @@ pub(super) struct Subscriptions {
     repeat_interval: Duration,
     /// Whether `mirror` decides when the source sends its retained messages.
     is_mirrored: bool,
-    /// Whether a stream replaces these subscriptions. UNSUBSCRIBE and UNSUBACK then stand for SUBSCRIBE and SUBACK.
-    are_ending: bool,
+    goal: Goal,
+    /// The filters of an inherited session that the file no longer has. They end once the source has answered the others.
+    obsolete: Vec<String>,
     /// The number of subscriptions in `all` that come from the file. Probes follow them.
     configured: usize,
 }
@@ -74,7 +85,12 @@ impl Subscriptions {
             configured: all.len(),
             all,
             is_mirrored: entry.mirrors(),
-            are_ending: matches!(entry.supply, Supply::FormerQueue(_)),
+            goal: match entry.supply {
+                Supply::FormerQueue(_) => Goal::End,
+                _ if entry.is_leaving => Goal::Keep,
+                _ => Goal::Subscribe,
+            },
+            obsolete: Vec::new(),
             version: None,
             quiet_since: None,
             ack_timeout: entry.remote.limits.ack_timeout,
@@ -94,16 +110,35 @@ impl Subscriptions {
         self.version.is_some() && self.all[..self.configured].iter().all(is_answered)
     }
 
-    /// Whether the source has ended all subscriptions that a stream replaces.
+    /// Ends the subscriptions of an entry that is leaving. A repeated call does nothing.
+    pub fn end(&mut self, out: &mut Vec<u8>) {
+        if self.goal == Goal::End {
+            return;
+        }
+        self.goal = Goal::End;
+        self.all.iter_mut().for_each(|one| one.is_granted = false);
+        self.subscribe_all(RetainHandling::DoNotSend, out);
+    }
+
+    /// Names the filters that an inherited session may have.
+    pub fn inherit<'f>(&mut self, filters: impl Iterator<Item = &'f str>) {
+        let own = &self.all[..self.configured];
+        let obsolete = filters.filter(|filter| own.iter().all(|one| one.filter != *filter));
+        self.obsolete = obsolete.map(str::to_owned).collect();
+    }
+
+    /// Whether the source has ended all subscriptions.
     pub fn have_ended(&self) -> bool {
-        self.are_ending && self.are_granted()
+        self.goal == Goal::End && self.are_granted()
     }
 
     /// Handles an UNSUBACK.
     pub fn ended(&mut self, packet_id: PacketId) {
         let place = packet_id.get().checked_sub(PUBLISH_ID_MAX + 1);
         let one = place.and_then(|place| self.all.get_mut(usize::from(place)));
-        if let Some(one) = one.filter(|_| self.are_ending) {
+        if let Some(one) = one
+            && self.goal == Goal::End
+        {
             (one.is_granted, one.is_awaited) = (true, false);
         }
     }
@@ -119,7 +154,7 @@ impl Subscriptions {
         // Before MQTT 5, every SUBSCRIBE makes the server resend its retained messages.
         let are_kept = session_present && (version != Version::V5 || self.is_mirrored);
         for one in &mut self.all {
-            one.is_granted &= are_kept;
+            one.is_granted = self.goal == Goal::Keep || (one.is_granted && are_kept);
             (one.is_awaited, one.refusal) = (false, None);
         }
         if !self.is_mirrored {
@@ -164,10 +199,7 @@ impl Subscriptions {
     /// Ends the subscriptions of `probe`.
     pub fn end_probes(&mut self, out: &mut Vec<u8>) {
         let Some(version) = self.version else { return };
-        let ids = (PUBLISH_ID_MAX + 1..=u16::MAX)
-            .rev()
-            .filter_map(PacketId::new);
-        for (probe, packet_id) in self.all.drain(self.configured..).zip(ids) {
+        for (probe, packet_id) in self.all.drain(self.configured..).zip(unawaited_ids()) {
             unsubscribe(&probe.filter, packet_id, version, out);
         }
     }
@@ -193,13 +225,18 @@ impl Subscriptions {
         self.quiet_since = None;
     }
 
-    /// Repeats the refused subscriptions when that is due.
+    /// Repeats the refused subscriptions when that is due, and ends the obsolete ones.
     ///
     /// # Errors
     /// A SUBACK is overdue.
     pub fn tick(&mut self, now: Instant, out: &mut Vec<u8>) -> Result<(), Broken> {
-        if self.version.is_none() {
+        let Some(version) = self.version else {
             return Ok(());
+        };
+        if !self.obsolete.is_empty() && self.are_answered() {
+            for (filter, packet_id) in self.obsolete.drain(..).zip(unawaited_ids()) {
+                unsubscribe(&filter, packet_id, version, out);
+            }
         }
         let waited = now.saturating_duration_since(*self.quiet_since.get_or_insert(now));
         let limit = self.ack_timeout * self.patience;
@@ -239,7 +276,7 @@ impl Subscriptions {
                 continue;
             }
             one.is_awaited = true;
-            if self.are_ending {
+            if self.goal == Goal::End {
                 unsubscribe(&one.filter, packet_id, version, out);
                 continue;
             }
@@ -262,6 +299,13 @@ impl Subscriptions {
             let _ = subscribe.encode(version, u32::MAX, out);
         }
     }
+}
+
+/// Packet identifiers for UNSUBSCRIBE packets whose answer does not matter.
+fn unawaited_ids() -> impl Iterator<Item = PacketId> {
+    (PUBLISH_ID_MAX + 1..=u16::MAX)
+        .rev()
+        .filter_map(PacketId::new)
 }
 
 fn unsubscribe(filter: &str, packet_id: PacketId, version: Version, out: &mut Vec<u8>) {

@@ -10,6 +10,7 @@ use super::{
     checks::{checked_filter, qos},
     from_stream::Supply,
     mapping::Retain,
+    recipe::Recipe,
     remote::Remote,
     settings::{Direction, Entry},
 };
@@ -19,10 +20,7 @@ use raftmq_mqtt::{
 };
 use raftmq_plugin_api::file;
 use serde::{Deserialize, Serialize};
-use std::{
-    hash::{DefaultHasher, Hash, Hasher},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 /// Each message is compared with the topics of its direction.
 const TOPICS_MAX: usize = 1_024;
@@ -32,7 +30,7 @@ pub(super) const CONNECTED: &[u8] = b"1";
 pub(super) const DISCONNECTED: &[u8] = b"0";
 
 /// The table as written in the file.
-#[derive(Hash, Deserialize, Serialize)]
+#[derive(Clone, Hash, PartialEq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct TwoWayTable {
     client_id: Option<String>,
@@ -58,7 +56,7 @@ impl Default for TwoWayTable {
     }
 }
 
-#[derive(Hash, Deserialize, Serialize)]
+#[derive(Clone, Hash, PartialEq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 struct WrittenTopic {
     filter: String,
@@ -72,7 +70,7 @@ struct WrittenTopic {
     remote_prefix: String,
 }
 
-#[derive(Clone, Copy, Hash, Deserialize, Serialize)]
+#[derive(Clone, Copy, Hash, PartialEq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Way {
     In,
@@ -157,9 +155,8 @@ impl TwoWayTable {
     /// A setting is invalid.
     pub fn entry(
         &self,
-        bridge: &str,
+        recipe: &Arc<Recipe>,
         line: usize,
-        queue_messages_max: Option<u32>,
         remote: &Arc<Remote>,
     ) -> Result<Entry, String> {
         if !(1..=TOPICS_MAX).contains(&self.topics.len()) {
@@ -170,12 +167,10 @@ impl TwoWayTable {
         if self.remote_state_topic.is_some() && remote.will.is_some() {
             return Err("two_way.remote_state_topic needs the will: leave out last_will".into());
         }
-        let mut hasher = DefaultHasher::new();
-        (self, queue_messages_max, remote.fingerprint).hash(&mut hasher);
         let one_way = |direction: Direction| -> Result<Entry, String> {
             Ok(Entry {
-                id: format!("two-way:{bridge}"),
-                bridge: bridge.to_owned(),
+                id: recipe.id_without_stream(),
+                bridge: recipe.bridge.clone(),
                 direction,
                 line,
                 filter: "two_way".to_owned(),
@@ -190,10 +185,12 @@ impl TwoWayTable {
                     false => Retain::Never,
                 },
                 expiry_seconds: None,
-                queue_messages_max,
+                queue_messages_max: recipe.queue_messages_max,
                 supply: Supply::Queue,
                 remote: remote.clone(),
-                fingerprint: hasher.finish(),
+                fingerprint: recipe.fingerprint(remote),
+                is_leaving: false,
+                recipe: recipe.clone(),
             })
         };
         let state = |name: &Option<String>, retain: bool| -> Result<Option<StateTopic>, String> {

@@ -271,6 +271,7 @@ pub(crate) mod tests {
                 is_online: true,
                 user_name: Some("u".to_owned()),
                 peer_address: Some("10.0.0.1:9".to_owned()),
+                subscriptions: 0,
             })
         };
         let mut body = body(notice, Compatibility::Off, &look_up);

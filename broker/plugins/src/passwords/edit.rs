@@ -55,7 +55,10 @@ pub(super) fn text_or_nothing(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// Replaces the file atomically, and keeps its owner and mode.
-pub(crate) fn replace(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
+///
+/// # Errors
+/// The file cannot be written, and keeps its content.
+pub fn replace(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
     // Replace the target of a symbolic link, not the link.
     let path = &fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?;

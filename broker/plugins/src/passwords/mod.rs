@@ -36,7 +36,7 @@ pub(crate) mod watched;
 
 pub use checker::{check_hash, checker, hash_password, is_hash_of};
 pub use command::{Change, PasswdError, PasswdRequest, change};
-pub(crate) use edit::replace as replace_file;
+pub use edit::replace as replace_file;
 pub use emqx::EmqxHash;
 pub use file::Passwords;
 pub use room::limit_memory;

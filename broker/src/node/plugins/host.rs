@@ -14,7 +14,8 @@ use raftmq_plugin_api::{
 };
 use raftmq_telemetry::{clock::steady_ms, counters::LossReason};
 use std::{
-    io,
+    fs, io,
+    path::PathBuf,
     sync::{Arc, OnceLock, Weak},
 };
 use tokio::net::UnixStream;
@@ -25,13 +26,15 @@ const RETAINED_STEPS: usize = 4_096;
 /// Plugins are created before the engine and must not keep it alive, so the reference is weak and set later.
 pub(in crate::node) struct NodeHost {
     node_id: u64,
+    data_dir: PathBuf,
     node: OnceLock<Weak<LocalNode>>,
 }
 
 impl NodeHost {
-    pub fn new(node_id: u64) -> NodeHost {
+    pub fn new(node_id: u64, data_dir: PathBuf) -> NodeHost {
         NodeHost {
             node_id,
+            data_dir,
             node: OnceLock::new(),
         }
     }
@@ -99,6 +102,7 @@ impl Host for NodeHost {
             is_online: session.connected && table.is_node_up(session.node),
             user_name: given(attributes.username),
             peer_address: given(attributes.peer_address),
+            subscriptions: session.subscription_count(),
         })
     }
 
@@ -200,6 +204,18 @@ impl Host for NodeHost {
             let kept = engine.keep_message_storage().await;
             kept.map_err(|error| error.to_string())
         })
+    }
+
+    fn read_file(&self, name: &str) -> io::Result<Option<String>> {
+        match fs::read_to_string(self.data_dir.join(name)) {
+            Ok(text) => Ok(Some(text)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn write_file(&self, name: &str, text: &str) -> io::Result<()> {
+        raftmq_plugins::passwords::replace_file(&self.data_dir.join(name), text)
     }
 
     fn access_changed(&self) {

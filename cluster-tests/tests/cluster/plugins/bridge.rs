@@ -2,6 +2,7 @@
 //! loops.
 
 mod durability;
+mod edits;
 mod forwarding;
 mod from_mosquitto;
 mod from_stream;

@@ -7,18 +7,19 @@ use super::{
     backlog::BacklogWork,
     connecting::{self, Accepted},
     mapping::Ends,
+    marker::Marker,
     mirror::{Flows, Mirror},
     reach::Distress,
     relay::Relay,
     runner::{Order, Runner},
     settings::{Direction, Entry},
     tally::Tally,
-    two_way::{CONNECTED, DISCONNECTED},
+    two_way::DISCONNECTED,
 };
 use futures::future::BoxFuture;
 use raftmq_mqtt::codec::QoS;
 use raftmq_net::mqtt_client::{Broken, Incoming, Outgoing, SessionEnd, Wire};
-use raftmq_plugin_api::{Agreement, Host, NodeStatus};
+use raftmq_plugin_api::{Host, NodeStatus};
 use std::{
     future::{pending, poll_fn},
     io,
@@ -26,13 +27,15 @@ use std::{
     task::Poll,
     time::{Duration, Instant},
 };
-use tokio::{
-    sync::watch,
-    time::{Interval, MissedTickBehavior, interval, sleep_until},
-};
+use tokio::time::{Interval, MissedTickBehavior, interval, sleep_until};
 
+mod leaving;
 mod packets;
+mod state_topics;
 mod stream;
+mod successor;
+
+use leaving::Leaving;
 
 /// Interval for checking the time limits, and whether this node still serves.
 const TICK: Duration = Duration::from_millis(100);
@@ -48,7 +51,7 @@ pub(super) enum Ended {
     Ordered,
     /// The node has stopped serving.
     NotServing,
-    /// The queue that a stream replaces is empty, so its session can end.
+    /// The entry is leaving, or a stream replaces its queue. Nothing waits any more, so its session can end.
     Emptied,
     /// The session that the stream replaces exists again, and goes first.
     FormerReturned,
@@ -68,7 +71,10 @@ pub(super) struct Serving {
     host: Arc<dyn Host>,
     entry: Arc<Entry>,
     tally: Arc<Tally>,
-    orders: watch::Receiver<Order>,
+    runner: Runner,
+    /// Unused unless the entry is leaving.
+    leaving: Leaving,
+    subscribed: Marker,
     relay: Relay,
     /// The incoming direction of a two-way entry.
     back: Option<Relay>,
@@ -102,7 +108,7 @@ impl Serving {
     /// `near` is the accepted local connection.
     pub fn new(runner: &Runner, entry: Arc<Entry>, near: Accepted) -> Serving {
         let (host, tally) = (runner.host.clone(), runner.tally.clone());
-        let lacks_stream = entry.stream().is_some();
+        let lacks_stream = entry.stream().is_some() && !entry.is_leaving;
         let ends = Ends {
             own: host.cluster_id(),
             remote_place: entry.remote.place(),
@@ -114,6 +120,7 @@ impl Serving {
             back
         });
         let mut relay = Relay::new(entry.clone(), ends, tally.clone());
+        relay.inherit(runner.handover.inherited_outgoing(&entry));
         match entry.direction {
             // The first tick looks for the stream.
             Direction::Egress if lacks_stream => {}
@@ -139,7 +146,9 @@ impl Serving {
             host,
             entry,
             tally,
-            orders: runner.orders.clone(),
+            runner: runner.clone(),
+            leaving: Leaving::default(),
+            subscribed: Marker::default(),
             mirror,
             relay,
             back,
@@ -197,7 +206,7 @@ impl Serving {
             connected = connected(connecting) => Event::Connected(connected.map(Box::new)),
             () = wake(due) => Event::Due,
             _ = tick.tick() => Event::Tick,
-            _ = self.orders.changed() => Event::Tick,
+            _ = self.runner.orders.changed() => Event::Tick,
         }
     }
 
@@ -214,45 +223,6 @@ impl Serving {
         queued.max(self.relay.pending()) + self.back.as_ref().map_or(0, Relay::pending)
     }
 
-    /// The entry counts as connected when both brokers have granted all subscriptions. The state topics of a two-way
-    /// entry only wait for the answers, because its other topics work despite a refusal.
-    fn report_connection(&mut self) {
-        let is_up = matches!(self.far, RemoteConnection::Up { .. });
-        let is_subscribed = self.relays().all(|relay| relay.subscriptions.are_granted());
-        self.tally
-            .set_remote(is_up && is_subscribed && !self.lacks_stream);
-        if is_up
-            && !self.is_announced
-            && self
-                .relays()
-                .all(|relay| relay.subscriptions.are_answered())
-        {
-            self.is_announced = true;
-            self.publish_state(CONNECTED);
-            tracing::info!(
-                entry = self.entry.id,
-                "bridge: the remote broker is connected"
-            );
-        }
-    }
-
-    /// Publishes to the state topics of a two-way entry.
-    fn publish_state(&mut self, payload: &[u8]) {
-        let Some(two_way) = &self.entry.two_way else {
-            return;
-        };
-        if let Some(state) = &two_way.local_state {
-            let mut packet = state.packet(self.near.version(), payload);
-            self.near.outgoing.put(&mut packet);
-        }
-        if let (Some(state), RemoteConnection::Up { wire, .. }) =
-            (&two_way.remote_state, &mut self.far)
-        {
-            let mut packet = state.packet(wire.version(), payload);
-            wire.outgoing.put(&mut packet);
-        }
-    }
-
     fn handle(&mut self, event: Event) -> Result<(), Ended> {
         match event {
             Event::Near(Ok(())) | Event::RemoteConnection(Ok(())) => Ok(()),
@@ -267,6 +237,7 @@ impl Serving {
             }
             Event::Connected(Err(broken)) => {
                 self.failures += 1;
+                self.leaving.failed_to_connect();
                 self.far_is_down(&broken);
                 Ok(())
             }
@@ -281,11 +252,15 @@ impl Serving {
     }
 
     fn tick(&mut self, now: Instant) -> Result<(), Ended> {
-        if self.order() != Order::Work {
+        let own_order = if self.entry.is_leaving {
+            Order::Retire
+        } else {
+            Order::Work
+        };
+        if self.runner.order() != own_order {
             return Err(Ended::Ordered);
         }
-        let is_outvoted = self.entry.agreement(&*self.host) == Agreement::Minority;
-        if self.host.status() != NodeStatus::Serving || is_outvoted {
+        if self.host.status() != NodeStatus::Serving || self.runner.is_outvoted(&self.entry) {
             return Err(Ended::NotServing);
         }
         let reads = self.readable();
@@ -296,7 +271,11 @@ impl Serving {
         let stall = self.relays().filter_map(|relay| relay.stall(now)).max();
         self.tally.set_stall(stall);
         self.tally.set_held(self.relay.is_held());
-        if !matches!(self.far, RemoteConnection::Up { .. }) {
+        self.show_subscriptions();
+        let may_connect = self.go_on_leaving(now)? && self.has_turn(now);
+        if !may_connect {
+            self.distress = Distress::default();
+        } else if !matches!(self.far, RemoteConnection::Up { .. }) {
             self.distress.tick(&self.host, &self.entry, now);
         }
         let lag = self.follow_stream()?;
@@ -317,13 +296,14 @@ impl Serving {
                 let is_moving = wire.take_progress();
                 if is_moving {
                     self.relay.excuse_target();
+                    self.leaving.bytes_have_moved();
                 }
                 wire.tick(
                     now,
                     reads.far && !is_moving && !self.relay.is_transferring(now),
                 )
             }
-            RemoteConnection::Waiting { until } if *until <= now => {
+            RemoteConnection::Waiting { until } if *until <= now && may_connect => {
                 let connecting = connecting::remote(
                     self.entry.clone(),
                     self.relay.ends.own.clone(),
@@ -360,10 +340,6 @@ impl Serving {
         Ok(())
     }
 
-    fn order(&self) -> Order {
-        Order::in_force(&self.orders, &*self.host, &self.entry)
-    }
-
     fn far_is_up(&mut self, accepted: Accepted) {
         let now = Instant::now();
         self.distress = Distress::default();
@@ -374,6 +350,8 @@ impl Serving {
                 "the other broker takes only QoS 0, so a broken connection loses messages";
             self.tally.failed(&self.entry, problem);
         }
+        self.leaving.connected(accepted.session_present);
+        self.inherit_remote_session();
         if let Some(back) = &mut self.back {
             back.ends = self.relay.ends.clone();
             back.source_is_up(version, accepted.session_present);
@@ -391,6 +369,13 @@ impl Serving {
     }
 
     fn far_is_down(&mut self, broken: &Broken) {
+        self.tally
+            .failed(&self.entry, &format!("remote broker: {}", broken.0));
+        self.take_far();
+    }
+
+    /// Gives up the remote connection, and schedules the next one.
+    fn take_far(&mut self) -> RemoteConnection {
         let now = Instant::now();
         if let RemoteConnection::Up { wire, .. } = &self.far {
             // After a short silence the connection has worked until now.
@@ -414,19 +399,16 @@ impl Serving {
             self.wait = self.entry.remote.reconnect_interval / FIRST_WAIT_PART;
         }
         self.tally.set_remote(false);
-        self.tally
-            .failed(&self.entry, &format!("remote broker: {}", broken.0));
-        self.far = RemoteConnection::Waiting {
-            until: now + self.wait,
-        };
+        let until = now + self.wait;
         self.wait = (self.wait * 2).min(self.entry.remote.reconnect_interval);
+        std::mem::replace(&mut self.far, RemoteConnection::Waiting { until })
     }
 
     /// Sends DISCONNECT to the remote broker if it is connected, and to the local node after an order to stop.
     async fn ended(mut self, ended: Ended) -> Ended {
         self.publish_state(DISCONNECTED);
-        let session = match self.order() {
-            Order::Retire => SessionEnd::Now,
+        let session = match ended {
+            Ended::Emptied if self.may_end_remote_session() => SessionEnd::Now,
             _ => SessionEnd::AtExpiry,
         };
         let far = async {
@@ -439,7 +421,9 @@ impl Serving {
         };
         let near = async {
             match ended {
-                Ended::Ordered | Ended::FormerReturned => self.near.disconnect(session).await,
+                Ended::Ordered | Ended::FormerReturned => {
+                    self.near.disconnect(SessionEnd::AtExpiry).await
+                }
                 Ended::Emptied => self.near.disconnect(SessionEnd::Now).await,
                 Ended::NotServing | Ended::Lost(_) => {}
             }

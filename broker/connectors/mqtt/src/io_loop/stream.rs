@@ -13,7 +13,7 @@ impl Serving {
         if self.entry.unfinished_former(&*self.host).is_some() {
             return Err(Ended::FormerReturned);
         }
-        if self.relay.subscriptions.have_ended() && self.backlog() == 0 {
+        if !self.entry.is_leaving && self.relay.subscriptions.have_ended() && self.backlog() == 0 {
             return Err(Ended::Emptied);
         }
         let known = self.host.stream(name, &self.entry.local_client_id());

@@ -19,7 +19,7 @@
 
 use super::{
     from_stream::Stored,
-    mapping::{Ends, Message, Unforwarded},
+    mapping::{Ends, Message, Retain, Unforwarded},
     mirror::{Ledger, Treatment},
     pace::{SendWindow, Throttle},
     pending::{Pending, State, description},
@@ -101,6 +101,8 @@ struct Connection {
 /// One entry's messages.
 pub(super) struct Relay {
     pub entry: Arc<Entry>,
+    /// The removed entries whose messages can be in the same session at the source, the oldest first.
+    inherited: Vec<Arc<Entry>>,
     pub ends: Ends,
     tally: Arc<Tally>,
     /// In order of arrival.
@@ -146,6 +148,7 @@ impl Relay {
         Relay {
             subscriptions: Subscriptions::new(&entry),
             entry,
+            inherited: Vec::new(),
             ends,
             tally,
             pending: VecDeque::new(),
@@ -200,6 +203,27 @@ impl Relay {
     /// Messages that are not acknowledged to the source yet.
     pub fn pending(&self) -> usize {
         self.pending.len()
+    }
+
+    /// The number of messages that the relay has finished.
+    pub fn settled(&self) -> u64 {
+        self.arrivals - self.pending.len() as u64
+    }
+
+    /// Takes over the source's session from these removed entries. Call it for each connection to the source.
+    pub fn inherit(&mut self, removed: Vec<Arc<Entry>>) {
+        self.subscriptions
+            .inherit(removed.iter().flat_map(|old| old.filters()));
+        self.inherited = removed;
+    }
+
+    /// The entry that maps the messages of this topic.
+    fn entry_for(&self, topic: &str) -> &Entry {
+        if self.inherited.is_empty() || self.entry.wants(topic) {
+            return &self.entry;
+        }
+        let old = self.inherited.iter().rfind(|old| old.wants(topic));
+        old.unwrap_or(&self.entry)
     }
 
     /// How long the oldest message has been the oldest, and its description.
@@ -313,17 +337,20 @@ impl Relay {
         if let Some(packet_id) = publish.packet_id {
             self.extras.last_taken = Some((packet_id, stored.map_or(0, |stored| stored.sequence)));
         }
+        let entry = self.entry_for(publish.topic);
+        // An entry that is leaving does not mirror, but its backlog can have deletions.
+        let owes_deletions = entry.is_leaving && entry.retain == Retain::AsReceived;
         let treatment = match &self.ledger {
             _ if stored.is_some() && !self.entry.wants(publish.topic) => Treatment::Skip,
-            Some(ledger) if publish.retain => ledger.lock().judge(&self.entry, publish, mark, now),
-            None if mark == Some(DELETION_COPY) => Treatment::Skip,
+            Some(ledger) if publish.retain => ledger.lock().judge(entry, publish, mark, now),
+            None if mark == Some(DELETION_COPY) && !owes_deletions => Treatment::Skip,
             _ => Treatment::Forward,
         };
         let is_deletion = self.ledger.is_some() && publish.retain && publish.payload.is_empty();
         let can_wait = answer.is_some() || is_deletion || !self.has_failed;
         let mapped = match treatment {
-            Treatment::Forward => self.entry.forwarded(&original, &self.ends),
-            Treatment::Restore => self.entry.forwarded(&original, &self.ends.without_remote()),
+            Treatment::Forward => entry.forwarded(&original, &self.ends),
+            Treatment::Restore => entry.forwarded(&original, &self.ends.without_remote()),
             Treatment::Skip => {
                 self.hold(Pending::new(answer, None, now));
                 return Ok(());

@@ -303,6 +303,7 @@ async fn the_position_outlasts_a_new_filter_and_server_and_ends_with_the_bridge(
         200
     );
     assert_eq!(site.received(600).await, Vec::from_iter(301..=600));
+    site.all_is_acknowledged().await;
     site.reload(&[]).await;
     site.readers_become(&[]).await;
     assert_eq!(read_all(&site.bridged.cluster, 1, "up").await.len(), 600);

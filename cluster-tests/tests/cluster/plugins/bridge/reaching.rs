@@ -1,10 +1,10 @@
 //! A bridge connects where other clients can, and leaves no session behind that nobody knows of.
 
-use raftmq_cluster_tests::{Connect, Mosquitto, NumberedStream, START, eventually};
+use raftmq_cluster_tests::{Connect, Mosquitto, NumberedStream, START};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Bridged, EGRESS, INGRESS, REMOTE_PORT, file, subscribed};
+use super::{Bridged, EGRESS, REMOTE_PORT, file, subscribed};
 use crate::{
     diagnostics::{printed, prints},
     streams::publish_numbers,
@@ -90,7 +90,7 @@ async fn a_bridge_leaves_the_node_that_cannot_connect() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_doctor_names_the_session_that_a_restart_with_a_new_filter_leaves() {
+async fn the_doctor_names_the_session_that_a_restart_without_its_bridge_leaves() {
     let mut bridged = Bridged::build(1, EGRESS);
     bridged
         .cluster
@@ -101,7 +101,7 @@ async fn the_doctor_names_the_session_that_a_restart_with_a_new_filter_leaves() 
     prints(&bridged.cluster, "subs", &["old/#"]).await;
     let entry = bridged.entry(1, EGRESS).await.expect("it");
     let client_id = entry["clientid"].as_str().expect("an identifier");
-    bridged.write(EGRESS, bridged.remote(), "", &[("new/#", "up")]);
+    std::fs::write(bridged.folder.path().join(format!("{EGRESS}.toml")), "").expect("a file");
     let cluster = &mut bridged.cluster;
     cluster.node_mut(1).restart();
     cluster.all_ready().await;
@@ -114,32 +114,4 @@ async fn the_doctor_names_the_session_that_a_restart_with_a_new_filter_leaves() 
     .await;
     printed(cluster, &format!("kick {client_id}")).await;
     assert!(!printed(cluster, "subs").await.contains("old/#"));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_entry_ends_its_remote_session_with_mqtt_3_1_1() {
-    let centre = raftmq_cluster_tests::Cluster::start(1).await;
-    let mut bridged = Bridged::build(1, INGRESS);
-    bridged.write(
-        INGRESS,
-        centre.node(1).mqtt(),
-        "mqtt_ver = 'v4'",
-        &[("old/#", "down")],
-    );
-    bridged.run().await;
-    prints(&centre, "subs", &["old/#"]).await;
-    bridged.write(
-        INGRESS,
-        centre.node(1).mqtt(),
-        "mqtt_ver = 'v4'",
-        &[("new/#", "down")],
-    );
-    assert_eq!(bridged.command(1, INGRESS, "config/reload").await.0, 200);
-    eventually("only the new subscription", START, async || {
-        let all = printed(&centre, "subs").await;
-        (all.contains("new/#") && !all.contains("old/#"))
-            .then_some(())
-            .ok_or(all)
-    })
-    .await;
 }
