@@ -126,7 +126,7 @@ fn without_a_listener_only_this_machine_is_served() {
     assert_eq!(config.mqtt.allow_anonymous, Some(true));
     assert!(config.http.addr.ip().is_loopback() && config.http.bearer_token.is_some());
     assert_eq!(
-        config.mqtt.session_expiry_default.as_secs(),
+        config.session_expiry_default().as_secs(),
         u64::from(u32::MAX)
     );
 }
@@ -605,7 +605,7 @@ fn a_node_of_rmqtt_keeps_its_cluster_its_units_and_its_active_plugins() {
     let listener = &config.listeners["tcp-out-side"];
     assert_eq!(listener.allow_anonymous, Some(false));
     assert_eq!(listener.max_packet_size, Some(config::ByteCount(2 << 20)));
-    assert_eq!(config.mqtt.session_expiry_default.as_secs(), 5_400);
+    assert_eq!(config.session_expiry_default().as_secs(), 5_400);
     assert_has(&case.text("plugins/rmqtt-acl.toml"), "# ours");
     assert!(!case.out("plugins/rmqtt-auth-http.toml").exists());
 }

@@ -34,6 +34,7 @@ pub const VERSIONS: [Version; 2] = [
         number: 19,
         since: "0.7.0",
         changes: "the table has the plugins that were loaded at run time; \
+                  outages count for no session; a nearly full table ends abandoned sessions; \
                   a bound client identifier is reserved, and a role can require a prefix of identifiers; \
                   grants to receive narrow their role; nodes report the skipped parts of PEM files; \
                   a follower takes several AppendEntries requests at a time; \
@@ -43,6 +44,8 @@ pub const VERSIONS: [Version; 2] = [
 
 /// The version from which the table has the plugins that were loaded or unloaded at run time.
 pub const WITH_PLUGIN_LOADS: u32 = 19;
+/// The version from which a nearly full table ends abandoned sessions.
+pub const WITH_ABANDONED_SESSIONS: u32 = 19;
 /// The version from which a bound client identifier is reserved, and a role can require a prefix of identifiers.
 pub const WITH_OWNED_CLIENT_IDS: u32 = 19;
 /// The version from which a grant to receive narrows the grants to subscribe of its role.

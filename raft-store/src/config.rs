@@ -94,6 +94,9 @@ pub struct Timing {
     pub drain_delay: Duration,
     /// The node's default expiry interval of sessions. Its `Tick`s end no session of MQTT 3 sooner. Default 0.
     pub default_expiry_seconds: u32,
+    /// A session that may end early is abandoned after this time offline. `None`, the default: this node's `Tick`s end
+    /// no session early.
+    pub abandoned_after: Option<Duration>,
 }
 
 impl Default for Timing {
@@ -111,6 +114,7 @@ impl Default for Timing {
             commit_delay: Duration::from_millis(5),
             drain_delay: Duration::from_secs(6),
             default_expiry_seconds: 0,
+            abandoned_after: None,
         }
     }
 }

@@ -257,10 +257,12 @@ fn sessions(layers: &mut Layers) {
         layers.contradiction(&["mqtt.min_keep_alive", "mqtt.max_keep_alive"], message);
     }
     let mqtt = &layers.config.mqtt;
-    if mqtt.session_expiry_default > mqtt.max_session_expiry {
+    if let Some(given) = mqtt.session_expiry_default
+        && given > mqtt.max_session_expiry
+    {
         let message = format!(
-            "mqtt.session_expiry_default: {:?} is more than mqtt.max_session_expiry ({:?})",
-            mqtt.session_expiry_default, mqtt.max_session_expiry
+            "mqtt.session_expiry_default: {given:?} is more than mqtt.max_session_expiry ({:?})",
+            mqtt.max_session_expiry
         );
         let keys = ["mqtt.session_expiry_default", "mqtt.max_session_expiry"];
         layers.contradiction(&keys, message);

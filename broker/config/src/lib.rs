@@ -36,6 +36,7 @@ mod queue_length;
 mod reference;
 mod remarks;
 mod rmqtt;
+mod session_expiry;
 mod settings;
 mod shared_settings;
 mod suggest;

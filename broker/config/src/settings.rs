@@ -158,8 +158,9 @@ settings! {
         /// in between can lose it, or deliver a QoS 2 message twice.
         sessions: Durability = Durability::Disk;
         /// How long the session of an MQTT 3.1 or 3.1.1 client with clean session 0 is kept after the client has
-        /// disconnected.
-        session_expiry_default: Duration = seconds(7_200), SECOND => EXPIRY_MAX;
+        /// disconnected. If the setting is not given, it is 7 days, or `max_session_expiry` if that is less. A nearly
+        /// full cluster state then ends the oldest such sessions that were never resumed, after 2 hours offline.
+        session_expiry_default: Option<Duration> = None, SECOND => EXPIRY_MAX;
         /// Longest session expiry interval. MQTT 5 clients that ask for a longer one are told this one. `4294967295s`
         /// means "never".
         max_session_expiry: Duration = seconds(7 * 86_400), SECOND => EXPIRY_MAX;

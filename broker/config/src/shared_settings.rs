@@ -114,7 +114,8 @@ impl Config {
 
     /// The settings that have to be the same on every node, by name, as they would be written in the file.
     ///
-    /// `mqtt.allow_anonymous` is absent unless it is given: its default is no value, and depends on the version.
+    /// `mqtt.allow_anonymous` and `mqtt.session_expiry_default` are absent unless they are given: their default is no value,
+    /// and depends on the version.
     pub fn shared_settings(&self) -> BTreeMap<String, String> {
         let mut config = self.clone();
         config.cluster.auto_drain = Some(self.drains_automatically());
@@ -126,6 +127,9 @@ impl Config {
         let mut settings: BTreeMap<_, _> = KEYS.into_iter().filter_map(shown).collect();
         if self.mqtt.allow_anonymous.is_none() {
             settings.remove("mqtt.allow_anonymous");
+        }
+        if self.mqtt.session_expiry_default.is_none() {
+            settings.remove("mqtt.session_expiry_default");
         }
         settings
     }
@@ -143,7 +147,8 @@ mod tests {
             assert!(!kind.contains("secret"), "{key}");
         }
         let mut config = Config::default();
-        assert_eq!(config.shared_settings().len(), KEYS.len() - 1);
+        assert_eq!(config.shared_settings().len(), KEYS.len() - 2);
+        config.mqtt.session_expiry_default = Some(std::time::Duration::from_secs(1));
         config.mqtt.allow_anonymous = Some(false);
         assert_eq!(config.shared_settings().len(), KEYS.len());
         assert_eq!(

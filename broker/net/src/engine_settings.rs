@@ -101,6 +101,8 @@ pub struct EngineSettings {
     keep_alive_multiplier: f64,
     /// The expiry interval of a persistent session of MQTT 3.1 or 3.1.1.
     pub session_expiry_default_seconds: u32,
+    /// Whether the operator has not chosen that interval.
+    is_default_expiry_built_in: bool,
     session_expiry_seconds_max: u32,
 }
 
@@ -156,7 +158,8 @@ impl EngineSettings {
             min_keep_alive_seconds: keep_alive(mqtt.min_keep_alive),
             max_keep_alive_seconds: keep_alive(mqtt.max_keep_alive),
             keep_alive_multiplier: mqtt.keep_alive_multiplier,
-            session_expiry_default_seconds: seconds(mqtt.session_expiry_default),
+            session_expiry_default_seconds: seconds(config.session_expiry_default()),
+            is_default_expiry_built_in: config.sessions_abandoned_after().is_some(),
             session_expiry_seconds_max: seconds(mqtt.max_session_expiry),
         }
     }
@@ -345,6 +348,13 @@ impl EngineSettings {
             None if request.clean_start => 0,
             None => self.session_expiry_default_seconds,
         }
+    }
+
+    /// Whether the session is persistent, and neither the client nor the operator has chosen its expiry interval.
+    pub fn has_built_in_expiry(&self, request: &ConnectRequest) -> bool {
+        self.is_default_expiry_built_in
+            && request.session_expiry_seconds.is_none()
+            && !request.clean_start
     }
 
     /// Caps the Session Expiry Interval of a DISCONNECT at the configured maximum.

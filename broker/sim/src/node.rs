@@ -30,6 +30,9 @@ pub const REFUSING_PORT: usize = 3;
 /// The limit of a queue on these two ports.
 pub const SMALL_QUEUE_MESSAGES: usize = 8;
 
+/// Replaces the product's 2 hours, which no run lasts.
+pub const ABANDONED_AFTER: Duration = Duration::from_secs(2);
+
 /// The settings of a run. The limits are small, so that their rare cases become common.
 #[derive(Clone, Debug)]
 pub struct Setup {
@@ -40,7 +43,9 @@ pub struct Setup {
     pub manages_members: bool,
     pub queues_qos_0: bool,
     /// `mqtt.session_expiry_default` of the processes that start from now on.
-    pub default_expiry_seconds: u32,
+    pub default_expiry_seconds: Option<u32>,
+    /// Whether the table has room for few sessions.
+    pub has_small_table: bool,
     shards: usize,
     pub snapshot_log_bytes: u64,
     pub log_keep_bytes: u64,
@@ -68,7 +73,8 @@ impl Setup {
             has_little_room: dice.random_ratio(1, 10),
             manages_members: dice.random_ratio(1, 3),
             queues_qos_0: dice.random_ratio(1, 3),
-            default_expiry_seconds: 7_200,
+            default_expiry_seconds: None,
+            has_small_table: false,
             shards: dice.random_range(1..=2),
             snapshot_log_bytes: 2 << dice.random_range(10..16),
             log_keep_bytes: 1 << dice.random_range(4..14),
@@ -112,10 +118,6 @@ impl Setup {
             // Clients without a user name run beside the users, until the policy requires logins.
             ("mqtt.allow_anonymous", "true".to_owned()),
             ("mqtt.queue_qos0", self.queues_qos_0.to_string()),
-            (
-                "mqtt.session_expiry_default",
-                format!("{}s", self.default_expiry_seconds),
-            ),
             ("listener.small.addr", "0.0.0.0:1884".to_owned()),
             (
                 "listener.small.max_queued_messages",
@@ -137,13 +139,20 @@ impl Setup {
                 .to_owned(),
             ),
         ];
+        let mut settings = Vec::from(settings);
+        if let Some(seconds) = self.default_expiry_seconds {
+            settings.push(("mqtt.session_expiry_default", format!("{seconds}s")));
+        }
+        if self.has_small_table {
+            settings.push(("mqtt.max_table_bytes", "64KiB".to_owned()));
+        }
         let flag = |(key, value): (&str, String)| FlagValue {
             flag: key.to_owned(),
             key: key.to_owned(),
             value,
         };
         let sources = Sources {
-            flags: settings.map(flag).into(),
+            flags: settings.into_iter().map(flag).collect(),
             ..Sources::default()
         };
         Ok(raftmq_config::load(&sources)?.config)
@@ -291,6 +300,9 @@ async fn serve(
         .over(Arc::new(PeerPort(network.clone(), id)));
     let mut store = store_config(&config, config.rpc_listen_addr(), port.dialer());
     store.limits = setup.limits(store.limits);
+    if let Some(time) = &mut store.timing.abandoned_after {
+        *time = ABANDONED_AFTER;
+    }
     let wanted = raftmq_store::WantedMembers {
         peers: store.peers.clone(),
         is_drained: false,

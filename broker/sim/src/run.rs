@@ -1,11 +1,11 @@
 //! One run: the cluster forms, suffers faults, recovers, survives an outage, recovers, and is checked.
 
-mod default_expiry;
 mod far_nodes;
 mod flushes;
 mod limping;
 mod mistakes;
 mod report;
+mod sessions;
 
 use self::report::Report;
 use crate::{
@@ -72,16 +72,16 @@ const FIRST_SEED_OF_LIMPING: u64 = 2_000_000_000;
 const FIRST_SEED_OF_FLUSHES: u64 = 3_000_000_000;
 /// The seeds from this one on have [`far_nodes`].
 const FIRST_SEED_OF_FAR_NODES: u64 = 3_500_000_000;
-/// The seeds from this one on change the [`default_expiry`] of sessions. The odd ones have a single node.
+/// The seeds from this one on are about the expiry of [`sessions`].
 const FIRST_SEED_OF_EXPIRY: u64 = 4_000_000_000;
 
 pub fn run(seed: u64) -> Report {
     let mut dice = StdRng::seed_from_u64(!seed);
     let mut setup = Setup::new(&mut dice);
     let has_mistakes = (FIRST_SEED_OF_MISTAKES..FIRST_SEED_OF_LIMPING).contains(&seed);
-    let changes_expiry = seed >= FIRST_SEED_OF_EXPIRY;
-    if changes_expiry {
-        default_expiry::adjust(&mut setup, seed);
+    let ends_sessions = seed >= FIRST_SEED_OF_EXPIRY;
+    if ends_sessions {
+        sessions::adjust(&mut setup, seed);
     }
     let has_limping = (FIRST_SEED_OF_LIMPING..FIRST_SEED_OF_EXPIRY).contains(&seed);
     if has_limping {
@@ -145,7 +145,7 @@ pub fn run(seed: u64) -> Report {
     };
     let ended = match has_mistakes {
         true => run.phases_with_mistakes(),
-        false if changes_expiry => return run.change_default_expiry(),
+        false if ends_sessions => return run.let_sessions_end(),
         false if counts_flushes => return run.count_flushes(),
         false if has_far_nodes => return run.write_from_afar(),
         false if has_limping => run.phases_with_limping(),

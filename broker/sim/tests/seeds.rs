@@ -72,6 +72,17 @@ fn a_raised_default_saves_an_offline_session() {
     simulated(&["4000000000..4000000002"]);
 }
 
+/// A kill and a stop of all nodes, a time without a majority, and the pause of a single node.
+#[test]
+fn an_outage_counts_for_no_session() {
+    simulated(&["4100000000..4100000004"]);
+}
+
+#[test]
+fn clients_with_random_identifiers_do_not_fill_the_table() {
+    simulated(&["4200000000..4200000001"]);
+}
+
 mod long {
     #[test]
     #[ignore = "long: scripts/test --long runs it"]

@@ -12,8 +12,6 @@ data_dir = "/var/lib/raftmq"
 [mqtt]
 # Closes the unencrypted port 1883.
 listen = false
-# Offline clients of MQTT 3.1 and 3.1.1 keep their sessions for as long as those of MQTT 5 can.
-session_expiry_default = "7d"
 {mqtt}
 [listener.tls]
 transport = "tls"

@@ -86,10 +86,7 @@ fn each_layout_has_valid_settings_and_drains_by_itself_only_behind_a_load_balanc
         assert_eq!(config.http.addr.port(), http_port, "{arguments}");
         assert!(config.mqtt.require_login, "{arguments}");
         assert_eq!(config.rpc.tls_required, None, "{arguments}");
-        assert_eq!(
-            config.mqtt.session_expiry_default,
-            config.mqtt.max_session_expiry
-        );
+        assert_eq!(config.mqtt.session_expiry_default, None);
         assert!(!init(out.path(), "--update").unwrap().contains("updated"));
     }
 }

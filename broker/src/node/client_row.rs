@@ -10,11 +10,16 @@ use raftmq_api::node::{ClientRow, WillRow};
 use raftmq_engine::{Engine, LiveSession};
 use raftmq_plugin_api::worded;
 use raftmq_proto::v1;
-use raftmq_store::table::Session;
+use raftmq_store::table::{Session, Table};
 use raftmq_telemetry::clock::on_calendar;
 
 /// The row of a session as far as the table knows it; queue lengths are unknown and 0.
-pub(super) fn from_table(session: &Session, engine: &Engine, now_ms: u64) -> ClientRow {
+pub(super) fn from_table(
+    session: &Session,
+    table: &Table,
+    engine: &Engine,
+    now_ms: u64,
+) -> ClientRow {
     let settings = &engine.settings;
     let attributes = session.attributes();
     ClientRow {
@@ -32,7 +37,7 @@ pub(super) fn from_table(session: &Session, engine: &Engine, now_ms: u64) -> Cli
         keep_alive_seconds: attributes.keep_alive_seconds,
         clean_start: session.clean_start,
         session_present: session.session_present,
-        expiry_seconds: expiry_left(session, now_ms),
+        expiry_seconds: expiry_left(session, table, now_ms),
         created_at_ms: on_calendar(session.created_at_ms),
         subscriptions: session.subscription_count() as u64,
         subscriptions_max: settings.max_subscriptions as u64,
@@ -73,14 +78,13 @@ pub(super) fn add_live(row: &mut ClientRow, live: &LiveSession) {
     row.queue = queue as u64;
 }
 
-fn expiry_left(session: &Session, now_ms: u64) -> u32 {
-    if session.connected || session.expiry_seconds == raftmq_net::engine_settings::EXPIRY_NEVER {
+fn expiry_left(session: &Session, table: &Table, now_ms: u64) -> u32 {
+    let Some(at_ms) = table.expires_at_ms(session) else {
         return session.expiry_seconds;
-    }
-    let waited = now_ms.saturating_sub(session.disconnected_at_ms) / 1000;
-    session
-        .expiry_seconds
-        .saturating_sub(u32::try_from(waited).unwrap_or(u32::MAX))
+    };
+    let left_seconds = at_ms.saturating_sub(now_ms).div_ceil(1_000);
+    let left_seconds = u32::try_from(left_seconds).unwrap_or(u32::MAX);
+    left_seconds.min(session.expiry_seconds)
 }
 
 fn will_row(will: &v1::Will) -> Option<WillRow> {

@@ -12,7 +12,7 @@ use raftmq_engine::{Engine, LinkStatus};
 use raftmq_plugin_api::AccessDigest;
 use raftmq_plugins::PluginRegistry;
 use raftmq_store::{MemberStatus, Role};
-use raftmq_telemetry::machine;
+use raftmq_telemetry::{clock::steady_ms, machine};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::{
@@ -83,6 +83,8 @@ impl LocalNode {
         let read = tokio::task::spawn_blocking(read).await;
         let (machine, log_disk_bytes, is_on_btrfs) = read.unwrap_or_default();
         let (health, report) = self.sampler.health.observe(engine);
+        let abandoned = engine.store.table().read().ended_as_abandoned();
+        let abandoned = abandoned.unwrap_or_default();
         InspectReply {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             incarnation: engine.store.identity().incarnation,
@@ -138,6 +140,8 @@ impl LocalNode {
             delays: engine.store.delays(),
             name_troubles: name_troubles(engine),
             is_closed: engine.settings.is_closed,
+            abandoned_sessions: abandoned.count,
+            last_abandoned_ago_ms: steady_ms().saturating_sub(abandoned.last_ms),
             delayed_messages: delayed_messages(engine),
             delayed_messages_max: engine.settings.delayed_messages_max,
         }

@@ -111,7 +111,7 @@ impl ReplicatedView for TableView {
         let table = self.engine.store.table().read();
         let session = table.session(client_id)?;
         let now_ms = raftmq_telemetry::clock::steady_ms();
-        let mut row = client_row::from_table(session, &self.engine, now_ms);
+        let mut row = client_row::from_table(session, &table, &self.engine, now_ms);
         queue_view::complete_row(&mut row, &table, &queues, queues.queue(session.id));
         Some(KnownSession {
             row,

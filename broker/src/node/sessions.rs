@@ -56,7 +56,7 @@ impl Sessions for TableSessions {
         for session in sessions {
             let queue = || queues.queue(session.id);
             let row = || {
-                let mut row = client_row::from_table(session, engine, now_ms);
+                let mut row = client_row::from_table(session, &table, engine, now_ms);
                 queue_view::complete_row(&mut row, &table, &queues, queue());
                 row
             };

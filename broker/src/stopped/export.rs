@@ -133,7 +133,7 @@ fn summary(node: &StoppedNode, contents: &Contents) -> String {
         ));
     }
     let sessions = node.table().sessions_from(None);
-    let ends = sessions.filter_map(|session| session.expires_at_ms());
+    let ends = sessions.filter_map(|session| node.table().expires_at_ms(session));
     if let expired @ 1.. = ends.filter(|at_ms| *at_ms <= now_ms).count() {
         sentences.push(format!(
             "{} expired since. 'raftmq ctl import --restart-expiry' keeps expired sessions.",

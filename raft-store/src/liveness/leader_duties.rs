@@ -3,7 +3,8 @@
 //! A node serves clients only while it holds a lease, which it renews through `grant`. When a node stays silent beyond
 //! its lease, `run_due` proposes `NodeDown`, and the others stop waiting for it. Leases belong to a *life*: the time from
 //! a node's `NodeUp` until it is declared down or restarts. The table has no clock, so the command `Tick` brings it the
-//! time when something is due, such as the expiry of a session.
+//! time when something is due, such as the expiry of a session. `Tick`s also show that the cluster serves, and end
+//! abandoned sessions in a nearly full table.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use crate::commands::progress::Progress;
 use crate::config::Timing;
 use crate::liveness::lease::grantor::Grantor;
 use crate::liveness::limping::pings::Pings;
+use crate::liveness::outage::OutageWatch;
 use crate::network::process_exits::ProcessExits;
 use crate::node::live_nodes::{LifeId, LivesView};
 use crate::node::local::LocalNode;
@@ -68,6 +70,7 @@ pub(crate) struct LeaderDuties {
     pub(crate) is_restart: bool,
     pub(crate) grantor: Mutex<Option<Grantor>>,
     pub(crate) last_tick: Mutex<Option<LastTick>>,
+    pub(crate) outage: Mutex<OutageWatch>,
     pub(crate) pings: Arc<Pings>,
     /// The limping nodes that get no lease, because they are too slow to drain themselves.
     pub(crate) evicted: Mutex<Vec<u64>>,
@@ -251,7 +254,15 @@ impl LeaderDuties {
             );
             self.command(node_down(life), leadership.term);
         }
-        let next_slice = (has_time && self.propose_tick()).then(|| now + LOOK_IN_BACKLOG);
+        let patience = self.timing.patience();
+        if let Some(at) = quorum {
+            let followed_at = self.leader_seen.at();
+            self.outage.lock().note_quorum(at, followed_at, patience);
+        }
+        // A `Tick` says that the cluster serves at its time, and can be committed much later.
+        let has_quorum = quorum.is_some_and(|at| now.since(at) <= patience);
+        let may_tick = has_time && has_quorum && self.local.is_up();
+        let next_slice = (may_tick && self.propose_tick()).then(|| now + LOOK_IN_BACKLOG);
         silence.next.into_iter().chain(next_slice).min()
     }
 
@@ -269,14 +280,39 @@ impl LeaderDuties {
         is_to_blame
     }
 
-    /// Proposes a `Tick` if something in the table is due. Returns whether there is a backlog of due work.
+    /// When the table needs the next `Tick`, Unix milliseconds.
+    fn next_tick_ms(&self) -> Option<u64> {
+        let table = self.table.read();
+        let owed_ms = table.tick_owed_ms();
+        let mut outage = self.outage.lock();
+        if owed_ms.is_none() {
+            // The outage concerns no session.
+            outage.take();
+        }
+        let report_ms = outage.is_unreported().then_some(0);
+        let times = [table.next_due_ms(), owed_ms, report_ms];
+        times.into_iter().flatten().min()
+    }
+
+    fn abandoned_to_end(&self, now_ms: u64) -> Option<proto::EndAbandoned> {
+        let seconds = u32::try_from(self.timing.abandoned_after?.as_secs()).unwrap_or(u32::MAX);
+        self.table.abandoned_to_end(now_ms, seconds)
+    }
+
+    /// Proposes a `Tick` if the table needs one. Returns whether there is a backlog of due work.
     ///
     /// One `Tick` is under way at a time, and shares its entry with other commands. On a slow disk, more would come
     /// faster than they are committed, and hold up all other commands. Each `Tick` of a backlog waits for the fence, and
     /// so for the slowest node.
     fn propose_tick(&self) -> bool {
         let now_ms = steady_ms();
-        let Some(due_ms) = self.table.next_due_ms().filter(|due| *due <= now_ms) else {
+        let end_abandoned = self.abandoned_to_end(now_ms);
+        let next_ms = if end_abandoned.is_some() {
+            Some(0)
+        } else {
+            self.next_tick_ms()
+        };
+        let Some(due_ms) = next_ms.filter(|due| *due <= now_ms) else {
             return false;
         };
         let mut last = self.last_tick.lock();
@@ -288,7 +324,10 @@ impl LeaderDuties {
                 Some(answer) => is_in_backlog = matches!(answer, Ok(Outcome::Ticked)),
             }
         }
-        let kind = Some(self.tick(now_ms));
+        let kind = Some(Kind::Tick(proto::Tick {
+            end_abandoned,
+            ..self.tick(now_ms)
+        }));
         *last = Some(LastTick {
             now_ms,
             answer: self.queue.propose(Op { kind }, self.local.incarnation()),
@@ -298,11 +337,13 @@ impl LeaderDuties {
     }
 
     /// The command that brings the table this time.
-    pub(super) fn tick(&self, now_ms: u64) -> Kind {
-        Kind::Tick(proto::Tick {
+    pub(super) fn tick(&self, now_ms: u64) -> proto::Tick {
+        proto::Tick {
             now_ms,
             default_expiry_seconds: self.timing.default_expiry_seconds,
-        })
+            is_after_outage: self.outage.lock().take(),
+            end_abandoned: None,
+        }
     }
 
     /// Proposes a command as the leader of `term`. It takes effect in that term or not at all. If it is lost, a later

@@ -234,7 +234,8 @@ fn no_session_expires_because_of_the_outage() -> TestResult {
     let dir = logs.write()?;
     let expiry = |dir| -> TestResult<_> {
         let node = read(dir)?;
-        Ok(node.table().session("a").and_then(|a| a.expires_at_ms()))
+        let table = node.table();
+        Ok(table.session("a").and_then(|a| table.expires_at_ms(a)))
     };
     assert_eq!(expiry(dir.path())?, Some(61_000));
     let now_ms = raftmq_platform::clock::steady_ms();

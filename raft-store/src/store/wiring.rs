@@ -215,6 +215,7 @@ impl Parts {
             is_restart: !self.table.log.is_pristine(),
             grantor: Mutex::new(None),
             last_tick: Mutex::new(None),
+            outage: Mutex::default(),
             pings: Pings::new(
                 self.table.clone(),
                 Arc::clone(&self.followers),

@@ -108,6 +108,17 @@ impl TableRules {
     pub fn isolates_users(self) -> bool {
         self.protocol >= 19
     }
+
+    /// Whether an outage moves the deadlines of sessions. Before, it counted as offline time. An expired session would
+    /// come back, without its queue.
+    pub fn discounts_outages(self) -> bool {
+        self.protocol >= 19
+    }
+
+    /// Whether a claim marks a session that may end early. Before, none did, and older nodes keep such a session.
+    pub fn marks_sessions_to_end_early(self) -> bool {
+        self.protocol >= 19
+    }
 }
 
 /// The rules of the queues. They are part of the state, and a new state begins with the old ones.

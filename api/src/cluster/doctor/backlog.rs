@@ -21,8 +21,9 @@ const MIB: f64 = 1_048_576.0;
 
 const CONNECT_FIX: &str =
     "Let the client connect. If nobody needs the session, end it: raftmq ctl kick CLIENTID";
-const EXTEND_FIX: &str = "Let the client connect. To gain time, raise mqtt.session_expiry_default, and restart the \
-    nodes one by one: the first one extends the session. If nobody needs it, end it: raftmq ctl kick CLIENTID";
+const EXTEND_FIX: &str = "Let the client connect. To gain time, raise mqtt.session_expiry_default, above 7 days \
+    also mqtt.max_session_expiry, and restart the nodes one by one: the first one extends the session. If nobody needs \
+    it, end it: raftmq ctl kick CLIENTID";
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     // Every node has every queue.

@@ -1,6 +1,10 @@
-//! Parts of the memory budget, and the places for delayed messages, that are nearly used up.
+//! Parts of the memory budget, and the places for delayed messages, that are nearly used up, and the sessions that have
+//! ended for that.
+
+use std::time::Duration;
 
 use raftmq_api_types::Severity;
+use raftmq_config::measures::rounded_time;
 use raftmq_mqtt::budget::{LENDER_FILL_PERCENT, Part, WARNING_PERCENT};
 
 use super::Evidence;
@@ -11,6 +15,13 @@ use crate::node::MemoryPart;
 const MIB: f64 = 1_048_576.0;
 /// Machines of one type report slightly different memory. A share of this percentage of another counts as the same.
 const SIMILAR_PERCENT: u64 = 90;
+/// The end of an abandoned session is reported for a day, so that an operator sees the ends of the night.
+const ABANDONED_SHOWN_MS: u64 = 86_400_000;
+
+const ABANDONED_FIX: &str = "Look for clients that connect with a new identifier each time (raftmq ctl tail), and give \
+    them a fixed one or a clean session. If real devices stay away after their first connection, raise \
+    mqtt.max_table_bytes. If mqtt.session_expiry_default is set, no session ends early, and a full cluster state \
+    refuses new ones.";
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let of_parts = Part::ALL.into_iter().flat_map(|it| of_part(evidence, it));
@@ -21,6 +32,7 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
         .into_iter()
         .chain(of_parts)
         .chain(delayed(evidence))
+        .chain(abandoned(evidence))
         .collect()
 }
 
@@ -158,6 +170,26 @@ fn delayed(evidence: &Evidence) -> Option<Finding> {
     })
 }
 
+fn abandoned(evidence: &Evidence) -> Option<Finding> {
+    let answers = answered(&evidence.nodes).map(|(_, answer)| answer);
+    let answer = answers.max_by_key(|answer| answer.abandoned_sessions)?;
+    let count = answer.abandoned_sessions;
+    let ago_ms = answer.last_abandoned_ago_ms;
+    if count == 0 || ago_ms >= ABANDONED_SHOWN_MS {
+        return None;
+    }
+    let message = format!(
+        "The cluster state was nearly full, so abandoned sessions of MQTT 3 have ended early: {count} so far, the last \
+         one {} ago. Their clients had connected only once.",
+        rounded_time(Duration::from_millis(ago_ms))
+    );
+    let finding = Finding::new(Severity::Warning, "abandoned_sessions_ended", message)
+        .shown_by("sessions", count)
+        .shown_by("last_ago_ms", ago_ms)
+        .fixed_by(ABANDONED_FIX);
+    Some(finding)
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::testing::{codes, healthy, healthy_with, node};
@@ -195,6 +227,21 @@ mod tests {
     fn caches_may_be_full_and_the_queues_have_their_own_rule() {
         assert_eq!(found(Part::Caches, 100), []);
         assert_eq!(found(Part::Queues, 100), []);
+    }
+
+    #[test]
+    fn the_end_of_abandoned_sessions_is_reported_for_a_day() {
+        let found = |count, ago_ms| {
+            findings(&healthy_with(2, |node| {
+                node.abandoned_sessions = count;
+                node.last_abandoned_ago_ms = ago_ms;
+            }))
+        };
+        assert_eq!(found(0, 0), []);
+        assert_eq!(found(7, ABANDONED_SHOWN_MS), []);
+        let recent = found(7, ABANDONED_SHOWN_MS - 1);
+        assert_eq!(codes(&recent), ["abandoned_sessions_ended"]);
+        assert_eq!(recent[0].evidence["sessions"], 7);
     }
 
     #[test]

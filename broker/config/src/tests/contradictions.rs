@@ -61,8 +61,11 @@ fn settings_that_contradict_each_other_are_refused() {
             "--set mqtt.max_packet_size: cluster.link_window: 64KiB cannot hold",
         ),
         (
-            &[("mqtt.max_session_expiry", "1h")],
-            "--set mqtt.max_session_expiry: mqtt.session_expiry_default: 7200s is more than",
+            &[
+                ("mqtt.session_expiry_default", "2h"),
+                ("mqtt.max_session_expiry", "1h"),
+            ],
+            "--set mqtt.session_expiry_default: mqtt.session_expiry_default: 7200s is more than",
         ),
     ];
     for (flags, expected) in cases {

@@ -99,7 +99,7 @@ pub(super) async fn about_session(
         let table = shard.engine.store.table().read();
         let user_name = request.user_name.as_deref().unwrap_or_default();
         let session = table.session(&request.client_id).filter(|session| {
-            !request.clean_start || session.is_of_other_user(user_name, steady_ms())
+            !request.clean_start || table.is_of_other_user(session, user_name, steady_ms())
         });
         let questioner = identity.questioner(&request.client_id, shard.extensions.get());
         let (Some(session), Some(questioner)) = (session, questioner) else {

@@ -59,6 +59,7 @@ pub(super) fn claim_op(
         user_guard: None,
         login_version: 0,
         is_login_checked: false,
+        has_built_in_expiry: settings.has_built_in_expiry(request),
     };
     v1::Op {
         kind: Some(v1::op::Kind::ClaimSession(claim)),

@@ -113,8 +113,8 @@ impl Newcomer<'_> {
         let user_name = self.identity.user_name.as_deref().unwrap_or_default();
         let table = self.engine.store.table().read();
         let session = table.session(self.client_id)?;
-        session
-            .is_of_other_user(user_name, steady_ms())
+        table
+            .is_of_other_user(session, user_name, steady_ms())
             .then(|| look(&table, session))
     }
 

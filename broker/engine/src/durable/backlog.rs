@@ -298,12 +298,13 @@ impl Page {
             found.visit_queue(session, (queue, queues), &mut has_come);
             found.visit_expiry(
                 session,
+                table,
                 queues.counts_of(queue).waiting,
                 size.unread,
                 &mut has_come,
             );
             if size.is_large(&session.client_id, queues) {
-                found.visit_large(session, size);
+                found.visit_large(session, table, size);
             }
         }
         is_reader
@@ -394,10 +395,10 @@ impl Findings {
         }
     }
 
-    fn visit_large(&mut self, session: &Session, size: Size) {
+    fn visit_large(&mut self, session: &Session, table: &Table, size: Size) {
         let weight = Reverse((size.queued_bytes, size.messages()));
         self.add_large(&(weight, session.client_id.clone()));
-        if let Some(at_ms) = session.expires_at_ms() {
+        if let Some(at_ms) = table.expires_at_ms(session) {
             keep_best(&mut self.large_expiry_ms, Less, &session.client_id, at_ms);
         }
     }
@@ -438,12 +439,13 @@ impl Findings {
     fn visit_expiry(
         &mut self,
         session: &Session,
+        table: &Table,
         waiting: u64,
         unread: Unread,
         has_come: &mut impl FnMut(u64) -> bool,
     ) {
         let expiring_ms = u64::from(session.expiry_seconds) / EXPIRING_DIVISOR * 1_000;
-        let Some(at_ms) = session.expires_at_ms().filter(|_| expiring_ms > 0) else {
+        let Some(at_ms) = table.expires_at_ms(session).filter(|_| expiring_ms > 0) else {
             return;
         };
         if !has_come(at_ms.saturating_sub(expiring_ms) + 1) {

@@ -26,7 +26,8 @@ struct Ends {
 
 impl ChosenEnds {
     pub(super) fn note(&self, session: &Session, reason: EndReason) {
-        if reason != EndReason::Expired || session.expiry_seconds == 0 {
+        let is_unchosen = matches!(reason, EndReason::Expired | EndReason::Abandoned);
+        if !is_unchosen || session.expiry_seconds == 0 {
             let ended = (session.id, session.epoch.0);
             self.0
                 .lock()

@@ -53,6 +53,7 @@ fn why_ended(session: &Session, reason: EndReason) -> String {
             session.disconnected_reason.to_string()
         }
         EndReason::Expired => "the session expired".to_owned(),
+        EndReason::Abandoned => "the session was abandoned".to_owned(),
         EndReason::CleanStart => "its client began anew".to_owned(),
         EndReason::Administrator => "ended by an administrator".to_owned(),
         EndReason::NodeDown => "its node is down".to_owned(),

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use raftmq_cluster_tests::{
-    Cluster, RawClient, SOON, START, Setup, eventually, kind, needed_program, packet, run_program,
+    Cluster, RawClient, SOON, START, Setup, Version, eventually, kind, needed_program, packet,
+    run_program,
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -222,6 +223,34 @@ async fn a_clock_that_is_wrong_at_the_start_changes_nothing_even_if_the_third_no
     expect_data(&cluster, 1, 0).await;
     assert_ahead(stamp(&cluster, 1).await, 0);
     expect_deliveries(&cluster, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_of_forty_days_ends_a_ban_and_no_session() {
+    let Some((clocks, mut cluster)) = Clocks::start(&[0]).await else {
+        return;
+    };
+    create_data(&cluster, 1, 0).await;
+    let device = cluster.connect(1, "device").version(Version::V4);
+    let _device = device.persistent().open().await;
+    cluster.node_mut(1).sigterm_and_wait(START).await;
+    clocks.set(1, JUMP_SECONDS);
+    cluster.node_mut(1).start();
+    cluster.all_ready().await;
+
+    let http = cluster.node(1).http();
+    for (client, interval_seconds) in [
+        ("offline", i64::from(HOUR_SECONDS)),
+        ("device", 7 * DAY_SECONDS),
+    ] {
+        let row = http.json(&format!("/api/v1/clients/{client}")).await;
+        let left_seconds = row["expiry_interval"].as_i64().expect("seconds");
+        let used_seconds = interval_seconds - left_seconds;
+        assert!((0..TOLERANCE_SECONDS).contains(&used_seconds), "{row}");
+    }
+    let resumed = cluster.connect(1, "offline").persistent().open().await;
+    assert!(resumed.session_present());
+    cluster.connect(1, "banned").open().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -57,7 +57,7 @@ impl Relief {
         }
         // Without entries to flush, a slow disk would look well.
         if drained.any(|node| node.incarnation.is_some()) && self.duties.time.is_trusted() {
-            self.propose(self.duties.tick(steady_ms()));
+            self.propose(Kind::Tick(self.duties.tick(steady_ms())));
         }
         for (node, action) in actions {
             match action {

@@ -1,10 +1,11 @@
 //! Applies the commands of a committed log entry to the table. Every node runs this, and gets the same result.
 //!
-//! `Run::op` dispatches each command. This file has those that claim, release and end a session; `subscriptions` has
+//! `Run::dispatch` names each command. This file has those that release and end a session; `claim` has CONNECT, and `subscriptions`
 //! SUBSCRIBE. A *life* is the time from a node's `NodeUp` until it is declared down or restarts.
 
 mod accounts;
 mod bans;
+mod claim;
 mod connectors;
 mod default_expiry;
 mod delayed;
@@ -25,11 +26,10 @@ mod wills;
 use raftmq_proto::v1::{self, Batch, Entry, Op, op::Kind};
 
 pub use self::default_expiry::{ExtensionSlice, is_default_expiry};
-use super::attributes::Attributes;
 use super::presence::Change;
 use super::{
-    Applied, Countable, EndReason, Ended, Epoch, NodeId, Outcome, Previous, Refusal, Session,
-    SessionId, Table, TableEvent,
+    Applied, Countable, EndReason, Ended, Epoch, NodeId, Outcome, Refusal, Session, Table,
+    TableEvent,
 };
 
 /// Applies one log entry and collects the results.
@@ -133,6 +133,16 @@ impl Run<'_> {
     }
 
     fn op(&mut self, epoch: Epoch, proposer: NodeId, op: &Op) -> Outcome {
+        let Some(now_ms) = expiry::time_for_sessions(op) else {
+            return self.dispatch(epoch, proposer, op);
+        };
+        self.table.session_clock.notice_gap(now_ms);
+        let outcome = self.dispatch(epoch, proposer, op);
+        self.table.expect_tick(now_ms);
+        outcome
+    }
+
+    fn dispatch(&mut self, epoch: Epoch, proposer: NodeId, op: &Op) -> Outcome {
         match &op.kind {
             Some(Kind::ClaimSession(op)) if op.node_id == proposer.0 => self.claim(epoch, op),
             Some(Kind::ReleaseSession(op)) => self.release(op),
@@ -183,164 +193,6 @@ impl Run<'_> {
             Some(Kind::ClaimSession(_) | Kind::Fingerprints(_)) | None => {
                 Outcome::Refused(Refusal::Malformed)
             }
-        }
-    }
-
-    /// Makes the proposing node the owner of a session, for a CONNECT.
-    /// [MQTT-3.1.2-4], [MQTT-3.1.2-5], [MQTT-3.1.2-6], [MQTT-3.1.2-7], [MQTT-3.1.3-9]
-    fn claim(&mut self, epoch: Epoch, op: &v1::ClaimSession) -> Outcome {
-        if self.is_banned(op) {
-            return Outcome::Refused(Refusal::Banned);
-        }
-        let evicting = self.evicting_claim(op);
-        let op = evicting.as_ref().unwrap_or(op);
-        if let Err(refusal) = self.check_login(op) {
-            return Outcome::Refused(refusal);
-        }
-        let node = NodeId(op.node_id);
-        self.extend_before_claim(op);
-        let known = self.table.sessions.get(&op.client_id);
-        if known.is_some_and(|session| session.is_kept_from(op)) {
-            return Outcome::Refused(Refusal::OtherUser);
-        }
-        let previous = known.map(|session| Previous {
-            node: session.node,
-            epoch: session.epoch,
-            connected: session.connected,
-        });
-        let goes_on = known.is_some_and(|session| outlives(session, op.now_ms));
-        let session_present = goes_on && !op.clean_start;
-        if let Some(previous) = previous {
-            let reason = "taken over by another connection";
-            self.announce(&op.client_id, Change::Disconnected { reason }, op.now_ms);
-            self.take_over(&op.client_id, previous, node, epoch, op);
-        }
-        let mut session = self.claimed(op, epoch);
-        session.session_present = session_present;
-        session.is_unchecked = self.table.rules().marks_unchecked_sessions()
-            && !op.is_login_checked
-            && !session.is_of_table_user();
-        if session_present && let Some(known) = self.table.sessions.get_mut(&op.client_id) {
-            session.subscriptions = std::mem::take(&mut known.subscriptions);
-        }
-        let (id, is_persistent) = (session.id, session.is_persistent);
-        let session = self.table.sessions.insert(session);
-        self.announce(&op.client_id, Change::Connected, op.now_ms);
-        self.counted(
-            node,
-            match session_present {
-                true => Countable::SessionResumed,
-                false => Countable::SessionCreated(session),
-            },
-        );
-        Outcome::Claimed {
-            epoch,
-            session_present,
-            previous,
-            session: id,
-            is_persistent,
-        }
-    }
-
-    /// Applies a claim to the existing session: ends its connection, or the whole session.
-    fn take_over(
-        &mut self,
-        client_id: &str,
-        previous: Previous,
-        node: NodeId,
-        epoch: Epoch,
-        op: &v1::ClaimSession,
-    ) {
-        let Some(session) = self.table.sessions.get(client_id) else {
-            return;
-        };
-        let ends = op.clean_start || !outlives(session, op.now_ms);
-        self.applied.events.push(TableEvent::SessionTaken {
-            client_id: session.client_id.clone(),
-            previous_node: previous.node,
-            previous_epoch: previous.epoch,
-            was_connected: previous.connected,
-            node,
-            epoch,
-            goes_on: !ends,
-        });
-        // A new connection within the will delay cancels the will, unless the session ends (§3.1.3.2.2).
-        let will = self.allowed_will(session);
-        let is_due_now = will
-            .as_ref()
-            .is_some_and(|w| session.connected && w.will.delay_seconds == 0);
-        if ends {
-            let reason = match op.clean_start {
-                true => EndReason::CleanStart,
-                false => EndReason::Expired,
-            };
-            // Remove the session before publishing its will, so that a share group picks another member.
-            self.remove(client_id, reason);
-        }
-        if let Some(will) = will.filter(|_| ends || is_due_now) {
-            self.publish_will(&will, (previous.node, previous.epoch), op.now_ms);
-        }
-        if !ends {
-            self.end_suspended_will(client_id);
-            self.move_routes(client_id, previous.node, node);
-        }
-    }
-
-    /// The session of a claim, without its subscriptions.
-    fn claimed(&mut self, op: &v1::ClaimSession, epoch: Epoch) -> Session {
-        let node = NodeId(op.node_id);
-        let will = op.will.as_ref().map(|will| self.will_to_keep(will));
-        let by_old_password = self.note_password(op);
-        let kinds = &mut self.table.sessions.kinds;
-        let attributes = match &op.attributes {
-            Some(given) if given.by_old_password == by_old_password => {
-                Attributes::new(given, kinds)
-            }
-            given => {
-                let attributes = v1::ClientAttributes {
-                    by_old_password,
-                    ..given.clone().unwrap_or_default()
-                };
-                Attributes::new(&attributes, kinds)
-            }
-        };
-        let known = self.table.sessions.get(&op.client_id);
-        // From `FormQueues` on, a session keeps its id, and stays persistent or ordinary: see `persistence`.
-        let fixed = known.filter(|_| self.table.queues_formed.is_some());
-        Session {
-            id: fixed.map_or(SessionId(epoch.0), |session| session.id),
-            is_persistent: fixed.map_or(op.expiry_seconds > 0, |session| session.is_persistent),
-            client_id: known.map_or_else(|| op.client_id.as_str().into(), |s| s.client_id.clone()),
-            node,
-            epoch,
-            connected: true,
-            clean_start: op.clean_start,
-            session_present: false,
-            is_restored: false,
-            is_unchecked: false,
-            expiry_seconds: op.expiry_seconds,
-            in_memory: op.in_memory,
-            created_at_ms: known.map_or(op.now_ms, |s| s.created_at_ms),
-            disconnected_at_ms: 0,
-            disconnected_reason: Default::default(),
-            attributes,
-            will,
-            subscriptions: Default::default(),
-        }
-    }
-
-    /// Points a session's routes to its new node, and invalidates their cached copies. It invalidates them also if the
-    /// node is the same, because they depend on the latest claim.
-    fn move_routes(&mut self, client_id: &str, from: NodeId, to: NodeId) {
-        let Some(session) = self.table.sessions.get(client_id) else {
-            return;
-        };
-        for subscription in &session.subscriptions {
-            if from != to {
-                (self.table.subscribers).move_to(subscription.route(session), to);
-            }
-            let filter = subscription.filter.clone();
-            self.applied.changed.filters.push(filter);
         }
     }
 
@@ -395,9 +247,11 @@ impl Run<'_> {
             .map_or(0, |it| u64::from(it.will.delay_seconds) * 1000);
         self.announce(client_id, Change::Disconnected { reason }, now_ms);
         let reason = self.table.sessions.reasons.of(reason);
+        let earlier_outages_seconds = self.table.session_clock.outages_seconds_before(now_ms);
         self.table.sessions.update(client_id, |session| {
             session.connected = false;
             session.disconnected_at_ms = now_ms;
+            session.earlier_outages_seconds = earlier_outages_seconds;
             session.disconnected_reason = reason;
             match &mut session.will {
                 Some(will) if delay_ms > 0 => will.due_ms = Some(now_ms.saturating_add(delay_ms)),
@@ -480,12 +334,6 @@ impl Run<'_> {
             Some(session) => Ok(session),
         }
     }
-}
-
-/// Whether a new connection can resume the session. With an expiry interval of 0 it ends at the takeover (§3.1.4). It
-/// may also have expired since the last `Tick`.
-fn outlives(session: &Session, now_ms: u64) -> bool {
-    session.expiry_seconds > 0 && session.expires_at_ms().is_none_or(|at| at > now_ms)
 }
 
 enum Admission {

@@ -88,9 +88,11 @@ impl Frozen {
                 client_id: session.client_id.to_string(),
                 expiry_seconds: session.expiry_seconds,
                 created_at_ms: session.created_at_ms,
-                disconnected_at_ms: match session.connected {
-                    true => now_ms,
-                    false => session.disconnected_at_ms,
+                // The importing cluster does not know the outages of this one.
+                disconnected_at_ms: if session.connected {
+                    now_ms
+                } else {
+                    self.session_clock.offline_from_ms(session)
                 },
                 in_memory: session.in_memory,
                 attributes: Some(ClientAttributes {

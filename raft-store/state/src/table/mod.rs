@@ -7,6 +7,7 @@
 //! | `sessions`, `subscribers`, `retained`, `bans`, `delayed` | the state, each with its indexes |
 //! | [`accounts`], `user_sessions` | users, groups, roles and tokens; the sessions of each user |
 //! | `clients`, `share_groups`, `sorted` | the subscribers and groups of a filter; the list for them and the indexes |
+//! | `session_clock` | the outages of the cluster, which count for no session |
 //! | `connections` | the connected sessions of each node |
 //! | `streams`, `connectors` | the definitions of the streams; the connectors and their claims |
 //! | `fingerprints`, `plugin_loads` | what each node's plugin files say; the plugins that were loaded at run time |
@@ -22,11 +23,13 @@
 //! | `snapshot`, `backup` | the state as a file; as the items of a backup |
 //! | `recovery` | the first table of a recovered cluster |
 //! | `bytes`, `room` | the memory of the items; whether a node may propose more |
+//! | `abandoned` | the sessions that a nearly full table ends early |
 //! | `hash` | a hash of the state |
 //! | `shared` | concurrent access: locks and generations |
 //!
 //! It knows nothing of Raft, sockets or disks.
 
+mod abandoned;
 pub mod accounts;
 mod apply;
 mod attributes;
@@ -60,6 +63,7 @@ mod recovery;
 mod retained;
 mod retained_search;
 mod room;
+mod session_clock;
 mod sessions;
 mod share_groups;
 mod shared;
@@ -182,6 +186,8 @@ pub struct Table {
     fingerprints: BTreeMap<NodeId, Arc<raftmq_proto::v1::Fingerprints>>,
     plugin_loads: plugin_loads::PluginLoads,
     sessions: sessions::Sessions,
+    session_clock: session_clock::SessionClock,
+    ended_as_abandoned: Option<raftmq_proto::v1::AbandonedSessions>,
     subscribers: subscribers::Subscribers,
     /// Shared with frozen tables until it is changed.
     suspensions: Arc<suspensions::Suspensions>,

@@ -226,6 +226,8 @@ pub enum Subscribed {
 pub enum EndReason {
     /// The session expired, or its connection ended with an expiry interval of 0.
     Expired,
+    /// The table was nearly full, and the session abandoned.
+    Abandoned,
     /// A client connected with Clean Start.
     CleanStart,
     /// An administrator ended it.

@@ -350,7 +350,7 @@ impl Table {
     pub fn next_due_ms(&self) -> Option<u64> {
         [
             self.lost_nodes().map(|(_, since_ms)| since_ms).min(),
-            self.sessions.first_due_ms(),
+            self.sessions.first_due_ms(self.session_clock.lag_ms()),
             self.retained.first_due_ms(),
             self.bans.first_due_ms(),
             self.suspensions.first_due().map(|(due_ms, _)| *due_ms),

@@ -39,6 +39,7 @@ impl Table {
         let old: Vec<u64> = directories
             .chain(recovery.members.iter().copied())
             .collect();
+        self.session_clock.end_outage(recovery.now_ms);
         self.apply(recovery.index, &entry);
         self.end_all_lost_connections();
         // Queues that are ahead of the table would take its definitions for outdated ones.
@@ -56,6 +57,7 @@ impl Table {
         for client_id in clients {
             self.sessions.update(&client_id, |session| {
                 session.disconnected_at_ms = recovery.now_ms;
+                session.earlier_outages_seconds = self.session_clock.outages_seconds();
                 // The node of a session from version 0.1.0 names the journal that it waits for.
                 if self.queues_formed.is_some() {
                     for subscription in &session.subscriptions {
@@ -65,6 +67,7 @@ impl Table {
                 }
             });
         }
+        self.expect_tick(recovery.now_ms);
     }
 
     /// The latest time that a session, a retained message or a node shows, Unix milliseconds; 0: none.

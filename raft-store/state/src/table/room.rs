@@ -16,7 +16,7 @@ use super::sessions::share_of;
 use super::{Session, SharedTable, Table, accounts, bytes, connectors};
 use raftmq_mqtt::budget::{Account, Holding};
 
-const BULK_PERCENT: u64 = 90;
+pub(super) const BULK_PERCENT: u64 = 90;
 const LASTING_PERCENT: u64 = 95;
 /// A session with a will and about ten subscriptions.
 const SMALL_BYTES: u64 = 4 << 10;

@@ -1,5 +1,6 @@
 //! Sessions, indexed by client identifier (hashed and sorted) and by their next deadline.
 
+mod deadlines;
 mod loader;
 
 use std::ops::Bound;
@@ -8,6 +9,7 @@ use std::sync::Arc;
 use raftmq_proto::v1::{self, ClientAttributes, Will};
 use rustc_hash::FxHashMap;
 
+use self::deadlines::{Deadlines, Times};
 pub(super) use self::loader::SessionLoader;
 use super::attributes::{Attributes, ConnectionKinds};
 use super::candidates::Candidates;
@@ -51,12 +53,16 @@ pub struct Session {
     pub is_restored: bool,
     /// Whether no login admitted its latest claim. `false` for a claim from before protocol version 9.
     pub is_unchecked: bool,
+    /// Whether nobody has chosen its expiry interval, and it was never resumed: see `abandoned`.
+    pub(super) may_end_early: bool,
     /// Whether packets are sent without waiting until its records are stored. Follows the latest claim.
     pub in_memory: bool,
     /// Unix milliseconds.
     pub created_at_ms: u64,
     /// Unix milliseconds; 0: connected.
     pub disconnected_at_ms: u64,
+    /// The length of the cluster's outages before its disconnect. Only later ones move its deadline.
+    pub(super) earlier_outages_seconds: u32,
     /// Why the last connection ended.
     pub disconnected_reason: Reason,
     pub(super) attributes: Attributes,
@@ -64,6 +70,8 @@ pub struct Session {
     /// In order of (filter, share).
     pub(super) subscriptions: Sorted<Subscription>,
 }
+
+const _: () = assert!(size_of::<Session>() <= 144);
 
 /// The will of the current connection, or a will that waits for its delay.
 #[derive(Clone, Debug, PartialEq)]
@@ -94,24 +102,19 @@ impl Session {
         self.will.as_ref().map(|will| &will.will)
     }
 
-    /// When an offline session expires, Unix milliseconds.
-    pub fn expires_at_ms(&self) -> Option<u64> {
-        let expires = !self.connected && self.expiry_seconds != NEVER;
-        expires.then(|| {
-            self.disconnected_at_ms
-                .saturating_add(u64::from(self.expiry_seconds) * 1000)
-        })
+    /// When an offline session expires on the session clock. [`super::Table::expires_at_ms`] has the steady time.
+    pub(super) fn deadline_ms(&self) -> Option<u64> {
+        if self.connected || self.expiry_seconds == NEVER {
+            return None;
+        }
+        let interval_ms = u64::from(self.expiry_seconds) * 1_000;
+        let lag_ms = u64::from(self.earlier_outages_seconds) * 1_000;
+        let end_ms = self.disconnected_at_ms.saturating_add(interval_ms);
+        Some(end_ms.saturating_sub(lag_ms))
     }
 
     pub(super) fn will_due_ms(&self) -> Option<u64> {
         self.will.as_ref()?.due_ms
-    }
-
-    fn due_ms(&self) -> Option<u64> {
-        [self.expires_at_ms(), self.will_due_ms()]
-            .into_iter()
-            .flatten()
-            .min()
     }
 
     /// Whether it has a subscription to exactly this filter, in this share group.
@@ -146,20 +149,6 @@ impl Keyed for Arc<Session> {
     }
 }
 
-/// The next deadline of a session.
-#[derive(Clone, Copy)]
-struct Due {
-    /// As bytes, because the alignment of a `u64` would add 4 bytes of padding.
-    at_ms: [u8; 8],
-    session: Handle,
-}
-
-impl Due {
-    fn at_ms(self) -> u64 {
-        u64::from_le_bytes(self.at_ms)
-    }
-}
-
 /// The sessions of a frozen table.
 pub(super) struct FrozenSessions {
     all: Paged<Arc<Session>>,
@@ -183,8 +172,7 @@ pub(super) struct Sessions {
     all: PagedMap<Arc<Session>>,
     /// By client identifier.
     order: Sorted<Handle>,
-    /// By deadline, then by client identifier.
-    due: Sorted<Due>,
+    due: Deadlines,
     /// Set while a snapshot is loaded. `due` is empty then.
     is_loading: bool,
     on_nodes: FxHashMap<NodeId, usize>,
@@ -224,7 +212,7 @@ impl Sessions {
     ) -> Option<T> {
         let handle = self.all.find(client_id)?;
         let session = self.at_mut(handle);
-        let before = (session.due_ms(), session.node, session.is_persistent);
+        let before = (Times::of(session), session.node, session.is_persistent);
         let bytes_before = of_session(session);
         let from = connected_on(session);
         let connection = session.connection();
@@ -235,7 +223,7 @@ impl Sessions {
         let moved_user =
             (from != to && session.is_of_table_user()).then(|| session.user_name().to_owned());
         let bytes_after = of_session(session);
-        let after = (session.due_ms(), session.node, session.is_persistent);
+        let after = (Times::of(session), session.node, session.is_persistent);
         if after != before {
             self.count(Some(before.1), Some(after.1));
             self.move_due(before.0, after.0, handle);
@@ -259,7 +247,9 @@ impl Sessions {
 
     #[inline]
     fn insert_shared(&mut self, session: Arc<Session>) -> Arc<Session> {
-        let (key, after, node) = (session.client_id.clone(), session.due_ms(), session.node);
+        let key = session.client_id.clone();
+        let after = Times::of(&session);
+        let node = session.node;
         self.candidates.note(&key);
         let (handle, old) = match self.all.find(&*key) {
             Some(handle) => {
@@ -268,7 +258,7 @@ impl Sessions {
             }
             None => (self.all.insert(session.clone()), None),
         };
-        let before = old.as_ref().and_then(|old| old.due_ms());
+        let before = old.as_deref().map(Times::of).unwrap_or_default();
         let connection = old.as_ref().and_then(|old| old.connection());
         (self.connections).replace(connection, session.connection(), &key);
         self.count(old.as_ref().map(|old| old.node), Some(node));
@@ -288,7 +278,7 @@ impl Sessions {
 
     pub fn remove(&mut self, client_id: &str) -> Option<Arc<Session>> {
         let handle = self.all.find(client_id)?;
-        self.move_due(self.all[handle].due_ms(), None, handle);
+        self.move_due(Times::of(&self.all[handle]), Times::default(), handle);
         if let Ok(at) = self.find_in_order(client_id) {
             self.order.remove(at);
         }
@@ -351,15 +341,29 @@ impl Sessions {
         self.all.values().iter().map(Arc::as_ref)
     }
 
-    /// The earliest deadline of any session expiry or will.
-    pub fn first_due_ms(&self) -> Option<u64> {
-        self.due.iter().next().map(|due| due.at_ms())
+    /// The earliest steady time of any session expiry or will. `lag_ms` is that of the session clock.
+    pub fn first_due_ms(&self, lag_ms: u64) -> Option<u64> {
+        self.due.firsts(lag_ms).map(|(at_ms, _)| at_ms).min()
+    }
+
+    /// As [`Sessions::first_due_ms`], without the wills.
+    pub fn first_expiry_ms(&self, lag_ms: u64) -> Option<u64> {
+        let firsts = self.due.first_expiries(lag_ms);
+        firsts.map(|(at_ms, _)| at_ms).min()
     }
 
     /// The first session whose expiry or will is due at `now_ms`.
-    pub fn first_due(&self, now_ms: u64) -> Option<Arc<str>> {
-        let first = self.due.iter().next().filter(|due| due.at_ms() <= now_ms)?;
-        Some(self.all[first.session].client_id.clone())
+    pub fn first_due(&self, now_ms: u64, lag_ms: u64) -> Option<Arc<str>> {
+        let firsts = self.due.firsts(lag_ms);
+        let firsts = firsts.map(|(at_ms, session)| (at_ms, &self.all[session].client_id));
+        let (at_ms, client_id) = firsts.min()?;
+        (at_ms <= now_ms).then(|| client_id.clone())
+    }
+
+    /// The offline sessions that may end early, the oldest first.
+    pub fn that_may_end_early(&self) -> impl Iterator<Item = &Session> {
+        let handles = self.due.that_may_end_early();
+        handles.map(|handle| &*self.all[handle])
     }
 
     /// Shares the sessions, and copies 4 bytes for each.
@@ -374,28 +378,11 @@ impl Sessions {
         (self.order).find(|known| (*self.all[*known].client_id).cmp(client_id))
     }
 
-    fn find_due(&self, at_ms: u64, session: Handle) -> Result<Position, Position> {
-        let client_id = |handle: Handle| &*self.all[handle].client_id;
-        self.due.find(|known| {
-            let order = known.at_ms().cmp(&at_ms);
-            order.then_with(|| client_id(known.session).cmp(client_id(session)))
-        })
-    }
-
-    fn move_due(&mut self, before: Option<u64>, after: Option<u64>, session: Handle) {
+    fn move_due(&mut self, before: Times, after: Times, session: Handle) {
         if before == after || self.is_loading {
             return;
         }
-        if let Some(before) = before
-            && let Ok(at) = self.find_due(before, session)
-        {
-            self.due.remove(at);
-        }
-        if let Some(after) = after
-            && let Err(at) = self.find_due(after, session)
-        {
-            let at_ms = after.to_le_bytes();
-            self.due.insert(at, Due { at_ms, session });
-        }
+        let client_id = |handle: Handle| &*self.all[handle].client_id;
+        self.due.replace(session, before, after, client_id);
     }
 }

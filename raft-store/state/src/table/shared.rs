@@ -235,11 +235,6 @@ impl SharedTable {
         table.nodes().map(life).collect()
     }
 
-    /// When the next session, will, retained or delayed message or ban is due, Unix milliseconds.
-    pub fn next_due_ms(&self) -> Option<u64> {
-        self.read().next_due_ms()
-    }
-
     fn note(&self, index: u64, changed: Changed) {
         if !changed.everything && changed.filters.is_empty() {
             return;
@@ -343,7 +338,7 @@ mod tests {
     fn a_second_read_on_one_thread_is_found() {
         let table = SharedTable::default();
         let _guard = table.read();
-        table.next_due_ms();
+        table.nodes();
     }
 
     #[test]

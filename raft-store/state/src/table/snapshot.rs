@@ -26,6 +26,7 @@ use super::{
     outbox::Outbox,
     parts::Parts,
     plugin_loads::PluginLoads,
+    session_clock::SessionClock,
     sessions::{FrozenSessions, SessionLoader},
     snapshot_format::{self, FORMAT_VERSION, WITHOUT_PLUGIN_LOADS, read_section, section},
     snapshot_rows::{session_of, stored_node, stored_session, stored_subscriptions},
@@ -62,6 +63,8 @@ pub struct Frozen {
     fingerprints: Vec<Arc<v1::Fingerprints>>,
     pub(super) plugin_loads: PluginLoads,
     sessions: FrozenSessions,
+    pub(super) session_clock: SessionClock,
+    ended_as_abandoned: Option<v1::AbandonedSessions>,
     pub(super) suspensions: Arc<Suspensions>,
     pub(super) retained: Paged<super::retained::Stored>,
     pub(super) bans: Arc<Bans>,
@@ -110,6 +113,8 @@ impl Table {
             fingerprints: self.fingerprints.values().cloned().collect(),
             plugin_loads: self.plugin_loads.clone(),
             sessions: self.sessions.freeze(),
+            session_clock: self.session_clock.clone(),
+            ended_as_abandoned: self.ended_as_abandoned,
             suspensions: self.suspensions.clone(),
             retained: self.retained.unordered().clone(),
             bans: self.bans.clone(),
@@ -247,6 +252,8 @@ impl Table {
         self.accounts.follow(self.rules(), 0);
         Arc::make_mut(&mut self.streams).version = head.streams_version;
         Arc::make_mut(&mut self.connectors).version = head.connectors_version;
+        self.session_clock = SessionClock::restored(head.session_clock.unwrap_or_default());
+        self.ended_as_abandoned = head.abandoned;
         self.removed = head.removed_raft_ids.into_iter().collect();
         self.outbox = Outbox::empty_after(head.outbox_forgotten);
         self.queues_formed = head.queues_epoch.map(|epoch| QueuesFormed {
@@ -327,6 +334,8 @@ impl Frozen {
             outbox_forgotten: self.outbox_forgotten,
             streams_version: self.streams.version,
             connectors_version: self.connectors.version,
+            session_clock: self.session_clock.stored(),
+            abandoned: self.ended_as_abandoned,
         }
     }
 

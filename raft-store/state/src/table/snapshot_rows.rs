@@ -60,6 +60,8 @@ pub(super) fn stored_session(session: &Session) -> TableSession {
         is_persistent: session.is_persistent,
         is_restored: session.is_restored,
         is_unchecked: session.is_unchecked,
+        may_end_early: session.may_end_early,
+        earlier_outages_seconds: session.earlier_outages_seconds,
     }
 }
 
@@ -75,6 +77,7 @@ pub(super) fn session_of(stored: TableSession, sessions: &mut Sessions) -> Sessi
         id: SessionId(id),
         is_restored: stored.is_restored,
         is_unchecked: stored.is_unchecked,
+        may_end_early: stored.may_end_early,
         is_persistent,
         client_id: stored.client_id.into(),
         node: NodeId(stored.node_id),
@@ -86,6 +89,7 @@ pub(super) fn session_of(stored: TableSession, sessions: &mut Sessions) -> Sessi
         in_memory: stored.in_memory,
         created_at_ms: stored.created_at_ms,
         disconnected_at_ms: stored.disconnected_at_ms,
+        earlier_outages_seconds: stored.earlier_outages_seconds,
         disconnected_reason: sessions.reasons.of(&stored.disconnected_reason),
         attributes: Attributes::new(&stored.attributes.unwrap_or_default(), &mut sessions.kinds),
         will: stored.will.map(will),

@@ -7,6 +7,7 @@ use raftmq_proto::v1::{self, Batch, Entry, Message, Op, Will, op::Kind};
 
 use super::*;
 
+mod abandoned;
 mod account_model;
 mod accounts;
 mod bans;
@@ -23,6 +24,7 @@ mod listing;
 mod logins;
 mod lost;
 mod narrowing;
+mod outages;
 mod outbox;
 mod parts;
 mod permissions;
@@ -677,6 +679,7 @@ fn any_op() -> impl Strategy<Value = (u64, Kind)> {
                     user_guard: None,
                     login_version: 0,
                     is_login_checked: false,
+                    has_built_in_expiry: false,
                 }),
                 2 => Kind::ReleaseSession(v1::ReleaseSession {
                     client_id,

@@ -150,7 +150,7 @@ async fn slow_commits_cause_no_backlog_of_ticks() -> TestResult {
     let kind = Some(Kind::SetBan(SetBan { ban: Some(ban) }));
     propose_until_done(store, &Op { kind }).await?;
     until("the ban has expired", || async {
-        store.table().next_due_ms().is_none().then_some(())
+        store.table().read().next_due_ms().is_none().then_some(())
     })
     .await?;
     // This command follows all ticks.

@@ -175,7 +175,7 @@ fn threats_of_absence<'t>(
     (queues, table): (&Queues, &'t Table),
     now_ms: u64,
 ) -> Vec<Threat<'t>> {
-    let expiry = session.expires_at_ms().map(|at_ms| Threat {
+    let expiry = table.expires_at_ms(session).map(|at_ms| Threat {
         in_ms: at_ms.saturating_sub(now_ms),
         cause: LossCause::Expiry,
         refuses: false,

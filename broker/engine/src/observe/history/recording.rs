@@ -157,6 +157,7 @@ impl Reporter<'_> {
                 "the session ended with its connection"
             }
             EndReason::Expired => "the session expired",
+            EndReason::Abandoned => "the session was abandoned, and the cluster state nearly full",
             EndReason::CleanStart if session.connected => {
                 "another connection took the identifier, with a clean start"
             }

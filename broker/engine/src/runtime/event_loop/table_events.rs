@@ -93,7 +93,9 @@ impl Shard {
             EndReason::Administrator => ReasonCode::AdministrativeAction,
             // Clients do not reconnect after 0x8E (Session taken over). Here the node failed, so they should.
             EndReason::NodeDown => ReasonCode::ServerBusy,
-            EndReason::Expired | EndReason::CleanStart => ReasonCode::SessionTakenOver,
+            EndReason::Expired | EndReason::Abandoned | EndReason::CleanStart => {
+                ReasonCode::SessionTakenOver
+            }
         };
         self.disconnector().drop_connection(key, reason);
         // A claim in flight finds out itself that the session has ended.

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use raftmq_proto::v1;
 
 use super::super::accounts::{AccountRefusal, Claimer, Concerned, Effects};
+use super::super::attributes::Attributes;
 use super::super::{EndReason, Epoch, Outcome, Refusal, Restored, Session, Table, TableEvent};
-use super::{Attributes, Run};
+use super::Run;
 
 /// The steps of a slice that the change of a user takes.
 const USER_STEPS: usize = 4;
@@ -115,7 +116,7 @@ impl Run<'_> {
         let known = self.table.sessions.get(&op.client_id);
         let known = known
             .filter(|session| session.is_of_table_user() && !self.table.evicts_squatter(claimer));
-        if known.is_some_and(|session| session.is_of_other_user(name, op.now_ms)) {
+        if known.is_some_and(|session| self.table.is_of_other_user(session, name, op.now_ms)) {
             return Err(Refusal::OtherUser);
         }
         let connections = self.table.connections_of(name);

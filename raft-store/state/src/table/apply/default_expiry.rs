@@ -96,6 +96,8 @@ impl Run<'_> {
     pub(super) fn extend(&mut self, client_id: &str, default_seconds: u32) {
         self.table.sessions.update(client_id, |session| {
             session.expiry_seconds = default_seconds;
+            // An operator has chosen the longer interval.
+            session.may_end_early = false;
         });
     }
 }

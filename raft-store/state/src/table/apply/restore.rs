@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raftmq_proto::v1::{self, backup_item::Kind};
 
 use super::super::{Ban, Countable, Epoch, NodeId, Outcome, Refusal, Restored, retained};
-use super::{Run, outlives, subscriptions};
+use super::{Run, subscriptions};
 
 /// Set in the ids of restored delayed messages, so that no later log position equals one.
 const RESTORED_ID: u64 = 1 << 62;
@@ -121,11 +121,13 @@ impl Run<'_> {
         session.is_restored = true;
         session.connected = false;
         session.disconnected_at_ms = saved.disconnected_at_ms;
+        // The outages of this cluster before the import did not keep the client away.
+        session.earlier_outages_seconds = self.table.session_clock.outages_seconds();
         session.disconnected_reason = self.table.sessions.reasons.of("imported from a backup");
         // The removal of a user ends its sessions.
         let has_lost_user =
             session.is_of_table_user() && self.table.accounts.login(session.user_name()).is_none();
-        if has_lost_user || !outlives(&session, now_ms) {
+        if has_lost_user || !self.table.outlives(&session, now_ms) {
             return Ok(Restored::Expired);
         }
         for wanted in &saved.subscriptions {

@@ -5,18 +5,13 @@
 
 use raftmq_proto::v1;
 
-use super::super::{Outcome, Session};
+use super::super::{Outcome, Session, Table};
 use super::Run;
 
 impl Session {
     /// The user name of its latest claim; empty: none.
     pub fn user_name(&self) -> &str {
         self.attributes.username()
-    }
-
-    /// Whether the session has another user than this one, and has not expired.
-    pub fn is_of_other_user(&self, user_name: &str, now_ms: u64) -> bool {
-        self.user_name() != user_name && self.expires_at_ms().is_none_or(|at| at > now_ms)
     }
 
     /// The guard with which another user can claim the session, until it gets a new claim or other subscriptions.
@@ -39,14 +34,21 @@ impl Session {
             subscriptions_checksum: checksum.finalize(),
         }
     }
+}
 
-    pub(super) fn is_kept_from(&self, claim: &v1::ClaimSession) -> bool {
+impl Table {
+    /// Whether the session has another user than this one, and has not expired.
+    pub fn is_of_other_user(&self, session: &Session, user_name: &str, now_ms: u64) -> bool {
+        session.user_name() != user_name && !self.has_expired(session, now_ms)
+    }
+
+    pub(super) fn is_kept_from(&self, session: &Session, claim: &v1::ClaimSession) -> bool {
         let Some(guard) = &claim.user_guard else {
             return false;
         };
         let user_name = claim.attributes.as_ref().map_or("", |it| &it.username);
-        self.is_of_other_user(user_name, claim.now_ms)
-            && (guard.epoch != self.epoch.0 || *guard != self.as_judged())
+        self.is_of_other_user(session, user_name, claim.now_ms)
+            && (guard.epoch != session.epoch.0 || *guard != session.as_judged())
     }
 }
 

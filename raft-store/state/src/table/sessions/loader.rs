@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use super::{Due, Session, Sessions};
+use super::deadlines::{Deadlines, Times};
+use super::{Session, Sessions};
 use crate::collections::Handle;
-use crate::table::sorted::Sorted;
 
 /// The caller uses the methods in the order in which they stand here.
 #[derive(Default)]
@@ -52,14 +52,8 @@ impl SessionLoader {
 
     /// Indexes the deadlines.
     pub fn finish(self, sessions: &mut Sessions) {
-        let due_of = |session: Handle| {
-            let at_ms = sessions.all[session].due_ms()?.to_le_bytes();
-            Some(Due { at_ms, session })
-        };
-        let mut all: Vec<Due> = self.ordered.into_iter().filter_map(due_of).collect();
-        // The sort is stable, so equal deadlines stay in the order of their clients.
-        all.sort_by_key(|due| due.at_ms());
-        sessions.due = Sorted::of_ordered(all);
+        let with_times = |session: Handle| (session, Times::of(&sessions.all[session]));
+        sessions.due = Deadlines::of_ordered(self.ordered.into_iter().map(with_times));
         sessions.is_loading = false;
     }
 }

@@ -53,6 +53,7 @@ impl World {
             user_guard: None,
             login_version: 0,
             is_login_checked: false,
+            has_built_in_expiry: false,
         };
         self.run(2, Kind::ClaimSession(claim)).0
     }

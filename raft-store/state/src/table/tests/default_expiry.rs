@@ -10,14 +10,19 @@ const OLD_SECONDS: u32 = 60;
 const RAISED_SECONDS: u32 = 600;
 
 impl World {
-    fn using(version: u32) -> World {
+    pub(super) fn using(version: u32) -> World {
         let mut world = World::formed(&[1]);
         world.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
         world
     }
 
     /// Connects with this protocol level, and disconnects. Returns whether the session was present.
-    fn visit(&mut self, client: &str, protocol_version: u32, expiry_seconds: u32) -> bool {
+    pub(super) fn visit(
+        &mut self,
+        client: &str,
+        protocol_version: u32,
+        expiry_seconds: u32,
+    ) -> bool {
         let claim = v1::ClaimSession {
             client_id: client.into(),
             node_id: 1,
@@ -37,7 +42,7 @@ impl World {
     }
 
     /// Does the work of a node that starts with this default. Returns the sessions that each command has extended.
-    fn start_with_default(&mut self, seconds: u32) -> Vec<usize> {
+    pub(super) fn start_with_default(&mut self, seconds: u32) -> Vec<usize> {
         let (mut counts, mut after) = (Vec::new(), None::<std::sync::Arc<str>>);
         loop {
             let slice = (self.table).find_sessions_to_extend(after.as_deref(), seconds);
@@ -58,12 +63,13 @@ impl World {
         let tick = v1::Tick {
             now_ms,
             default_expiry_seconds,
+            ..Default::default()
         };
         self.run(1, Kind::Tick(tick));
     }
 
-    fn deadline_ms(&self, client: &str) -> Option<u64> {
-        self.table.session(client)?.expires_at_ms()
+    pub(super) fn deadline_ms(&self, client: &str) -> Option<u64> {
+        self.table.expires_at_ms(self.table.session(client)?)
     }
 }
 

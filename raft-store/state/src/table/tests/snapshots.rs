@@ -82,6 +82,7 @@ pub(super) fn everything() -> World {
             user_guard: None,
             login_version: 0,
             is_login_checked: false,
+            has_built_in_expiry: false,
         };
         let (outcome, _) = world.run(node, Kind::ClaimSession(claim));
         assert_matches!(outcome, Outcome::Claimed { .. });

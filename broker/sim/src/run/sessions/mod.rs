@@ -1,0 +1,36 @@
+//! Runs about the end of offline sessions. Each kind has a range of seeds, and a script instead of random faults.
+
+mod default_expiry;
+mod outages;
+mod random_ids;
+mod steps;
+
+use super::{Report, Run};
+use crate::{machine::now_ms, node::Setup};
+
+/// The seeds before this one change the [`default_expiry`]. The odd ones have a single node.
+const FIRST_SEED_OF_OUTAGES: u64 = 4_100_000_000;
+/// The seeds from this one on have clients with [`random_ids`]. The odd ones have a single node.
+const FIRST_SEED_OF_RANDOM_IDS: u64 = 4_200_000_000;
+
+pub(super) fn adjust(setup: &mut Setup, seed: u64) {
+    match seed {
+        ..FIRST_SEED_OF_OUTAGES => default_expiry::adjust(setup, seed),
+        FIRST_SEED_OF_OUTAGES..FIRST_SEED_OF_RANDOM_IDS => outages::adjust(setup, seed),
+        FIRST_SEED_OF_RANDOM_IDS.. => random_ids::adjust(setup, seed),
+    }
+}
+
+impl Run {
+    pub(super) fn let_sessions_end(mut self) -> Report {
+        self.is_fleet_held = true;
+        // The history has the reason if a script gets stuck.
+        let _ = match self.seed {
+            ..FIRST_SEED_OF_OUTAGES => self.phases_with_defaults(),
+            FIRST_SEED_OF_OUTAGES..FIRST_SEED_OF_RANDOM_IDS => self.phases_with_interruptions(),
+            FIRST_SEED_OF_RANDOM_IDS.. => self.phases_with_random_ids(),
+        };
+        let summary = format!("seed {}: {} ms simulated", self.seed, now_ms());
+        self.into_report(summary)
+    }
+}
