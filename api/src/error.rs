@@ -80,6 +80,7 @@ impl From<NodeError> for ApiError {
             NodeError::Refused(_) => Self::new(Code::Refused, message),
             NodeError::TooLarge(_) => Self::new(Code::MessageTooLarge, message),
             NodeError::TableFull(_) => Self::new(Code::TableFull, message),
+            NodeError::QueuesFull(_) => Self::new(Code::QueuesFull, message),
             NodeError::NotKept(_) => Self::new(Code::NotKept, message),
             NodeError::Failed(_) => Self::internal(message),
         }

@@ -134,6 +134,9 @@ pub enum NodeError {
     /// The replicated table has no room. Nothing was done.
     #[error("{0}")]
     TableFull(String),
+    /// Nobody has got the message, because the queues of its subscribers are full.
+    #[error("{0}")]
+    QueuesFull(String),
     /// Some node that must store the message could not; others may have it.
     #[error("{0}")]
     NotKept(String),

@@ -16,6 +16,8 @@ use super::{Identity, NodeError};
 pub(super) const MESSAGE_BYTES_MAX: usize = 288 * 1024 * 1024;
 /// The details of a status that stands for [`NodeError::TableFull`].
 pub(super) const TABLE_FULL: &[u8] = b"table_full";
+/// Likewise for [`NodeError::QueuesFull`].
+pub(super) const QUEUES_FULL: &[u8] = b"queues_full";
 /// Likewise for [`NodeError::NotJoined`].
 pub(super) const NOT_JOINED: &[u8] = b"not_joined";
 /// The text of that error.
@@ -146,6 +148,7 @@ impl PeerNode {
             Code::InvalidArgument => NodeError::Refused(message),
             Code::OutOfRange => NodeError::TooLarge(message),
             Code::Aborted if status.details() == TABLE_FULL => NodeError::TableFull(message),
+            Code::Aborted if status.details() == QUEUES_FULL => NodeError::QueuesFull(message),
             Code::Aborted => NodeError::NotKept(message),
             Code::Internal => NodeError::Failed(message),
             code if status.details() == NOT_JOINED => {

@@ -8,7 +8,7 @@ use raftmq_proto::versions::Speaker;
 use tokio::runtime::Handle;
 use tonic::Status;
 
-use super::peer::{HAS_NOT_JOINED, MESSAGE_BYTES_MAX, NOT_JOINED, TABLE_FULL};
+use super::peer::{HAS_NOT_JOINED, MESSAGE_BYTES_MAX, NOT_JOINED, QUEUES_FULL, TABLE_FULL};
 use super::{Identity, Node, NodeError};
 
 /// The tonic service that answers peers' queries about `node`. It refuses queries for another cluster or node with
@@ -84,6 +84,9 @@ pub(super) fn status(error: NodeError) -> Status {
         NodeError::NotKept(_) => Status::aborted(message),
         NodeError::TableFull(_) => {
             Status::with_details(tonic::Code::Aborted, message, TABLE_FULL.into())
+        }
+        NodeError::QueuesFull(_) => {
+            Status::with_details(tonic::Code::Aborted, message, QUEUES_FULL.into())
         }
         NodeError::Failed(_) => Status::internal(message),
     }

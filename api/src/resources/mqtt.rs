@@ -51,6 +51,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                     Code::Refused,
                     Code::MessageTooLarge,
                     Code::TableFull,
+                    Code::QueuesFull,
                     Code::NotKept,
                 ])
                 .asks_a_node(),

@@ -157,6 +157,8 @@ codes! {
         TooManyBans = "too_many_bans",
         /// The memory for accounts, sessions, subscriptions, retained and delayed messages is used up.
         TableFull = "table_full",
+        /// Nobody has got the message, because the queues of its subscribers are full.
+        QueuesFull = "queues_full",
     }
     REQUEST_TIMEOUT {
         /// The body did not arrive in time.

@@ -227,6 +227,7 @@ impl Node for LocalNode {
                 admin::PublishError::NotServing(why) => NodeError::NotServing(why),
                 admin::PublishError::TooLarge(why) => NodeError::TooLarge(why),
                 admin::PublishError::TableFull(why) => NodeError::TableFull(why),
+                admin::PublishError::QueuesFull(why) => NodeError::QueuesFull(why),
                 admin::PublishError::NotKept(why) => NodeError::NotKept(why),
             })
         })

@@ -10,6 +10,7 @@ mod dead_node;
 mod disk_use;
 mod exactly_once;
 mod fleet_backlogs;
+mod full_answers;
 mod kills;
 mod limits;
 mod load;

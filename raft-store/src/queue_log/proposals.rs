@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::cadence::Urgency;
 use crate::commands::applied::LifeObserver;
-use crate::queues::{BatchId, Claim, Records};
+use crate::queues::{Applied, BatchId, Records};
 
 /// A larger proposal is sent in parts. A batch crosses a 10 Mbit/s link well within the timeout of a request.
 const BATCH_BYTES_MAX: usize = 512 << 10;
@@ -29,18 +29,18 @@ const BATCH_PROPOSALS_MAX: usize = 16_384;
 #[error("this node is not serving, so it cannot confirm the change of the queues")]
 pub struct RecordsLost;
 
-/// A pending proposal. Resolves with the stale claims of [`Queues::apply`](crate::queues::Queues::apply) when this node
+/// A pending proposal. Resolves with the result of [`Queues::apply`](crate::queues::Queues::apply) when this node
 /// has applied it. Runs on any executor. Dropping it does not withdraw the records.
 #[derive(Debug)]
 pub struct RecordsProposal(oneshot::Receiver<Outcome>);
 
 impl Future for RecordsProposal {
-    type Output = Result<Vec<Claim>, RecordsLost>;
+    type Output = Result<Applied, RecordsLost>;
 
     fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Self::Output> {
         let outcome = Pin::new(&mut self.0).poll(task);
         outcome
-            .map_ok(|outcome| outcome.stale)
+            .map_ok(|outcome| outcome.applied)
             .map_err(|_| RecordsLost)
     }
 }
@@ -123,7 +123,7 @@ impl Proposer {
 #[derive(Debug)]
 struct Outcome {
     index: u64,
-    stale: Vec<Claim>,
+    applied: Applied,
 }
 
 /// Dropping it yields [`RecordsLost`].
@@ -336,7 +336,7 @@ impl Proposals {
     }
 
     /// Answers the proposals of an applied batch, if it is the oldest one in flight.
-    pub(super) fn applied(&self, id: BatchId, index: u64, stale: Vec<Vec<Claim>>) {
+    pub(super) fn applied(&self, id: BatchId, index: u64, results: Vec<Applied>) {
         let mut guard = self.life.lock();
         let in_flight = guard.as_mut().map(|life| &mut life.in_flight);
         let Some(batch) = in_flight.and_then(|all| all.pop_front_if(|batch| batch.id == id)) else {
@@ -350,9 +350,9 @@ impl Proposals {
         };
         drop(guard);
         let _ = batch.over.send(answered);
-        for (answer, stale) in batch.answers.into_iter().zip(stale) {
+        for (answer, applied) in batch.answers.into_iter().zip(results) {
             // The proposer may have dropped its future.
-            let _ = answer.reply.send(Outcome { index, stale });
+            let _ = answer.reply.send(Outcome { index, applied });
         }
     }
 }
@@ -362,7 +362,7 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
-    use crate::queues::{Record, SessionId};
+    use crate::queues::{Claim, Record, SessionId};
 
     fn propose(proposer: &Proposer, urgency: Urgency) -> RecordsProposal {
         let mut records = Records::default();
@@ -388,7 +388,7 @@ mod tests {
         }
         let mut next = propose(&idle, Urgency::Awaited);
         assert!(proposals.next_batch().is_some());
-        for (life, outcome) in [(5, None), (9, Some(Ok(Vec::new())))] {
+        for (life, outcome) in [(5, None), (9, Some(Ok(Applied::default())))] {
             proposals.applied(
                 BatchId {
                     node: 1,
@@ -396,7 +396,7 @@ mod tests {
                     number: 1,
                 },
                 7,
-                vec![Vec::new()],
+                vec![Applied::default()],
             );
             assert_eq!((&mut next).now_or_never(), outcome);
         }
@@ -460,7 +460,7 @@ mod tests {
         [awaited, lazy, awaited].into_iter().for_each(propose);
         let (batch, mut over) = proposals.next_batch().expect("a batch");
         propose(awaited);
-        proposals.applied(super::super::state::id_of(&batch), 1, vec![Vec::new(); 3]);
+        proposals.applied(super::super::state::id_of(&batch), 1, vec![Applied::default(); 3]);
         let answered = over.try_recv().expect("an answer");
         assert_eq!((answered.records, answered.proposed), (2, 3));
         let mut gathered = std::pin::pin!(proposals.wait_for_records(5));

@@ -19,7 +19,7 @@ use crate::commands::applied::Followers;
 use crate::commands::checkpoints::Checkpoints;
 use crate::node::lease::Lease;
 use crate::node::local::LocalNode;
-use crate::queues::{BatchId, Claim, Effects, IdSpace, Queues};
+use crate::queues::{Applied, BatchId, Effects, IdSpace, Queues};
 use crate::stream_files::StreamFiles;
 use crate::types::replicated::Replicated;
 
@@ -38,8 +38,8 @@ pub trait QueueObserver: Effects + Send + 'static {
 #[derive(Default)]
 struct PendingEffects {
     has_effects: bool,
-    /// The last batch of this node, its index, and its stale claims. An earlier one cannot be in flight.
-    own: Vec<(BatchId, u64, Vec<Vec<Claim>>)>,
+    /// The last batch of this node, its index, and the results of its proposals. An earlier one cannot be in flight.
+    own: Vec<(BatchId, u64, Vec<Applied>)>,
 }
 
 pub(crate) struct Replica {
@@ -155,10 +155,10 @@ impl Replicated for Replica {
                 Some(observer) => state.apply(batch, &mut self.streams.capture(observer)),
                 None => state.apply(batch, &mut self.streams.capture(&mut ())),
             };
-            if let Some(stale) = applied.map_err(io::Error::other)?
+            if let Some(results) = applied.map_err(io::Error::other)?
                 && id.node == self.local.node_id
             {
-                pending.own.push((id, index, stale));
+                pending.own.push((id, index, results));
             }
         }
         self.measure(&state.queues);
@@ -178,8 +178,8 @@ impl Replicated for Replica {
         if has_effects && let Some(observer) = &mut *self.observer.lock() {
             observer.applied();
         }
-        for (id, index, stale) in own {
-            self.proposals.applied(id, index, stale);
+        for (id, index, results) in own {
+            self.proposals.applied(id, index, results);
         }
         self.applied.send_replace(index);
     }

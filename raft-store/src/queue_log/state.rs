@@ -10,7 +10,7 @@ use bytes::Bytes;
 use prost::Message;
 use raftmq_proto::v1::{QueueBatch, QueueEntry};
 
-use crate::queues::{BatchId, Batches, Claim, Effects, Malformed, Queues};
+use crate::queues::{Applied, BatchId, Batches, Effects, Malformed, Queues};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct State {
@@ -45,12 +45,12 @@ impl State {
         }
     }
 
-    /// Returns the stale claims of each proposal; `None` if the batch does not count.
+    /// Returns the results of each proposal; `None` if the batch does not count.
     pub(super) fn apply(
         &mut self,
         batch: QueueBatch,
         effects: &mut dyn Effects,
-    ) -> Result<Option<Vec<Vec<Claim>>>, Malformed> {
+    ) -> Result<Option<Vec<Applied>>, Malformed> {
         if !self.batches.admit(id_of(&batch)) {
             return Ok(None);
         }
@@ -58,18 +58,18 @@ impl State {
         if batch.number == 1 {
             parts.clear();
         }
-        let mut stale = Vec::with_capacity(batch.proposals.len());
+        let mut results = Vec::with_capacity(batch.proposals.len());
         for mut records in batch.proposals {
             if !parts.is_empty() {
                 parts.push(records);
                 records = std::mem::take(parts).concat().into();
             }
-            stale.push(self.queues.apply(&records, effects)?);
+            results.push(self.queues.apply(&records, effects)?);
         }
         if !batch.part.is_empty() {
             parts.push(batch.part);
         }
-        Ok(Some(stale))
+        Ok(Some(results))
     }
 
     pub(super) fn write_to(&self, out: &mut impl Write) -> io::Result<()> {

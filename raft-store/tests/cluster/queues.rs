@@ -148,10 +148,9 @@ async fn proposals_of_any_size_are_applied_in_order_and_survive_a_crash_of_all_n
     });
     let proposer = follower.queues().proposer();
     let both = [Records::default(), stale].map(|records| proposer.propose(records, Urgency::Lazy));
-    assert_eq!(
-        timeout(PATIENCE, try_join_all(both)).await??,
-        [vec![], vec![claim]]
-    );
+    let results = timeout(PATIENCE, try_join_all(both)).await??;
+    let stale = Vec::from_iter(results.into_iter().map(|applied| applied.stale));
+    assert_eq!(stale, [vec![], vec![claim]]);
 
     for id in 1..=3 {
         cluster.kill(id).await?;

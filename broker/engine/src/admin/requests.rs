@@ -43,6 +43,8 @@ pub enum PublishError {
     TooLarge(String),
     /// The replicated table has no room.
     TableFull(String),
+    /// Nobody has got the message, because the queues of its subscribers are full.
+    QueuesFull(String),
     /// Some node that must store the message could not; others may have it.
     NotKept(String),
 }
@@ -104,6 +106,10 @@ pub async fn publish(engine: &Arc<Engine>, admin: AdminPublication) -> Result<()
         for (publication, answer) in answers {
             match answer.await {
                 Ok(PublishOutcome::Kept) => {}
+                // Any other failure says more: it leaves open who has the message.
+                Ok(PublishOutcome::Dropped) => {
+                    outcome = outcome.and(Err(dropped(publication.topic)))
+                }
                 Ok(PublishOutcome::Failed) => outcome = Err(not_kept()),
                 Ok(PublishOutcome::NotRetained(why)) => {
                     outcome = Err(not_retained(&publication, why))
@@ -166,6 +172,12 @@ fn not_retained(publication: &Publication<'_>, why: NotRetained) -> PublishError
         NotRetained::TableFull => PublishError::TableFull(message),
         NotRetained::DiskFull => PublishError::NotKept(message),
     }
+}
+
+fn dropped(topic: &str) -> PublishError {
+    PublishError::QueuesFull(format!(
+        "nobody has got the message for {topic:?}, because the queues of its subscribers are full"
+    ))
 }
 
 fn not_kept() -> PublishError {

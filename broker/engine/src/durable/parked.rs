@@ -63,7 +63,7 @@ impl Parked {
         std::mem::take(&mut self.0)
             .into_values()
             .flatten()
-            .map(|parked| Wait::Ack(parked.ack))
+            .map(|parked| Wait::Ack(parked.ack, 0))
     }
 
     fn push(&mut self, key: SessionKey, record: ParkedRecord) {
@@ -144,7 +144,7 @@ impl Publishing<'_> {
             .abandon()
             .chain(self.parked.abandon())
         {
-            if let Wait::Ack(ack) = wait {
+            if let Wait::Ack(ack, _) | Wait::Released(ack) = wait {
                 self.resolve_condition(ack, Condition::Unknown);
             }
         }
@@ -174,7 +174,7 @@ impl Publishing<'_> {
         while let Some(parked) = self.parked.pop_open(key) {
             self.deliverer.memory.parked_bytes -= parked.record.as_bytes().len();
             self.deliverer.records.append(&parked.record);
-            self.deliverer.records.wait(Wait::Ack(parked.ack));
+            self.deliverer.records.wait_for_message(parked.ack);
         }
     }
 }

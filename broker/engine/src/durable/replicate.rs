@@ -13,7 +13,11 @@ use crate::{
     },
     session::entries::{SessionEntry, SessionKey},
     shard::publish::{
-        Publishing, audience::Queued, packet::user_of, pending_acks::ReplyTo, route::Route,
+        Publishing,
+        audience::Queued,
+        packet::user_of,
+        pending_acks::{Reception, ReplyTo},
+        route::Route,
     },
 };
 use raftmq_config::Durability;
@@ -135,6 +139,7 @@ impl Publishing<'_> {
         let open = self.acknowledger().defer(reply_to);
         let ack = open.id();
         if let Some(publisher) = publisher.filter(|_| publication.qos == QoS::ExactlyOnce) {
+            self.pending_acks.note_held_id(ack, publisher.packet_id);
             self.propose_for_everybody(publisher, publication, route, ack);
         } else {
             let source = match (publisher, client) {
@@ -164,8 +169,13 @@ impl Publishing<'_> {
                 is_awaited = true;
                 draft.add_streams(&streams.ids, user_of(self.deliverer.sessions, client));
             }
-            if draft.stage_if_addressed(source, self.clock.steady_ms()) && is_awaited {
+            let is_staged = draft.stage_if_addressed(source, self.clock.steady_ms());
+            if is_staged && is_awaited {
                 self.defer_to_queues(ack);
+            }
+            // No record tells the fate of these deliveries.
+            if is_delayed || (is_staged && !is_awaited) || queued.is_some_and(|it| it.has_others) {
+                self.pending_acks.note_reception(ack, Reception::Taken);
             }
             self.deliverer.deliver_local(publication, &route.own, from);
             route.deliver_absent(publication, self.routes.routed_at(), &mut self.deliverer);
@@ -177,6 +187,7 @@ impl Publishing<'_> {
             self.deliverer.records.relax(urgency);
         }
         if publication.retain {
+            self.pending_acks.note_reception(ack, Reception::Taken);
             self.retain(publication, client, Some(ack), pledge);
         }
         self.all_conditions_added(open, reason);

@@ -11,7 +11,7 @@ use crate::node::{
 use raftmq_mqtt::publication::Publication;
 use raftmq_store::{
     Proposer, RecordsLost, RecordsProposal, Urgency,
-    queues::{Claim, Record, Records, Source, Target},
+    queues::{Applied, Record, Records, Source, Target},
     streams::StreamId,
 };
 use std::{
@@ -26,8 +26,10 @@ const CAPACITY_KEPT_BYTES: usize = 64 * 1024;
 
 /// Work that waits for a proposal.
 pub(crate) enum Wait {
-    /// A condition of this pending acknowledgement.
-    Ack(AckId),
+    /// A condition of this pending acknowledgement: the record of its message, which ends at this offset of its proposal.
+    Ack(AckId, usize),
+    /// A condition of this pending acknowledgement: the release of the packet identifier of its dropped message.
+    Released(AckId),
     /// The session continues to read its queue.
     Serve(SessionKey),
     /// The session's connection has had its CONNACK, and begins to read its queue.
@@ -143,6 +145,11 @@ impl RecordBuffer {
     /// Schedules work for the time when the record that was just staged is applied.
     pub fn wait(&mut self, wait: Wait) {
         self.wait_as(wait, Urgency::Awaited);
+    }
+
+    /// Has an acknowledgement wait for the message that was just staged.
+    pub fn wait_for_message(&mut self, ack: AckId) {
+        self.wait(Wait::Ack(ack, self.staged_bytes()));
     }
 
     pub fn wait_as(&mut self, wait: Wait, urgency: Urgency) {
@@ -329,9 +336,9 @@ impl RecordSender {
         }
     }
 
-    /// The stale claims of the oldest proposal. Close their connections, then call [`RecordBuffer::advance`]. After an
+    /// The results of the oldest proposal. Close its stale connections, then call [`RecordBuffer::advance`]. After an
     /// error, close all connections, then call [`RecordBuffer::abandon`].
-    pub fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Result<Vec<Claim>, RecordsLost>> {
+    pub fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Result<Applied, RecordsLost>> {
         match self.in_flight.front_mut() {
             Some(oldest) => {
                 let outcome = std::task::ready!(Pin::new(oldest).poll(cx));

@@ -202,7 +202,7 @@ fn the_sender_of_a_record_learns_that_its_connection_was_taken_over() {
         assert_eq!(wakes.count(), 1);
         std::future::poll_fn(|cx| sender.poll_outcome(cx)).await
     });
-    assert_eq!(stale, Ok(vec![claim]));
+    assert_eq!(stale.map(|applied| applied.stale), Ok(vec![claim]));
 }
 
 #[test]

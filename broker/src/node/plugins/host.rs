@@ -188,7 +188,10 @@ impl Host for NodeHost {
         };
         let outcome = admin::submit(&engine, message.ordering_key, &publication);
         Ok(Box::pin(async {
-            outcome.await == Ok(PublishOutcome::Kept)
+            matches!(
+                outcome.await,
+                Ok(PublishOutcome::Kept | PublishOutcome::Dropped)
+            )
         }))
     }
 

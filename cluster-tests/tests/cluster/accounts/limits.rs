@@ -192,8 +192,10 @@ async fn the_offline_sessions_of_a_user_share_its_queue_bytes(cluster: &Cluster)
         full.leave_session(2, "b"),
         other.leave_session(1, "a")
     );
-    let (of_full, of_other) =
-        tokio::join!(full.connect(3, "p").open(), other.connect(3, "p").open());
+    let (of_full, of_other) = tokio::join!(
+        full.connect(3, "p").v4().open(),
+        other.connect(3, "p").open()
+    );
     publish_many(&of_full, "full/a", 6).await;
     publish_many(&of_full, "full/b", 20).await;
     publish_many(&of_other, "other/a", 10).await;
@@ -207,7 +209,7 @@ async fn the_offline_sessions_of_a_user_share_its_queue_bytes(cluster: &Cluster)
 async fn a_changed_limit_reaches_an_offline_session(cluster: &Cluster) {
     let late = Tenant::add(cluster, "late", json!({})).await;
     late.leave_session(1, "a").await;
-    let publisher = late.connect(1, "p").open().await;
+    let publisher = late.connect(1, "p").v4().open().await;
     publish_many(&publisher, "late/a", 2).await;
     for (queue_bytes, is_taken) in [(1_000, false), (0, true)] {
         late.set_limits(json!({"queue_bytes": queue_bytes})).await;

@@ -228,7 +228,7 @@ async fn each_message_beyond_the_room_of_the_queues_is_reported() {
     let setup = Setup::nodes(1).set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "1MiB");
     let cluster = setup.queues_in_memory().start().await;
     leave_subscribed(&cluster, 1, "worker").await;
-    let publisher = cluster.connect(1, "publisher").open().await;
+    let publisher = cluster.connect(1, "publisher").v4().open().await;
     for _ in 0..MESSAGES {
         assert_eq!(publisher.publish("jobs", 1, vec![0; 50_000]).await, Ok(0));
     }

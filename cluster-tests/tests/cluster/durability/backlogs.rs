@@ -236,7 +236,7 @@ async fn each_message_beyond_the_disk_space_of_backlogs_is_reported() {
     const SENT: u64 = 8 * IN_MEMORY;
     let cluster = start_with_disk(1, "4MiB").await;
     subscribe_and_leave(cluster.connect(1, "worker"), "jobs").await;
-    let publisher = cluster.connect(1, "publisher").open().await;
+    let publisher = cluster.connect(1, "publisher").v4().open().await;
     publish(&publisher, "jobs", 0..SENT).await;
     let row = cluster.node(1).http().json("/api/v1/clients/worker").await;
     let queued = row["mqueue_len"].as_u64().expect("a length");

@@ -8,7 +8,7 @@ use rustc_hash::FxHashSet;
 
 use super::backup::restored;
 use super::counts::Sums;
-use super::enqueue::{Audience, Overflow};
+use super::enqueue::{Audience, Overflow, Reception};
 use super::fields::{Fields, Malformed};
 use super::messages::Proposal;
 use super::packet_ids::IdCounter;
@@ -20,10 +20,22 @@ use super::{
     SessionId, Source, Stage, TABLE_LOG, Target,
 };
 
-/// Why a record changed nothing.
+/// The results of some records for their proposer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Applied {
+    /// The stale claims among the records that have a packet waiting for them, such as a PUBACK. The proposer must close
+    /// these connections without sending the packet.
+    pub stale: Vec<Claim>,
+    /// The messages that full queues have dropped and nobody has taken, each as the offset at which its record ends.
+    pub dropped: Vec<usize>,
+}
+
+/// Why a record has not had its effect.
 enum Refusal {
     /// The session has ended, or has a later claim.
     Stale(Claim),
+    /// See [`Reception::Full`].
+    Full,
     Malformed,
 }
 
@@ -34,8 +46,7 @@ impl From<Malformed> for Refusal {
 }
 
 impl Queues {
-    /// Applies encoded [`Records`](super::Records). Some have a packet waiting for them, such as a PUBACK. Returns the
-    /// stale claims among those records. The proposer must close these connections without sending the packet.
+    /// Applies encoded [`Records`](super::Records).
     ///
     /// # Errors
     /// The bytes are not records. Some records may have been applied, so the node must stop.
@@ -43,17 +54,21 @@ impl Queues {
         &mut self,
         records: &[u8],
         effects: &mut dyn Effects,
-    ) -> Result<Vec<Claim>, Malformed> {
-        let (mut from, mut stale) = (Fields(records), Vec::new());
+    ) -> Result<Applied, Malformed> {
+        let mut from = Fields(records);
+        let mut applied = Applied::default();
         let mut proposal = Proposal::new(records);
         while !from.is_empty() {
             match self.apply_one(Record::read(&mut from)?, &mut proposal, effects) {
                 Err(Refusal::Malformed) => return Err(Malformed),
-                Err(Refusal::Stale(claim)) if stale.last() != Some(&claim) => stale.push(claim),
+                Err(Refusal::Stale(claim)) if applied.stale.last() != Some(&claim) => {
+                    applied.stale.push(claim)
+                }
+                Err(Refusal::Full) => applied.dropped.push(records.len() - from.0.len()),
                 _ => {}
             }
         }
-        Ok(stale)
+        Ok(applied)
     }
 
     fn apply_one(
@@ -88,13 +103,15 @@ impl Queues {
                     // Memory that was freed since the last message can end a shortage.
                     self.note_freed_memory();
                     let slot = self.messages.insert_from(proposal, frame, at_ms);
+                    let mut reception = Reception::Taken;
                     if let Source::Holder { epoch_max } = source {
                         self.distribute_upto(epoch_max, slot, targets, effects)?;
                     } else if Target::is_broadcast(targets) || self.broadcasts.holds(source) {
                         self.distribute_later(slot, source, targets, effects)?;
                     } else {
                         let audience = restored(source).unwrap_or_else(|| Audience::of(targets));
-                        self.distribute(slot, targets, Overflow::Orphan, audience, effects)?;
+                        reception =
+                            self.distribute(slot, targets, Overflow::Orphan, audience, effects)?;
                     }
                     self.messages.release(slot);
                     // If memory is short, the largest queues drop messages. An import makes none drop.
@@ -103,6 +120,9 @@ impl Queues {
                             self.keep_imported(effects)
                         }
                         _ => self.drop_beyond_mark(at_ms, effects),
+                    }
+                    if reception == Reception::Full {
+                        return Err(Refusal::Full);
                     }
                 }
             }

@@ -206,7 +206,8 @@ impl Queues {
         if !later.is_empty() {
             self.keep(slot, publisher, Receivers::Named(later.into()));
         }
-        self.distribute(slot, &now, Overflow::Orphan, Audience::of(&now), effects)
+        self.distribute(slot, &now, Overflow::Orphan, Audience::of(&now), effects)?;
+        Ok(())
     }
 
     fn keep(&mut self, slot: Slot, publisher: u64, receivers: Receivers) {

@@ -16,6 +16,16 @@ pub(super) enum Overflow {
     Stay,
 }
 
+/// What the targets have done with a message. The greatest over all of them counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reception {
+    /// The session has ended.
+    Nobody,
+    /// The queue was full, and has dropped the message.
+    Full,
+    Taken,
+}
+
 /// How many queues get a message. That decides whether it can begin a [`OwnSpill`](super::OwnSpill).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Audience {
@@ -113,10 +123,11 @@ impl Queues {
         overflow: Overflow,
         audience: Audience,
         effects: &mut dyn Effects,
-    ) -> Result<(), Malformed> {
+    ) -> Result<Reception, Malformed> {
+        let mut reception = Reception::Nobody;
         while !targets.is_empty() {
             let target = Target::take(&mut targets)?;
-            match target.path {
+            let of_target = match target.path {
                 Path::Queue => self.enqueue(slot, target, overflow, audience, effects),
                 Path::InheritedQueue(client_id) => {
                     created(
@@ -126,14 +137,21 @@ impl Queues {
                         client_id,
                         effects,
                     );
-                    self.enqueue(slot, target, overflow, audience, effects);
+                    self.enqueue(slot, target, overflow, audience, effects)
                 }
-                Path::Direct(_) => effects.passed(target, self.messages.get(slot)),
-                Path::Stream(user) => self.capture(StreamId(target.session.0), user, slot, effects),
+                Path::Direct(_) => {
+                    effects.passed(target, self.messages.get(slot));
+                    Reception::Taken
+                }
+                Path::Stream(user) => {
+                    self.capture(StreamId(target.session.0), user, slot, effects);
+                    Reception::Taken
+                }
                 Path::Subscribers => return Err(Malformed),
-            }
+            };
+            reception = reception.max(of_target);
         }
-        Ok(())
+        Ok(reception)
     }
 
     /// Leaves out the queues that have a claim behind `epoch_max`.
@@ -151,7 +169,7 @@ impl Queues {
                 Some(queue) if queue.epoch() > epoch_max => {
                     effects.lost(queue, self.messages.get(slot), Loss::Overtaken);
                 }
-                _ => self.enqueue(slot, target, Overflow::Orphan, Audience::Few, effects),
+                _ => _ = self.enqueue(slot, target, Overflow::Orphan, Audience::Few, effects),
             }
         }
         Ok(())
@@ -164,23 +182,24 @@ impl Queues {
         overflow: Overflow,
         audience: Audience,
         effects: &mut dyn Effects,
-    ) {
+    ) -> Reception {
         if self.can_evict() {
             self.evict_for(slot, target, effects);
         }
         let options = target.options;
         let Some(handle) = self.sessions.find(&target.session) else {
             // The session has ended since the message was routed.
-            if !options.group.is_empty() {
-                let delivery = self.messages.delivery(slot, options);
-                self.orphan(delivery, effects);
+            if options.group.is_empty() {
+                return Reception::Nobody;
             }
-            return;
+            let delivery = self.messages.delivery(slot, options);
+            self.orphan(delivery, effects);
+            return Reception::Taken;
         };
         if self.spill_limits().is_some() {
-            self.admit_delivery(handle, (slot, target), (overflow, audience), effects);
+            self.admit_delivery(handle, (slot, target), (overflow, audience), effects)
         } else {
-            self.admit_by_own_spills(handle, (slot, target), (overflow, audience), effects);
+            self.admit_by_own_spills(handle, (slot, target), (overflow, audience), effects)
         }
     }
 

@@ -71,6 +71,7 @@ mod withheld;
 
 use std::collections::BTreeMap;
 
+pub use self::apply::Applied;
 pub use self::backup::SpilledParts;
 pub use self::batches::{BatchId, Batches};
 use self::broadcasts::Broadcasts;

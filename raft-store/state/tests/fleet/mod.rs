@@ -48,8 +48,8 @@ impl Fleet {
     pub fn record(&mut self, record: &Record<'_>) {
         let mut records = Records::default();
         records.push(record);
-        let stale = self.queues.apply(records.as_bytes(), &mut ());
-        assert!(stale.expect("records").is_empty());
+        let applied = self.queues.apply(records.as_bytes(), &mut ());
+        assert!(applied.expect("records").stale.is_empty());
     }
 
     /// The device connects, subscribes to a filter of its own and to a common one, and leaves. Each visit is on

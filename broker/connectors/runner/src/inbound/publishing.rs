@@ -75,11 +75,16 @@ fn sort_out<'p>(
     let (mut again, mut topics) = (Vec::new(), HashSet::new());
     for ((key, publication), outcome) in outcomes {
         match outcome {
-            PublishOutcome::Kept if !topics.contains(publication.topic) => {}
+            // One abandoned session must not stop the connector.
+            PublishOutcome::Kept | PublishOutcome::Dropped
+                if !topics.contains(publication.topic) => {}
             PublishOutcome::NotRetained(why) if !why.is_temporary() => {
                 refused.push((key, format!("the message cannot be retained: {why}")));
             }
-            PublishOutcome::Kept | PublishOutcome::NotRetained(_) | PublishOutcome::Failed => {
+            PublishOutcome::Kept
+            | PublishOutcome::Dropped
+            | PublishOutcome::NotRetained(_)
+            | PublishOutcome::Failed => {
                 topics.insert(publication.topic);
                 again.push((key, publication));
             }

@@ -175,7 +175,7 @@ impl Cluster {
     }
 
     pub fn apply(&mut self, records: &Records) {
-        let stale = self.queues.apply(records.as_bytes(), &mut ());
-        assert!(stale.expect("records").is_empty());
+        let applied = self.queues.apply(records.as_bytes(), &mut ());
+        assert!(applied.expect("records").stale.is_empty());
     }
 }

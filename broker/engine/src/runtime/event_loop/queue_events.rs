@@ -16,36 +16,40 @@ use crate::{
 };
 use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::codec::ReasonCode;
-use raftmq_store::queues::Claim;
+use raftmq_store::queues::{Applied, Claim};
 use raftmq_telemetry::counters::LossReason;
 
 /// The task that waits for the shard's proposals. It never returns.
 pub(super) async fn await_outcomes(shard: ShardRef) {
     loop {
         let outcome = std::future::poll_fn(|cx| shard.lock().record_sender.poll_outcome(cx)).await;
-        if !outcome.as_ref().is_ok_and(Vec::is_empty) {
+        if !outcome.as_ref().is_ok_and(|it| it.stale.is_empty()) {
             // The table's event goes first if it is in the mailbox, because it has the exact reason for the client.
             scheduler::yield_now().await;
         }
         let mut shard = Shard::enter(&shard);
         match outcome {
-            Ok(stale) => shard.proposal_applied(&stale),
+            Ok(applied) => shard.proposal_applied(&applied),
             Err(_) => shard.proposals_lost(),
         }
     }
 }
 
 impl Shard {
-    fn proposal_applied(&mut self, stale: &[Claim]) {
-        if !stale.is_empty() {
-            self.close_stale(stale);
+    fn proposal_applied(&mut self, applied: &Applied) {
+        if !applied.stale.is_empty() {
+            self.close_stale(&applied.stale);
         }
         self.records.advance();
         let mut claimed = Vec::new();
         let mut publishing = self.publishing();
         while let Some(wait) = publishing.deliverer.records.pop_due() {
             match wait {
-                Wait::Ack(ack) => publishing.resolve_condition(ack, Condition::Met),
+                Wait::Ack(ack, end) if applied.dropped.binary_search(&end).is_ok() => {
+                    publishing.record_dropped(ack);
+                }
+                Wait::Ack(ack, _) => publishing.record_taken(ack),
+                Wait::Released(ack) => publishing.resolve_condition(ack, Condition::Met),
                 Wait::Serve(key) => publishing.deliverer.queue_changed(key),
                 Wait::Claimed(key) => claimed.push(key),
                 Wait::Task(task) => _ = task.send(()),

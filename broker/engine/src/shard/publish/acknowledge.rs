@@ -9,16 +9,22 @@
 //! | is a broadcast | all queues have it | `broadcast` | its task |
 //! | is retained or delayed | the table has it | `retain`, `delay` | [`Publishing::table_decided`] |
 //!
+//! If full queues have dropped the message and nobody else has got it, a client with MQTT 5 gets 0x97 (Quota exceeded).
+//! MQTT 3 can refuse only by a disconnect, by which one abandoned session would cut off all topics of a publisher.
+//!
 //! It never waits for a subscriber, or for another shard of this node. The session keeps a client's acknowledgements in
 //! the order of its messages, so one that waits also holds back the later ones.
 
 use super::{
     Publishing,
-    pending_acks::{Condition, OpenAck, PendingAcks, PublishOutcome, ReplyTo, ReservedReply},
+    pending_acks::{
+        Condition, OpenAck, PendingAcks, PublishOutcome, Reception, ReplyTo, ReservedReply,
+    },
 };
 use crate::{
     node::{clock::CoarseClock, ids::AckId, metrics::counters::ShardCounters},
     session::{
+        connection::Connection,
         entries::{SessionKey, Sessions},
         output::Output,
         records::Wait,
@@ -28,7 +34,7 @@ use raftmq_mqtt::{
     codec::{QoS, ReasonCode, Version},
     session::AckTicket,
 };
-use raftmq_store::Timing;
+use raftmq_store::{Timing, queues::Record};
 use raftmq_telemetry::{counters::Metric, latency::BOUNDS_US};
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -107,6 +113,7 @@ impl Acknowledger<'_> {
         match due.reply_to {
             ReservedReply::Admin(answer) => {
                 let _ = answer.send(match due.outcome {
+                    Condition::Met if due.reception == Reception::Full => PublishOutcome::Dropped,
                     Condition::Met => PublishOutcome::Kept,
                     Condition::Refused | Condition::Unknown => PublishOutcome::Failed,
                 });
@@ -123,7 +130,7 @@ impl Acknowledger<'_> {
                         .lock()
                         .record_us(took_us);
                 }
-                self.complete(key, ticket, due.outcome, due.reason)
+                self.complete((key, ticket), due.outcome, due.reception, due.reason)
             }
         }
     }
@@ -131,9 +138,9 @@ impl Acknowledger<'_> {
     #[inline(always)]
     fn complete(
         &mut self,
-        key: SessionKey,
-        ticket: AckTicket,
+        (key, ticket): (SessionKey, AckTicket),
         outcome: Condition,
+        reception: Reception,
         mut reason: ReasonCode,
     ) -> Option<MustResend> {
         let entry = self.sessions.get_mut(key)?;
@@ -145,13 +152,13 @@ impl Acknowledger<'_> {
         if outcome != Condition::Met {
             self.counters.add(Metric::ClientPublishError, 1);
             // Before MQTT 5 an acknowledgement cannot report a failure. The client is disconnected instead, so that it
-            // reconnects and resends: 3.1.1 [MQTT-4.8.0-2]. Internal bridges are treated alike, because they would
-            // discard a refused message.
-            let takes_refusals =
-                connection.version == Version::V5 && !connection.listener.is_internal;
-            if outcome == Condition::Unknown || !takes_refusals {
+            // reconnects and resends: 3.1.1 [MQTT-4.8.0-2].
+            if outcome == Condition::Unknown || !takes_refusals(connection) {
                 return Some(MustResend(key, outcome));
             }
+            reason = NOT_STORED;
+        } else if reception == Reception::Full && takes_refusals(connection) {
+            self.counters.add(Metric::ClientPublishError, 1);
             reason = NOT_STORED;
         }
         connection.answered_at_ms = self.clock.wrapping_ms() as u16;
@@ -159,6 +166,11 @@ impl Acknowledger<'_> {
         self.output.mark_dirty(self.sessions, key);
         None
     }
+}
+
+/// Internal bridges count as MQTT 3, because they would discard a refused message.
+fn takes_refusals(connection: &Connection) -> bool {
+    connection.version == Version::V5 && !connection.listener.is_internal
 }
 
 const NOT_STORED: ReasonCode = ReasonCode::QuotaExceeded;
@@ -223,7 +235,34 @@ impl Publishing<'_> {
     /// Adds the condition that the record that was just staged is applied.
     pub(crate) fn defer_to_queues(&mut self, ack: AckId) {
         self.pending_acks.add_record(ack, self.clock.wrapping_us());
-        self.deliverer.records.wait(Wait::Ack(ack));
+        self.deliverer.records.wait_for_message(ack);
+    }
+
+    /// Resolves the condition of a record that is applied.
+    #[inline]
+    pub(crate) fn record_taken(&mut self, ack: AckId) {
+        self.pending_acks.note_reception(ack, Reception::Taken);
+        self.resolve_condition(ack, Condition::Met);
+    }
+
+    /// The same for a record whose message only full queues have had. A refusal frees a QoS 2 packet identifier
+    /// [MQTT-4.3.3-9], so it waits until the queues have released that. They would take the next message for a repeat.
+    #[cold]
+    pub(crate) fn record_dropped(&mut self, ack: AckId) {
+        self.pending_acks.note_reception(ack, Reception::Full);
+        if let Some((key, ticket, packet_id)) = self.pending_acks.unwanted_id(ack)
+            && let Some(entry) = self.deliverer.sessions.get(key)
+            && entry.session.inbound.awaits(ticket)
+            && entry.connection.as_deref().is_some_and(takes_refusals)
+            && let Some(cursor) = &entry.cursor
+        {
+            let claim = cursor.claim;
+            let records = &mut *self.deliverer.records;
+            records.push(&Record::Released { claim, packet_id });
+            records.wait(Wait::Released(ack));
+            return self.deliverer.output.wake();
+        }
+        self.resolve_condition(ack, Condition::Met);
     }
 
     /// Refuses a publish that cannot be stored, keeping the order of acknowledgements.

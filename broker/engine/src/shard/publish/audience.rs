@@ -70,6 +70,8 @@ pub(crate) struct Queued {
     pub has_queues: bool,
     /// The subscribers with a queue that may not read the topic.
     pub withheld: u32,
+    /// Whether there is a subscriber without a queue.
+    pub has_others: bool,
     /// The lanes of all other subscribers.
     pub lanes: Lanes,
     _charge: Charge,
@@ -154,6 +156,7 @@ impl Audience {
             subscribers: Vec::new(),
             is_awaited: false,
             has_queues: false,
+            has_others: false,
             withheld: 0,
             lanes: Lanes::default(),
             _charge: charge.another(0),
@@ -275,6 +278,7 @@ impl Audience {
             };
             Queued {
                 has_queues,
+                has_others: !others.is_empty() || absent > 0,
                 withheld: (found - subscribers.len()) as u32,
                 is_awaited: subscribers.iter().any(|one| !one.recipient.in_memory),
                 _charge: self.charge_for::<Queued>(&subscribers, lanes.bytes()),

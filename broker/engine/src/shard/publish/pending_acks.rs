@@ -25,6 +25,8 @@ use tokio::sync::oneshot;
 pub enum PublishOutcome {
     /// The message was routed. With QoS 1 and 2, all destinations have stored it.
     Kept,
+    /// The message was routed, but only to full queues, which have dropped it.
+    Dropped,
     /// A destination could not store the message now.
     Failed,
     /// The message has RETAIN set but may not be retained, so it was not published.
@@ -86,6 +88,17 @@ impl Condition {
     }
 }
 
+/// Whether anybody has got a message. The greatest over its records and its other receivers counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reception {
+    /// No record has told yet. A message without subscribers stays so, and succeeds.
+    Unknown,
+    /// Full queues have dropped it.
+    Full,
+    /// A subscriber, a stream or the retained messages have it, or may have it.
+    Taken,
+}
+
 /// The first condition of a pending acknowledgement. It holds the acknowledgement back while routing adds the others.
 #[must_use = "the publisher gets no answer unless this condition is resolved"]
 pub(crate) struct OpenAck(AckId);
@@ -108,6 +121,9 @@ pub(super) struct PendingAck {
     /// The reason code to send if all conditions are met.
     pub reason: ReasonCode,
     pub outcome: Condition,
+    pub reception: Reception,
+    /// The QoS 2 packet identifier that the record of the message holds; 0: none.
+    pub held_id: u16,
     /// When the message arrived, by the shard's clock, if it has a record.
     pub durable_since_us: Option<u32>,
 }
@@ -154,6 +170,33 @@ impl PendingAcks {
         }
     }
 
+    #[inline]
+    pub fn note_reception(&mut self, ack: AckId, reception: Reception) {
+        if let Some(pending_ack) = self.acks.get_mut(ack.0) {
+            pending_ack.reception = pending_ack.reception.max(reception);
+        }
+    }
+
+    /// Notes the QoS 2 packet identifier that the message's only record holds.
+    #[inline]
+    pub fn note_held_id(&mut self, ack: AckId, packet_id: u16) {
+        if let Some(pending_ack) = self.acks.get_mut(ack.0) {
+            pending_ack.held_id = packet_id;
+        }
+    }
+
+    /// The client whose QoS 2 message nobody has got, with the packet identifier that the queues hold for it.
+    pub(super) fn unwanted_id(&self, ack: AckId) -> Option<(SessionKey, AckTicket, u16)> {
+        let pending_ack = self.acks.get(ack.0)?;
+        let is_unwanted = pending_ack.reception == Reception::Full && pending_ack.held_id != 0;
+        match pending_ack.reply_to {
+            ReservedReply::Client { key, ticket } if is_unwanted => {
+                Some((key, ticket, pending_ack.held_id))
+            }
+            _ => None,
+        }
+    }
+
     /// Adds the condition that the link confirms message number `position`.
     pub fn add_link(&mut self, ack: AckId, link: usize, position: u64) {
         self.add_condition(ack);
@@ -175,6 +218,8 @@ impl PendingAcks {
             open_conditions: 1,
             reason: ReasonCode::Success,
             outcome: Condition::Met,
+            reception: Reception::Unknown,
+            held_id: 0,
             durable_since_us: None,
         };
         OpenAck(AckId(self.acks.insert(pending_ack)))

@@ -8,7 +8,7 @@
 use super::{
     Publishing,
     audience::Lanes,
-    pending_acks::{OpenAck, PublishOutcome, ReplyTo},
+    pending_acks::{OpenAck, PublishOutcome, Reception, ReplyTo},
     pledged_route::PledgedRoute,
     route::Route,
 };
@@ -141,7 +141,11 @@ impl Publishing<'_> {
         source: Source,
         ack: Option<AckId>,
     ) {
-        if member.is_queued() && publication.qos != QoS::AtMostOnce {
+        let is_queued = member.is_queued() && publication.qos != QoS::AtMostOnce;
+        if let Some(ack) = ack.filter(|_| !is_queued || member.recipient.in_memory) {
+            self.pending_acks.note_reception(ack, Reception::Taken);
+        }
+        if is_queued {
             let mut draft = self.deliverer.records.draft(publication);
             draft.add_member(group, member);
             draft.stage(source, self.clock.steady_ms());

@@ -1,6 +1,6 @@
 //! Whether a message enters a queue, and what gives way to it, until the first record of protocol version 19.
 
-use super::super::enqueue::{Audience, Overflow};
+use super::super::enqueue::{Audience, Overflow, Reception};
 use super::super::messages::Slot;
 use super::super::quota::weight_of;
 use super::super::room::STEPS_MAX;
@@ -42,7 +42,7 @@ impl Queues {
         (slot, target): (Slot, Target<'_>),
         (overflow, audience): (Overflow, Audience),
         effects: &mut dyn Effects,
-    ) {
+    ) -> Reception {
         let (options, message) = (target.options, self.messages.get(slot));
         let queue = self.sessions.at(handle);
         let spills = self.spills_next(queue, slot, audience);
@@ -67,8 +67,10 @@ impl Queues {
                 if let Some(queue) = self.queue(target.session) {
                     effects.lost(queue, self.messages.get(slot), loss);
                 }
+                return Reception::Full;
             }
         }
+        Reception::Taken
     }
 
     /// Applies the policy of a full queue. Returns whether the new message enters it.

@@ -3,7 +3,7 @@
 //! [`Queues::admit_delivery`] collects the facts, [`decide`] decides, and the rest of this file acts. The size of the
 //! memory decides only where a delivery waits. So with enough disk, a client gets the same messages for any memory.
 
-use super::super::enqueue::{Audience, Overflow};
+use super::super::enqueue::{Audience, Overflow, Reception};
 use super::super::messages::Slot;
 use super::super::quota::weight_of;
 use super::super::room::STEPS_MAX;
@@ -152,24 +152,28 @@ impl Queues {
         (slot, target): (Slot, Target<'_>),
         (overflow, audience): (Overflow, Audience),
         effects: &mut dyn Effects,
-    ) {
+    ) -> Reception {
         let queue = self.sessions.at(handle);
         if audience.is_restored() && queue.epoch() == 0 && self.uses_disk() {
-            return self.restore_to_tail(slot, target, effects);
+            self.restore_to_tail(slot, target, effects);
+            return Reception::Taken;
         }
         let message = self.messages.get(slot);
         let bytes = message.frame.len() as u64;
         if let Some(full) = self.limit_reached(queue, bytes, target.options.qos, message.at_ms) {
             if self.becomes_orphan(target, overflow) {
                 let delivery = self.messages.delivery(slot, target.options);
-                return self.orphan(delivery, effects);
+                self.orphan(delivery, effects);
+                return Reception::Taken;
             }
             if !self.apply_policy(target, full, weight_of(bytes), effects) {
                 let queue = self.sessions.at(handle);
-                return effects.lost(queue, self.messages.get(slot), full.loss());
+                effects.lost(queue, self.messages.get(slot), full.loss());
+                return Reception::Full;
             }
         }
         self.place(handle, slot, target, effects);
+        Reception::Taken
     }
 
     /// Adds a delivery to the queue at `handle`, whatever the limits say.

@@ -238,7 +238,7 @@ fn pinned_state() -> Queues {
 fn format_1_has_the_pinned_bytes() {
     assert_eq!(every_record().into_bytes(), bytes(RECORDS));
     let mut queues = Queues::default();
-    assert_eq!(queues.apply(&bytes(RECORDS), &mut ()), Ok(vec![]));
+    assert_eq!(queues.apply(&bytes(RECORDS), &mut ()), Ok(Applied::default()));
     assert_eq!(snapshot(&queues), rewritten(SNAPSHOT));
     assert_eq!(snapshot(&pinned_state()), rewritten(SNAPSHOT));
     assert_eq!(pinned_state().bytes(), queues.bytes());
@@ -251,7 +251,7 @@ fn format_3_has_the_pinned_bytes() {
     replica.fill(&[1; 7]);
     assert_eq!(
         replica.queues.apply(&bytes(LATER_RECORDS), &mut ()),
-        Ok(vec![])
+        Ok(Applied::default())
     );
     assert_eq!(replica.serials(), [7]);
     assert_eq!(snapshot(&replica.queues), rewritten(LATER_SNAPSHOT));

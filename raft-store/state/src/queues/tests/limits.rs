@@ -115,3 +115,33 @@ fn a_body_counts_once_until_its_last_delivery_ends() {
     replica.publish(Source::Unchecked, &[target(OTHER, 1)]);
     assert_eq!(replica.queues.bytes(), 0);
 }
+
+#[test]
+fn the_proposer_learns_of_a_message_that_only_full_queues_have_had() {
+    let full = target(FIRST, 1);
+    let direct = Target {
+        path: Path::Direct("d"),
+        ..target(claim(9, 9), 1)
+    };
+    let (roomy, ended) = (target(OTHER, 1), target(claim(9, 9), 1));
+    let cases: [(_, &[_], _); 6] = [
+        (DropPolicy::Newest, &[full], 1),
+        (DropPolicy::Newest, &[full, ended], 1),
+        (DropPolicy::Newest, &[ended], 0),
+        (DropPolicy::Newest, &[full, roomy], 0),
+        (DropPolicy::Newest, &[direct, full], 0),
+        (DropPolicy::Oldest, &[full], 0),
+    ];
+    for (policy, targets, expected) in cases {
+        for spill_limits in [None, Some(SpillLimits::default())] {
+            let mut replica = Replica::offline(limits(1, 2, policy));
+            if let Some(spill_limits) = spill_limits {
+                replica.apply(Record::Spill(SpillRecord::Limits(spill_limits)));
+            }
+            replica.connect(OTHER, ROOMY);
+            replica.fill(&[1]);
+            replica.publish(Source::Unchecked, targets);
+            assert_eq!(replica.seen.dropped, expected, "{policy:?}, {targets:?}");
+        }
+    }
+}

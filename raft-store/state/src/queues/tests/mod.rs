@@ -91,6 +91,8 @@ struct Seen {
     lost: Vec<(u32, Loss)>,
     passed: Vec<u32>,
     sendable: usize,
+    /// The messages that only full queues have had.
+    dropped: usize,
 }
 
 impl Effects for Seen {
@@ -136,7 +138,7 @@ impl Replica {
     fn apply(&mut self, record: Record<'_>) -> Vec<Claim> {
         let mut records = Records::default();
         records.push(&record);
-        let stale = self
+        let applied = self
             .queues
             .apply(records.as_bytes(), &mut self.seen)
             .unwrap();
@@ -145,7 +147,8 @@ impl Replica {
         if lengths.len() <= 100 && lengths.all(|length| length <= 1_000) {
             self.queues.validate().unwrap();
         }
-        stale
+        self.seen.dropped += applied.dropped.len();
+        applied.stale
     }
 
     /// Replaces the state by its snapshot.

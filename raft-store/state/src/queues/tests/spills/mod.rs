@@ -153,7 +153,7 @@ impl Node {
 
     fn apply_all(&mut self, records: &Records) -> Vec<Claim> {
         let applied = self.queues.apply(records.as_bytes(), &mut self.files);
-        applied.unwrap()
+        applied.unwrap().stale
     }
 
     fn queue(&self, session: u64) -> &Queue {
