@@ -120,7 +120,11 @@ impl<'a> Checker<'a> {
             self.order(reader, &deliveries, since_ms);
         }
         // Exception: a full queue drops messages.
-        if role.work == Work::ReadLossy || self.history.has_little_room {
+        if role.work == Work::ReadLossy {
+            return;
+        }
+        // Exception: memory and disk were both short. Beside a free disk, a lack of memory drops nothing.
+        if self.history.has_little_room && self.history.has_lacked_space {
             return;
         }
         // Exception: backlogs on disk give way to streams and logs.

@@ -286,7 +286,7 @@ pub struct History {
     pub jumped_at_ms: Option<u64>,
     /// Nodes may have refused messages.
     pub has_lacked_space: bool,
-    /// Any queue may have dropped messages.
+    /// The queues have little memory, so any of them may have refused messages.
     pub has_little_room: bool,
     /// A majority of the disks may have lacked so little space that the spills could free it.
     pub may_have_evicted_spills: bool,

@@ -39,6 +39,8 @@ pub struct Setup {
     pub nodes: usize,
     /// All queues together have space for a few large messages only.
     pub has_little_room: bool,
+    /// The policy of the queues that may lose messages.
+    pub small_queue_drop: &'static str,
     /// The cluster admits empty disks without a command.
     pub manages_members: bool,
     pub queues_qos_0: bool,
@@ -71,6 +73,7 @@ impl Setup {
         let mut setup = Setup {
             nodes: if dice.random_ratio(1, 4) { 5 } else { 3 },
             has_little_room: dice.random_ratio(1, 10),
+            small_queue_drop: "newest",
             manages_members: dice.random_ratio(1, 3),
             queues_qos_0: dice.random_ratio(1, 3),
             default_expiry_seconds: None,
@@ -122,6 +125,10 @@ impl Setup {
             (
                 "listener.small.max_queued_messages",
                 SMALL_QUEUE_MESSAGES.to_string(),
+            ),
+            (
+                "listener.small.queue_drop",
+                self.small_queue_drop.to_owned(),
             ),
             ("listener.strict.addr", "0.0.0.0:1885".to_owned()),
             (

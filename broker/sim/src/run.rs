@@ -102,6 +102,10 @@ pub fn run(seed: u64) -> Report {
         // and would never catch up if each message had its own.
         setup.spill_memory_bytes = Some([16 << 10, 64 << 10][seed as usize % 2]);
     }
+    // Five is prime to the period of the spills.
+    if seed % 5 < 2 {
+        setup.small_queue_drop = "oldest";
+    }
     // Seven is prime to the periods of all other features.
     if seed % 7 < 4 && !has_limping {
         // A follower often finishes its flush before the leader does.
