@@ -460,7 +460,11 @@ mod tests {
         [awaited, lazy, awaited].into_iter().for_each(propose);
         let (batch, mut over) = proposals.next_batch().expect("a batch");
         propose(awaited);
-        proposals.applied(super::super::state::id_of(&batch), 1, vec![Applied::default(); 3]);
+        proposals.applied(
+            super::super::state::id_of(&batch),
+            1,
+            vec![Applied::default(); 3],
+        );
         let answered = over.try_recv().expect("an answer");
         assert_eq!((answered.records, answered.proposed), (2, 3));
         let mut gathered = std::pin::pin!(proposals.wait_for_records(5));

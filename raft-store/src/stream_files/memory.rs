@@ -3,6 +3,8 @@
 //! A message passes three stages: the open chunk of its stream, the backlog of the writer, and the written chunks.
 //! Readers find it in all three. So a message that is not in memory is in its file, unless that is damaged.
 
+mod offsets;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 
@@ -242,37 +244,6 @@ impl Memory {
 
     pub(super) fn segment(&self, key: SegmentKey) -> Option<&Segment> {
         self.streams.get(&key.stream)?.segment(key.first)
-    }
-
-    /// Where the entries from this offset of a segment on are. From memory they come up to `bytes`, and at least one.
-    pub(super) fn find_offset(
-        &self,
-        key: SegmentKey,
-        offset: u64,
-        bytes: u64,
-    ) -> Result<Place, StreamReadError> {
-        let stream = self.streams.get(&key.stream);
-        let found = stream.and_then(|it| Some((it, it.segment(key.first)?)));
-        let (stream, segment) = found.ok_or(StreamReadError::Ended)?;
-        let limits = ReadLimits {
-            messages: usize::MAX,
-            bytes: bytes as usize,
-        };
-        let sealed = stream.tail.partition_point(|it| it.end.offset <= offset);
-        let sealed = stream.tail.get(sealed);
-        if let Some((chunk, wanted)) = sealed.and_then(|it| Some((it, it.entry_at(offset)?))) {
-            return Ok(Place::Memory(chunk.slice(wanted, limits)));
-        }
-        let open = stream.open.as_ref();
-        if let Some((chunk, wanted)) = open.and_then(|it| Some((it, it.entry_at(offset)?))) {
-            return Ok(Place::Memory(chunk.copy(wanted, limits)));
-        }
-        let in_memory = sealed.map(|it| it.start).or(open.map(|it| it.start));
-        Ok(Place::File {
-            key,
-            bytes: in_memory.map_or(segment.bytes, |start| start.offset),
-            end: in_memory.map_or(segment.end(), |start| start.sequence),
-        })
     }
 
     /// Whether the segment is gone for good. One that is still to come is not.

@@ -31,10 +31,12 @@ const LOADS_PER_THREAD_MIN: usize = 4;
 const PAUSE: Duration = Duration::from_millis(200);
 /// After a pass that has found no work, the pause for each queue: about five times its visit.
 const PAUSE_PER_VISIT: Duration = Duration::from_micros(1);
-/// While heads that cannot be written fill the memory, so many empty heads at a time still get one delivery. Otherwise
+/// While heads that cannot be written fill the memory, so many empty heads at a time still get a small load. Otherwise
 /// stalled clients would stop all others.
 const SCARCE_LOADS_MAX: usize = 16;
-/// A client that has not taken that delivery after this time leaves its turn to another.
+/// Such a load has this part of the memory, and at least one delivery.
+const SCARCE_PARTS: u64 = 256;
+/// A client that has not taken that load after this time leaves its turn to another.
 const SCARCE_TURN_MS: u64 = 10_000;
 
 static UNREADABLE: LogLimit = LogLimit::new(1);
@@ -81,6 +83,7 @@ impl Planner {
         });
         let is_scarce = queues.memory_for_loads() == 0;
         let mut left_bytes = queues.memory_for_loads().min(ROUND_BYTES);
+        let scarce_bytes = queues.spill_limits().unwrap_or_default().memory_bytes / SCARCE_PARTS;
         let mut all = Vec::new();
         let readers = queues.spill_readers(self.last.take().unwrap_or_default());
         for (visited, (session, queue)) in readers.enumerate() {
@@ -99,7 +102,12 @@ impl Planner {
                         }
                         self.scarce.push((session, now_ms + SCARCE_TURN_MS));
                     }
-                    *bytes = (*bytes).min(left_bytes).max(1);
+                    let most_bytes = if is_scarce {
+                        scarce_bytes.min(ROUND_BYTES / SCARCE_LOADS_MAX as u64)
+                    } else {
+                        left_bytes
+                    };
+                    *bytes = (*bytes).min(most_bytes).max(1);
                     left_bytes = left_bytes.saturating_sub((*bytes).min(queues.bytes_of(queue)));
                     self.has_jobs |= queues.has_spilled_jobs(queue);
                 }

@@ -8,7 +8,8 @@ use super::super::messages::Slot;
 use super::super::quota::weight_of;
 use super::super::room::STEPS_MAX;
 use super::super::{DropPolicy, Effects, Loss, OwnSpill, Queue, Queues, SessionId, Target};
-use super::parts::{Class, Spill};
+use super::parts::Spill;
+use super::tally::Class;
 use crate::collections::Handle;
 
 /// The most deliveries that give way to one message.

@@ -18,7 +18,8 @@ use bytes::Bytes;
 use super::super::fields::{Fields, Malformed, put_u16, put_u32, put_u64};
 use super::super::streams::Entry;
 use super::super::{Options, SessionId, Stage};
-use super::parts::{Extent, SpillId};
+use super::extent::Extent;
+use super::parts::SpillId;
 
 /// Stands in a list for a delivery that thinning has removed.
 const GONE: u8 = 0xFF;

@@ -12,7 +12,7 @@ use super::super::messages::{Messages, Slot};
 use super::super::streams::{Entry, Segment, StreamId};
 use super::super::{Effects, Message, Queues, SegmentList};
 use super::entries::Kind;
-use super::parts::Address;
+use super::extent::Address;
 
 /// The memory that a file takes in the state, in the store, and in the notes of the leader's sweep.
 const FILE_MEMORY_BYTES: u64 = 1 << 10;

@@ -5,8 +5,10 @@ use std::ops::Bound;
 use super::super::fields::{Fields, Malformed};
 use super::super::messages::Slot;
 use super::super::{Delivery, Effects, Loss, Queue, Queues, SessionId};
-use super::parts::{Section, Spill, SpillId, Tally};
+use super::extent::Section;
+use super::parts::{Spill, SpillId};
 use super::record::RecordedLoad;
+use super::tally::Tally;
 use super::{Portion, SpillReader, SpillRecord};
 
 /// The head of a connected client is filled up to this size. At 100 MB a second, that lasts for several commits.
@@ -34,8 +36,10 @@ impl Queues {
     }
 
     /// The memory that loads may fill now. The write-out keeps the tails below half, so a quarter is left to heads.
+    /// Withheld deliveries give way, so they hold up no load.
     pub fn memory_for_loads(&self) -> u64 {
-        (self.memory_for_messages() / 4 * 3).saturating_sub(self.message_bytes())
+        let withheld_bytes = self.bytes() - self.live_bytes();
+        (self.memory_for_messages() / 4 * 3 + withheld_bytes).saturating_sub(self.message_bytes())
     }
 
     /// The next load of a queue of this state. `None`: it needs none.

@@ -9,7 +9,7 @@
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | `parts` | [`Spill`]: the extents and the tail of one queue, and their counts |
+//! | `parts`, `extent`, `tally` | [`Spill`]: the extents and the tail of one queue, and their counts |
 //! | `admission` | whether a new delivery enters the head or the tail, and which one gives way to it |
 //! | `write_out`, `candidates` | moving deliveries into the open file; the order of the queues |
 //! | `files`, `entries` | the files that exist; their content |
@@ -21,6 +21,7 @@
 mod admission;
 mod candidates;
 mod entries;
+mod extent;
 mod files;
 mod loading;
 mod parts;
@@ -28,6 +29,7 @@ mod reading;
 mod record;
 mod snapshot;
 mod survey;
+mod tally;
 mod thinning;
 mod write_out;
 

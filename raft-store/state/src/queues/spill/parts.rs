@@ -10,10 +10,10 @@ mod snapshot;
 
 use std::ops::Range;
 
-use super::super::fields::{Fields, Malformed, put_u32, put_u64};
 use super::super::messages::Messages;
-use super::super::quota::weight_of;
-use super::super::{Delivery, Options, SessionId};
+use super::super::{Delivery, SessionId};
+use super::extent::{Address, Extent, Section};
+use super::tally::{Class, Tally};
 use crate::collections::Chunked;
 
 /// The memory of a spill without extents and deliveries, with its entries in the indexes.
@@ -33,150 +33,6 @@ const TRIMMED_BYTES: u64 = 64 << 10;
 /// Identifies a spill. The next spill of the same session has another id, so no outdated record or entry fits it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SpillId(pub(super) u64);
-
-/// A full queue gives up the oldest delivery of one class.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Class {
-    AtMostOnce = 0,
-    /// QoS 1 and 2.
-    Acknowledged = 1,
-}
-
-impl Class {
-    pub const ALL: [Class; 2] = [Class::AtMostOnce, Class::Acknowledged];
-
-    pub fn of(qos: u8) -> Class {
-        if qos == 0 {
-            Class::AtMostOnce
-        } else {
-            Class::Acknowledged
-        }
-    }
-}
-
-/// The sums over some deliveries.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Tally {
-    /// By [`Class`].
-    pub counts: [u64; 2],
-    pub jobs: u64,
-    pub bytes: u64,
-}
-
-impl Tally {
-    /// That of one delivery.
-    pub fn of(options: Options<'_>, frame_bytes: usize) -> Tally {
-        Tally {
-            counts: [u64::from(options.qos == 0), u64::from(options.qos > 0)],
-            jobs: u64::from(!options.group.is_empty()),
-            bytes: weight_of(frame_bytes as u64),
-        }
-    }
-
-    pub fn of_delivery(delivery: &Delivery, messages: &Messages) -> Tally {
-        Tally::of(delivery.options(), messages.get(delivery.slot).frame.len())
-    }
-
-    pub fn count(self) -> u64 {
-        self.counts[0] + self.counts[1]
-    }
-
-    pub fn add(&mut self, other: Tally) {
-        self.combine(other, u64::saturating_add);
-    }
-
-    pub fn subtract(&mut self, other: Tally) {
-        self.combine(other, u64::saturating_sub);
-    }
-
-    fn combine(&mut self, other: Tally, by: fn(u64, u64) -> u64) {
-        self.counts = [0, 1].map(|class| by(self.counts[class], other.counts[class]));
-        self.jobs = by(self.jobs, other.jobs);
-        self.bytes = by(self.bytes, other.bytes);
-    }
-
-    pub fn append_to(self, out: &mut Vec<u8>) {
-        for number in [self.counts[0], self.counts[1], self.jobs, self.bytes] {
-            put_u64(out, number);
-        }
-    }
-
-    pub fn read(from: &mut Fields<'_>) -> Result<Tally, Malformed> {
-        Ok(Tally {
-            counts: [from.counter()?, from.counter()?],
-            jobs: from.counter()?,
-            bytes: from.counter()?,
-        })
-    }
-}
-
-/// The place of a list or directory in the files. It stays valid when its file is thinned.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Address {
-    pub file: u32,
-    pub offset: u32,
-}
-
-/// The two runs of extents.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Section {
-    /// An earlier connection was sent these deliveries. They keep packet identifier and stage, and never expire here.
-    Begun = 0,
-    Waiting = 1,
-}
-
-/// Consecutive places of a spill. Its entry may begin with earlier places, which have left the spill.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Extent {
-    pub at: Address,
-    pub first: u64,
-    pub count: u32,
-    /// 0: the entry is a list of deliveries. Otherwise it is a directory of extents one level below.
-    pub level: u8,
-    pub section: Section,
-}
-
-impl Extent {
-    pub fn places(self) -> Range<u64> {
-        self.first..self.first + u64::from(self.count)
-    }
-
-    /// The part from `place` on. `None`: it is empty.
-    pub fn starting_at(self, place: u64) -> Option<Extent> {
-        let first = place.max(self.first);
-        let count = self.places().end.saturating_sub(first) as u32;
-        (count > 0).then_some(Extent {
-            first,
-            count,
-            ..self
-        })
-    }
-
-    pub fn append_to(self, out: &mut Vec<u8>) {
-        put_u32(out, self.at.file);
-        put_u32(out, self.at.offset);
-        put_u64(out, self.first);
-        put_u32(out, self.count);
-        out.extend([self.level, self.section as u8]);
-    }
-
-    pub fn read(from: &mut Fields<'_>) -> Result<Extent, Malformed> {
-        Ok(Extent {
-            at: Address {
-                file: from.u32()?,
-                offset: from.u32()?,
-            },
-            first: from.counter()?,
-            count: from.u32()?,
-            level: from.u8()?,
-            section: match from.u8()? {
-                0 => Section::Begun,
-                1 => Section::Waiting,
-                _ => return Err(Malformed),
-            },
-        })
-    }
-}
 
 /// The deliveries of one queue that are behind its head. A queue has no empty spill.
 #[derive(Clone, Debug)]

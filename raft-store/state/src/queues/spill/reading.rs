@@ -6,8 +6,10 @@ use super::super::fields::{Fields, Malformed};
 use super::super::streams::StreamId;
 use super::super::{ImportedDelivery, Queues, SessionId, Stage};
 use super::entries::{Directory, FileEntry, Item, Kind, List, Table};
+use super::extent::{Extent, Section};
 use super::files::{FileIds, first_id_of};
-use super::parts::{Class, Extent, Section, Spill, SpillId, Tally};
+use super::parts::{Spill, SpillId};
+use super::tally::{Class, Tally};
 
 /// One load passes at most so many places, and reads at most this much of expired messages.
 const PASSED_PLACES_MAX: u64 = 65_536;

@@ -6,7 +6,8 @@ use super::super::SessionId;
 use super::super::fields::{Fields, Malformed, put_bytes, put_u32, put_u64};
 use super::super::streams::StreamId;
 use super::entries::Item;
-use super::parts::{SpillId, Tally};
+use super::parts::SpillId;
+use super::tally::Tally;
 use super::{Ceiling, Load, SpillFile, SpillLimits};
 
 /// One change of the spills. Each counts once, so two leaders do no harm.

@@ -9,7 +9,8 @@ use std::ops::Range;
 use super::super::fields::{Malformed, put_bytes, put_u64};
 use super::super::{Queues, SessionId, Stage};
 use super::entries::{Directory, FileEntry, Item, Kind, List, Owner, Table};
-use super::parts::{SpillId, Tally};
+use super::parts::SpillId;
+use super::tally::Tally;
 use super::{ReadEntry, SpillFile, SpillRecord};
 
 /// So many witnesses stand for the live part of a file.

@@ -4,7 +4,8 @@ use super::super::fields::{Fields, Malformed, put_u32};
 use super::super::streams::StreamId;
 use super::super::{Effects, Frame, Loss, Message, Queues};
 use super::entries::{Kind, Owner};
-use super::parts::{Section, Tally};
+use super::extent::Section;
+use super::tally::Tally;
 
 impl Tally {
     /// A short encoding for the tally of one delivery.

@@ -9,7 +9,9 @@ use super::super::{
 };
 use super::candidates::Key;
 use super::entries::{Directory, Item, Kind, List, Owner};
-use super::parts::{Address, EXTENT_BYTES, Extent, SPILL_BYTES, Section, Spill, SpillId, Tally};
+use super::extent::{Address, Extent, Section};
+use super::parts::{EXTENT_BYTES, SPILL_BYTES, Spill, SpillId};
+use super::tally::Tally;
 
 /// A piece has at most this part of a file, and so many deliveries. The next queue on its topic then finds the bodies in
 /// the same file.

@@ -238,7 +238,10 @@ fn pinned_state() -> Queues {
 fn format_1_has_the_pinned_bytes() {
     assert_eq!(every_record().into_bytes(), bytes(RECORDS));
     let mut queues = Queues::default();
-    assert_eq!(queues.apply(&bytes(RECORDS), &mut ()), Ok(Applied::default()));
+    assert_eq!(
+        queues.apply(&bytes(RECORDS), &mut ()),
+        Ok(Applied::default())
+    );
     assert_eq!(snapshot(&queues), rewritten(SNAPSHOT));
     assert_eq!(snapshot(&pinned_state()), rewritten(SNAPSHOT));
     assert_eq!(pinned_state().bytes(), queues.bytes());

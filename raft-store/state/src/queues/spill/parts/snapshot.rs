@@ -4,7 +4,9 @@ use super::super::super::fields::{Fields, Malformed, put_u32, put_u64};
 use super::super::super::messages::Messages;
 use super::super::super::validate::{Broken, require};
 use super::super::super::{Delivery, SessionId, Stage};
-use super::{Extent, Section, Spill, SpillId, Tally};
+use super::super::extent::{Extent, Section};
+use super::super::tally::Tally;
+use super::{Spill, SpillId};
 use crate::collections::Chunked;
 
 impl Spill {
