@@ -49,7 +49,7 @@ impl Queue {
             sessions_with_messages: u64::from(all > 0),
             in_flight: in_flight as u64,
             waiting: (all - in_flight) as u64,
-            unreleased: self.held.unreleased.len() as u64,
+            unreleased: self.unreleased().len() as u64,
         }
     }
 
@@ -130,7 +130,7 @@ impl Sums {
         if let Some(quota) = &queue.quota {
             self.users.add(quota, queue.bytes_with_spill());
         }
-        if queue.is_spilled {
+        if queue.spill().is_some() {
             self.spills.add(queue);
         }
     }
@@ -143,7 +143,7 @@ impl Sums {
         if let Some(quota) = &queue.quota {
             self.users.subtract(quota, queue.bytes_with_spill());
         }
-        if queue.is_spilled {
+        if queue.spill().is_some() {
             self.spills.subtract(queue);
         }
     }

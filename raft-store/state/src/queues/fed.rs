@@ -73,9 +73,7 @@ impl Fed {
 impl Queue {
     /// The deliveries that come from streams.
     pub fn fed(&self) -> Fed {
-        self.held
-            .fed
-            .as_ref()
+        self.fed_part()
             .map_or_else(Fed::default, |part| part.counts)
     }
 }

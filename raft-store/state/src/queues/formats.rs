@@ -23,7 +23,7 @@ impl Queues {
     pub(super) fn format(&self) -> u16 {
         let needs_latest = |(_, queue): (_, &Queue)| {
             queue.limits().growth == Growth::CoversWindow
-                || queue.held.unreleased.values().any(Option::is_some)
+                || queue.fingerprints().any(|(_, it)| it.is_some())
         };
         if self.spill_limits().is_some() {
             QUEUES_FORMAT

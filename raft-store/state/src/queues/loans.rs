@@ -184,7 +184,7 @@ impl Queues {
             return;
         };
         let mut places = Vec::new();
-        for loan in queue.held.fed.iter().flat_map(|part| &part.loans.0) {
+        for loan in queue.fed_part().into_iter().flat_map(|part| &part.loans.0) {
             if loan.filter.is_empty() {
                 loan.recall_jobs(queue, &mut places);
                 continue;

@@ -24,7 +24,7 @@
 //! | `recent` | the bounded map of publishers |
 //! | `packet_ids`, `unreleased` | packet identifiers, equal on all nodes; the memory of those of publishers |
 //! | `messages`, `frame` | message bodies, stored once for all their deliveries |
-//! | `session_map`, `held` | the compact storage of the queues, which a snapshot shares with the live state |
+//! | `session_map` | the compact storage of the queues, which a snapshot shares with the live state |
 //! | `counts`, `validate` | message counts for operators; the check of all sums |
 //! | `snapshot`, `formats`, `backup` | the state as bytes; one queue in a backup |
 
@@ -42,7 +42,6 @@ mod fields;
 mod files;
 mod formats;
 mod frame;
-mod held;
 mod largest;
 mod limits;
 mod loans;

@@ -1,15 +1,20 @@
 //! The replicated state of one persistent session.
 //!
+//! A [`Queue`] owns the session's whole backlog: its head, its withheld deliveries and its spill. Only this module and
+//! its children change those, so their sums cannot go stale.
+//!
 //! One invariant protects QoS 2. A message that the client may have seen stays until it is complete, or the client would
 //! take a later message with the same packet identifier for a duplicate. The serving node sends in order, and at most
 //! `window` QoS 2 messages whose PUBREC is not recorded. So the state knows which messages these can be.
 
+mod held;
 mod victims;
+mod withheld;
 
 use std::sync::Arc;
 
+use self::held::Held;
 use super::fed::FedPart;
-use super::held::Held;
 use super::messages::Messages;
 use super::packet_ids::IdCounter;
 use super::quota::StoredQuota;
@@ -51,8 +56,8 @@ pub struct Queue {
     /// The key of its [`OwnSpill`](super::OwnSpill); 0: none.
     pub(super) own_spill: u8,
     /// Whether `held` has a spill. It spares the usual message a look into that.
-    pub(super) is_spilled: bool,
-    pub(super) held: Held,
+    is_spilled: bool,
+    held: Held,
     pub(super) last_number: u64,
     pub(super) ids: IdCounter,
 }

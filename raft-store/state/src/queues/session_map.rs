@@ -250,7 +250,7 @@ mod tests {
 
     fn set(map: &mut SessionMap, session: SessionId, bytes: u64) {
         let queue = map.get_or_insert_with(session, || Queue::unclaimed("a"));
-        queue.held.change().bytes = bytes;
+        queue.pretend_bytes(bytes);
     }
 
     #[test]

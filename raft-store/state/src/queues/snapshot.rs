@@ -132,7 +132,7 @@ impl Queues {
             if queue.quota().is_some() {
                 writer.item(QUOTA, |out| Quota::append(queue.quota(), out))?;
             }
-            if let Some(fed) = &queue.held.fed {
+            if let Some(fed) = queue.fed_part() {
                 writer.item(LAST_FED, |out| put_u64(out, fed.counts.last_number))?;
                 if !fed.loans.is_empty() {
                     writer.item(LOANS, |out| fed.loans.append_to(out))?;

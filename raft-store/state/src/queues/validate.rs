@@ -60,10 +60,9 @@ impl Queues {
         let weights = queue.after(0).chain(withheld);
         let bytes: u64 = weights.map(|it| self.messages.weight(it)).sum();
         require(queue.bytes() == bytes, "the bytes of a head")?;
-        let qos_0_count = queue.after(0).filter(|it| it.qos == 0).count();
         require(
-            queue.held.qos_0_count == qos_0_count,
-            "the QoS 0 count of a head",
+            queue.has_true_shortcuts(),
+            "a head's count of QoS 0, and its flag for a spill",
         )?;
         let fed_count = queue.after(0).filter(|it| it.is_fed()).count();
         require(queue.fed().count == fed_count, "the fed count of a head")?;
@@ -75,11 +74,6 @@ impl Queues {
         let has_own_spill = self.own_spill_of(queue).map(|spill| spill.session());
         let is_linked = has_own_spill == queue.has_own_spill().then_some(session);
         require(is_linked, "a queue and its own spill name each other")?;
-        let has_spill = queue.held.spill.is_some();
-        require(
-            queue.spill().is_some() == has_spill,
-            "a queue knows of its spill",
-        )?;
         let Some(spill) = queue.spill() else {
             return Ok(());
         };

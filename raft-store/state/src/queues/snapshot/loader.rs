@@ -74,13 +74,13 @@ impl Loader {
                 let (_, queue) = self
                     .last
                     .as_mut()
-                    .filter(|(_, queue)| queue.held.fed.is_none())
+                    .filter(|(_, queue)| queue.fed_part().is_none())
                     .ok_or(Malformed)?;
-                queue.held.change().fed = Some(Box::new(FedPart::none_after(from.u64()?)));
+                *queue.fed_part_mut() = Some(Box::new(FedPart::none_after(from.u64()?)));
             }
             LOANS => {
                 let (_, queue) = self.last.as_mut().ok_or(Malformed)?;
-                queue.held.change().fed.as_mut().ok_or(Malformed)?.loans = Loans::read(from)?;
+                queue.fed_part_mut().as_mut().ok_or(Malformed)?.loans = Loans::read(from)?;
             }
             MESSAGE_AGAIN => {
                 let at_ms = from.u64()?;
@@ -140,7 +140,7 @@ impl Loader {
 
     fn finish_queue(&mut self) {
         if let Some((session, mut queue)) = self.last.take() {
-            queue.held.trim();
+            queue.trim();
             self.state.sums.add(&queue);
             self.state.unreleased.add(&queue);
             self.state.withheld.add(session, &queue);

@@ -77,7 +77,7 @@ impl Queues {
         }
         if self.streams.rules.lends_fed()
             && queue.fed().count > 0
-            && let Some(part) = &mut queue.held.change().fed
+            && let Some(part) = queue.fed_part_mut()
         {
             // A delivery without a position cannot go back, and neither can the earlier ones.
             let positions = positions

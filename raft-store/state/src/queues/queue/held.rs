@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use super::fed::FedPart;
-use super::source::Fingerprint;
+use super::super::fed::FedPart;
+use super::super::source::Fingerprint;
+use super::super::{Delivery, Spill};
+use super::Queue;
 use super::withheld::WithheldPart;
-use super::{Delivery, Queue, Spill};
 use crate::collections::{Chunked, unshared};
 
 /// The deliveries of a queue, and the QoS 2 packet identifiers of its client.
@@ -74,24 +75,50 @@ impl Held {
 }
 
 impl Queue {
-    /// Whether further deliveries wait behind the head: in a [`Spill`], or in an [`OwnSpill`](super::OwnSpill).
+    /// Frees all memory that the deliveries do not need.
+    pub(in crate::queues) fn trim(&mut self) {
+        self.held.trim();
+    }
+
+    /// `None` until the first delivery from a stream.
+    #[inline]
+    pub(in crate::queues) fn fed_part(&self) -> Option<&FedPart> {
+        self.held.fed.as_deref()
+    }
+
+    pub(in crate::queues) fn fed_part_mut(&mut self) -> &mut Option<Box<FedPart>> {
+        &mut self.held.change().fed
+    }
+
+    /// Whether the figures that spare a look at the deliveries are right.
+    pub(in crate::queues) fn has_true_shortcuts(&self) -> bool {
+        let qos_0_count = self.after(0).filter(|it| it.qos == 0).count();
+        self.held.qos_0_count == qos_0_count && self.is_spilled == self.held.spill.is_some()
+    }
+
+    #[cfg(test)]
+    pub(in crate::queues) fn pretend_bytes(&mut self, bytes: u64) {
+        self.held.change().bytes = bytes;
+    }
+
+    /// Whether further deliveries wait behind the head: in a [`Spill`], or in an [`OwnSpill`](crate::queues::OwnSpill).
     #[inline]
     pub fn has_spill(&self) -> bool {
         self.is_spilled || self.has_own_spill()
     }
 
-    /// The deliveries behind the head, and behind an [`OwnSpill`](super::OwnSpill).
+    /// The deliveries behind the head, and behind an [`OwnSpill`](crate::queues::OwnSpill).
     #[inline]
     pub fn spill(&self) -> Option<&Spill> {
         self.is_spilled.then(|| self.held.spill.as_deref())?
     }
 
-    pub(super) fn spill_mut(&mut self) -> &mut Spill {
+    pub(in crate::queues) fn spill_mut(&mut self) -> &mut Spill {
         let spill = self.held.change().spill.as_deref_mut();
         spill.expect("the queue has a spill")
     }
 
-    pub(super) fn set_spill(&mut self, spill: Option<Spill>) {
+    pub(in crate::queues) fn set_spill(&mut self, spill: Option<Spill>) {
         self.is_spilled = spill.is_some();
         self.held.change().spill = spill.map(Box::new);
         if !self.is_connected() {
@@ -106,7 +133,7 @@ impl Queue {
 
     /// [`Queue::bytes`] with those of the [`Spill`].
     #[inline]
-    pub(super) fn bytes_with_spill(&self) -> u64 {
+    pub(in crate::queues) fn bytes_with_spill(&self) -> u64 {
         self.bytes() + self.spill().map_or(0, Spill::bytes)
     }
 
@@ -122,13 +149,17 @@ impl Queue {
     }
 
     #[inline]
-    pub(super) fn unreleased_mut(&mut self) -> &mut BTreeMap<u16, Option<Fingerprint>> {
+    pub(in crate::queues) fn unreleased_mut(&mut self) -> &mut BTreeMap<u16, Option<Fingerprint>> {
         &mut self.held.change().unreleased
     }
 
     /// Returns `false`, and changes nothing, if the identifier is in use.
     #[inline]
-    pub(super) fn hold_id(&mut self, packet_id: u16, fingerprint: Option<Fingerprint>) -> bool {
+    pub(in crate::queues) fn hold_id(
+        &mut self,
+        packet_id: u16,
+        fingerprint: Option<Fingerprint>,
+    ) -> bool {
         let all = self.unreleased_mut();
         let before = all.len();
         all.entry(packet_id).or_insert(fingerprint);
