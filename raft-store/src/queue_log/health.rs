@@ -79,6 +79,7 @@ pub(crate) struct Health {
     spill_shortfall_bytes: AtomicI64,
     reports: Mutex<Reports>,
     disk_warnings: LogLimit,
+    pause_warnings: LogLimit,
 }
 
 #[derive(Default)]
@@ -126,6 +127,7 @@ impl Health {
             spill_shortfall_bytes: AtomicI64::new(0),
             reports: Mutex::default(),
             disk_warnings: LogLimit::new(1),
+            pause_warnings: LogLimit::new(1),
         };
         health.measure();
         health
@@ -313,12 +315,28 @@ impl Health {
         (Moment::now().since(at) <= self.age_max).then_some(report)
     }
 
-    /// Whether the log should take no entries until compaction has freed space. The other nodes accept messages as fast as
-    /// their own disks allow, and would fill this one between two snapshots.
-    pub(crate) fn awaits_compaction(&self) -> bool {
+    /// Whether the log must not take entries of this size now, for lack of disk space.
+    pub(crate) fn postpones(&self, entry_bytes: u64) -> bool {
         if self.has_ample_space.load(Ordering::Relaxed) {
             return false;
         }
+        let snapshot_bytes = self.replica.snapshot_bytes();
+        let awaits_others = self.replica.streams.space().awaits_others();
+        let kept_snapshot_bytes = awaits_others.then_some(snapshot_bytes);
+        if self.reserve.admits(entry_bytes, kept_snapshot_bytes) {
+            return self.awaits_compaction();
+        }
+        if self.pause_warnings.admit(Instant::now()).is_some() {
+            tracing::warn!(
+                "the disk has no space for the log of the queues, so this node pauses; start all nodes, or free some space"
+            );
+        }
+        true
+    }
+
+    /// Whether the log should take no entries until compaction has freed space. The other nodes accept messages as fast as
+    /// their own disks allow, and would fill this one between two snapshots.
+    fn awaits_compaction(&self) -> bool {
         let is_short = self.reserve.spare_bytes(self.replica.snapshot_bytes()) < 0;
         let can_gain = is_short && self.group.log.disk_bytes() >= COMPACTION_GAIN_BYTES_MIN;
         let (mut reports, now) = (self.reports.lock(), Moment::now());

@@ -21,6 +21,11 @@ impl ServiceParts {
         let header = self.admission.raft(request.header)?;
         let group = self.groups.of(&header)?;
         let is_table = header.group_id == TABLE_GROUP;
+        let entry_bytes: usize = request
+            .entries
+            .iter()
+            .map(prost::Message::encoded_len)
+            .sum();
         let entries: Result<Vec<LogEntry>, Incomplete> =
             request.entries.into_iter().map(ToRaft::to_raft).collect();
         let mut rpc = AppendRequest {
@@ -48,7 +53,7 @@ impl ServiceParts {
             None
         };
         let may_postpone = !is_table && !rpc.entries.is_empty();
-        let postponed = if may_postpone && self.queue_health.awaits_compaction() {
+        let postponed = if may_postpone && self.queue_health.postpones(entry_bytes as u64) {
             postpone_entries(&mut rpc)
         } else {
             None

@@ -147,7 +147,8 @@ impl ServiceParts {
         self.working()?;
         let header = self.admission.member(request.header)?;
         let group = self.groups.of(&header)?;
-        while header.group_id != TABLE_GROUP && self.queue_health.awaits_compaction() {
+        let entry_bytes = request.entry.len() as u64;
+        while header.group_id != TABLE_GROUP && self.queue_health.postpones(entry_bytes) {
             tokio::time::sleep(COMPACTION_PAUSE).await;
         }
         let batch = EncodedBatch {

@@ -59,6 +59,24 @@ impl Reserve {
         spare_bytes.saturating_add_unsigned(self.bytes / 4 * 3) >= 0
     }
 
+    /// Whether the log may grow by `entry_bytes`. It stays above the reserve, so the node keeps running.
+    ///
+    /// A node that cannot compact yet passes the size of its snapshot. If that fits now, it must still fit afterwards,
+    /// or the node could never recover.
+    pub(crate) fn admits(&self, entry_bytes: u64, snapshot_bytes: Option<u64>) -> bool {
+        self.admits_with(self.spare_bytes(0), entry_bytes, snapshot_bytes)
+    }
+
+    fn admits_with(&self, spare_bytes: i64, entry_bytes: u64, snapshot_bytes: Option<u64>) -> bool {
+        let left_bytes = spare_bytes.saturating_sub_unsigned(entry_bytes);
+        let fits = |bytes: &u64| self.allows_snapshots(spare_bytes.saturating_sub_unsigned(*bytes));
+        match snapshot_bytes.filter(fits) {
+            Some(bytes) => left_bytes.saturating_sub_unsigned(bytes) >= 0,
+            // An eighth of the second reserve is left to the table, and to the entries that are being written.
+            None => left_bytes.saturating_add_unsigned(self.bytes / 8 * 7) >= 0,
+        }
+    }
+
     /// Fails with a message for the operator if less than the reserve is free. Succeeds if the free space is unknown:
     /// the write itself will then report a full disk.
     pub(crate) fn check(&self) -> Result<(), String> {
@@ -102,6 +120,16 @@ mod tests {
         assert_eq!(Reserve::new(dir.path(), 0).check(), Ok(()));
         let full = Reserve::new(dir.path(), u64::MAX).check();
         assert!(full.is_err_and(|reason| reason.contains("is full")));
+    }
+
+    #[test]
+    fn the_log_stays_above_the_reserve_and_leaves_the_space_of_an_awaited_snapshot() {
+        let reserve = Reserve::new(Path::new("data"), 16);
+        let admits = |free: i64, entry, snapshot| reserve.admits_with(free - 32, entry, snapshot);
+        assert!(admits(19, 1, None) && !admits(19, 2, None));
+        assert!(admits(50, 8, Some(10)) && !admits(50, 9, Some(10)));
+        assert!(!admits(30, 1, Some(10)), "the snapshot still fits");
+        assert!(admits(29, 1, Some(10)), "later entries may free space");
     }
 
     #[test]

@@ -143,6 +143,12 @@ impl Space {
             || self.is_log_pinned.load(Ordering::Relaxed)
     }
 
+    /// Whether no snapshot is possible until other nodes have the messages for which this disk has no space.
+    pub(crate) fn awaits_others(&self) -> bool {
+        let is_blocked = self.is_writer_stuck() || self.is_log_pinned.load(Ordering::Relaxed);
+        is_blocked && !self.findings.lock().is_needed
+    }
+
     /// Returns whether the value has changed.
     pub(super) fn set_log_pinned(&self, is_pinned: bool) -> bool {
         self.is_log_pinned.swap(is_pinned, Ordering::Relaxed) != is_pinned
