@@ -77,6 +77,8 @@ pub(crate) struct Health {
     stream_shortfall_bytes: AtomicI64,
     /// See [`QueueLog::spill_shortfall_bytes`](super::QueueLog::spill_shortfall_bytes).
     spill_shortfall_bytes: AtomicI64,
+    /// See [`QueueLog::snapshot_shortfall_bytes`](super::QueueLog::snapshot_shortfall_bytes).
+    snapshot_shortfall_bytes: AtomicI64,
     reports: Mutex<Reports>,
     disk_warnings: LogLimit,
     pause_warnings: LogLimit,
@@ -125,6 +127,7 @@ impl Health {
             stream_margin_bytes: AtomicI64::new(0),
             stream_shortfall_bytes: AtomicI64::new(0),
             spill_shortfall_bytes: AtomicI64::new(0),
+            snapshot_shortfall_bytes: AtomicI64::new(0),
             reports: Mutex::default(),
             disk_warnings: LogLimit::new(1),
             pause_warnings: LogLimit::new(1),
@@ -200,6 +203,7 @@ impl Health {
         for (shortfall, wanted) in [
             (&self.stream_shortfall_bytes, wanted),
             (&self.spill_shortfall_bytes, of_spills),
+            (&self.snapshot_shortfall_bytes, 0),
         ] {
             let bytes = reported_bytes.map_or(0, |spare| wanted.saturating_sub(spare));
             shortfall.store(bytes, Ordering::Relaxed);
@@ -252,6 +256,11 @@ impl Health {
 
     pub(super) fn spill_shortfall_bytes(&self) -> u64 {
         let bytes = self.spill_shortfall_bytes.load(Ordering::Relaxed);
+        bytes.try_into().unwrap_or(0)
+    }
+
+    pub(super) fn snapshot_shortfall_bytes(&self) -> u64 {
+        let bytes = self.snapshot_shortfall_bytes.load(Ordering::Relaxed);
         bytes.try_into().unwrap_or(0)
     }
 

@@ -143,6 +143,11 @@ impl QueueLog {
         self.health.spill_shortfall_bytes()
     }
 
+    /// The bytes that a majority of the disks lacks for a snapshot, without which the logs cannot be compacted.
+    pub fn snapshot_shortfall_bytes(&self) -> u64 {
+        self.health.snapshot_shortfall_bytes()
+    }
+
     /// On the leader: the disks of the voters that run. Empty until a majority has reported.
     pub fn disks(&self) -> Vec<Disk> {
         self.health.disks()

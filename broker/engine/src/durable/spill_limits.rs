@@ -121,6 +121,8 @@ pub(crate) struct Shortage {
     pub of_spills: u64,
     /// To keep them from dropping messages. It is less.
     pub of_streams: u64,
+    /// To compact the logs, which may end the shortage. It is the least.
+    pub of_snapshots: u64,
     /// The bytes that the streams could drop.
     pub droppable_bytes: u64,
 }
@@ -132,6 +134,7 @@ impl Shortage {
         (of_spills > 0).then(|| Shortage {
             of_spills,
             of_streams: log.stream_shortfall_bytes(),
+            of_snapshots: log.snapshot_shortfall_bytes(),
             droppable_bytes: droppable_bytes(),
         })
     }
@@ -142,7 +145,11 @@ impl Shortage {
         let freeable = 1..=evictable_bytes + self.droppable_bytes;
         let mut missing = [self.of_spills, self.of_streams].into_iter();
         let missing_bytes = missing.find(|bytes| freeable.contains(bytes))?;
-        Some(missing_bytes.min(EVICTED_BYTES_MAX))
+        let step_bytes = match self.of_snapshots {
+            0 => missing_bytes,
+            bytes => missing_bytes.min(bytes),
+        };
+        Some(step_bytes.min(EVICTED_BYTES_MAX))
     }
 }
 

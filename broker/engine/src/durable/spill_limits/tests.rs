@@ -174,6 +174,7 @@ fn a_spill_gives_way_to_a_shortage_that_it_can_end_and_to_no_other() {
         let shortage = Shortage {
             of_spills,
             of_streams,
+            of_snapshots: 0,
             droppable_bytes,
         };
         let (mut cluster, mut records) = (spilled(), Records::default());
@@ -190,4 +191,18 @@ fn a_spill_gives_way_to_a_shortage_that_it_can_end_and_to_no_other() {
         1,
         "before any stream"
     );
+}
+
+#[test]
+fn the_first_step_frees_only_the_space_for_compacting_the_logs() {
+    let step = |of_snapshots| {
+        let shortage = Shortage {
+            of_spills: 90,
+            of_streams: 70,
+            of_snapshots,
+            droppable_bytes: 0,
+        };
+        shortage.bytes_to_evict(1_000)
+    };
+    assert_eq!([26, 0].map(step), [Some(26), Some(90)]);
 }

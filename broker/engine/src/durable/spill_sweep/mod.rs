@@ -50,8 +50,8 @@ struct Sweep {
     notes: BTreeMap<StreamId, Notes>,
     /// The lowest id of a spill in the last pass.
     oldest_spill: SpillId,
-    /// When the files last shrank.
-    freed_at_ms: u64,
+    /// When the files last shrank, or the disks last had space. The logs are compacted before the next eviction.
+    relieved_at_ms: u64,
 }
 
 /// The findings of a pass about the files.
@@ -70,7 +70,7 @@ pub(crate) async fn run(engine: Arc<Engine>) {
         engine,
         notes: BTreeMap::new(),
         oldest_spill: SpillId::default(),
-        freed_at_ms: 0,
+        relieved_at_ms: steady_ms(),
     };
     while sweep.engine.store.queues().read().has_spills() && sweep.pass().await.is_ok() {
         // A short disk may fill within the long pause.
@@ -127,9 +127,10 @@ impl Sweep {
             records.push(&Record::Spill(SpillRecord::Swept(ceiling)));
         }
         self.propose(records).await?;
-        if files.has_thinned {
-            self.freed_at_ms = steady_ms();
-        } else if !files.has_unread && files.dead_bytes == 0 {
+        if files.has_thinned || self.engine.store.queues().spill_shortfall_bytes() == 0 {
+            self.relieved_at_ms = steady_ms();
+        }
+        if !files.has_thinned && !files.has_unread && files.dead_bytes == 0 {
             self.evict(&sizes).await?;
         }
         Ok(())
@@ -306,7 +307,8 @@ impl Sweep {
         let wanted = {
             let queues = log.read();
             // The own spills of an earlier release give way first.
-            let has_paused = now_ms.abs_diff(self.freed_at_ms) >= EVICTION_PAUSE.as_millis() as u64
+            let has_paused = now_ms.abs_diff(self.relieved_at_ms)
+                >= EVICTION_PAUSE.as_millis() as u64
                 && spill_limits::evictable_own_bytes(&queues) == 0;
             let shortage = Shortage::of(log, || droppable_bytes(&queues)).filter(|_| has_paused);
             let evictable_bytes =
