@@ -38,7 +38,8 @@ pub const VERSIONS: [Version; 2] = [
                   a bound client identifier is reserved, and a role can require a prefix of identifiers; \
                   grants to receive narrow their role; nodes report the skipped parts of PEM files; \
                   a follower takes several AppendEntries requests at a time; \
-                  the backlogs of all queues share their files, and nodes report which disk they use",
+                  the backlogs of all queues share their files, and nodes report which disk they use; \
+                  the unsent messages of a connector can exceed the size of its stream",
     },
 ];
 

@@ -17,6 +17,8 @@ pub struct Duties {
     pub chosen_ends: ChosenEnds,
     /// The bytes of the spills that can give way, as the sweep has last found them. `None`: it has not looked yet.
     pub(crate) evictable_spill_bytes: Mutex<Option<u64>>,
+    /// The size of the unsent messages of all connectors, in the leader's last round.
+    pub(crate) unsent_bytes: std::sync::atomic::AtomicU64,
     /// See [`limits::await_room`].
     pub(super) room_awaited: tokio::sync::OnceCell<()>,
 }

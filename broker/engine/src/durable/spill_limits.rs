@@ -1,13 +1,17 @@
 //! Gives the spills their part of the disks, and takes it back when the disks are nearly full. The leader does this.
 
+use crate::{node::engine::Engine, streams::limits::droppable_bytes};
 use raftmq_store::{
-    Disk, QueueLog,
+    Disk,
     queues::{
         DropPolicy, OwnSpill, OwnSpillRecord, Queues, Record, Records, SpillLimits, SpillRecord,
     },
 };
 use raftmq_telemetry::log_limit::LogLimit;
-use std::time::{Duration, Instant};
+use std::{
+    sync::atomic::Ordering,
+    time::{Duration, Instant},
+};
 
 /// `auto` leaves this part of a disk free, with the space that the streams and logs need.
 const AUTO_FREE_PARTS: u64 = 10;
@@ -29,6 +33,8 @@ pub(crate) struct Offer<'a> {
     /// `mqtt.max_queued_disk`; `None` stands for `auto`.
     pub setting: Option<u64>,
     pub disks: &'a [Disk],
+    /// The part of the space that connectors use for their unsent messages.
+    pub borrowed_bytes: u64,
     /// The memory of all queues. With a disk below half of it, they would hold less than in memory alone.
     pub room_bytes: u64,
     /// See [`SpillLimits::memory_bytes`].
@@ -38,8 +44,9 @@ pub(crate) struct Offer<'a> {
 }
 
 impl Offer<'_> {
-    /// The size of the spills that every disk can take. `None`: the disks are not known yet.
-    fn bytes(&self, used_bytes: u64) -> Option<u64> {
+    /// The size of the spills and of the borrowed space that every disk can take. `None`: the disks are not known yet.
+    fn bytes(&self, spilled_bytes: u64) -> Option<u64> {
+        let used_bytes = spilled_bytes + self.borrowed_bytes;
         let of_disk = |disk: &Disk| {
             let total_bytes = disk.total_bytes.unwrap_or(0);
             let kept_bytes = match self.setting {
@@ -57,8 +64,22 @@ impl Offer<'_> {
         self.disks.iter().map(of_disk).min()
     }
 
+    /// The space that connectors may borrow: half of it, as far as the spills then stay below their mark.
+    pub fn bytes_for_connectors(&self, spilled_bytes: u64) -> Option<u64> {
+        let bytes = self.bytes(spilled_bytes)?;
+        Some((bytes / 2).min(bytes.saturating_sub(spilled_bytes / 9 * 10)))
+    }
+
+    /// Whether the spills near a limit that more free space would raise.
+    pub fn wants_space(&self, spilled_bytes: u64) -> bool {
+        self.bytes(spilled_bytes).is_some_and(|bytes| {
+            let is_near = spilled_bytes > bytes.saturating_sub(self.borrowed_bytes) / 4 * 3;
+            is_near && self.setting.is_none_or(|setting| bytes < setting)
+        })
+    }
+
     fn limits(&self, present: SpillLimits, used_bytes: u64) -> Option<SpillLimits> {
-        let offered = self.bytes(used_bytes)?;
+        let offered = self.bytes(used_bytes)?.saturating_sub(self.borrowed_bytes);
         // A lower limit stops the spills where they are. With `oldest` it would otherwise drop them, segment by segment.
         let kept = (used_bytes + present.segment_bytes()) / 9 * 10 + 10;
         Some(SpillLimits {
@@ -128,14 +149,16 @@ pub(crate) struct Shortage {
 }
 
 impl Shortage {
-    /// `None`: the disks have enough space.
-    pub fn of(log: &QueueLog, droppable_bytes: impl FnOnce() -> u64) -> Option<Shortage> {
-        let of_spills = log.spill_shortfall_bytes();
+    /// `None`: the disks have enough space, or would have without the unsent messages of connectors.
+    pub fn of(engine: &Engine, queues: &Queues) -> Option<Shortage> {
+        let log = engine.store.queues();
+        let unsent_bytes = engine.queue_duties.unsent_bytes.load(Ordering::Relaxed);
+        let of_spills = log.spill_shortfall_bytes().saturating_sub(unsent_bytes);
         (of_spills > 0).then(|| Shortage {
             of_spills,
-            of_streams: log.stream_shortfall_bytes(),
+            of_streams: log.stream_shortfall_bytes().saturating_sub(unsent_bytes),
             of_snapshots: log.snapshot_shortfall_bytes(),
-            droppable_bytes: droppable_bytes(),
+            droppable_bytes: droppable_bytes(queues),
         })
     }
 

@@ -24,6 +24,7 @@ use crate::{
     },
     node::engine::Engine,
     streams::{
+        connector_space::ConnectorSpace,
         leavers::{Holders, ReaderReview},
         limits::{self, Freeing},
     },
@@ -37,7 +38,7 @@ use raftmq_store::{
 };
 use raftmq_telemetry::clock::{calendar_offset_ms, steady_ms};
 use std::{
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
 use tokio::task::JoinHandle;
@@ -63,6 +64,7 @@ struct Work {
     room_set_at: Option<Instant>,
     freeing: Freeing,
     eviction: Eviction,
+    connectors: ConnectorSpace,
     holders: Holders,
     readers: ReaderReview,
     /// Whether this leader has proposed its own salt. Its data directory may be a copy.
@@ -121,7 +123,8 @@ impl Work {
         // Spills give way first.
         let swept_bytes = *engine.queue_duties.evictable_spill_bytes.lock();
         let evictable_bytes = spill_limits::evictable_bytes(queues, swept_bytes);
-        let missing_bytes = missing_bytes.saturating_sub(evictable_bytes);
+        let yielded_bytes = Shortage::of(engine, queues).map_or(0, |it| it.of_spills);
+        let missing_bytes = missing_bytes.saturating_sub(evictable_bytes.min(yielded_bytes));
         self.freeing.step(queues, missing_bytes, now, records);
         self.holders.check(queues, table, now, records);
         self.readers.advance(queues, table, now, records);
@@ -135,14 +138,37 @@ impl Work {
         records: &mut Records,
     ) {
         spill_limits::follow_disks(queues, offer, records);
+        self.tend_connectors(engine, queues, offer, records);
         if queues.own_spills().is_empty() {
             return;
         }
-        let droppable_bytes = || limits::droppable_bytes(queues);
-        if let Some(shortage) = Shortage::of(engine.store.queues(), droppable_bytes) {
+        if let Some(shortage) = Shortage::of(engine, queues) {
             self.eviction
                 .step(queues, shortage, Instant::now(), records);
         }
+    }
+
+    fn tend_connectors(
+        &self,
+        engine: &Engine,
+        queues: &Queues,
+        offer: &Offer<'_>,
+        records: &mut Records,
+    ) {
+        // The nodes of protocol version 18 know no extension.
+        if queues.spill_limits().is_none() {
+            return;
+        }
+        let spilled_bytes = queues.spilled_file_bytes();
+        if let Some(bytes) = offer.bytes_for_connectors(spilled_bytes) {
+            self.connectors.extend(queues, bytes, records);
+        }
+        let is_short = engine.store.queues().spill_shortfall_bytes() > 0;
+        if spilled_bytes > 0 && (is_short || offer.wants_space(spilled_bytes)) {
+            self.connectors.drop_sent(queues, records);
+        }
+        let unsent_bytes = self.connectors.unsent_bytes(queues);
+        (engine.queue_duties.unsent_bytes).store(unsent_bytes, Ordering::Relaxed);
     }
 
     fn set_room(&mut self, room: Room, queues: &Queues, records: &mut Records) {
@@ -227,9 +253,11 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
         }
         if let Some(room) = room {
             work.set_room(room, &queues, &mut records);
+            work.connectors.follow(&table);
             let offer = Offer {
                 setting: engine.settings.max_queued_disk_bytes,
                 disks: &disks,
+                borrowed_bytes: work.connectors.borrowed_bytes(&queues),
                 room_bytes: room.bytes,
                 memory_bytes: engine
                     .store

@@ -13,6 +13,7 @@
 //! | `operations` | the handle [`Streams`]: changes of definitions, messages and positions |
 //! | `message` | a stored message, decoded |
 //! | `limits` | on the leader: follows the definitions, and drops segments for age or disk space |
+//! | `connector_space` | on the leader: shares the disk between connectors and backlogs |
 //! | `leavers` | on the leader: finds the bookings and readers whose connection or subscription has ended |
 //!
 //! # Invariants
@@ -23,6 +24,7 @@
 
 mod access;
 mod capture;
+pub(crate) mod connector_space;
 mod counts;
 pub(crate) mod interests;
 mod joined_groups;

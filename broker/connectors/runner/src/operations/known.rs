@@ -84,11 +84,11 @@ impl Known {
         Known {
             last_break: source.and_then(|source| source.ok()?.last_break),
             lag: stream.map_or(0, |it| unread(it, progress.next)),
-            lag_bytes: stream.map_or(0, |it| unread_bytes(it, progress.next)),
+            lag_bytes: stream.map_or(0, |it| it.bytes_from(progress.next)),
             dead_letters_waiting: waiting,
             dead_letters_to_resend: to_resend.min(waiting),
             stream_bytes: stream.map_or(0, Stream::bytes),
-            stream_max_bytes: stream.map_or(0, |it| it.limits().max_bytes),
+            stream_max_bytes: stream.map_or(0, |it| it.capacity_bytes()),
             is_full: stream.is_some_and(|it| it.refuses(MESSAGE_BYTES)),
             dead_letters_are_full: letters.is_some_and(is_full),
             progress: Progress {
@@ -104,13 +104,4 @@ impl Known {
 
 fn unread(stream: &Stream, position: u64) -> u64 {
     stream.next().saturating_sub(position.max(stream.first()))
-}
-
-fn unread_bytes(stream: &Stream, position: u64) -> u64 {
-    let segments = stream
-        .segments()
-        .iter()
-        .rev()
-        .take_while(|it| it.end() > position);
-    segments.map(|segment| segment.bytes_from(position)).sum()
 }

@@ -19,6 +19,7 @@ fn offer(setting: Option<u64>, disks: &[Disk]) -> Offer<'_> {
     Offer {
         setting,
         disks,
+        borrowed_bytes: 0,
         room_bytes: GIB,
         memory_bytes: GIB,
         may_share_files: false,
@@ -65,6 +66,33 @@ fn nodes_that_share_a_disk_leave_space_for_a_replaced_node_and_a_backup() {
     assert_eq!(bytes(3, 90, 0), Some(20 * GIB));
     assert_eq!(bytes(3, 30, 20), Some(20 * GIB));
     assert_eq!(bytes(2, 50, 20), Some(20 * GIB), "one disk is replaced");
+}
+
+#[test]
+fn connectors_borrow_up_to_half_of_the_space_and_none_that_spills_have() {
+    let gib = |spilled_gib: u64, borrowed_gib: u64| {
+        let disks = [disk(100, (90 - spilled_gib - borrowed_gib) as i64)];
+        let offer = Offer {
+            borrowed_bytes: borrowed_gib * GIB,
+            ..offer(None, &disks)
+        };
+        let spilled_bytes = spilled_gib * GIB;
+        let limits = offer.limits(SpillLimits::default(), spilled_bytes).unwrap();
+        let for_connectors = offer.bytes_for_connectors(spilled_bytes).unwrap();
+        (
+            limits.disk_bytes / GIB,
+            for_connectors / GIB,
+            offer.wants_space(spilled_bytes),
+        )
+    };
+    assert_eq!(gib(0, 0), (80, 40, false));
+    assert_eq!(gib(9, 40), (40, 40, false));
+    assert_eq!(gib(63, 5), (75, 10, true));
+    let wants_space = |setting| offer(Some(setting), &[disk(100, 50)]).wants_space(9 * GIB);
+    assert!(
+        !wants_space(10 * GIB),
+        "free space would not raise the limit"
+    );
 }
 
 #[test]

@@ -21,7 +21,7 @@ use super::{
     spill_limits::{self, EVICTION_PAUSE, Shortage},
     spill_loader::{self, Wanted, warn_unreadable},
 };
-use crate::{node::engine::Engine, streams::limits::droppable_bytes};
+use crate::node::engine::Engine;
 use raftmq_store::{
     RecordsLost, Slice, StreamReadError, Urgency,
     queues::{
@@ -310,7 +310,7 @@ impl Sweep {
             let has_paused = now_ms.abs_diff(self.relieved_at_ms)
                 >= EVICTION_PAUSE.as_millis() as u64
                 && spill_limits::evictable_own_bytes(&queues) == 0;
-            let shortage = Shortage::of(log, || droppable_bytes(&queues)).filter(|_| has_paused);
+            let shortage = Shortage::of(&self.engine, &queues).filter(|_| has_paused);
             let evictable_bytes =
                 spill_limits::evictable_bytes(&queues, Some(sizes.evictable_bytes()));
             let missing_bytes = shortage.and_then(|it| it.bytes_to_evict(evictable_bytes));

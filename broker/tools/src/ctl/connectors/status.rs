@@ -60,9 +60,19 @@ impl Connector {
             WhenFull::Drop => "the oldest ones are dropped",
             WhenFull::Refuse => "publishers are refused",
         };
-        let size = shown_size(self.max_bytes);
+        let grows =
+            self.definition.max_bytes.is_none() && self.definition.when_full == WhenFull::Refuse;
+        let waiting = if grows {
+            "Messages can wait for the target in up to half of the disk space for backlogs"
+                .to_owned()
+        } else {
+            format!(
+                "Up to {} of messages can wait for the target",
+                shown_size(self.max_bytes)
+            )
+        };
         self.has_own_stream()
-            .then(|| format!("Up to {size} of messages can wait for the target. Then {then}."))
+            .then(|| format!("{waiting}. Then {then}."))
     }
 
     fn age(&self) -> String {

@@ -354,6 +354,11 @@ impl Queues {
                 group.limit(deliveries_max, dead_letters.as_chunks().0);
                 true
             }),
+            StreamRecord::Extended { stream, bytes } => {
+                if let Some(stream) = self.streams.all.get_mut(&stream) {
+                    stream.extension_bytes = bytes;
+                }
+            }
             StreamRecord::Salted { salt } => {
                 self.streams.salt = salt.max(1);
                 for stream in self.streams.all.values_mut() {

@@ -30,7 +30,7 @@ impl Stream {
             unread_bytes -= self.read_bytes_of_oversized_segment(position);
         }
         let recent = self.segments.iter().rev().take(RECENT_SEGMENTS);
-        let free_bytes = self.limits.max_bytes.saturating_sub(unread_bytes);
+        let free_bytes = self.capacity_bytes().saturating_sub(unread_bytes);
         let by_size_ms = filled_in_ms(free_bytes, recent, now_ms);
         let by_age_ms = match self.limits.max_age_ms {
             0 => u64::MAX,

@@ -45,6 +45,8 @@ pub enum StreamRecord<'a> {
     Defined { version: u64, streams: &'a [u8] },
     /// Drops the segments that lie wholly below `before`, also the open one.
     Trimmed { stream: StreamId, before: u64 },
+    /// A stream that refuses may exceed its limit by `bytes` of unread messages. Protocol version 19.
+    Extended { stream: StreamId, bytes: u64 },
     /// Drops all messages. The numbers go on.
     Emptied { stream: StreamId },
     /// From here on, a message gets its steady time plus this offset as its time in a stream. Protocol version 15.

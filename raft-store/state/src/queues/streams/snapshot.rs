@@ -29,6 +29,8 @@ const BRIDGE_LETTERS: u8 = 12;
 const PENDING_GAP: u8 = 13;
 /// Follows a reader with [`Standing::Suspended`].
 const SUSPENDED: u8 = 14;
+/// Follows a stream that may exceed its limit.
+const EXTENSION: u8 = 15;
 /// Follows a stream and its salts.
 const FOLDED_IDS: u8 = 50;
 /// Follows an inbound connector.
@@ -66,6 +68,9 @@ impl Streams {
             }
             if let Some(first) = stream.salts.folded_from {
                 item(FOLDED_IDS, &|out| put_u64(out, first))?;
+            }
+            if stream.extension_bytes > 0 {
+                item(EXTENSION, &|out| put_u64(out, stream.extension_bytes))?;
             }
             if stream.has_offsets() {
                 item(SEGMENT_OFFSETS, &|out| {
@@ -171,6 +176,10 @@ impl Streams {
             SALT => self.salt = from.u64()?,
             STREAM_SALTS => {
                 self.all.values_mut().next_back().ok_or(Malformed)?.salts = Salts::read(from)?
+            }
+            EXTENSION => {
+                let stream = self.all.values_mut().next_back().ok_or(Malformed)?;
+                stream.extension_bytes = from.u64()?;
             }
             FOLDED_IDS => {
                 let stream = self.all.values_mut().next_back().ok_or(Malformed)?;

@@ -50,6 +50,8 @@ impl Segment {
 #[derive(Clone, Debug)]
 pub struct Stream {
     pub(super) limits: Limits,
+    /// See [`StreamRecord::Extended`](super::StreamRecord::Extended).
+    pub(super) extension_bytes: u64,
     pub(super) next: u64,
     /// No further message gets an earlier time. If it is after the last message, that message has ended its segment.
     pub(super) last_ms: u64,
@@ -64,6 +66,7 @@ impl Default for Stream {
     fn default() -> Stream {
         Stream {
             limits: Limits::UNDEFINED,
+            extension_bytes: 0,
             next: 1,
             last_ms: 0,
             lost_unread: 0,
@@ -131,6 +134,19 @@ impl Stream {
         self.limits
     }
 
+    /// The size that its unread messages may reach.
+    #[inline]
+    pub fn capacity_bytes(&self) -> u64 {
+        self.limits.max_bytes.saturating_add(self.extension_bytes)
+    }
+
+    /// About the size of the messages from `position` on.
+    pub fn bytes_from(&self, position: u64) -> u64 {
+        let newest_first = self.segments.iter().rev();
+        let segments = newest_first.take_while(|it| it.end() > position);
+        segments.map(|segment| segment.bytes_from(position)).sum()
+    }
+
     /// The number of messages that were dropped while they were at or above the position of a durable reader.
     pub fn lost_unread(&self) -> u64 {
         self.lost_unread
@@ -143,7 +159,7 @@ impl Stream {
             .bytes
             .saturating_add(bytes)
             .saturating_add(Entry::OVERHEAD_BYTES);
-        let mut excess = wanted.saturating_sub(self.limits.max_bytes);
+        let mut excess = wanted.saturating_sub(self.capacity_bytes());
         if !self.limits.refuses || excess == 0 {
             return false;
         }
@@ -305,14 +321,15 @@ impl Stream {
         if self.bytes <= self.limits.max_bytes {
             return;
         }
+        let droppable_before = self.droppable_before();
         let mut left = self.bytes;
         let kept = self.segments.iter().find(|segment| {
             let fits = left <= self.limits.max_bytes;
             left -= segment.bytes;
-            fits || left == 0
+            fits || left == 0 || segment.end() > droppable_before
         });
         let before = kept.map_or(0, |segment| segment.first);
-        self.trim(id, before.min(self.droppable_before()), effects);
+        self.trim(id, before, effects);
     }
 
     /// Drops the segments that lie wholly below `before`.

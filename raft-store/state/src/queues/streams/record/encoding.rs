@@ -30,6 +30,7 @@ const SALTED: u8 = 22;
 const BRIDGE_LETTERS: u8 = 23;
 const GAP_PASSED: u8 = 24;
 const STANDING_SET: u8 = 25;
+const EXTENDED: u8 = 26;
 const CONNECTOR_BOOKMARKED: u8 = 60;
 
 /// Each record begins with its tag, and with its stream, connector, version or time.
@@ -48,6 +49,10 @@ impl<'a> StreamRecord<'a> {
             Self::Trimmed { stream, before } => {
                 begin(out, TRIMMED, stream.0);
                 put_u64(out, before);
+            }
+            Self::Extended { stream, bytes } => {
+                begin(out, EXTENDED, stream.0);
+                put_u64(out, bytes);
             }
             Self::Emptied { stream } => begin(out, EMPTIED, stream.0),
             Self::Retimed { at_ms } => begin(out, RETIMED, at_ms),
@@ -256,6 +261,10 @@ impl<'a> StreamRecord<'a> {
             TRIMMED => Self::Trimmed {
                 stream,
                 before: from.u64()?,
+            },
+            EXTENDED => Self::Extended {
+                stream,
+                bytes: from.u64()?,
             },
             EMPTIED => Self::Emptied { stream },
             RETIMED => Self::Retimed { at_ms: stream.0 },
