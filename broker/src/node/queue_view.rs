@@ -35,7 +35,23 @@ pub(super) fn state(engine: &Engine) -> QueuesState {
         lacks_disk_space: log.lacks_disk_space(),
         outbox_messages,
         unimported,
+        backlog_space: backlog_space(&log.read(), engine.settings.max_queued_disk_bytes),
     }
+}
+
+/// `setting` is `mqtt.max_queued_disk`, or `None` for `auto`.
+fn backlog_space(queues: &Queues, setting: Option<u64>) -> Option<raftmq_proto::v1::BacklogSpace> {
+    let limits = queues.spill_limits()?;
+    let is_wanted = setting.is_none_or(|bytes| bytes >= limits.memory_bytes / 2);
+    is_wanted.then(|| raftmq_proto::v1::BacklogSpace {
+        used_bytes: (queues.spilled_file_bytes()).saturating_sub(queues.ceiling().dead_bytes),
+        max_bytes: if queues.uses_disk() {
+            limits.mark_bytes()
+        } else {
+            0
+        },
+        is_by_setting: setting.is_some_and(|bytes| limits.disk_bytes >= bytes / 10 * 9),
+    })
 }
 
 /// Fills in the counts of a persistent session, and the suspended parts of any session.

@@ -1,6 +1,7 @@
 //! Disks that fill up or wear out. A node stops serving with less than 16 MiB free.
 
 use raftmq_api_types::Severity;
+use raftmq_mqtt::budget::WARNING_PERCENT;
 
 use super::Evidence;
 use super::{Finding, Remedy};
@@ -13,6 +14,8 @@ const FREE_BYTES_CRITICAL: u64 = 256 * MIB;
 const FREE_BYTES: u64 = 1024 * MIB;
 const FREE_PERCENT: u64 = 5;
 
+const SETTING_FIX: &str = "raftmq ctl clients --sort queue shows the longest queues. Let their clients connect, or \
+    raise mqtt.max_queued_disk on all nodes.";
 const BTRFS_FIX: &str = "Move node.data_dir to ext4 or XFS while the node is stopped, one node at a time. \
     chattr +C does not help.";
 
@@ -20,7 +23,56 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     answered(&evidence.nodes)
         .flat_map(|(node, answer)| [low_disk(evidence, node, answer), btrfs(node, answer)])
         .flatten()
+        .chain(backlogs(evidence))
         .collect()
+}
+
+/// The smallest disk limits the backlogs of all nodes.
+fn backlogs(evidence: &Evidence) -> Option<Finding> {
+    let replicas = answered(&evidence.nodes).filter_map(|(_, answer)| answer.queues.as_ref());
+    let replica = replicas.max_by_key(|replica| replica.applied_index)?;
+    let space = replica.backlog_space?;
+    let beyond_tenth = |answer: &InspectReply| {
+        i128::from(answer.disk_free_bytes) - i128::from(answer.disk_total_bytes / 10)
+    };
+    let sized = answered(&evidence.nodes).filter(|(_, answer)| answer.disk_total_bytes > 0);
+    let (node, answer) = sized.min_by_key(|(_, answer)| beyond_tenth(answer))?;
+    // A small disk beside much memory is no news until the queues grow.
+    let matters = beyond_tenth(answer) < 0 || replica.bytes > replica.bytes_max / 4;
+    let (used_mib, max_mib) = (space.used_bytes / MIB, space.max_bytes / MIB);
+    let state = if space.max_bytes == 0 && matters {
+        "Backlogs cannot wait on disk, so they lose messages when the memory of the queues is full"
+            .to_owned()
+    } else if space.used_bytes > space.max_bytes / 100 * WARNING_PERCENT {
+        format!(
+            "Backlogs take {used_mib} of their {max_mib} MiB on disk. At that limit, the largest ones are full"
+        )
+    } else {
+        return None;
+    };
+    let finding = |cause: &str| {
+        Finding::new(
+            Severity::Warning,
+            "backlogs_lack_disk",
+            format!("{state}. {cause}"),
+        )
+        .shown_by("used_bytes", space.used_bytes)
+        .shown_by("max_bytes", space.max_bytes)
+    };
+    if space.is_by_setting {
+        return Some(finding("The limit is mqtt.max_queued_disk.").fixed_by(SETTING_FIX));
+    }
+    let cause = format!(
+        "The disk of node {} sets the limit: it has {} of {} MiB free.",
+        node.name,
+        answer.disk_free_bytes / MIB,
+        answer.disk_total_bytes / MIB
+    );
+    Some(
+        finding(&cause)
+            .at(node.id)
+            .fixed_by(evidence.words(Remedy::FreeDisk(node.id))),
+    )
 }
 
 fn btrfs(node: &NodeEvidence, answer: &InspectReply) -> Option<Finding> {
@@ -98,6 +150,34 @@ mod tests {
         assert_eq!(codes(&found), ["low_disk"]);
         assert_eq!(found[0].severity, Severity::Critical);
         assert!(found[0].message.contains("refuses"), "{found:?}");
+    }
+
+    #[test]
+    fn backlogs_without_disk_space_are_reported_before_a_loss_with_the_node_or_the_setting() {
+        let found = |free_gib: u64, (used_mib, max_mib): (u64, u64), is_by_setting| {
+            findings(&healthy_with(2, |node| {
+                (node.disk_free_bytes, node.disk_total_bytes) = (free_gib << 30, 100 << 30);
+                node.queues = Some(raftmq_proto::v1::QueuesState {
+                    applied_index: u64::MAX,
+                    backlog_space: Some(raftmq_proto::v1::BacklogSpace {
+                        used_bytes: used_mib * MIB,
+                        max_bytes: max_mib * MIB,
+                        is_by_setting,
+                    }),
+                    ..Default::default()
+                });
+            }))
+        };
+        let named = |all: Vec<Finding>| (codes(&all).join(" "), all[0].node_id);
+        let code = "backlogs_lack_disk".to_owned();
+        assert_eq!(named(found(9, (0, 0), false)), (code.clone(), Some(2)));
+        assert_eq!(
+            named(found(11, (900, 1_000), false)),
+            (code.clone(), Some(2))
+        );
+        assert_eq!(named(found(50, (900, 1_000), true)), (code, None));
+        assert_eq!(found(11, (700, 1_000), false), []);
+        assert_eq!(found(11, (0, 0), false), [], "the queues are empty");
     }
 
     #[test]
