@@ -15,7 +15,7 @@ async fn subscribe_and_leave(cluster: &Cluster, id: &str) {
 /// Sends more pictures than the queues have room for.
 async fn abandon(cluster: &Cluster, id: &str) {
     subscribe_and_leave(cluster, id).await;
-    let camera = cluster.connect(1, "camera").open().await;
+    let camera = cluster.connect(1, "camera").v4().open().await;
     for _ in 0..150 {
         assert_eq!(camera.publish(id, 1, vec![0; PICTURE_BYTES]).await, Ok(0));
     }

@@ -104,7 +104,9 @@ async fn two_runs_at_once_pass_and_leave_the_cluster_as_it_was() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_interrupted_run_removes_its_sessions() {
     // The run waits for the messages that the short queues drop.
-    let setup = Setup::nodes(1).set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "1");
+    let setup = Setup::nodes(1)
+        .set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "1")
+        .set("RAFTMQ_MQTT_QUEUE_DROP", "oldest");
     let cluster = setup.start().await;
     let node = addresses(&cluster, &[1]);
     let line = ["verify", &node, "--only=durability", "--wait=60s"];
