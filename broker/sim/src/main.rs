@@ -10,7 +10,7 @@
 //! | `accounts`, `plugin_loads` | changes of users and rules; plugins that are loaded at run time |
 //! | `streams` | changes of streams; their content and files on each node |
 //! | `connectors` | a connector, its operator, and a model of its database |
-//! | `fleet`, `client` | the MQTT clients |
+//! | `fleet`, `client`, `crowd` | the MQTT clients; hundreds of devices that are mostly away |
 //! | `history`, `checker` | the clients' packets, and the guarantees that must hold for them |
 //! | `inspection` | the checks that read the state of the nodes |
 //! | `search` | many seeds, each in a process of its own |
@@ -20,6 +20,7 @@ mod checker;
 mod client;
 mod cluster;
 mod connectors;
+mod crowd;
 mod disk;
 mod distance;
 mod failover;

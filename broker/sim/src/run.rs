@@ -6,21 +6,22 @@ mod limping;
 mod mistakes;
 mod report;
 mod sessions;
+mod waits;
 
 use self::report::Report;
 use crate::{
     accounts::Administrator,
     checker,
-    client::Client,
     cluster::{Cluster, Ending},
-    connectors::{self, ConnectorOperator},
+    connectors::ConnectorOperator,
+    crowd::{self, Crowd},
     disk::Condition,
     distance::Distance,
     faults::Faults,
     fleet::Fleet,
     inspection::{self, RetainedWatch},
     machine::{self, CLOCK_ERRORS_MS, JUMP_MS, now_ms},
-    node::{SMALL_QUEUE_MESSAGES, Setup},
+    node::Setup,
     outages,
     plugin_loads::PluginOperator,
     streams::{self, PresenceOperator, StreamOperator, StreamWatch},
@@ -29,20 +30,6 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 /// The time for each step of a recovery. A removal that its leader did not survive can take 40 s.
 pub const RECOVERY_MS: u64 = 90_000;
-/// The time without a delivery after which no more can come.
-const SILENCE_MS: u64 = 2500;
-/// The workers of a stream can still have all its messages before them. With the narrowest window, the two book at most six
-/// jobs at a time, and wait up to five round trips between the nodes for them.
-const ROUND_TRIPS_PER_JOB: u64 = 1;
-/// The head of a queue can have as little as one message of its spill at a time. The next is loaded when the
-/// client's acknowledgement is committed, which is in no hurry.
-const LOAD_MS: u64 = 50;
-const ROUND_TRIPS_PER_LOAD: u64 = 4;
-/// Each of these round trips is a commit, which under load waits for about four flushes.
-const FLUSHES_PER_ROUND_TRIP: u64 = 4;
-/// After this wait for an acknowledgement the clients stay, and choose a ready node. By chance they could otherwise leave
-/// before each answer, or keep a refusing queue full.
-const RESTLESS_MS: u64 = 5000;
 const LOOK_INTERVAL_MS: u64 = 10;
 
 /// The run cannot go on. The history has the reason.
@@ -57,6 +44,7 @@ pub struct Run {
     stream_operator: Option<StreamOperator>,
     connector_operator: Option<ConnectorOperator>,
     pub plugin_operator: Option<PluginOperator>,
+    crowd: Option<Crowd>,
     faults: Option<Faults>,
     administrator: Option<Administrator>,
     /// The clients wait for their users.
@@ -74,6 +62,10 @@ const FIRST_SEED_OF_FLUSHES: u64 = 3_000_000_000;
 const FIRST_SEED_OF_FAR_NODES: u64 = 3_500_000_000;
 /// The seeds from this one on are about the expiry of [`sessions`].
 const FIRST_SEED_OF_EXPIRY: u64 = 4_000_000_000;
+
+fn has_crowd(seed: u64) -> bool {
+    seed.is_multiple_of(3) && seed < FIRST_SEED_OF_MISTAKES
+}
 
 pub fn run(seed: u64) -> Report {
     let mut dice = StdRng::seed_from_u64(!seed);
@@ -97,10 +89,15 @@ pub fn run(seed: u64) -> Report {
         setup.has_little_room = false;
     }
     // The outages take the seeds in turn, and three is prime to their number.
-    if seed.is_multiple_of(3) && !has_limping {
+    // The withheld messages of a queue give way only while they are in memory.
+    if seed.is_multiple_of(3) && !has_limping && !(has_mistakes && mistakes::evicts(seed)) {
         // A file then holds several messages, which are larger in the odd seeds. A new node copies the files one by one,
         // and would never catch up if each message had its own.
         setup.spill_memory_bytes = Some([16 << 10, 64 << 10][seed as usize % 2]);
+    }
+    if has_crowd(seed) {
+        setup.has_little_room = false;
+        setup.spill_memory_bytes = setup.spill_memory_bytes.map(|it| it + crowd::FIXED_BYTES);
     }
     // Five is prime to the period of the spills.
     if seed % 5 < 2 {
@@ -143,6 +140,7 @@ pub fn run(seed: u64) -> Report {
         stream_operator: None,
         connector_operator: None,
         plugin_operator: None,
+        crowd: None,
         faults: None,
         administrator: None,
         is_fleet_held: false,
@@ -214,6 +212,10 @@ impl Run {
             })?;
             self.fleet.add_users(&mut self.cluster.dice);
             self.is_fleet_held = false;
+        }
+        if has_crowd(self.seed) {
+            self.crowd = Some(Crowd::new(&mut self.cluster));
+            self.await_crowd("the subscriptions of the crowd")?;
         }
         if self.seed % 2 == 1 {
             self.stream_operator = Some(StreamOperator::new(&mut self.cluster));
@@ -348,93 +350,6 @@ impl Run {
         self.await_acknowledgement("service after the faults", RECOVERY_MS, None)
     }
 
-    /// Every node has served for a second, and none is drained.
-    fn await_health(&mut self) -> Result<(), Stuck> {
-        let mut since_ms = now_ms();
-        self.until("the recovery of all nodes", RECOVERY_MS, |run| {
-            let cluster = &mut run.cluster;
-            let drained = cluster.ids().find(|id| cluster.is_draining(*id));
-            if let Some(id) = drained.filter(|_| now_ms().is_multiple_of(200)) {
-                cluster.drain(id, None);
-            }
-            if drained.is_some() || !cluster.is_healthy() {
-                since_ms = now_ms();
-            }
-            now_ms() > since_ms + 1000
-        })
-    }
-
-    /// Waits until a node other than `except` acknowledges a message that is sent from now on.
-    pub fn await_acknowledgement(
-        &mut self,
-        what: &str,
-        limit_ms: u64,
-        except: Option<usize>,
-    ) -> Result<(), Stuck> {
-        let since_ms = now_ms();
-        let is_acknowledged = |run: &mut Run| {
-            if now_ms() > since_ms + RESTLESS_MS {
-                let mut ids = run.cluster.ids();
-                let ready = ids.find(|id| Some(*id) != except && run.cluster.is_ready(*id));
-                (run.fleet.clients.iter_mut()).for_each(|client| client.stay(ready));
-            }
-            if let Some(node) = except {
-                run.fleet
-                    .clients
-                    .iter_mut()
-                    .for_each(|client| client.avoid(node));
-            }
-            let mut latest = run.cluster.history.stored_from_ms.iter();
-            latest.any(|(node, at_ms)| Some(*node) != except && *at_ms > since_ms)
-        };
-        // A full queue that refuses messages must first shrink, which can take as long again on a slow disk.
-        let mut longest = 0;
-        self.until(what, limit_ms, |run| {
-            let length = inspection::refusing_queue_length(run);
-            longest = longest.max(length);
-            let is_shrinking = (SMALL_QUEUE_MESSAGES..longest).contains(&length);
-            is_acknowledged(run) || (is_shrinking && now_ms() > since_ms + limit_ms)
-        })?;
-        self.until(what, limit_ms, is_acknowledged)
-    }
-
-    fn come_to_rest(&mut self) -> Result<(), Stuck> {
-        self.fleet.is_calm = true;
-        // A reader waits while its node repairs a file.
-        streams::await_equal_files(self)?;
-        self.await_silence(SILENCE_MS)?;
-        inspection::await_spills(self)?;
-        self.fleet.add_late_readers(&mut self.cluster.dice);
-        self.await_silence(500)?;
-        connectors::await_rest(self)?;
-        streams::await_equal_files(self)
-    }
-
-    fn await_silence(&mut self, silence_ms: u64) -> Result<(), Stuck> {
-        let mut since_ms = now_ms();
-        let stream = self.cluster.history.stream.as_ref();
-        let round_trips = ROUND_TRIPS_PER_JOB * stream.map_or(0, |it| it.next() - 1);
-        let round_trip_ms = self.cluster.network.distance().round_trip_ms
-            + FLUSHES_PER_ROUND_TRIP * self.cluster.setup.slowest_flush_ms();
-        let loads_ms =
-            inspection::longest_spill(self) * (LOAD_MS + ROUND_TRIPS_PER_LOAD * round_trip_ms);
-        let limit_ms = RECOVERY_MS / 3 + round_trips * round_trip_ms + loads_ms;
-        self.until("the last answers and deliveries", limit_ms, |run| {
-            let accounts = &run.cluster.history.accounts;
-            let is_expected = |client: &&Client| {
-                accounts
-                    .0
-                    .last()
-                    .is_none_or(|last| last.welcomes(client.role.user()))
-            };
-            let mut expected = run.fleet.clients.iter().filter(is_expected);
-            if accounts.is_changing() || expected.any(|client| client.settled_at().is_none()) {
-                since_ms = now_ms();
-            }
-            now_ms() > since_ms.max(run.cluster.history.delivered_at_ms) + silence_ms
-        })
-    }
-
     pub fn pass(&mut self, time_ms: u64) -> Result<(), Stuck> {
         for _ in 0..time_ms {
             machine::tick();
@@ -462,6 +377,9 @@ impl Run {
             }
             if let Some(operator) = &mut self.plugin_operator {
                 operator.step(&mut self.cluster, self.fleet.is_calm);
+            }
+            if let Some(crowd) = &mut self.crowd {
+                crowd.step(&mut self.cluster);
             }
             if !self.is_fleet_held {
                 self.fleet.step(&mut self.cluster);

@@ -18,6 +18,10 @@ const ROUNDS: usize = 3;
 /// The nodes notice ended connections and changed rights within this time.
 const SETTLING_MS: u64 = 3000;
 
+pub(super) fn evicts(seed: u64) -> bool {
+    seed % 8 >= 6
+}
+
 fn has_jobs(seed: u64) -> bool {
     (8..12).contains(&(seed % 16))
 }
@@ -57,7 +61,7 @@ impl Run {
         self.administrator = Some(Administrator::new(&mut self.cluster));
         self.await_accounts()?;
         self.is_fleet_held = false;
-        if self.seed % 8 >= 6 {
+        if evicts(self.seed) {
             return self.phases_with_eviction();
         }
         if has_jobs(self.seed) {
