@@ -3,6 +3,7 @@
 //! Each broker runs in new processes, on a loopback address that nothing else uses. All processes end with the future that
 //! [`run`] returns, also when it is dropped.
 
+mod absent;
 mod address;
 mod backlog;
 mod broker;
@@ -10,6 +11,7 @@ mod client;
 mod distance;
 mod everyday;
 mod failover;
+mod files;
 mod fleet;
 mod flow;
 mod growth;
@@ -87,6 +89,7 @@ async fn measure(options: &Options) -> Result<Report, Failure> {
             Part::Distance => Box::pin(distance::measure(&mut bench)).await?,
             Part::Replicated => Box::pin(replicated::measure(&mut bench)).await?,
             Part::Backlog => Box::pin(backlog::measure(&mut bench)).await?,
+            Part::Absent => Box::pin(absent::measure(&mut bench)).await?,
             Part::Growth => growth::measure(&mut bench).await?,
         }
     }

@@ -68,7 +68,7 @@ impl Wire {
     }
 
     /// Passes each complete MQTT packet of the input to `handle`, with the output.
-    fn packets(
+    pub(super) fn packets(
         &mut self,
         mut handle: impl FnMut(Packet<'_>, &mut Vec<u8>) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
@@ -116,7 +116,7 @@ impl Wire {
     }
 }
 
-fn unexpected(packet: Packet<'_>) -> Failure {
+pub(super) fn unexpected(packet: Packet<'_>) -> Failure {
     let begin = &packet.body[..packet.body.len().min(200)];
     let (kind, begin) = (packet.kind(), begin.escape_ascii());
     format!("a refusal, or a packet out of order: type {kind}, {begin}").into()

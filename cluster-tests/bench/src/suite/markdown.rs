@@ -9,7 +9,7 @@ use super::numbers::{Format, precise, rounded, with_factor};
 use super::pages::PLOT;
 use super::report::{Figure, Part, Report};
 use super::rounds::LIGHT_LOAD;
-use super::{backlog, distance, everyday, fleet, growth, replicated, streams, suback};
+use super::{absent, backlog, distance, everyday, fleet, growth, replicated, streams, suback};
 
 /// A broker that delivers less than this part of a fixed rate is overloaded: its latency only shows the length of the run.
 pub(super) const SUSTAINED_MIN: f64 = 0.95;
@@ -39,13 +39,19 @@ pub(super) fn results(report: &Report) -> String {
         distance::section(report),
         replicated::section(report),
         backlog::section(report),
+        absent::section(report),
     ];
     // The sections of these parts name the machine themselves.
     if !report.measurements.is_empty()
         && report.measurements.iter().all(|it| {
             matches!(
                 it.part,
-                Part::Fleet | Part::Everyday | Part::Distance | Part::Replicated | Part::Backlog
+                Part::Fleet
+                    | Part::Everyday
+                    | Part::Distance
+                    | Part::Replicated
+                    | Part::Backlog
+                    | Part::Absent
             )
         })
     {

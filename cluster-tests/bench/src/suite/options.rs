@@ -14,10 +14,10 @@ Measures RaftMQ on this machine, and compares it with mosquitto if that is insta
 
 Usage: scripts/bench [OPTIONS]
 
-The whole run takes up to 15 minutes, after RaftMQ has been built. Seven parts run only if --only names them: growth,
+The whole run takes up to 15 minutes, after RaftMQ has been built. Eight parts run only if --only names them: growth,
 which takes about 8 minutes, streams, with 3 minutes and the time to fill its stream, fleet, everyday, with 4 minutes,
-distance, with 3, replicated and backlog. Streams, everyday and backlog are compared with nats-server if that is installed,
-and replicated with RabbitMQ. For figures that can be compared, the machine must do nothing else.
+distance, with 3, replicated, backlog and absent. Streams, everyday, backlog and absent are compared with nats-server if
+that is installed, and replicated with RabbitMQ. For figures that can be compared, the machine must do nothing else.
 
 The steps of fleet are quiet, visits, connections, retained, storm and cluster-storm, and for each size of --devices:
 memory, restart, dashboard, broadcast, snapshot, copy, backlog, expiry, sweep and shortage. It goes on after a failed step,
@@ -39,12 +39,12 @@ pub const FLAGS: &[Flag] = &[
         "only",
         "PART",
         "Measure this part alone: one-node, latency, clients, three-nodes, persistent, failover, growth, \
-         streams, fleet, everyday, distance, replicated or backlog (may be repeated)",
+         streams, fleet, everyday, distance, replicated, backlog or absent (may be repeated)",
     ),
     flag(
         "rounds",
         "N",
-        "Rounds, of which the medians are reported [default: 5, quick: 3, everyday, distance, replicated and backlog: 1]",
+        "Rounds, of which the medians are reported [default: 5, quick: 3, everyday, distance, replicated, backlog and absent: 1]",
     ),
     flag(
         "seconds",
@@ -70,6 +70,11 @@ pub const FLAGS: &[Flag] = &[
         "backlog",
         "N",
         "Messages of the part `backlog`. TMPDIR needs 900 bytes for each [default: 10000000, quick: 1000000]",
+    ),
+    flag(
+        "absent",
+        "N",
+        "Devices of the part `absent`. TMPDIR needs 120 kB for each [default: 100000, quick: 10000]",
     ),
     flag(
         "raftmq",
@@ -194,6 +199,8 @@ pub struct Options {
     pub stream_bytes: u64,
     /// The length of the large backlog.
     pub backlog_messages: u64,
+    /// The size of the absent fleet.
+    pub absent_devices: u64,
     /// The RaftMQ program to measure. `None`: the benchmark builds it.
     pub raftmq: Option<PathBuf>,
     /// The mosquitto programs to compare with. Empty: the installed mosquitto.
@@ -235,7 +242,8 @@ impl Options {
         // These parts have many scenarios, and few events in a second.
         let is_slow =
             |part: &Part| matches!(part, Part::Everyday | Part::Distance | Part::Replicated);
-        let has_one_round = |part: &Part| is_slow(part) || *part == Part::Backlog;
+        let has_one_round =
+            |part: &Part| is_slow(part) || matches!(part, Part::Backlog | Part::Absent);
         let (rounds, length_s) = match parts.iter().all(has_one_round) {
             true => ([1, 1], 3.0),
             false => ([5, 3], 1.5),
@@ -260,6 +268,7 @@ impl Options {
             kills: count("kills", 1_000, [20, 3])?,
             stream_bytes: count("stream-mb", 10_000_000, [10_000, 200])? as u64 * 1_000_000,
             backlog_messages: count("backlog", 1_000_000_000, [10_000_000, 1_000_000])? as u64,
+            absent_devices: count("absent", 10_000_000, [100_000, 10_000])? as u64,
             raftmq: path("raftmq").or_else(|| std::env::var_os("RAFTMQ_BIN").map(PathBuf::from)),
             mosquitto: arguments
                 .all("mosquitto")
@@ -283,7 +292,8 @@ impl Options {
                     | Part::Everyday
                     | Part::Distance
                     | Part::Replicated
-                    | Part::Backlog]
+                    | Part::Backlog
+                    | Part::Absent]
             );
         if options.writes_docs && (is_quick || !fills_pages) {
             return Err(format!("--write-docs {INCOMPLETE}"));

@@ -8,7 +8,8 @@ use std::path::Path;
 
 use super::report::{Part, Report};
 use super::{
-    Failure, backlog, distance, everyday, fleet, growth, markdown, plot, replicated, streams,
+    Failure, absent, backlog, distance, everyday, fleet, growth, markdown, plot, replicated,
+    streams,
 };
 
 /// The names of the plots, beside the pages that show them.
@@ -16,7 +17,7 @@ pub(super) const PLOT: &str = "benchmarks.svg";
 pub(super) const GROWTH_PLOT: &str = "scaling.svg";
 
 /// Why a run cannot be written into the documentation.
-pub(super) const INCOMPLETE: &str = "needs a whole run, or --only with one of growth, streams, fleet, everyday, distance, replicated and backlog, without --quick";
+pub(super) const INCOMPLETE: &str = "needs a whole run, or --only with one of growth, streams, fleet, everyday, distance, replicated, backlog and absent, without --quick";
 
 /// The page for users: the headline figures, and those for sizing.
 const PERFORMANCE: &str = "docs/reference/benchmarks.md";
@@ -54,7 +55,7 @@ impl Place {
 const DEFAULT_PLACE: Place = Place::DividedAt("## One node");
 
 /// The place and the text of each part that the default run leaves out.
-const OPTIONAL_PARTS: [(Part, Place, Text); 7] = [
+const OPTIONAL_PARTS: [(Part, Place, Text); 8] = [
     (Part::Growth, Place::Page(FIGURES), growth::summary),
     (Part::Streams, Place::Page(FIGURES), streams::summary),
     (
@@ -69,6 +70,7 @@ const OPTIONAL_PARTS: [(Part, Place, Text); 7] = [
     ),
     (Part::Replicated, Place::Page(FIGURES), replicated::summary),
     (Part::Backlog, Place::Page(PERFORMANCE), backlog::section),
+    (Part::Absent, Place::Page(PERFORMANCE), absent::section),
     (
         Part::Distance,
         Place::Page("docs/internals/distance.md"),

@@ -53,7 +53,12 @@ pub(super) async fn find(options: &Options) -> Result<Programs, Failure> {
     if let Some(program) = &baseline {
         version(program, "--version", "raftmq ")?;
     }
-    let needs_nats = |part: &Part| matches!(part, Part::Streams | Part::Everyday | Part::Backlog);
+    let needs_nats = |part: &Part| {
+        matches!(
+            part,
+            Part::Streams | Part::Everyday | Part::Backlog | Part::Absent
+        )
+    };
     let nats = match options.parts.iter().any(needs_nats) {
         true => nats()?,
         false => None,

@@ -41,6 +41,8 @@ pub enum Part {
     Replicated,
     /// A backlog on disk for an absent consumer, beside JetStream.
     Backlog,
+    /// The backlogs of a whole fleet, beside nats-server.
+    Absent,
 }
 
 impl Part {
@@ -71,6 +73,7 @@ impl Part {
             Self::Distance => "distance",
             Self::Replicated => "replicated",
             Self::Backlog => "backlog",
+            Self::Absent => "absent",
         }
     }
 
@@ -87,6 +90,7 @@ impl Part {
             Self::Distance,
             Self::Replicated,
             Self::Backlog,
+            Self::Absent,
         ]);
         let found = all.clone().find(|part| part.name() == name);
         found.ok_or_else(|| {

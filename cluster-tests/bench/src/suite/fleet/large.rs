@@ -160,7 +160,7 @@ impl Fleet<'_, '_, '_> {
             ),
             (
                 "disk_mb".into(),
-                build::disk_bytes(&running.data_dir(0))? as f64 / 1e6,
+                crate::suite::files::disk_bytes(&running.data_dir(0))? as f64 / 1e6,
             ),
         ];
         let budget_bytes = needed_budget_bytes(running, "table").await?;

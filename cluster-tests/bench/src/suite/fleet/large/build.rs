@@ -1,7 +1,6 @@
 //! Builds a cluster with offline sessions, and keeps its data directories for later runs.
 
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -120,19 +119,4 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-/// The space that a folder takes. A running node can remove a file meanwhile, which then does not count.
-pub(super) fn disk_bytes(path: &Path) -> io::Result<u64> {
-    const BLOCK_BYTES: u64 = 512;
-    let metadata = match std::fs::metadata(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
-        other => other?,
-    };
-    if !metadata.is_dir() {
-        return Ok(metadata.blocks() * BLOCK_BYTES);
-    }
-    std::fs::read_dir(path)?
-        .map(|entry| disk_bytes(&entry?.path()))
-        .sum()
 }
