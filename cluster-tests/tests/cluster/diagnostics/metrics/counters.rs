@@ -299,6 +299,7 @@ async fn each_action_increments_exactly_its_counters() {
             ("session.created", [2, 0, 0]),
             ("client.subscribe", [2, 0, 0]),
             ("session.subscribed", [2, 0, 0]),
+            ("client.publish.error", [0, 1, 0]),
             ("messages.publish", [0, 5, 0]),
             ("messages.publish.custom", [0, 5, 0]),
             ("messages.dropped", [3, 0, 0]),
