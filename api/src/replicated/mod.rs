@@ -102,13 +102,13 @@ pub trait ReplicatedView: Send + Sync + 'static {
     /// Deletes delayed messages, and returns for each whether it was still waiting.
     fn delete_delayed(&self, ids: Vec<u64>) -> BoxFuture<'_, Result<Vec<bool>, CleanupError>>;
     /// At most `count` queued messages with numbers above `after`. The piece ends once it has `bytes_max`.
-    fn queue_after(
-        &self,
-        client_id: &str,
+    fn queue_after<'a>(
+        &'a self,
+        client_id: &'a str,
         after: u64,
         count: usize,
         bytes_max: usize,
-    ) -> Result<QueuePiece, CleanupError>;
+    ) -> BoxFuture<'a, Result<QueuePiece, CleanupError>>;
     /// Deletes the queued messages of a persistent session, and returns their number.
     fn purge_queue<'a>(&'a self, client_id: &'a str) -> BoxFuture<'a, Result<u64, CleanupError>>;
     /// The number of messages that [`purge_queue`](Self::purge_queue) would delete.

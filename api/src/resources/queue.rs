@@ -95,7 +95,8 @@ async fn read(
     let bytes_max = api.config().message_page_bytes();
     let piece = api
         .replicated()
-        .queue_after(&client_id, after, limit, bytes_max)?;
+        .queue_after(&client_id, after, limit, bytes_max)
+        .await?;
     Ok(reply::json(&QueuePage {
         count: piece.count,
         bytes: piece.bytes,

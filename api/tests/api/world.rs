@@ -450,7 +450,13 @@ impl ReplicatedView for View {
     fn delete_delayed(&self, ids: Vec<u64>) -> BoxFuture<'_, Result<Vec<bool>, CleanupError>> {
         Box::pin(async move { Ok(self.replicated().map(|()| vec![true; ids.len()])?) })
     }
-    fn queue_after(&self, _: &str, _: u64, _: usize, _: usize) -> Result<QueuePiece, CleanupError> {
+    fn queue_after(
+        &self,
+        _: &str,
+        _: u64,
+        _: usize,
+        _: usize,
+    ) -> BoxFuture<'_, Result<QueuePiece, CleanupError>> {
         let message = KnownQueued {
             number: 7,
             topic: "jobs/1".into(),
@@ -460,7 +466,7 @@ impl ReplicatedView for View {
             queued_at_ms: CONNECTED_AT_MS,
             in_flight: false,
         };
-        Ok(QueuePiece {
+        Box::pin(std::future::ready(Ok(QueuePiece {
             count: 1,
             bytes: 128,
             on_disk: 0,
@@ -468,7 +474,7 @@ impl ReplicatedView for View {
             withheld_until_ms: None,
             found: vec![message],
             has_more: false,
-        })
+        })))
     }
     fn purge_queue<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<u64, CleanupError>> {
         Box::pin(async { Ok(self.replicated().map(|()| 1)?) })

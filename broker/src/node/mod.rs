@@ -39,6 +39,7 @@ mod progress;
 mod protection_watch;
 mod protections;
 mod query_threads;
+mod queue_list;
 mod queue_view;
 mod reload;
 mod replicated;

@@ -350,14 +350,20 @@ impl ReplicatedView for TableView {
         Box::pin(cleanup::delete_delayed(&self.engine, ids))
     }
 
-    fn queue_after(
-        &self,
-        client_id: &str,
+    fn queue_after<'a>(
+        &'a self,
+        client_id: &'a str,
         after: u64,
         count: usize,
         bytes_max: usize,
-    ) -> Result<QueuePiece, CleanupError> {
-        cleanup::queue_after(&self.engine, client_id, after, count, bytes_max)
+    ) -> BoxFuture<'a, Result<QueuePiece, CleanupError>> {
+        Box::pin(super::queue_list::after(
+            &self.engine,
+            client_id,
+            after,
+            count,
+            bytes_max,
+        ))
     }
 
     fn purge_queue<'a>(&'a self, client_id: &'a str) -> BoxFuture<'a, Result<u64, CleanupError>> {

@@ -103,9 +103,10 @@ pub async fn queue(server: &Server, wish: Queue) -> Result<(), Failure> {
                 until(page.withheld_until_ms)
             )
         }));
-        let on_disk = or_empty(page.on_disk.map(|number| {
-            format!(" The list has only the part in memory, and not the {number} on disk.")
-        }));
+        let on_disk =
+            or_empty(page.on_disk.map(|number| {
+                format!(" The list ends before the last {number}, which are on disk.")
+            }));
         format!(
             "{}The queue has {all}{withheld} in {bytes} bytes.{on_disk}{rest}\n",
             table.render()

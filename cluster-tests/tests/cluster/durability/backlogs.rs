@@ -205,7 +205,7 @@ async fn a_purge_counts_the_messages_on_disk_and_removes_their_files() {
     is_on_disk(&cluster, BACKLOG).await;
     let ctl = Ctl::of(&cluster).await;
     let listed = ctl.ok("queue worker").await;
-    assert!(listed.contains("only the part in memory"), "{listed}");
+    assert!(listed.contains("The next ones: --after"), "{listed}");
     for line in ["purge queue worker --dry-run", "purge queue worker --yes"] {
         assert_eq!(ctl.json(line).await["count"], BACKLOG, "{line}");
     }

@@ -77,8 +77,10 @@ async fn messages_in_flight_return_from_the_disk_with_their_packet_identifiers()
     is_offline(&cluster, 1, "device").await;
     subscribe_and_leave(cluster.connect(1, "worker"), "jobs").await;
     publish(&publisher, "jobs", 0..IN_MEMORY).await;
+    is_on_disk(&cluster, IN_MEMORY).await;
     let path = "/api/v1/client/queue?clientid=device";
-    assert_eq!(cluster.node(1).http().json(path).await["on_disk"], 3);
+    let page = cluster.node(1).http().json(path).await;
+    assert_eq!(page["items"][2]["in_flight"], true, "{page}");
 
     let (mut device, _) = RawClient::connect(address, 4, "device", false).await;
     for body in sent {
@@ -107,4 +109,31 @@ async fn overdue_messages_of_an_offline_session_make_room_in_memory_and_on_disk(
     let mut large = cluster.connect(1, "large").persistent().open().await;
     publish(&publisher, "many", 1_000..1_001).await;
     assert_eq!(number_of(&large.next_message(START).await), 1_000);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_pages_of_a_queue_have_the_first_messages_on_disk_in_order() {
+    const BACKLOG: u64 = 5 * IN_MEMORY;
+    let cluster = start(1).await;
+    subscribe_and_leave(cluster.connect(1, "worker"), "jobs").await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    publish(&publisher, "jobs", 0..BACKLOG).await;
+    is_on_disk(&cluster, BACKLOG).await;
+    let (mut times, mut after) = (Vec::new(), 0);
+    let on_disk = loop {
+        let path = format!("/api/v1/client/queue?clientid=worker&limit=100&after={after}");
+        let page = cluster.node(1).http().json(&path).await;
+        for item in page["items"].as_array().unwrap() {
+            times.push(item["queued_at_ms"].as_u64().unwrap());
+            after = item["number"].as_u64().unwrap();
+        }
+        if page["has_more"] == false {
+            break page["on_disk"].as_u64().unwrap();
+        }
+    };
+    assert!(
+        times.is_sorted() && times.len() as u64 > 3 * IN_MEMORY,
+        "{times:?}"
+    );
+    assert_eq!(times.len() as u64 + on_disk, BACKLOG);
 }

@@ -11,7 +11,8 @@ pub struct Frame {
 }
 
 impl Frame {
-    pub(super) fn copy_of(bytes: &[u8]) -> Frame {
+    /// A frame with memory of its own.
+    pub fn copy_of(bytes: &[u8]) -> Frame {
         Frame::whole(bytes.into())
     }
 
