@@ -43,6 +43,8 @@ const SLICE_PAUSE: Duration = Duration::from_millis(10);
 const FILES_PER_SLICE: usize = 256;
 /// The rate of the reads while the disk has space. A new leader reads all files, beside the flushes of the log.
 const READ_BYTES_PER_SECOND: f64 = (64 << 20) as f64;
+/// The records that thin files share one proposal up to this size.
+const THINNING_BYTES_MAX: usize = 4 << 20;
 
 struct Sweep {
     engine: Arc<Engine>,
@@ -61,6 +63,9 @@ struct Files {
     has_thinned: bool,
     /// Whether a file awaits its repair, so that it may hide dead space.
     has_unread: bool,
+    /// The records that are not yet proposed. With a commit for each file, space would come back more slowly than a
+    /// fast publisher takes it.
+    thinning: Records,
 }
 
 /// Runs while this node leads and there is a spill.
@@ -95,7 +100,9 @@ impl Sweep {
         let log = self.engine.store.queues();
         let queues = log.read();
         let mark_bytes = queues.spill_limits().unwrap_or_default().mark_bytes();
-        if log.spill_shortfall_bytes() > 0 || queues.spilled_file_bytes() >= mark_bytes / 4 * 3 {
+        if log.spill_shortfall_bytes() > 0 || queues.is_disk_full() {
+            Space::Missing
+        } else if queues.spilled_file_bytes() >= mark_bytes / 4 * 3 {
             Space::Short
         } else {
             Space::Ample
@@ -117,7 +124,7 @@ impl Sweep {
         *self.engine.queue_duties.evictable_spill_bytes.lock() = Some(sizes.evictable_bytes());
         let ceiling = match self.space() {
             Space::Ample => Ceiling::default(),
-            Space::Short => Ceiling {
+            Space::Short | Space::Missing => Ceiling {
                 spill_bytes: sizes.ceiling_bytes(),
                 dead_bytes: files.dead_bytes,
             },
@@ -167,7 +174,11 @@ impl Sweep {
             for (file, notes) in due {
                 self.check_duty()?;
                 self.survey(file, notes, &mut found).await?;
+                if found.thinning.as_bytes().len() >= THINNING_BYTES_MAX {
+                    self.propose(std::mem::take(&mut found.thinning)).await?;
+                }
             }
+            self.propose(std::mem::take(&mut found.thinning)).await?;
             if count < FILES_PER_SLICE {
                 return Ok(found);
             }
@@ -216,7 +227,7 @@ impl Sweep {
         match read {
             Ok(records) => {
                 found.has_thinned |= !records.is_empty();
-                self.propose(records).await?;
+                found.thinning.append(&records);
             }
             Err(StreamReadError::Ended) => {}
             Err(error) => {

@@ -8,11 +8,14 @@ const SETTLED_MS: u64 = 4_000;
 /// While disk space is short, a file is thinned for this part of it.
 const SHORT_PARTS: u64 = 16;
 
-/// Whether the files are near their limit, or the disks are nearly full.
+/// How urgently dead space is wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Space {
     Ample,
+    /// The files are near their limit.
     Short,
+    /// They have reached it, or the disks are nearly full.
+    Missing,
 }
 
 pub(super) struct Notes {
@@ -71,7 +74,10 @@ impl Notes {
         let is_settled = now_ms.abs_diff(self.changed_at_ms) >= SETTLED_MS;
         match space {
             Space::Ample => is_settled && self.dead_bytes() > self.bytes / 2,
-            Space::Short => self.dead_bytes_to_free() > 0,
+            // A full queue drops from its front all the time. Copying that file again and again would take longer than
+            // its messages need to go.
+            Space::Short if !is_settled => self.dead_bytes() > self.bytes / 4 * 3,
+            Space::Short | Space::Missing => self.dead_bytes_to_free() > 0,
         }
     }
 
@@ -127,5 +133,33 @@ impl Notes {
             ..Notes::new(now_ms)
         };
         known.unwrap_or(last_spill)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_is_still_losing_messages_is_copied_only_when_little_is_left_or_the_disk_is_full()
+    {
+        let is_sparse = |dead_bytes: u64, space, now_ms| {
+            let notes = Notes {
+                bytes: 160,
+                live_bytes: 160 - dead_bytes,
+                ..Notes::new(0)
+            };
+            notes.is_sparse(space, now_ms)
+        };
+        let least_dead = |space, now_ms| (0..=160).find(|dead| is_sparse(*dead, space, now_ms));
+        let spaces = [Space::Ample, Space::Short, Space::Missing];
+        assert_eq!(
+            spaces.map(|it| least_dead(it, 0)),
+            [None, Some(121), Some(10)]
+        );
+        assert_eq!(
+            spaces.map(|it| least_dead(it, SETTLED_MS)),
+            [Some(81), Some(10), Some(10)]
+        );
     }
 }

@@ -113,6 +113,10 @@ impl Queues {
             return None;
         }
         if self.is_at_ceiling(queue) {
+            // Until the sweep has freed the files, a further delivery could only take the memory of the smaller queues.
+            if self.is_disk_full() && self.is_near_mark() {
+                return Some(Full::Memory(Loss::NoDisk));
+            }
             return Some(Full::Disk);
         }
         let loss = if self.is_disk_full() {

@@ -130,6 +130,19 @@ fn only_the_largest_backlog_is_full_at_the_mark_of_the_disk() {
 }
 
 #[test]
+fn a_backlog_that_outruns_the_sweep_leaves_memory_to_the_others() {
+    let mut node = at_the_ceiling(DropPolicy::Oldest);
+    node.add_offline(2, growing(DropPolicy::Oldest));
+    for _ in 0..3 {
+        node.publish(1, 1, 5_000);
+        node.publish(2, 1, 1);
+    }
+    assert!(node.queues.is_disk_full() && !node.queues.is_beyond_mark());
+    assert_eq!(node.length(2), 3);
+    assert_eq!(node.drain(1).last(), Some(&(node.last_serial - 1)));
+}
+
+#[test]
 fn no_backlog_is_full_while_thinning_can_free_space() {
     let mut node = at_the_ceiling(DropPolicy::Newest);
     node.apply(Record::Spill(SpillRecord::Swept(Ceiling {
