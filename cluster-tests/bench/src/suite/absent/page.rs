@@ -48,7 +48,8 @@ pub(in crate::suite) fn section(report: &Report) -> String {
         "## An absent fleet\n\n    scripts/bench --only absent\n\n{}\n\n\
          Three nodes with `node.max_memory = \"{BUDGET}\"` keep {} commands of {} bytes for each offline device. Memory is that of the largest node.\n\
          Then all nodes are killed and started, and their files leave the page cache. {COLD_DEVICES} devices return one by one, and the others 100 at a\n\
-         time. Half of the large fleet vanishes once during their drain. Each must get all its commands in order.\n\n{}\n\
+         time. Half of the large fleet vanishes once during its drain. Each must get all its commands in order. The commands of the small fleet fit\n\
+         into the memory of the queues, so RaftMQ has them only in its log.\n\n{}\n\
          {} absent subscribers of one topic, with {} MB of messages and so {} deliveries, take {} MB of files on each node.\n",
         measured_on(report),
         COMMANDS.count,
