@@ -16,7 +16,7 @@ pub(super) enum Overflow {
     Stay,
 }
 
-/// What the targets have done with a message. The greatest over all of them counts.
+/// The fate of a message at one target. For several targets, the greatest value counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reception {
     /// The session has ended.

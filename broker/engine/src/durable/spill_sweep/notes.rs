@@ -1,4 +1,4 @@
-//! What the sweep remembers of one file. Its witnesses tell, without a read, about how much of it has died since.
+//! The sweep's notes on one file. Its witnesses tell, without a read, about how much of it has died since.
 
 use raftmq_store::queues::{Queues, SessionId, SpillFile, SpillId, Survey, Witness};
 

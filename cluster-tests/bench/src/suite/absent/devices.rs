@@ -28,7 +28,7 @@ pub(super) enum Topics {
     Shared,
 }
 
-/// What each device gets.
+/// The number and the size of the commands for each device.
 #[derive(Clone, Copy)]
 pub(super) struct Commands {
     pub(super) count: u64,

@@ -18,7 +18,7 @@ const WHOLE_HEAD_BYTES: u64 = 64 << 10;
 /// Any other client gets at least this much. It may have lost its signal, and then holds its head until its keep alive.
 const FIRST_HEAD_BYTES: u64 = 4 << 10;
 
-/// What access rules leave to the client of a spill.
+/// The rights that access rules leave to the client of a spill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rights {
     /// The loading goes on. Denied messages are withheld as they reach the head, and hold up no others.
