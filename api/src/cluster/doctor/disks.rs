@@ -39,7 +39,8 @@ fn backlogs(evidence: &Evidence) -> Option<Finding> {
     let (node, answer) = sized.min_by_key(|(_, answer)| beyond_tenth(answer))?;
     // A small disk beside much memory is no news until the queues grow.
     let matters = beyond_tenth(answer) < 0 || replica.bytes > replica.bytes_max / 4;
-    let (used_mib, max_mib) = (space.used_bytes / MIB, space.max_bytes / MIB);
+    let used_mib = space.used_bytes / MIB;
+    let max_mib = space.max_bytes / MIB;
     let state = if space.max_bytes == 0 && matters {
         "Backlogs cannot wait on disk, so they lose messages when the memory of the queues is full"
             .to_owned()
