@@ -284,10 +284,12 @@ impl Publishing<'_> {
             });
         }
         let is_refused = log.may_refuse() && self.meets_refusing_queue(publication, route, queued);
-        is_refused.then_some("the queue of a subscriber is full, and its queue_drop is refuse")
+        is_refused.then_some(
+            "the queue of a subscriber is full, and its queue_drop is refuse, or mqtt.max_queued_bytes is nearly used up",
+        )
     }
 
-    /// Whether a subscriber's queue is full, and has `queue_drop = "refuse"`. A share group refuses only if no member has
+    /// Whether a subscriber's queue is full, and may drop nothing. A share group refuses only if no member has
     /// room, or if the member to which the message is pinned has none.
     #[cold]
     fn meets_refusing_queue(

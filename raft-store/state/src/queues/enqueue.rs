@@ -77,7 +77,7 @@ impl Queues {
 
     /// Whether a queue of this state is full at `now_ms`, by its own limit, its user's, or for lack of space.
     pub fn is_at_limit(&self, queue: &Queue, now_ms: u64) -> bool {
-        self.is_too_full_for(queue, 1, now_ms)
+        self.policy_at_limit(queue, 1, now_ms).is_some()
     }
 
     /// Whether a queue of this state is so far from all limits that its acknowledged deliveries may stay for a while.
@@ -93,15 +93,17 @@ impl Queues {
 
     /// Whether the publisher of a message of `bytes` for this queue must be refused.
     pub fn refuses(&self, queue: &Queue, bytes: u64, now_ms: u64) -> bool {
-        queue.limits().policy == DropPolicy::Refuse && self.is_too_full_for(queue, bytes, now_ms)
+        let may_refuse = queue.limits().policy == DropPolicy::Refuse || self.is_unwritable();
+        may_refuse && self.policy_at_limit(queue, bytes, now_ms) == Some(DropPolicy::Refuse)
     }
 
-    fn is_too_full_for(&self, queue: &Queue, bytes: u64, now_ms: u64) -> bool {
-        let loss = match self.spill_limits() {
-            Some(_) => self.loss_of_next(queue, bytes, now_ms),
-            None => self.excess(queue, bytes, 1, now_ms, queue.has_spill()),
-        };
-        loss.is_some()
+    /// `None`: the queue has room for a message of `bytes`.
+    fn policy_at_limit(&self, queue: &Queue, bytes: u64, now_ms: u64) -> Option<DropPolicy> {
+        if self.spill_limits().is_some() {
+            return self.policy_for_next(queue, bytes, now_ms);
+        }
+        let loss = self.excess(queue, bytes, 1, now_ms, queue.has_spill());
+        loss.map(|_| queue.limits().policy)
     }
 
     /// Whether the client of a queue of this state would be sent a new message at once, and is likely to take it.

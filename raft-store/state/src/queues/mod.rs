@@ -299,9 +299,9 @@ impl Queues {
         self.broadcasts.is_used()
     }
 
-    /// `false` if no queue has [`DropPolicy::Refuse`]. `true` is only a hint, and can differ between nodes.
+    /// `false` if no queue [refuses](Queues::refuses) a publisher. `true` is only a hint, and can differ between nodes.
     pub fn may_refuse(&self) -> bool {
-        self.has_refusing
+        self.has_refusing || (self.is_unwritable() && self.is_beyond_mark())
     }
 
     /// The memory of the messages and deliveries that count against the room. Equal on all nodes.

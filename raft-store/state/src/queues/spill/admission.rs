@@ -24,8 +24,11 @@ enum Full {
     Quota,
     /// Disk space is short, and the queue is among the largest.
     Disk,
-    /// Memory is short, and writing to disk cannot help.
+    /// Memory is short, and the disk is full or not in use.
     Memory(Loss),
+    /// Memory is short although the disk has space: windows fill it, or queues that are smaller than a spill. Nothing that
+    /// is acknowledged may be dropped then, so the queue refuses publishers, whatever its policy is.
+    Unwritable,
 }
 
 impl Full {
@@ -34,6 +37,14 @@ impl Full {
             Full::Length | Full::Quota => Loss::QueueFull,
             Full::Disk => Loss::NoDisk,
             Full::Memory(loss) => loss,
+            Full::Unwritable => Loss::NoRoom,
+        }
+    }
+
+    fn policy_of(self, queue: &Queue) -> DropPolicy {
+        match self {
+            Full::Unwritable => DropPolicy::Refuse,
+            _ => queue.limits().policy,
         }
     }
 }
@@ -74,15 +85,22 @@ fn decide(situation: Situation) -> Decision {
 }
 
 impl Queues {
-    /// The loss of a further message of `bytes` for this queue, if it is full.
+    /// The policy that a further message of `bytes` meets, if this queue is full.
     #[inline]
-    pub(in crate::queues) fn loss_of_next(
+    pub(in crate::queues) fn policy_for_next(
         &self,
         queue: &Queue,
         bytes: u64,
         now_ms: u64,
-    ) -> Option<Loss> {
-        self.limit_reached(queue, bytes, 1, now_ms).map(Full::loss)
+    ) -> Option<DropPolicy> {
+        let full = self.limit_reached(queue, bytes, 1, now_ms)?;
+        Some(full.policy_of(queue))
+    }
+
+    /// Whether the last write-out has found nothing that is worth writing.
+    #[inline]
+    pub(in crate::queues) fn is_unwritable(&self) -> bool {
+        self.spills.retry_bytes != 0
     }
 
     #[inline(always)]
@@ -119,15 +137,15 @@ impl Queues {
             }
             return Some(Full::Disk);
         }
-        let loss = if self.is_disk_full() {
-            Loss::NoDisk
-        } else if self.spills.retry_bytes != 0 {
-            Loss::NoRoom
+        let full = if self.is_disk_full() {
+            Full::Memory(Loss::NoDisk)
+        } else if self.is_unwritable() {
+            Full::Unwritable
         } else {
             return None;
         };
         let is_stuck = self.is_far_beyond_mark(weight_of(bytes)) && !self.can_evict();
-        (is_stuck && !self.keeps_up(queue, now_ms)).then_some(Full::Memory(loss))
+        (is_stuck && !self.keeps_up(queue, now_ms)).then_some(full)
     }
 
     /// Whether a delivery enters the tail. The head of an offline client can go to disk later, but not with a job in it.
@@ -256,7 +274,7 @@ impl Queues {
         for _ in 0..VICTIMS_MAX {
             let queue = self.queue(session).expect("the full queue");
             let situation = Situation {
-                policy: queue.limits().policy,
+                policy: full.policy_of(queue),
                 class: Class::of(target.options.qos),
                 has_waiting: Class::ALL.map(|class| self.has_waiting(queue, class)),
             };

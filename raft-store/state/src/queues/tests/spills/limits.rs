@@ -191,3 +191,19 @@ fn a_stalled_client_and_a_fleet_lose_nothing_beside_a_free_disk() {
     assert!(node.queues.bytes() < MEMORY_BYTES / 10 * 9 && node.files.lost.is_empty());
     assert_eq!([1, 2].map(|it| node.drain(it).len()), [4_000, 40]);
 }
+
+#[test]
+fn queues_too_small_for_the_disk_refuse_their_publishers_and_drop_nothing() {
+    let mut node = Node::with_fleet(1..500);
+    node.frame_bytes = 180;
+    node.connect(500, GROWING);
+    assert!(!node.queues.may_refuse());
+    (1..500).for_each(|device| node.publish(device, 1, 1));
+    assert!(node.files.lost.is_empty() && node.files.entries.is_empty());
+    let refuses = |session| node.queues.refuses(node.queue(session), 180, node.now_ms());
+    assert!(node.queues.may_refuse() && refuses(1) && !refuses(500));
+    for device in 1..100 {
+        assert_eq!(node.drain(device), [device as u32]);
+    }
+    assert!(!node.queues.refuses(node.queue(100), 180, node.now_ms()));
+}
