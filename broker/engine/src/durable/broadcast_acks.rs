@@ -28,6 +28,8 @@ struct Open {
     client: Option<SessionKey>,
     /// Its number in the queues, or a later one. `None` until the other conditions are resolved.
     number: Option<u64>,
+    /// Its own number, if nobody has taken the message before the slices.
+    undecided: Option<u64>,
 }
 
 /// The unacknowledged broadcasts of a shard: one for each client, and those of requests. A task runs while there is any.
@@ -60,8 +62,18 @@ impl Publishing<'_> {
             ack,
             client: self.pending_acks.client_of(ack),
             number: None,
+            undecided: None,
         });
         Target::subscribers(self.routes.routed_at())
+    }
+
+    /// Resolves the condition of a broadcast's record. The slices will tell whether anybody gets the message.
+    #[cold]
+    pub(crate) fn record_undecided(&mut self, ack: AckId, number: u64) {
+        if let Some(open) = self.broadcasts.0.iter_mut().find(|open| open.ack == ack) {
+            open.undecided = Some(number);
+        }
+        self.resolve_condition(ack, Condition::Met);
     }
 
     /// The source of a message from the HTTP API or a connector. It must not overtake a broadcast on its topic, which
@@ -112,10 +124,15 @@ impl Publishing<'_> {
                     Some(Condition::Refused | Condition::Unknown) => true,
                     None => false,
                 });
-        let settled: Vec<_> = settled.collect();
+        let is_dropped = |open: &Open| open.undecided.is_some_and(|it| queues.is_dropped(it));
+        let settled = Vec::from_iter(settled.map(|open| (open.ack, is_dropped(&open))));
         drop(queues);
-        for open in settled {
-            self.resolve_condition(open.ack, Condition::Met);
+        for (ack, is_dropped) in settled {
+            if is_dropped {
+                self.record_dropped(ack);
+            } else {
+                self.record_taken(ack);
+            }
         }
         !self.broadcasts.0.is_empty()
     }

@@ -236,3 +236,37 @@ fn a_message_beyond_the_limit_of_sweeps_is_counted_as_dropped() {
     });
     await_dropped(&rig, &present, Metric::MessagesDroppedQueueFull, 5 << 20);
 }
+
+#[test]
+fn the_publisher_of_a_broadcast_is_told_when_every_queue_is_full() {
+    const QUOTA_EXCEEDED: u8 = 0x97;
+    let rig = Rig::with_sizes(SIZES, |mqtt| {
+        mqtt.max_queued_messages = raftmq_config::QueueLength::Fixed(1)
+    });
+    for number in SLEEPERS {
+        subscribe_with(&sleeper(&rig, number), 1);
+    }
+    let publisher = rig.persistent_client("publisher");
+    let table = rig.engine().store.table().clone();
+    publisher.task(|_| async move {
+        until(|| {
+            table
+                .read()
+                .sessions_from(None)
+                .filter(|it| it.connected)
+                .count()
+                == 1
+        })
+        .await;
+    });
+    let is_refused = |qos, answer, payload| {
+        publishes(&publisher, qos, payload);
+        publisher.receive(answer).contains(&QUOTA_EXCEEDED)
+    };
+    assert!(!is_refused(1, PUBACK, 1));
+    assert!(is_refused(1, PUBACK, 2));
+    assert!(is_refused(2, PUBREC, 3));
+    subscribe_with(&sleeper(&rig, SLEEPERS.end), 1);
+    assert!(!is_refused(2, PUBREC, 3));
+    await_queued(&rig, &publisher, SLEEPERS.len() + 1);
+}

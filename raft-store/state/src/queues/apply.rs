@@ -28,6 +28,16 @@ pub struct Applied {
     pub stale: Vec<Claim>,
     /// The messages that full queues have dropped and nobody has taken, each as the offset at which its record ends.
     pub dropped: Vec<usize>,
+    /// The messages that nobody has taken before their slices, each as that offset and the number of its broadcast.
+    pub undecided: Vec<(usize, u64)>,
+}
+
+impl Applied {
+    /// The number of the broadcast whose record ends at this offset, if it is [undecided](Applied::undecided).
+    pub fn undecided_at(&self, end: usize) -> Option<u64> {
+        let position = self.undecided.binary_search_by_key(&end, |it| it.0).ok()?;
+        Some(self.undecided[position].1)
+    }
 }
 
 /// Why a record has not had its effect.
@@ -36,6 +46,8 @@ enum Refusal {
     Stale(Claim),
     /// See [`Reception::Full`].
     Full,
+    /// The slices of the broadcast with this number decide whether anybody gets the message.
+    Undecided(u64),
     Malformed,
 }
 
@@ -65,6 +77,10 @@ impl Queues {
                     applied.stale.push(claim)
                 }
                 Err(Refusal::Full) => applied.dropped.push(records.len() - from.0.len()),
+                Err(Refusal::Undecided(number)) => {
+                    let end = records.len() - from.0.len();
+                    applied.undecided.push((end, number));
+                }
                 _ => {}
             }
         }
@@ -103,15 +119,22 @@ impl Queues {
                     // Memory that was freed since the last message can end a shortage.
                     self.note_freed_memory();
                     let slot = self.messages.insert_from(proposal, frame, at_ms);
-                    let mut reception = Reception::Taken;
+                    let mut outcome = Ok(());
                     if let Source::Holder { epoch_max } = source {
                         self.distribute_upto(epoch_max, slot, targets, effects)?;
                     } else if Target::is_broadcast(targets) || self.broadcasts.holds(source) {
-                        self.distribute_later(slot, source, targets, effects)?;
+                        if let Some(number) =
+                            self.distribute_later(slot, source, targets, effects)?
+                        {
+                            outcome = Err(Refusal::Undecided(number));
+                        }
                     } else {
                         let audience = restored(source).unwrap_or_else(|| Audience::of(targets));
-                        reception =
+                        let reception =
                             self.distribute(slot, targets, Overflow::Orphan, audience, effects)?;
+                        if reception == Reception::Full {
+                            outcome = Err(Refusal::Full);
+                        }
                     }
                     self.messages.release(slot);
                     // If memory is short, the largest queues drop messages. An import makes none drop.
@@ -121,9 +144,7 @@ impl Queues {
                         }
                         _ => self.drop_beyond_mark(at_ms, effects),
                     }
-                    if reception == Reception::Full {
-                        return Err(Refusal::Full);
-                    }
+                    return outcome;
                 }
             }
             Record::Distributed {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
-use super::enqueue::{Audience, Overflow};
+use super::enqueue::{Audience, Overflow, Reception};
 use super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::messages::Slot;
 use super::{Delivery, Effects, Message, Options, Path, Queues, Source, Target};
@@ -20,6 +20,8 @@ const WAITING_BYTES: u64 = 128;
 const RELEASED_BYTES_MAX: usize = 40 << 10;
 /// The `publisher` of a message that holds no later one back.
 const NO_PUBLISHER: u64 = 0;
+/// So many dropped broadcasts are remembered. Each takes a commit, and its publisher's node asks every few milliseconds.
+const DROPPED_KEPT: usize = 1_024;
 
 /// The next step of the leader: see [`Record::Distributed`](super::Record::Distributed).
 #[derive(Clone, Copy, Debug)]
@@ -102,6 +104,10 @@ pub(super) struct Broadcasts {
     /// The number of waiting messages of each publisher.
     publishers: FxHashMap<u64, usize>,
     bytes: u64,
+    /// The fate of the oldest message in its slices so far. `None`: this replica has not seen the first slice.
+    reception: Option<Reception>,
+    /// See [`Queues::is_dropped`]; ascending. Only publishers need these two fields, so no snapshot has them.
+    dropped: VecDeque<u64>,
 }
 
 impl Broadcasts {
@@ -140,6 +146,14 @@ impl Broadcasts {
         self.waiting.push_back(waiting);
     }
 
+    /// Notes the fate of the oldest message in its next slice.
+    fn note_slice(&mut self, reception: Reception) {
+        if self.after.is_empty() {
+            self.reception = Some(reception);
+        }
+        self.reception = self.reception.map(|earlier| earlier.max(reception));
+    }
+
     fn pop(&mut self) -> Option<Waiting> {
         let oldest = self.waiting.pop_front()?;
         match self.publishers.get_mut(&oldest.publisher) {
@@ -148,6 +162,12 @@ impl Broadcasts {
         }
         self.bytes -= oldest.bytes();
         (self.finished, self.after) = (self.finished + 1, Box::default());
+        if self.reception.take() == Some(Reception::Full) {
+            if self.dropped.len() == DROPPED_KEPT {
+                self.dropped.pop_front();
+            }
+            self.dropped.push_back(self.finished);
+        }
         if self.waiting.is_empty() {
             (self.waiting, self.publishers) = Default::default();
         }
@@ -177,8 +197,14 @@ impl Queues {
         number <= self.broadcasts.finished
     }
 
+    /// Whether full queues have dropped this recent broadcast, and no queue has taken it. In doubt, `false`.
+    pub fn is_dropped(&self, number: u64) -> bool {
+        self.broadcasts.dropped.binary_search(&number).is_ok()
+    }
+
     /// Like `distribute`, for a broadcast or a message behind one. Only the queues of subscribers wait. Streams, share
-    /// groups and sessions without a queue get the message now.
+    /// groups and sessions without a queue get the message now. Returns the number of the broadcast, if only its slices
+    /// can still bring the message to anybody.
     #[cold]
     pub(super) fn distribute_later(
         &mut self,
@@ -186,8 +212,9 @@ impl Queues {
         source: Source,
         mut targets: &[u8],
         effects: &mut dyn Effects,
-    ) -> Result<(), Malformed> {
+    ) -> Result<Option<u64>, Malformed> {
         let publisher = source.client().unwrap_or(NO_PUBLISHER);
+        let is_broadcast = Target::is_broadcast(targets);
         let (mut now, mut later) = (Vec::new(), Vec::new());
         while !targets.is_empty() {
             let target = Target::take(&mut targets)?;
@@ -203,11 +230,14 @@ impl Queues {
                 _ => target.append_to(&mut now),
             }
         }
-        if !later.is_empty() {
+        let has_named = !later.is_empty();
+        if has_named {
             self.keep(slot, publisher, Receivers::Named(later.into()));
         }
-        self.distribute(slot, &now, Overflow::Orphan, Audience::of(&now), effects)?;
-        Ok(())
+        let reception =
+            self.distribute(slot, &now, Overflow::Orphan, Audience::of(&now), effects)?;
+        let has_only_slices = is_broadcast && !has_named && reception != Reception::Taken;
+        Ok(has_only_slices.then(|| self.last_broadcast()))
     }
 
     fn keep(&mut self, slot: Slot, publisher: u64, receivers: Receivers) {
@@ -233,9 +263,10 @@ impl Queues {
         };
         let (slot, at_ms) = (oldest.delivery.slot, self.message(&oldest.delivery).at_ms);
         self.note_freed_memory();
-        self.without_overshoot(|queues| {
+        let reception = self.without_overshoot(|queues| {
             queues.distribute(slot, targets, Overflow::Orphan, Audience::Many, effects)
         })?;
+        self.broadcasts.note_slice(reception);
         match upto {
             "" => self.finish_oldest(effects)?,
             upto => self.broadcasts.after = upto.into(),

@@ -17,7 +17,7 @@ pub(super) enum Overflow {
 }
 
 /// The fate of a message at one target. For several targets, the greatest value counts.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reception {
     /// The session has ended.
     Nobody,

@@ -48,7 +48,10 @@ impl Shard {
                 Wait::Ack(ack, end) if applied.dropped.binary_search(&end).is_ok() => {
                     publishing.record_dropped(ack);
                 }
-                Wait::Ack(ack, _) => publishing.record_taken(ack),
+                Wait::Ack(ack, end) => match applied.undecided_at(end) {
+                    Some(number) => publishing.record_undecided(ack, number),
+                    None => publishing.record_taken(ack),
+                },
                 Wait::Released(ack) => publishing.resolve_condition(ack, Condition::Met),
                 Wait::Serve(key) => publishing.deliverer.queue_changed(key),
                 Wait::Claimed(key) => claimed.push(key),

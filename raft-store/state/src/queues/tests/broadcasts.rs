@@ -160,6 +160,26 @@ fn a_slice_obeys_the_limit_of_each_queue_and_leaves_no_memory_behind() {
 }
 
 #[test]
+fn a_broadcast_counts_as_dropped_only_if_no_slice_has_brought_it_to_a_queue() {
+    let mut replica = Replica::offline(limits(1, 2, DropPolicy::Newest));
+    replica.fill(&[1]);
+    replica.connect(OTHER, ROOMY);
+    let slices: [[&[Claim]; 2]; 4] = [
+        [&[FIRST], &[]],
+        [&[OTHER], &[FIRST]],
+        [&[FIRST], &[OTHER]],
+        [&[], &[]],
+    ];
+    for (number, [first, last]) in (1..).zip(slices) {
+        replica.broadcast(PUBLISHER);
+        replica.slice(number, ("", "a"), first);
+        replica.slice(number, ("a", ""), last);
+    }
+    let dropped = [1, 2, 3, 4].map(|number| replica.queues.is_dropped(number));
+    assert_eq!(dropped, [true, false, false, false]);
+}
+
+#[test]
 fn a_lack_of_memory_makes_a_bounded_number_of_queues_drop_in_one_record() {
     let (mut replica, mut records) = (Replica::default(), Records::default());
     let all = Vec::from_iter((1..=2 * SHRINKS_MAX as u64).map(|id| claim(id, id)));
