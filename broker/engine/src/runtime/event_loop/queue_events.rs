@@ -9,7 +9,7 @@ use crate::{
     scheduler,
     session::{
         connection::named,
-        entries::SessionKey,
+        entries::{SessionEntry, SessionKey},
         records::{RecordSender, Wait},
     },
     shard::{Shard, ShardRef, publish::pending_acks::Condition},
@@ -18,6 +18,7 @@ use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_store::queues::{Applied, Claim};
 use raftmq_telemetry::counters::LossReason;
+use std::collections::BTreeSet;
 
 /// The task that waits for the shard's proposals. It never returns.
 pub(super) async fn await_outcomes(shard: ShardRef) {
@@ -79,17 +80,35 @@ impl Shard {
 
     /// Closes connections whose records did not count, before their acknowledgements are sent.
     fn close_stale(&mut self, stale: &[Claim]) {
-        let affected = self.sessions.iter().filter(|(_, entry)| {
-            let epoch = entry.ownership.epoch();
-            stale.contains(&Claim {
-                session: entry.id(),
-                epoch,
-            })
-        });
-        for key in affected.map(|(key, _)| key).collect::<Vec<_>>() {
+        for key in self.sessions_with(stale) {
             self.disconnector()
                 .drop_connection(key, ReasonCode::SessionTakenOver);
         }
+    }
+
+    /// The sessions that have one of these claims. After a takeover, the queue names the client.
+    fn sessions_with(&self, claims: &[Claim]) -> Vec<SessionKey> {
+        let claim_of = |entry: &SessionEntry| (entry.id(), entry.ownership.epoch());
+        let queues = self.engine.store.queues().read();
+        let mut keys = Vec::new();
+        let mut ended = BTreeSet::new();
+        for claim in claims {
+            let claim = (claim.session, claim.epoch);
+            let Some(queue) = queues.queue(claim.0) else {
+                ended.insert(claim);
+                continue;
+            };
+            let has_claim = |key: &_| self.sessions.get(*key).map(claim_of) == Some(claim);
+            keys.extend(self.sessions.find(queue.client_id()).filter(has_claim));
+        }
+        drop(queues);
+        // No index has the id of a session that has ended, because it would cost each session memory.
+        if !ended.is_empty() {
+            let all = self.sessions.iter();
+            let found = all.filter(|(_, entry)| ended.contains(&claim_of(entry)));
+            keys.extend(found.map(|(key, _)| key));
+        }
+        keys
     }
 
     /// The node's life has ended, and nobody knows which records count. So no client may get an answer.
