@@ -28,6 +28,8 @@ pub struct QueuePiece {
     pub bytes: u64,
     /// The messages of `count` that wait on disk. No piece has them.
     pub on_disk: u64,
+    /// The messages of `count` that access rules deny, and that cannot be withheld because they are on disk.
+    pub denied: u64,
     /// The messages that wait beside the queue for a withdrawn right.
     pub withheld: u64,
     /// When the first of them ends, in Unix milliseconds.

@@ -101,6 +101,7 @@ async fn read(
         count: piece.count,
         bytes: piece.bytes,
         on_disk: Some(piece.on_disk).filter(|count| *count > 0),
+        denied: Some(piece.denied).filter(|count| *count > 0),
         withheld: Some(piece.withheld).filter(|count| *count > 0),
         withheld_until_ms: piece.withheld_until_ms,
         items: piece.found.into_iter().map(queued_message).collect(),

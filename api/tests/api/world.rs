@@ -470,6 +470,7 @@ impl ReplicatedView for View {
             count: 1,
             bytes: 128,
             on_disk: 0,
+            denied: 0,
             withheld: 0,
             withheld_until_ms: None,
             found: vec![message],

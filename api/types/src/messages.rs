@@ -14,6 +14,10 @@ pub struct QueuePage {
     /// The newest messages of `count`, which wait on disk. No page lists them. Absent: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_disk: Option<u64>,
+    /// About how many messages of `count` access rules deny. They wait on disk, count against no limit of the queue, and are
+    /// withheld when the client returns. Absent: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub denied: Option<u64>,
     /// Further messages, which access rules deny at present. Absent: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub withheld: Option<u64>,

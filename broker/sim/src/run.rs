@@ -89,8 +89,7 @@ pub fn run(seed: u64) -> Report {
         setup.has_little_room = false;
     }
     // The outages take the seeds in turn, and three is prime to their number.
-    // The withheld messages of a queue give way only while they are in memory.
-    if seed.is_multiple_of(3) && !has_limping && !(has_mistakes && mistakes::evicts(seed)) {
+    if seed.is_multiple_of(3) && !has_limping {
         // A file then holds several messages, which are larger in the odd seeds. A new node copies the files one by one,
         // and would never catch up if each message had its own.
         setup.spill_memory_bytes = Some([16 << 10, 64 << 10][seed as usize % 2]);

@@ -141,6 +141,7 @@ pub(super) async fn after(
             count: queues.counts_of(queue).deliveries(),
             bytes: queues.bytes_of(queue),
             on_disk: queues.spilled(queue),
+            denied: queue.denied().count,
             withheld: queue.withheld_count() as u64,
             withheld_until_ms: queue.withheld_until_ms().map(on_calendar),
             ..QueuePiece::default()

@@ -161,8 +161,10 @@ impl Engine {
 
     /// Whether any session has suspended subscriptions or withheld messages. Locks the queues and the table.
     pub(crate) fn has_suspended_parts(&self) -> bool {
-        let withheld = self.store.queues().read().withheld_count();
-        withheld > 0 || self.store.table().read().suspension_count() > 0
+        let queues = self.store.queues().read();
+        let has_messages = queues.withheld_count() > 0 || queues.denied_count() > 0;
+        drop(queues);
+        has_messages || self.store.table().read().suspension_count() > 0
     }
 
     /// Whether the accounts have changed since this shard last applied them to its clients.

@@ -7,6 +7,7 @@
 //! | `review` | judges each message of a connected client until none from before the change is left |
 //! | `offline` | the same for offline sessions and their queues |
 //! | `withhold` | searches a queue for denied messages, and withholds or reinstates them |
+//! | `on_disk` | counts the denied messages behind the head of an offline queue |
 //! | `votes` | whether a majority of the nodes confirms a denial |
 //! | `suspended` | counts the suspended and withheld parts of a session |
 //!
@@ -19,6 +20,7 @@
 
 pub(crate) mod connected;
 mod offline;
+mod on_disk;
 mod review;
 pub(crate) mod suspended;
 pub(crate) mod votes;

@@ -7,6 +7,7 @@
 
 use super::{
     connected::{Change, command_for},
+    on_disk::count_denied,
     votes::Votes,
     withhold::{needs_reinstating, reinstate, withhold_denied},
 };
@@ -24,7 +25,7 @@ use futures::future::join_all;
 use raftmq_plugin_api::{Extensions, Receiver};
 use raftmq_proto::v1;
 use raftmq_store::{
-    queues::{Claim, Queues},
+    queues::{Claim, Queue, Queues},
     table::{Outcome, Refusal, Session, Suspension, Table},
 };
 use std::{
@@ -37,6 +38,21 @@ const STEP_SESSIONS: usize = 256;
 /// The pause before a step is repeated, because the cluster has not decided on its commands.
 const RETRY: Duration = Duration::from_millis(200);
 
+/// A walk passes the sessions twice. Reading a spill can take long, and must not hold up the suspension of other sessions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    Memory,
+    Disk,
+}
+
+impl Pass {
+    const ALL: [Pass; 2] = [Pass::Memory, Pass::Disk];
+
+    fn is_needed(self, engine: &Engine) -> bool {
+        self == Pass::Memory || engine.store.queues().read().has_spills()
+    }
+}
+
 /// An offline session, judged.
 struct Absent {
     client_id: Arc<str>,
@@ -45,6 +61,8 @@ struct Absent {
     verdict: Verdict,
     /// Whether the session gets back its withheld messages without a judgement.
     keeps_all: bool,
+    /// Whether its spill may have denied messages that are worth a count.
+    is_spill_read: bool,
     /// `None` if no rules are applied to the queue.
     rights: Option<Rights>,
     votes: Votes,
@@ -80,7 +98,9 @@ pub(super) async fn run(shard: ShardRef, change: Change) {
         || engine.other_rules(&engine.store.table().read(), &engine.extensions.current());
     while goes_on() {
         let before = other_rules();
-        walk_once(&shard, &engine, change, goes_on).await;
+        for pass in Pass::ALL {
+            walk_once(&shard, &engine, (change, pass), goes_on).await;
+        }
         let is_unchanged = || other_rules().reports() == before.reports();
         // A revoked login ends only delayed wills, whatever the rules are. New reports start a walk for missed changes.
         if matches!(change, Change::Accounts | Change::Missed)
@@ -94,9 +114,14 @@ pub(super) async fn run(shard: ShardRef, change: Change) {
     }
 }
 
-async fn walk_once(shard: &ShardRef, engine: &Engine, change: Change, goes_on: impl Fn() -> bool) {
+async fn walk_once(
+    shard: &ShardRef,
+    engine: &Engine,
+    (change, pass): (Change, Pass),
+    goes_on: impl Fn() -> bool,
+) {
     let mut after: Option<Arc<str>> = None;
-    while goes_on() {
+    while goes_on() && pass.is_needed(engine) {
         let client_ids: Vec<_> = {
             let table = engine.store.table().read();
             let step = table.sessions_from(after.as_deref()).take(STEP_SESSIONS);
@@ -105,7 +130,7 @@ async fn walk_once(shard: &ShardRef, engine: &Engine, change: Change, goes_on: i
         if client_ids.is_empty() {
             return;
         }
-        if step(shard, engine, change, &client_ids).await {
+        if step(shard, engine, (change, pass), &client_ids).await {
             after = client_ids.last().cloned();
         }
     }
@@ -114,8 +139,11 @@ async fn walk_once(shard: &ShardRef, engine: &Engine, change: Change, goes_on: i
 /// Judges only these sessions.
 pub(super) async fn run_for(shard: ShardRef, change: Change, client_ids: Vec<Arc<str>>) {
     let engine = shard.lock().engine.clone();
-    for some in client_ids.chunks(STEP_SESSIONS) {
-        while !*engine.stopping.borrow() && !step(&shard, &engine, change, some).await {}
+    for pass in Pass::ALL.into_iter().filter(|pass| pass.is_needed(&engine)) {
+        for some in client_ids.chunks(STEP_SESSIONS) {
+            while !*engine.stopping.borrow() && !step(&shard, &engine, (change, pass), some).await {
+            }
+        }
     }
 }
 
@@ -129,18 +157,26 @@ fn rules_version(engine: &Engine) -> (u64, u64) {
 async fn step(
     shard: &ShardRef,
     engine: &Engine,
-    mut change: Change,
+    (mut change, pass): (Change, Pass),
     client_ids: &[Arc<str>],
 ) -> bool {
     loop {
         let version = rules_version(engine);
         let extensions = engine.extensions.current();
-        let judged = judge_step(&shard.lock(), &extensions, change, client_ids);
+        let judged = judge_step(&shard.lock(), &extensions, (change, pass), client_ids);
         let mut outcomes = Vec::with_capacity(judged.len());
-        for absent in judged {
-            outcomes.push(absent.enforce(engine, &extensions));
+        match pass {
+            Pass::Memory => {
+                let all = judged.into_iter().map(|it| it.enforce(engine, &extensions));
+                outcomes = join_all(Vec::from_iter(all)).await;
+            }
+            Pass::Disk => {
+                for absent in judged {
+                    outcomes.push(absent.count_on_disk(engine, &extensions).await);
+                }
+            }
         }
-        if join_all(outcomes).await.contains(&None) {
+        if outcomes.contains(&None) {
             tokio::time::sleep(RETRY).await;
             return false;
         }
@@ -158,7 +194,7 @@ async fn step(
 fn judge_step(
     shard: &Shard,
     extensions: &Arc<Extensions>,
-    change: Change,
+    (change, pass): (Change, Pass),
     client_ids: &[Arc<str>],
 ) -> Vec<Absent> {
     let engine = &shard.engine;
@@ -170,7 +206,9 @@ fn judge_step(
         .filter(|id| shard_of(id, engine.mailboxes.len()) == shard.id);
     for session in own.filter_map(|client_id| table.session(client_id)) {
         let is_ours = session.node.0 == engine.node_id || !table.is_node_up(session.node);
-        if is_ours && is_offline(shard, session) {
+        let queue = queues.queue(session.id);
+        let is_due = pass == Pass::Memory || queue.and_then(Queue::spill).is_some();
+        if is_ours && is_due && is_offline(shard, session) {
             judged.extend(judge_absent(
                 shard, extensions, change, &queues, &table, session,
             ));
@@ -200,10 +238,9 @@ fn judge_absent(
 ) -> Option<Absent> {
     let client_id = &session.client_id;
     let suspension = table.suspension_of(client_id);
+    let queue = queues.queue(session.id);
     let has_suspended = suspension.is_some()
-        || queues
-            .queue(session.id)
-            .is_some_and(|queue| queue.withheld_count() > 0);
+        || queue.is_some_and(|queue| queue.withheld_count() > 0 || queue.denied().count > 0);
     if change == Change::Missed && !has_suspended {
         return None;
     }
@@ -242,6 +279,13 @@ fn judge_absent(
             .access
             .as_ref()
             .is_none_or(|rules| rules.can_judge_absent(&who));
+    let has_denying_rule = identity
+        .account()
+        .is_some_and(|account| account.permissions().restricts_receiving())
+        || (extensions.access.as_ref()).is_some_and(|rules| rules.restricts_reading());
+    // Without this condition, each change of any account would have all backlogs read.
+    let is_spill_read =
+        has_suspended || (has_denying_rule && queue.is_some_and(Queue::has_own_limit));
     let others = shard.engine.other_rules(table, extensions);
     let votes = Votes::new(others, table, client_id, &identity, "");
     let mut rights =
@@ -274,6 +318,7 @@ fn judge_absent(
         attributes,
         verdict,
         keeps_all,
+        is_spill_read,
         rights,
         votes,
     })
@@ -302,5 +347,19 @@ impl Absent {
             reinstate(engine, self.claim).await.ok()?;
         }
         withhold_denied(engine, self.claim, is_confirmed).await.ok()
+    }
+
+    /// The same for the messages behind the head.
+    async fn count_on_disk(self, engine: &Engine, extensions: &Extensions) -> Option<()> {
+        if !self.is_spill_read || (self.rights.is_none() && !self.keeps_all) {
+            return Some(());
+        }
+        let access = extensions.access.as_ref();
+        let receiver = Receiver::Stored(access, &self.client_id, &self.attributes);
+        let is_confirmed = |name: &str| {
+            let is_denied_here = |rights: &Rights| rights.denies_message(receiver, name);
+            self.rights.as_ref().is_some_and(is_denied_here) && self.votes.confirm_topic(name)
+        };
+        count_denied(engine, self.claim, is_confirmed).await.ok()
     }
 }

@@ -18,7 +18,7 @@ const ROUNDS: usize = 3;
 /// The nodes notice ended connections and changed rights within this time.
 const SETTLING_MS: u64 = 3000;
 
-pub(super) fn evicts(seed: u64) -> bool {
+fn evicts(seed: u64) -> bool {
     seed % 8 >= 6
 }
 

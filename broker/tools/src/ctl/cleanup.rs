@@ -103,12 +103,15 @@ pub async fn queue(server: &Server, wish: Queue) -> Result<(), Failure> {
                 until(page.withheld_until_ms)
             )
         }));
+        let denied = or_empty(page.denied.map(|number| {
+            format!(" Access rules deny {number} of its messages; the client does not get those.")
+        }));
         let on_disk =
             or_empty(page.on_disk.map(|number| {
                 format!(" The list ends before the last {number}, which are on disk.")
             }));
         format!(
-            "{}The queue has {all}{withheld} in {bytes} bytes.{on_disk}{rest}\n",
+            "{}The queue has {all}{withheld} in {bytes} bytes.{denied}{on_disk}{rest}\n",
             table.render()
         )
     })

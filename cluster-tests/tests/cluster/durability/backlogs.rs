@@ -29,7 +29,7 @@ pub(super) async fn start(nodes: u64) -> Cluster {
 }
 
 /// Starts a cluster, and waits until its leader has given disk space to backlogs. Only a first file shows that.
-async fn start_with_disk(nodes: u64, disk: &str) -> Cluster {
+pub(super) async fn start_with_disk(nodes: u64, disk: &str) -> Cluster {
     let cluster = Setup::nodes(nodes)
         .set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", &MEMORY_BYTES.to_string())
         .set("RAFTMQ_MQTT_MAX_QUEUED_DISK", disk)

@@ -1,12 +1,14 @@
 //! A whole fleet can be away. Its backlogs share the files, and give back their space.
 
 use raftmq_cluster_tests::{RawClient, START, Setup, eventually, number_of, packet};
+use serde_json::json;
 
 use super::backlogs::{
     IN_MEMORY, PAYLOAD_BYTES, file_bytes, files_are_gone, has_queued, is_on_disk, publish, receive,
-    start,
+    start, start_with_disk,
 };
 use super::{is_offline, replicas_agree, subscribe_and_leave};
+use crate::accounts::{add_role, add_user, change, create};
 
 /// Each device gets three commands of its own and two for all. The first one never returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -136,4 +138,47 @@ async fn the_pages_of_a_queue_have_the_first_messages_on_disk_in_order() {
         "{times:?}"
     );
     assert_eq!(times.len() as u64 + on_disk, BACKLOG);
+}
+
+/// The two backlogs together exceed the tenant's quota, and two thirds of the disk space.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn denied_messages_on_disk_leave_the_quota_and_the_disk_to_allowed_ones() {
+    const BACKLOG: u64 = 4 * IN_MEMORY;
+    let cluster = start_with_disk(1, "7MiB").await;
+    let allow = |topic| json!({"action": "subscribe", "topic": topic});
+    let limits = json!({"queue_bytes": 5 << 20});
+    let role = json!({"name": "tenant", "rules": [allow("old"), allow("live")], "limits": limits});
+    create(&cluster, "roles", role).await;
+    let tenant = add_user(&cluster, "tenant", &["tenant"]).await;
+    for topic in ["old", "live"] {
+        subscribe_and_leave(tenant.connect(&cluster, 1, topic), topic).await;
+    }
+    add_role(&cluster, "everything", "#").await;
+    let sender = add_user(&cluster, "sender", &["everything"]).await;
+    let publisher = sender.connect(&cluster, 1, "publisher").open().await;
+    publish(&publisher, "old", 0..BACKLOG).await;
+    change(&cluster, "/roles/tenant", json!({"rules": [allow("live")]})).await;
+    let path = "/api/v1/client/queue?clientid=old";
+    eventually("the count of the denied messages", START, async || {
+        let page = cluster.node(1).http().json(path).await;
+        (page["denied"] == BACKLOG)
+            .then_some(())
+            .ok_or(page["denied"].to_string())
+    })
+    .await;
+
+    publish(&publisher, "live", 0..BACKLOG / 2).await;
+    eventually("the eviction of denied messages", START, async || {
+        let page = cluster.node(1).http().json(path).await;
+        (page["count"] != BACKLOG)
+            .then_some(())
+            .ok_or("all are there".to_owned())
+    })
+    .await;
+    let mut live = tenant
+        .connect(&cluster, 1, "live")
+        .persistent()
+        .open()
+        .await;
+    receive(&mut live, 0..BACKLOG / 2).await;
 }

@@ -128,7 +128,7 @@ impl Sums {
             self.combine(queue, u64::saturating_add);
         }
         if let Some(quota) = &queue.quota {
-            self.users.add(quota, queue.bytes_with_spill());
+            self.users.add(quota, queue.bytes_against_quota());
         }
         if queue.spill().is_some() {
             self.spills.add(queue);
@@ -141,7 +141,7 @@ impl Sums {
             self.combine(queue, u64::saturating_sub);
         }
         if let Some(quota) = &queue.quota {
-            self.users.subtract(quota, queue.bytes_with_spill());
+            self.users.subtract(quota, queue.bytes_against_quota());
         }
         if queue.spill().is_some() {
             self.spills.subtract(queue);

@@ -71,7 +71,7 @@ impl Queues {
     pub(super) fn places_by_length(&self, queue: &Queue, now_ms: u64) -> usize {
         match queue.places(now_ms, &self.messages) {
             usize::MAX => usize::MAX,
-            places => places.saturating_sub(self.spilled(queue) as usize),
+            places => places.saturating_sub((self.spilled(queue) - queue.denied().count) as usize),
         }
     }
 

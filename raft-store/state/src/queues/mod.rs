@@ -102,8 +102,8 @@ pub use self::source::Source;
 pub use self::space::{Limit, Space};
 use self::spill::Spills;
 pub use self::spill::{
-    Ceiling, FileEntry, Judge, Load, Loads, Portion, ReadEntry, Rights, Spill, SpillFile, SpillId,
-    SpillLimits, SpillReader, SpillRecord, Survey, Witness,
+    Ceiling, Denied, FileEntry, Judge, Load, Loads, Portion, ReadEntry, Rights, Spill, SpillFile,
+    SpillId, SpillLimits, SpillReader, SpillRecord, Survey, Witness,
 };
 pub use self::streams::StreamRecord;
 use self::streams::{StreamId, Streams};

@@ -80,7 +80,7 @@ pub(super) fn weight_of(frame_bytes: u64) -> u64 {
 }
 
 impl Queues {
-    /// The sum of [`Queue::bytes`] over the queues that have a quota of this user, with their spills.
+    /// The sum of [`Queue::bytes`] over the queues that have a quota of this user, with the allowed part of their spills.
     pub fn bytes_of_user(&self, user: &str) -> u64 {
         self.sums.users.0.get(user) + self.spilled_bytes_of_user(user)
     }

@@ -25,8 +25,8 @@ use crate::node::engine::Engine;
 use raftmq_store::{
     RecordsLost, Slice, StreamReadError, Urgency,
     queues::{
-        Ceiling, Growth, Judge, Portion, Queue, Queues, Record, Records, SessionId, Spill,
-        SpillFile, SpillId, SpillRecord, Survey,
+        Ceiling, Judge, Portion, Queue, Queues, Record, Records, SessionId, Spill, SpillFile,
+        SpillId, SpillRecord, Survey,
     },
     streams::StreamId,
     table::Table,
@@ -262,7 +262,7 @@ impl Sweep {
                         continue;
                     }
                     walk.advance(&queues, &mut slice, |session, queue| {
-                        sizes.add(session, queue, &queues);
+                        sizes.add(session, queue, (&queues, &table));
                         let has_tail = |spill: &&Spill| spill.tail_after(0).len() > 0;
                         let spill = queue.spill().filter(has_tail);
                         tails.extend(spill.map(|spill| (session, spill.id(), 0)));
@@ -311,10 +311,11 @@ impl Sweep {
         tail.next().filter(is_old).map(|_| (session, id, after))
     }
 
-    /// Has the largest spills lose their oldest messages: for smaller spills, or for the streams and the logs.
+    /// Has denied spills, or else the largest ones, lose their oldest messages: for smaller spills, or for the streams and the logs.
     async fn evict(&mut self, sizes: &Sizes) -> Result<(), RecordsLost> {
         let log = self.engine.store.queues();
         let now_ms = steady_ms();
+        let space = self.space();
         let wanted = {
             let queues = log.read();
             // The own spills of an earlier release give way first.
@@ -325,8 +326,11 @@ impl Sweep {
             let evictable_bytes =
                 spill_limits::evictable_bytes(&queues, Some(sizes.evictable_bytes()));
             let missing_bytes = shortage.and_then(|it| it.bytes_to_evict(evictable_bytes));
-            let victims = sizes.victims(missing_bytes, &queues).into_iter();
-            Vec::from_iter(victims.filter_map(|(session, bytes)| {
+            let mut victims = sizes.denied_victims(space, &queues);
+            if victims.is_empty() {
+                victims = sizes.victims(missing_bytes, &queues);
+            }
+            Vec::from_iter(victims.into_iter().filter_map(|(session, bytes)| {
                 Some(Wanted {
                     reader: queues.waiting_reader(queues.queue(session)?.spill()?),
                     portion: Portion::Evicted(bytes),
@@ -353,9 +357,8 @@ struct LiveJudge {
 impl LiveJudge {
     /// Whether expired messages can push live ones out of the session's queue.
     fn is_limited(&self, session: SessionId) -> bool {
-        let has_limit = |it: &Queue| it.limits().growth != Growth::Auto || it.quota().is_some();
         let queues = self.engine.store.queues().read();
-        queues.queue(session).is_some_and(has_limit)
+        queues.queue(session).is_some_and(Queue::has_own_limit)
     }
 
     fn queue_time_of(&self, session: SessionId) -> QueueTime {

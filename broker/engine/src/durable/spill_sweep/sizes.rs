@@ -1,6 +1,10 @@
 //! The sizes of the spills in one pass of the sweep. They decide which spills are full, and which give way.
 
-use raftmq_store::queues::{Ceiling, DropPolicy, Queue, Queues, SessionId, SpillId};
+use super::notes::Space;
+use raftmq_store::{
+    queues::{Ceiling, DropPolicy, Queue, Queues, SessionId, Spill, SpillId},
+    table::Table,
+};
 use std::{cmp::Reverse, collections::BinaryHeap};
 
 /// The most spills that lose messages in one step.
@@ -21,6 +25,8 @@ pub(super) struct Sizes {
     /// The largest spills that refuse no publisher.
     victims: BinaryHeap<Reverse<Victim>>,
     evictable_bytes: u64,
+    /// Offline sessions that have no subscription, and only denied messages in their spills; each with their size.
+    denied: Vec<(SessionId, u64)>,
     /// The memory of the queues below the ceiling.
     small_bytes: u64,
     oldest_spill: SpillId,
@@ -33,12 +39,13 @@ impl Sizes {
             largest_bytes: 0,
             victims: BinaryHeap::new(),
             evictable_bytes: 0,
+            denied: Vec::new(),
             small_bytes: 0,
             oldest_spill: queues.last_spill(),
         }
     }
 
-    pub fn add(&mut self, session: SessionId, queue: &Queue, queues: &Queues) {
+    pub fn add(&mut self, session: SessionId, queue: &Queue, (queues, table): (&Queues, &Table)) {
         let bytes = queues.bytes_of(queue);
         let on_disk = queue.spill().map_or(0, |it| it.waiting_bytes_on_disk());
         if bytes < self.ceiling_bytes && (queue.has_spill() || !queue.is_connected()) {
@@ -49,6 +56,15 @@ impl Sizes {
         }
         if let Some(spill) = queue.spill() {
             self.oldest_spill = self.oldest_spill.min(spill.id());
+        }
+        // The count of denied messages is an estimate once a subscription has added others.
+        if on_disk > 0
+            && queue.spill().is_some_and(Spill::is_all_denied)
+            && !queue.is_connected()
+            && table.subscriptions_of(queue.client_id()).next().is_none()
+            && self.denied.len() < VICTIMS_MAX
+        {
+            self.denied.push((session, on_disk));
         }
         // The state drops nothing of an import.
         if on_disk > 0 && queue.limits().policy != DropPolicy::Refuse && queue.epoch() != 0 {
@@ -74,7 +90,18 @@ impl Sizes {
         self.largest_bytes / 2
     }
 
-    /// The spills that give way now, each with its bytes. The streams and logs lack `missing_bytes`.
+    /// The denied spills that give way now, each with its bytes. They do so before any spill is full.
+    pub fn denied_victims(&self, space: Space, queues: &Queues) -> Vec<(SessionId, u64)> {
+        if space == Space::Ample {
+            return Vec::new();
+        }
+        let denied_bytes: u64 = self.denied.iter().map(|(_, bytes)| bytes).sum();
+        let part = step_bytes(queues) as f64 / denied_bytes.min(queues.spilled_file_bytes()) as f64;
+        let step = |own_bytes: u64| ((own_bytes as f64 * part) as u64).max(1);
+        Vec::from_iter(self.denied.iter().map(|it| (it.0, step(it.1))))
+    }
+
+    /// The other spills that give way now, each with its bytes. The streams and logs lack `missing_bytes`.
     pub fn victims(&self, missing_bytes: Option<u64>, queues: &Queues) -> Vec<(SessionId, u64)> {
         let limits = queues.spill_limits().unwrap_or_default();
         let all = Vec::from_iter(self.victims.iter().map(|Reverse(victim)| *victim));
@@ -85,8 +112,7 @@ impl Sizes {
                 && self.ceiling_bytes < u64::MAX
                 && self.small_bytes > limits.memory_bytes / WAITING_PARTS =>
             {
-                let step_bytes = (limits.disk_bytes / STEP_PARTS).max(limits.file_bytes());
-                (step_bytes, self.ceiling_bytes / 2)
+                (step_bytes(queues), self.ceiling_bytes / 2)
             }
             None => return Vec::new(),
         };
@@ -102,6 +128,11 @@ impl Sizes {
         let step = |own_bytes: u64| each_bytes.max((own_bytes as f64 * part) as u64).max(1);
         Vec::from_iter(large.into_iter().map(|it| (it.2, step(it.0))))
     }
+}
+
+fn step_bytes(queues: &Queues) -> u64 {
+    let limits = queues.spill_limits().unwrap_or_default();
+    (limits.disk_bytes / STEP_PARTS).max(limits.file_bytes())
 }
 
 /// Whether a ceiling is worth a record.

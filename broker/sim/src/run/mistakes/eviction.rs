@@ -12,6 +12,10 @@ const DENIED: ClientIndex = 1;
 /// Many more withheld messages than can be on their way, so that some outlast the live ones.
 const WITHHELD_MIN: usize = 100;
 
+fn bytes_of_all(queues: &Queues) -> u64 {
+    queues.iter().map(|(_, queue)| queues.bytes_of(queue)).sum()
+}
+
 impl Run {
     pub(super) fn phases_with_eviction(&mut self) -> Result<(), Stuck> {
         self.await_silence(500)?;
@@ -22,11 +26,13 @@ impl Run {
         })?;
         let denied = self.fleet.clients.remove(DENIED);
         self.restart_all(0)?;
-        self.fill_quota_with(denied.role.topic())?;
+        let quota_bytes = self.ask_queues(bytes_of_all);
+        self.deny(denied.role.topic(), quota_bytes)?;
         self.cluster.history.evicted_publisher = Some(DENIED);
         let withheld = self.ask_queues(Queues::withheld_count);
-        self.publish_until("withheld messages to give way", |run| {
-            run.ask_queues(Queues::withheld_count) < withheld
+        // Denied messages on disk stay, and take no part of the quota.
+        self.publish_until("denied messages to give way", |run| {
+            run.ask_queues(|it| it.withheld_count() < withheld || bytes_of_all(it) > quota_bytes)
         })?;
         self.restart_all(0)?;
         self.set_rules(Vec::new())?;
@@ -37,10 +43,8 @@ impl Run {
         inspection::compare_nodes(self)
     }
 
-    /// Denies a topic, and limits the queues to their present size.
-    fn fill_quota_with(&mut self, topic: String) -> Result<(), Stuck> {
-        let queue_bytes =
-            self.ask_queues(|queues| queues.iter().map(|(_, queue)| queue.bytes()).sum());
+    /// Denies a topic, and limits the queues.
+    fn deny(&mut self, topic: String, queue_bytes: u64) -> Result<(), Stuck> {
         let role = Role {
             rules: vec![RoleRule {
                 kind: RuleKind::Receive.into(),

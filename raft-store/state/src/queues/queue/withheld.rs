@@ -105,6 +105,9 @@ impl Queue {
             messages.delivery(queued.slot, queued.options())
         };
         delivery.number = number;
+        if self.denied().count > 0 {
+            self.spill_mut().note_withheld(messages.weight(&delivery));
+        }
         self.push_withheld(Withheld { delivery, until_ms }, messages);
         self.done(number, number, messages);
     }

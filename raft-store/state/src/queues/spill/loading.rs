@@ -124,6 +124,11 @@ impl Queues {
                     self.drop_from_tail(session, &numbers, Loss::Expired, effects);
                 }
             }
+            SpillRecord::Denied {
+                claim,
+                spill,
+                denied,
+            } => self.note_denied(claim, spill, denied),
             SpillRecord::Thinned {
                 file,
                 bytes,
@@ -195,6 +200,14 @@ impl Queues {
         effects: &mut dyn Effects,
     ) {
         let session = load.session;
+        let spill = self.spill_named(session, load.spill);
+        let loss = if !load.is_eviction {
+            Loss::Expired
+        } else if spill.is_some_and(Spill::is_all_denied) {
+            Loss::Evicted
+        } else {
+            Loss::NoDisk
+        };
         let mut loaded = Vec::with_capacity(load.items.len());
         let (passed_count, damaged_count) = self.change_spill(session, |queue, messages| {
             let spill = queue.spill_mut();
@@ -220,11 +233,6 @@ impl Queues {
             let unlisted_count = spill.advance(section, load.place_count);
             (passed_count, damaged_count + unlisted_count)
         });
-        let loss = if load.is_eviction {
-            Loss::NoDisk
-        } else {
-            Loss::Expired
-        };
         self.report_spilled_losses(session, passed_count, loss, effects);
         self.report_spilled_losses(session, damaged_count, Loss::Damaged, effects);
         self.push_to_head(session, loaded, effects);
@@ -279,6 +287,11 @@ impl Queues {
             self.promote(session, u64::MAX, effects);
         }
         let queue = self.sessions.get_mut(&session).expect("a queue");
+        // Later deliveries must not take the place of denied ones that have left.
+        let denied = queue.denied();
+        if denied.count > 0 {
+            queue.spill_mut().set_denied(denied);
+        }
         if queue.spill().is_some_and(Spill::is_empty) {
             self.sums.change(queue, |queue| queue.set_spill(None));
         }

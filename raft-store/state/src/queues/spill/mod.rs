@@ -11,6 +11,7 @@
 //! | --- | --- |
 //! | `parts`, `extent`, `tally` | [`Spill`]: the extents and the tail of one queue, and their counts |
 //! | `admission` | whether a new delivery enters the head or the tail, and which one gives way to it |
+//! | `denied` | the sum of the deliveries that access rules deny |
 //! | `write_out`, `candidates` | moving deliveries into the open file; the order of the queues |
 //! | `files`, `entries` | the files that exist; their content |
 //! | `reading` | finds the next deliveries of a spill in the files, for the leader and for an export |
@@ -20,6 +21,7 @@
 
 mod admission;
 mod candidates;
+mod denied;
 mod entries;
 mod extent;
 mod files;
@@ -37,6 +39,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use self::candidates::{Candidates, Key};
+pub use self::denied::Denied;
 pub use self::entries::FileEntry;
 use self::files::Files;
 pub use self::files::SpillFile;
@@ -132,6 +135,7 @@ pub(super) struct SpillSums {
     count: u64,
     /// The memory of the spills without their tails.
     own_bytes: u64,
+    denied_count: u64,
     /// The sessions whose queues may need a load.
     readers: Arc<BTreeSet<SessionId>>,
 }
@@ -144,6 +148,7 @@ impl SpillSums {
         };
         self.count += 1;
         self.own_bytes += spill.own_bytes();
+        self.denied_count += spill.denied().count;
         if is_reader(queue, spill) {
             Arc::make_mut(&mut self.readers).insert(spill.session());
         }
@@ -156,6 +161,7 @@ impl SpillSums {
         };
         self.count -= 1;
         self.own_bytes -= spill.own_bytes();
+        self.denied_count -= spill.denied().count;
         if is_reader(queue, spill) {
             Arc::make_mut(&mut self.readers).remove(&spill.session());
         }

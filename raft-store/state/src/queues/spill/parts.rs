@@ -12,6 +12,7 @@ use std::ops::Range;
 
 use super::super::messages::Messages;
 use super::super::{Delivery, SessionId};
+use super::denied::Denied;
 use super::extent::{Address, Extent, Section};
 use super::tally::{Class, Tally};
 use crate::collections::Chunked;
@@ -20,7 +21,7 @@ use crate::collections::Chunked;
 pub(super) const SPILL_BYTES: u64 = 256;
 /// The memory of an extent.
 pub(super) const EXTENT_BYTES: u64 = 24;
-const _: () = assert!(size_of::<Spill>() <= 224 && size_of::<Extent>() as u64 <= EXTENT_BYTES);
+const _: () = assert!(size_of::<Spill>() <= 240 && size_of::<Extent>() as u64 <= EXTENT_BYTES);
 
 /// So many extents of one level fold into one of the next. A spill then has about 1.5 extents for each power of four.
 pub(super) const FOLDED_EXTENTS: usize = 4;
@@ -58,6 +59,8 @@ pub struct Spill {
     last_tail_number: u64,
     /// About when the first delivery arrived.
     front_ms: u64,
+    /// The part of the waiting deliveries that access rules deny.
+    denied: Denied,
 }
 
 impl Spill {
@@ -76,6 +79,7 @@ impl Spill {
             in_tail: Tally::default(),
             last_tail_number: 0,
             front_ms: 0,
+            denied: Denied::default(),
         }
     }
 
@@ -141,6 +145,32 @@ impl Spill {
 
     fn doomed_bytes(&self) -> u64 {
         self.mean_bytes() * (self.doomed[0] + self.doomed[1])
+    }
+
+    /// Deliveries leave without telling whether they were denied, so only the rest bounds that sum.
+    pub(super) fn denied(&self) -> Denied {
+        if self.denied == Denied::default() {
+            return self.denied;
+        }
+        Denied {
+            count: self.denied.count.min(self.waiting_count()),
+            bytes: self.denied.bytes.min(self.bytes() - self.begun_bytes),
+        }
+    }
+
+    /// Whether access rules deny all its waiting deliveries.
+    pub fn is_all_denied(&self) -> bool {
+        (1..=self.denied.count).contains(&self.waiting_count())
+    }
+
+    pub(super) fn set_denied(&mut self, denied: Denied) {
+        self.denied = denied;
+    }
+
+    /// Counts a denied delivery of this size that has reached the head, and is withheld there.
+    pub(in crate::queues) fn note_withheld(&mut self, bytes: u64) {
+        self.denied.count = self.denied.count.saturating_sub(1);
+        self.denied.bytes = self.denied.bytes.saturating_sub(bytes);
     }
 
     pub(super) fn own_bytes(&self) -> u64 {

@@ -2,13 +2,13 @@
 
 use rustc_hash::FxHashMap;
 
-use super::super::SessionId;
 use super::super::fields::{Fields, Malformed, put_bytes, put_u32, put_u64};
 use super::super::streams::StreamId;
+use super::super::{Claim, SessionId};
 use super::entries::Item;
 use super::parts::SpillId;
 use super::tally::Tally;
-use super::{Ceiling, Load, SpillFile, SpillLimits};
+use super::{Ceiling, Denied, Load, SpillFile, SpillLimits};
 
 /// One change of the spills. Each counts once, so two leaders do no harm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +29,12 @@ pub enum SpillRecord<'a> {
         spill: SpillId,
         numbers: &'a [[u8; 8]],
     },
+    /// A node has counted the deliveries of an offline session's spill that access rules deny.
+    Denied {
+        claim: Claim,
+        spill: SpillId,
+        denied: Denied,
+    },
     /// A file gives way to one with its live `entries`, or to none: see [`Survey`](super::Survey). Counts only if the
     /// file has exactly `bytes`. The deliveries in `expired` leave their spills.
     Thinned {
@@ -45,6 +51,7 @@ const LOADED: u8 = 3;
 const PURGED: u8 = 4;
 const EXPIRED: u8 = 5;
 const THINNED: u8 = 6;
+const DENIED: u8 = 7;
 
 impl<'a> SpillRecord<'a> {
     /// The record that removes a file in which no spill has a place any more.
@@ -76,6 +83,14 @@ impl<'a> SpillRecord<'a> {
                 spill,
                 numbers,
             } => put(EXPIRED, &[session.0, spill.0], &[numbers.as_flattened()]),
+            Self::Denied {
+                claim,
+                spill,
+                denied,
+            } => {
+                put(DENIED, &[claim.session.0, claim.epoch, spill.0], &[]);
+                denied.append_to(out);
+            }
             Self::Thinned {
                 file,
                 bytes,
@@ -101,6 +116,14 @@ impl<'a> SpillRecord<'a> {
                 session: SessionId(from.u64()?),
                 spill: SpillId(from.u64()?),
                 numbers: from.packed()?,
+            },
+            DENIED => Self::Denied {
+                claim: Claim {
+                    session: SessionId(from.u64()?),
+                    epoch: from.u64()?,
+                },
+                spill: SpillId(from.u64()?),
+                denied: Denied::read(from)?,
             },
             THINNED => Self::Thinned {
                 file: StreamId(from.u64()?),

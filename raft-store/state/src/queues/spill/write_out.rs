@@ -5,7 +5,7 @@
 
 use super::super::messages::{DELIVERY_BYTES, Messages, Slot};
 use super::super::{
-    Delivery, DropPolicy, Effects, Frame, Growth, Message, Queue, Queues, SessionId, Stage,
+    Delivery, DropPolicy, Effects, Frame, Message, Queue, Queues, SessionId, Stage,
 };
 use super::candidates::Key;
 use super::entries::{Directory, Item, Kind, List, Owner};
@@ -49,7 +49,7 @@ fn writable_head(queue: &Queue) -> impl Iterator<Item = &Delivery> {
     let limits = queue.limits();
     let drops_begun = move || {
         limits.policy == DropPolicy::Oldest
-            && (limits.growth != Growth::Auto || queue.quota().is_some())
+            && queue.has_own_limit()
             && queue.begun_with_spill() > usize::from(limits.window)
     };
     queue.last_first().take_while(move |delivery| {

@@ -4,6 +4,7 @@ use super::super::super::fields::{Fields, Malformed, put_u32, put_u64};
 use super::super::super::messages::Messages;
 use super::super::super::validate::{Broken, require};
 use super::super::super::{Delivery, SessionId, Stage};
+use super::super::denied::Denied;
 use super::super::extent::{Extent, Section};
 use super::super::tally::Tally;
 use super::{Spill, SpillId};
@@ -24,6 +25,7 @@ impl Spill {
             put_u64(out, number);
         }
         self.stored.append_to(out);
+        self.denied.append_to(out);
         self.extents.iter().for_each(|it| it.append_to(out));
     }
 
@@ -42,6 +44,7 @@ impl Spill {
             last_tail_number: from.counter()?,
             front_ms: from.u64()?,
             stored: Tally::read(from)?,
+            denied: Denied::read(from)?,
             extents: Vec::new(),
             tail: Chunked::new(),
             in_tail: Tally::default(),

@@ -55,6 +55,48 @@ fn the_limit_of_a_user_counts_the_disk() {
 }
 
 #[test]
+fn denied_messages_on_disk_count_against_no_limit_of_their_queue_until_they_are_allowed() {
+    for has_quota in [true, false] {
+        let mut node = Node::with_disk(DISK_BYTES);
+        if has_quota {
+            node.add_offline(1, GROWING);
+            let bytes = 2_000 * (FRAME_BYTES as u64 + 96);
+            let (session, quota) = (FIRST.session, Some(Quota { user: "u", bytes }));
+            node.apply(Record::Quota { session, quota });
+        } else {
+            node.add_offline(1, fixed(2_000, DropPolicy::Newest));
+        }
+        node.publish(1, 1, 2_000);
+        let deny = |node: &mut Node, count| {
+            let mut denied = Denied::default();
+            (0..count).for_each(|_| denied.add(&[0; FRAME_BYTES]));
+            node.apply(Record::Spill(SpillRecord::Denied {
+                claim: node.claim(1),
+                spill: node.queue(1).spill().unwrap().id(),
+                denied,
+            }));
+            node.reload();
+        };
+        deny(&mut node, 2_000);
+        node.add_offline(2, GROWING);
+        node.publish(2, 1, 1_000);
+        assert!(node.queue(1).spill().unwrap().is_all_denied());
+        node.publish(1, 1, 1_000);
+        assert!(node.files.lost.is_empty());
+        deny(&mut node, 0);
+        node.publish(1, 1, 10);
+        assert_eq!(node.lost(Loss::QueueFull), 10);
+        deny(&mut node, 1_500);
+        assert!(
+            node.drain(1)
+                .into_iter()
+                .eq((1..=2_000).chain(3_001..=4_000))
+        );
+        assert_eq!(node.queues.denied_count(), 0);
+    }
+}
+
+#[test]
 fn expired_messages_on_disk_make_room_for_live_ones() {
     let mut node = Node::with_disk(DISK_BYTES);
     node.add_offline(1, fixed(2_000, DropPolicy::Newest));
