@@ -39,7 +39,8 @@ pub const VERSIONS: [Version; 2] = [
                   grants to receive narrow their role; nodes report the skipped parts of PEM files; \
                   a follower takes several AppendEntries requests at a time; \
                   the backlogs of all queues share their files, and nodes report which disk they use; \
-                  the unsent messages of a connector can exceed the size of its stream",
+                  the unsent messages of a connector can exceed the size of its stream; \
+                  the queues of a backup share their messages",
     },
 ];
 
@@ -106,6 +107,7 @@ pub fn is_of_accounts(item: &v1::backup_item::Kind) -> bool {
         Kind::Delayed(saved) => saved.message.as_ref().is_some_and(has_owner),
         Kind::Ban(_)
         | Kind::Queue(_)
+        | Kind::Block(_)
         | Kind::Stream(_)
         | Kind::Connector(_)
         | Kind::PluginLoads(_) => false,

@@ -3,18 +3,14 @@
 //! Between the two steps, the session collects new messages and its client must wait, as in the import of a journal. So
 //! a repeated import completes an interrupted one.
 
-use super::streams::add_to_streams;
+use super::{queues::add_to_queues, streams::add_to_streams};
 use raftmq_api::{BackupFile, ImportError, ImportReport, SessionExpiry};
-use raftmq_engine::{Engine, inherited};
+use raftmq_engine::Engine;
 use raftmq_proto::{
     v1::{self, backup_item::Kind},
     versions::WITH_PLUGIN_LOADS,
 };
-use raftmq_store::{
-    Urgency,
-    queues::{Claim, Owner, Records},
-    table::{Outcome, Refusal, Restored, is_default_expiry},
-};
+use raftmq_store::table::{Outcome, Refusal, Restored, is_default_expiry};
 use raftmq_telemetry::clock::{calendar_offset_ms, steady_ms};
 use raftmq_tools::backup::{file, opening_warning, remove_openings, shift_times};
 use std::io::{self, BufReader};
@@ -101,7 +97,11 @@ async fn add_to_table(
     for saved in items {
         if !matches!(
             saved,
-            Kind::Queue(_) | Kind::Stream(_) | Kind::Connector(_) | Kind::PluginLoads(_)
+            Kind::Queue(_)
+                | Kind::Block(_)
+                | Kind::Stream(_)
+                | Kind::Connector(_)
+                | Kind::PluginLoads(_)
         ) {
             let mut kind = saved.clone();
             if let Kind::Session(session) = &mut kind {
@@ -121,7 +121,7 @@ async fn add_to_table(
             Kind::Delayed(_) => &mut report.delayed_messages,
             Kind::Ban(_) => &mut report.bans,
             Kind::Account(_) | Kind::RemovedUser(_) => &mut report.accounts,
-            Kind::Session(_) | Kind::Queue(_) => &mut report.sessions,
+            Kind::Session(_) | Kind::Queue(_) | Kind::Block(_) => &mut report.sessions,
             Kind::Stream(_) => &mut report.streams,
             Kind::Connector(_) => &mut report.connectors,
             Kind::PluginLoads(_) => &mut report.plugin_loads,
@@ -180,61 +180,4 @@ async fn add_plugin_loads(
         }
     }
     Ok(())
-}
-
-async fn add_to_queues(engine: &Engine, items: &[Kind]) -> Result<(), ImportError> {
-    let (records, log) = (records_for(engine, items)?, engine.store.queues());
-    if records.is_empty() {
-        return Ok(());
-    }
-    if log.lacks_disk_space() {
-        return Err(refused("the disk has no space for the queues"));
-    }
-    if log.bytes() + records.as_bytes().len() as u64
-        > engine
-            .budget
-            .of(raftmq_mqtt::budget::Part::Queues)
-            .limit_bytes()
-    {
-        return Err(refused("the limit for all queues together is reached"));
-    }
-    if !log
-        .read()
-        .has_disk_to_restore(records.as_bytes().len() as u64)
-    {
-        return Err(refused(
-            "the limit for backlogs on disk, mqtt.max_queued_disk, is reached",
-        ));
-    }
-    let proposer = log.proposer();
-    proposer
-        .propose(records, Urgency::Awaited)
-        .await
-        .map(drop)
-        .map_err(refused)
-}
-
-fn records_for(engine: &Engine, items: &[Kind]) -> Result<Records, ImportError> {
-    let queues = engine.store.queues().read();
-    let table = engine.store.table().read();
-    let mut records = Records::default();
-    for item in items {
-        if let Kind::Queue(part) = item
-            && let Some(session) = table.session(&part.client_id)
-            && session.is_restored
-            && inherited::awaits_import(session, &table, &queues)
-        {
-            let owner = Owner {
-                claim: Claim {
-                    session: session.id,
-                    epoch: session.epoch.0,
-                },
-                client_id: &part.client_id,
-                node: session.node.0,
-                limits: inherited::limits_of(engine, &part.client_id),
-            };
-            records.restore(owner, part).map_err(refused)?;
-        }
-    }
-    Ok(records)
 }

@@ -3,6 +3,7 @@
 mod connectors;
 mod export;
 mod import;
+mod queues;
 mod streams;
 
 pub use export::export;

@@ -118,6 +118,7 @@ pub(super) fn are_in_backup(engine: &Engine, file: &mut BackupFile) -> io::Resul
                 | Kind::Ban(_)
                 | Kind::Session(_)
                 | Kind::Queue(_)
+                | Kind::Block(_)
                 | Kind::Stream(_)
         ) {
             return Ok(true);

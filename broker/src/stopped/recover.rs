@@ -77,9 +77,9 @@ impl Recover {
         let table = node.table().freeze();
         let items = table.backup(node.queues(), steady_ms());
         items.for_each(|item| contents.add(&item));
-        let queues = node.queues().iter();
-        let queues = queues.filter(|(session, _)| table.has_session(*session));
-        contents.queued_messages += queues.map(|it| node.queues().spilled(it.1)).sum::<u64>();
+        let sessions = table.persistent_sessions();
+        let queues = sessions.filter_map(|session| node.queues().queue(session.id));
+        contents.queued_messages += queues.map(|it| node.queues().spilled(it)).sum::<u64>();
         contents.connectors = table.connectors().len() as u64;
         for (stream, definition) in table.streams() {
             let state = node.queues().stream(stream);

@@ -41,6 +41,8 @@ pub(crate) struct Offer<'a> {
     pub memory_bytes: u64,
     /// Whether all members know the spills that share their files.
     pub may_share_files: bool,
+    /// Whether a backup is being imported. It lies on a shared disk already, and may need the space that `auto` keeps for it.
+    pub is_importing: bool,
 }
 
 impl Offer<'_> {
@@ -57,8 +59,10 @@ impl Offer<'_> {
             let available = all_bytes.saturating_sub(kept_bytes);
             match self.setting {
                 Some(bytes) => bytes.min(available / disk.nodes),
-                None if disk.nodes > 1 => available / SHARED_PARTS.max(disk.nodes + 1),
-                None => available,
+                None if disk.nodes > 1 && !self.is_importing => {
+                    available / SHARED_PARTS.max(disk.nodes + 1)
+                }
+                None => available / disk.nodes,
             }
         };
         self.disks.iter().map(of_disk).min()

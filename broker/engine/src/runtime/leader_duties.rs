@@ -255,6 +255,7 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
             work.set_room(room, &queues, &mut records);
             work.connectors.follow(&table);
             let offer = Offer {
+                is_importing: queues.is_importing(),
                 setting: engine.settings.max_queued_disk_bytes,
                 disks: &disks,
                 borrowed_bytes: work.connectors.borrowed_bytes(&queues),

@@ -2,7 +2,7 @@
 
 use super::file;
 use raftmq_proto::v1::{backup_item::Kind, backup_stream::Part};
-use raftmq_store::queues::ImportedDelivery;
+use raftmq_store::queues::{Block, ImportedDelivery};
 use serde::Serialize;
 use std::{
     fmt,
@@ -83,6 +83,9 @@ impl Contents {
             },
             Kind::Connector(saved) => self.connectors += u64::from(saved.is_end),
             Kind::PluginLoads(saved) => self.plugin_loads += saved.count(),
+            Kind::Block(saved) => {
+                self.queued_messages += Block::parse(saved).map_or(0, |it| it.delivery_count());
+            }
             Kind::Queue(part) => {
                 let deliveries = ImportedDelivery::all_in(part);
                 self.queued_messages += deliveries.map_or(0, |all| all.len() as u64);

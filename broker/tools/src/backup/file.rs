@@ -10,7 +10,7 @@ use prost::Message as _;
 use raftmq_mqtt::publication::{FRAME_VERSION, Publication};
 use raftmq_proto::v1::{BackupItem, account_change, backup_item::Kind, backup_stream::Part};
 use raftmq_proto::versions::{WITH_PLUGIN_LOADS, is_of_accounts};
-use raftmq_store::queues::{ImportedDelivery, QUEUES_FORMAT, Stage};
+use raftmq_store::queues::{Block, ImportedDelivery, QUEUES_FORMAT, Stage};
 use raftmq_store::stream_files::STREAM_SEGMENT_FORMAT;
 use raftmq_store::streams::{Entry, StreamId};
 use raftmq_store::table::check_connector;
@@ -25,6 +25,8 @@ const _: () = assert!(FRAME_VERSION == 6 && QUEUES_FORMAT == 12 && STREAM_SEGMEN
 /// The size of a backup without items, in all formats. cluster.sh relies on it.
 const EMPTY_BYTES: usize = 20;
 const ITEM_BYTES_MAX: usize = 280 << 20;
+/// A damaged length reserves at most this much memory.
+const RESERVED_BYTES_MAX: usize = 4 << 20;
 /// The id in the checksums of a backup's entries. A restored stream gets a new id.
 pub(super) const ENTRIES_ID: StreamId = StreamId(0);
 
@@ -39,7 +41,7 @@ pub enum Format {
     WithStreams = 3,
     /// It can have connectors, too.
     WithConnectors = 4,
-    /// It can have the loads of plugins, reserved client identifiers and prefixes of roles, too.
+    /// It can have the loads of plugins, reserved client identifiers, prefixes of roles, and blocks of queues, too.
     WithPluginLoads = FORMAT_VERSION as isize,
 }
 
@@ -99,6 +101,8 @@ pub struct Decoder<R> {
     input: R,
     crc: crc32fast::Hasher,
     format: Format,
+    /// The result of the next call of [`Decoder::item`], if it is read already.
+    ahead: Option<Option<Kind>>,
     /// A larger item is refused before it is read.
     pub item_bytes_max: usize,
 }
@@ -114,6 +118,7 @@ impl<R: Read> Decoder<R> {
             input,
             item_bytes_max: ITEM_BYTES_MAX,
             format: Format::WithoutAccounts,
+            ahead: None,
             crc: crc32fast::Hasher::new(),
         };
         if reader.up_to(MAGIC.len())? != MAGIC {
@@ -143,6 +148,21 @@ impl<R: Read> Decoder<R> {
 
     /// The next item; `None` at the end of a complete file.
     pub fn item(&mut self) -> io::Result<Option<Kind>> {
+        let mut item = match self.ahead.take() {
+            Some(item) => item,
+            None => self.read_item()?,
+        };
+        // The sessions of earlier releases do not say whether they have messages, but their queues follow them.
+        if let Some(Kind::Session(session)) = &mut item {
+            let next = self.read_item()?;
+            session.has_messages |=
+                matches!(&next, Some(Kind::Queue(it)) if !it.deliveries.is_empty());
+            self.ahead = Some(next);
+        }
+        Ok(item)
+    }
+
+    fn read_item(&mut self) -> io::Result<Option<Kind>> {
         let length = self.number()? as usize;
         if length > ITEM_BYTES_MAX {
             return Err(damaged());
@@ -164,7 +184,7 @@ impl<R: Read> Decoder<R> {
         let fits = |kind: &Kind| match kind {
             Kind::Stream(_) => self.format >= Format::WithStreams,
             Kind::Connector(_) => self.format >= Format::WithConnectors,
-            Kind::PluginLoads(_) => self.format >= Format::WithPluginLoads,
+            Kind::PluginLoads(_) | Kind::Block(_) => self.format >= Format::WithPluginLoads,
             _ => self.format != Format::WithoutAccounts || !is_of_accounts(kind),
         };
         item.kind
@@ -175,7 +195,7 @@ impl<R: Read> Decoder<R> {
     }
 
     fn up_to(&mut self, length: usize) -> io::Result<Vec<u8>> {
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(length.min(RESERVED_BYTES_MAX));
         self.input
             .by_ref()
             .take(length as u64)
@@ -219,6 +239,8 @@ fn is_valid(kind: &Kind) -> bool {
             all.iter()
                 .all(|d| d.stage == Stage::Received || Publication::parse(d.frame).is_ok())
         }),
+        Kind::Block(saved) => Block::parse(saved)
+            .is_ok_and(|block| block.frames().all(|it| Publication::parse(it).is_ok())),
         Kind::Stream(saved) => match &saved.part {
             Some(Part::Entries(encoded)) => entries_in(encoded)
                 .is_ok_and(|all| all.iter().all(|it| Publication::parse(it.frame).is_ok())),

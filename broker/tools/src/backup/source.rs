@@ -10,12 +10,12 @@ use raftmq_connector_api::exported_url;
 use raftmq_proto::v1::{self, backup_item::Kind, backup_stream::Part};
 use raftmq_store::{
     Batch, ReadLimits, SpillFiles, StoredEntry, StreamReadError,
-    queues::{FileEntry, Queues, ReadEntry, SessionId, SpilledParts},
+    queues::{Export, FileEntry, ImportedDelivery, Queues, ReadEntry, SessionId},
     streams::{Entry, StreamId, connector_of},
     table::Frozen,
 };
 use raftmq_telemetry::clock::calendar_offset_ms;
-use std::{collections::HashMap, fmt::Display, io, ops::Range};
+use std::{fmt::Display, io, ops::Range};
 
 /// [`Source::write`] passes on its output at this size.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -72,7 +72,8 @@ impl ReadEntry for Reading<'_> {
 impl Source<'_> {
     /// Encodes the whole file, and passes it to `out` in chunks.
     pub fn write(&self, mut out: impl FnMut(Vec<u8>) -> io::Result<()>) -> io::Result<Contents> {
-        let mut writer = Encoder::begin(Format::under(self.table.protocol_in_use()));
+        let format = self.format();
+        let mut writer = Encoder::begin(format);
         let mut contents = Contents::default();
         let offset_ms = calendar_offset_ms();
         let mut push = |mut item: Kind| {
@@ -92,39 +93,89 @@ impl Source<'_> {
         for stored in self.table.connectors() {
             self.push_connector(stored, &mut push)?;
         }
-        let spilled = self.spilled_sessions();
-        for mut item in self.table.backup(self.queues, self.now_ms) {
-            if let Kind::Queue(front @ v1::BackupQueue { place: 0, .. }) = &mut item
-                && let Some(session) = spilled.get(&*front.client_id)
-                && let Some(mut parts) = self.queues.spilled_parts(*session)
-            {
-                self.push_own_spill(&front.client_id, &mut parts, &mut push)?;
-                let mut files = Reading((self.spill_files)());
-                parts.write_spill(front, &mut files, &mut |part| push(Kind::Queue(part)))?;
-            }
-            push(item)?;
+        let mut before = self.table.backup_before_sessions(self.queues);
+        before.try_for_each(&mut push)?;
+        if format >= Format::WithPluginLoads {
+            self.push_sessions_with_blocks(&mut push)?;
+        } else {
+            self.push_sessions_with_parts(&mut push)?;
         }
+        self.table.backup_after_sessions().try_for_each(&mut push)?;
         out(writer.finish())?;
         Ok(contents)
     }
 
-    /// The sessions with a backlog on disk, by client identifier. A queue can outlast its session.
-    fn spilled_sessions(&self) -> HashMap<&str, SessionId> {
-        let all = self.queues.iter();
-        let all = all.filter(|(session, it)| it.has_spill() && self.table.has_session(*session));
-        all.map(|(session, it)| (&**it.client_id(), session))
-            .collect()
+    /// The table of a stopped node can be older than its queues.
+    fn format(&self) -> Format {
+        match self.queues.spill_limits() {
+            Some(_) => Format::WithPluginLoads,
+            None => Format::under(self.table.protocol_in_use()),
+        }
+    }
+
+    fn push_sessions_with_blocks(
+        &self,
+        push: &mut dyn FnMut(Kind) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let Source { table, queues, .. } = *self;
+        let mut with_messages = Vec::new();
+        for session in table.persistent_sessions() {
+            push(table.backup_of_session(session, queues, self.now_ms))?;
+            if queues.has_messages(session.id) {
+                with_messages.push(session.id);
+            } else {
+                // Its client need not wait for the messages of the others.
+                let parts = queues.backup(session.id, &session.client_id);
+                parts.map(Kind::Queue).try_for_each(&mut *push)?;
+            }
+        }
+        let mut push_block = |block| push(Kind::Block(block));
+        let mut export = Export::of(queues, with_messages.iter().copied());
+        export.write_heads(&mut push_block)?;
+        for session in with_messages {
+            self.push_own_spill(session, &mut |part| {
+                let deliveries = ImportedDelivery::all_in(&part).map_err(io::Error::other)?;
+                export.write_own(session, deliveries, &mut push_block)
+            })?;
+        }
+        export.finish(&mut Reading((self.spill_files)()), &mut push_block)?;
+        let sessions = table.persistent_sessions();
+        (sessions.flat_map(|it| table.backup_of_readers(it, queues))).try_for_each(push)
+    }
+
+    /// For protocol version 18, whose programs read no blocks.
+    fn push_sessions_with_parts(
+        &self,
+        push: &mut dyn FnMut(Kind) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let Source { table, queues, .. } = *self;
+        for session in table.persistent_sessions() {
+            push(table.backup_of_session(session, queues, self.now_ms))?;
+            for part in queues.backup(session.id, &session.client_id) {
+                if part.place == 0 {
+                    self.push_own_spill(session.id, &mut |part| push(Kind::Queue(part)))?;
+                }
+                push(Kind::Queue(part))?;
+            }
+            (table.backup_of_readers(session, queues)).try_for_each(&mut *push)?;
+        }
+        Ok(())
     }
 
     /// Leaves out only the messages that no node has intact, which the client would not get either.
     fn push_own_spill(
         &self,
-        client_id: &str,
-        parts: &mut SpilledParts<'_>,
-        push: &mut dyn FnMut(Kind) -> io::Result<()>,
+        session: SessionId,
+        push: &mut dyn FnMut(v1::BackupQueue) -> io::Result<()>,
     ) -> io::Result<()> {
+        let (Some(queue), Some(mut parts)) = (
+            self.queues.queue(session),
+            self.queues.spilled_parts(session),
+        ) else {
+            return Ok(());
+        };
         let failed = |error: &dyn Display| {
-            io::Error::other(format!("the backlog of {client_id:?}: {error}"))
+            io::Error::other(format!("the backlog of {:?}: {error}", queue.client_id()))
         };
         while !parts.numbers.is_empty() {
             let from = parts.numbers.start;
@@ -134,7 +185,7 @@ impl Source<'_> {
                 return Err(failed(&format_args!("this node lacks message {from}")));
             }
             let part = parts.part(batch.entries.iter().map(entry_of));
-            push(Kind::Queue(part.map_err(|error| failed(&error))?))?;
+            push(part.map_err(|error| failed(&error))?)?;
             parts.numbers.start = batch.next;
         }
         Ok(())

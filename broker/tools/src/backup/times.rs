@@ -4,7 +4,7 @@ use super::file::ENTRIES_ID;
 use raftmq_mqtt::publication::Publication;
 use raftmq_proto::v1::{self, backup_item::Kind, backup_stream::Part};
 use raftmq_store::{
-    queues::ImportedDelivery,
+    queues::{Block, ImportedDelivery},
     streams::{Entry, Malformed},
 };
 use raftmq_telemetry::clock::shifted;
@@ -32,6 +32,10 @@ pub fn shift_times(item: &mut Kind, by_ms: i64) -> Result<(), Malformed> {
             (session.attributes.iter_mut()).for_each(|it| shift(&mut it.connected_at_ms));
         }
         Kind::Queue(part) => part.deliveries = shifted_deliveries(part, by_ms)?.into(),
+        Kind::Block(saved) => {
+            let shift = |at_ms, frame: &[u8]| (shifted(at_ms, by_ms), shifted_frame(frame, by_ms));
+            saved.bodies = Block::parse(saved)?.changed_bodies(shift).into();
+        }
         Kind::Stream(v1::BackupStream {
             part: Some(Part::Entries(entries)),
             ..

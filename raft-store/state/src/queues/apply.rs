@@ -4,20 +4,17 @@
 //! subscribers, and `Done` removes the deliveries that a client has acknowledged. A connection's records carry its
 //! claim, so they change nothing after another connection has taken the session over.
 
-use rustc_hash::FxHashSet;
-
 use super::backup::restored;
 use super::counts::Sums;
 use super::enqueue::{Audience, Overflow, Reception};
 use super::fields::{Fields, Malformed};
 use super::messages::Proposal;
-use super::packet_ids::IdCounter;
 use super::queue::Presence;
 use super::session_map::SessionMap;
 use super::source::Fingerprint;
 use super::{
-    Claim, DropPolicy, Effects, ImportedDelivery, Loss, Owner, Path, Queue, Queues, Record,
-    SessionId, Source, Stage, TABLE_LOG, Target,
+    Claim, DropPolicy, Effects, Loss, Owner, Queue, Queues, Record, SessionId, Source, Stage,
+    TABLE_LOG, Target,
 };
 
 /// The results of some records for their proposer.
@@ -230,13 +227,13 @@ impl Queues {
         Ok(())
     }
 
-    fn keep_imported(&mut self, effects: &mut dyn Effects) {
+    pub(super) fn keep_imported(&mut self, effects: &mut dyn Effects) {
         self.write_out(effects);
         self.keep_all();
     }
 
     /// Fills in the limits that the claim of an older node lacks, and notes whether any queue refuses messages.
-    fn completed<'o>(&mut self, mut owner: Owner<'o>) -> Owner<'o> {
+    pub(super) fn completed<'o>(&mut self, mut owner: Owner<'o>) -> Owner<'o> {
         if let Some(room) = self.room() {
             owner.limits = room.complete(owner.limits);
         }
@@ -343,6 +340,7 @@ impl Queues {
             }
         }
         self.streams.end_session(session);
+        self.forget_import(session);
         self.end_own_spill(session, effects);
         self.end_spill(session, effects);
         self.orphan_withheld_jobs(session, effects);
@@ -364,108 +362,6 @@ impl Queues {
             }
             self.messages.finish(delivery);
         }
-    }
-
-    /// Adds imported deliveries to a queue, before those that have arrived meanwhile. No connection has seen the latter,
-    /// so their numbers and packet identifiers can change.
-    fn import(
-        &mut self,
-        owner: &Owner<'_>,
-        unreleased: &[[u8; 2]],
-        deliveries: &[u8],
-        effects: &mut dyn Effects,
-    ) -> Result<(), Malformed> {
-        let queue = created(
-            &mut self.sessions,
-            &mut self.sums,
-            owner.claim.session,
-            owner.client_id,
-            effects,
-        );
-        match (queue.epoch(), owner.claim.epoch) {
-            (0, 0) => {}
-            (0, _) => self.sums.change(queue, |queue| queue.set_owner(owner)),
-            (_, 0) => return self.import_late(owner.claim.session, deliveries, effects),
-            _ => return Ok(()),
-        }
-        self.sums.subtract(queue);
-        // Several journals can have messages for one session. Only their times relate them.
-        let mut present = Vec::from_iter(queue.take_all());
-        present.sort_by_key(|delivery| self.messages.get(delivery.slot).at_ms);
-        let begun = present
-            .iter()
-            .filter(|delivery| delivery.stage != Stage::Waiting);
-        let used: FxHashSet<u16> = begun.map(|delivery| delivery.packet_id).collect();
-        for packet_id in unreleased {
-            let packet_id = u16::from_le_bytes(*packet_id);
-            self.unreleased
-                .change(queue, |queue| queue.hold_id(packet_id, None));
-        }
-        let (mut from, mut all) = (Fields(deliveries), Vec::new());
-        while !from.is_empty() {
-            let imported = ImportedDelivery::read(&mut from)?;
-            let keeps_id = imported.packet_id != 0 && !used.contains(&imported.packet_id);
-            if imported.stage == Stage::Received && !keeps_id {
-                continue;
-            }
-            let slot = self.messages.insert(imported.frame, imported.at_ms);
-            let mut delivery = self.messages.delivery(slot, imported.options);
-            self.messages.release(slot);
-            if keeps_id {
-                (delivery.stage, delivery.packet_id) = (imported.stage, imported.packet_id);
-            }
-            all.push(delivery);
-        }
-        all.extend(present);
-        all.sort_by_key(|delivery| delivery.stage == Stage::Waiting);
-        for mut delivery in all {
-            match delivery.stage {
-                Stage::Waiting => delivery.packet_id = 0,
-                _ => queue.ids = IdCounter::after(delivery.packet_id),
-            }
-            queue.push(delivery, &self.messages);
-        }
-        queue.assign_ids(self.id_space);
-        self.sums.add(queue);
-        if owner.claim.epoch != 0 && self.spill_limits().is_none() {
-            self.spill_later_messages(owner.claim.session, effects);
-        }
-        Ok(())
-    }
-
-    /// Appends imported deliveries as new ones, because a connection may have used their packet identifiers.
-    fn import_late(
-        &mut self,
-        session: SessionId,
-        deliveries: &[u8],
-        effects: &mut dyn Effects,
-    ) -> Result<(), Malformed> {
-        let mut from = Fields(deliveries);
-        while !from.is_empty() {
-            let ImportedDelivery {
-                stage,
-                options,
-                at_ms,
-                frame,
-                ..
-            } = ImportedDelivery::read(&mut from)?;
-            if stage != Stage::Received {
-                let slot = self.messages.insert(frame, at_ms);
-                self.enqueue(
-                    slot,
-                    Target {
-                        session,
-                        path: Path::Queue,
-                        options,
-                    },
-                    Overflow::Stay,
-                    Audience::Few,
-                    effects,
-                );
-                self.messages.release(slot);
-            }
-        }
-        Ok(())
     }
 }
 

@@ -1,4 +1,7 @@
 //! One queue as parts of a backup, and the records that restore those parts. Each record counts once.
+//!
+//! These parts have a copy of each message. From protocol version 19 on, only an empty queue is written so, and the others
+//! as [blocks](super::Block).
 
 use std::ops::Range;
 
@@ -8,8 +11,8 @@ use super::enqueue::Audience;
 use super::fields::{Fields, Malformed};
 use super::streams::{Entry, StreamId};
 use super::{
-    Delivery, ImportedDelivery, OwnSpill, Owner, Path, Portion, Queue, Queues, ReadEntry, Record,
-    Records, SessionId, Source, Stage, Target,
+    Delivery, ImportedDelivery, Owner, Path, Queue, Queues, Record, Records, SessionId, Source,
+    Stage, Target,
 };
 
 /// A part ends with the first message beyond this size.
@@ -32,15 +35,13 @@ pub(super) fn restored(source: Source) -> Option<Audience> {
     }
 }
 
-/// Makes the parts for the deliveries behind the head of a queue. They belong before its front, and behind its other
-/// parts: first those of an own spill, then those of [`SpilledParts::write_spill`].
+/// Makes the parts for the own spill of a queue. They belong before its front, and behind its other parts.
 #[derive(Debug)]
 pub struct SpilledParts<'q> {
     /// The files of the own spill.
     pub id: StreamId,
     /// Its sequence numbers that no part has yet.
     pub numbers: Range<u64>,
-    queues: &'q Queues,
     queue: &'q Queue,
     place: u64,
     /// The import sorts by time.
@@ -68,74 +69,17 @@ impl SpilledParts<'_> {
             ..Default::default()
         })
     }
-
-    /// Passes the parts of the [`Spill`](super::Spill) to `push`, and adds its begun deliveries to the `front`.
-    ///
-    /// # Errors
-    /// Those of `files` and `push`.
-    pub fn write_spill<F: ReadEntry>(
-        &mut self,
-        front: &mut BackupQueue,
-        files: &mut F,
-        push: &mut dyn FnMut(BackupQueue) -> Result<(), F::Error>,
-    ) -> Result<(), F::Error> {
-        let queues = self.queues;
-        let Some(spill) = self.queue.spill() else {
-            return Ok(());
-        };
-        // The importing cluster judges the expiry by its own time.
-        let (portion, has_expired) = (Portion::Deliveries(PART_BYTES as u64), |_, _: &[u8]| false);
-        let mut deliveries = front.deliveries.to_vec();
-        let mut begun = queues.begun_reader(spill);
-        while !begun.is_finished() {
-            let load = begun.load(portion, files, &has_expired)?;
-            load.deliveries()
-                .for_each(|it| it.append_to(&mut deliveries));
-        }
-        front.deliveries = deliveries.into();
-        let mut waiting = queues.waiting_reader(spill);
-        while !waiting.is_finished() {
-            let load = waiting.load(portion, files, &has_expired)?;
-            self.push_part(&mut load.deliveries(), push)?;
-        }
-        self.push_part(&mut spill.tail_after(0).map(|it| queues.imported(it)), push)
-    }
-
-    fn push_part<E>(
-        &mut self,
-        all: &mut dyn Iterator<Item = ImportedDelivery<'_>>,
-        push: &mut dyn FnMut(BackupQueue) -> Result<(), E>,
-    ) -> Result<(), E> {
-        let mut all = all.peekable();
-        while all.peek().is_some() {
-            let (place, mut deliveries) = (self.place, Vec::new());
-            while let Some(delivery) = all.next_if(|_| deliveries.len() < PART_BYTES) {
-                self.place += 1;
-                self.at_ms = self.at_ms.max(delivery.at_ms);
-                let at_ms = self.at_ms;
-                ImportedDelivery { at_ms, ..delivery }.append_to(&mut deliveries);
-            }
-            push(BackupQueue {
-                client_id: self.queue.client_id().to_string(),
-                place,
-                deliveries: deliveries.into(),
-                ..Default::default()
-            })?;
-        }
-        Ok(())
-    }
 }
 
 impl Queues {
-    /// `None` if the session's queue has no spill.
+    /// `None` if the session's queue has no own spill.
     pub fn spilled_parts(&self, session: SessionId) -> Option<SpilledParts<'_>> {
-        let queue = self.queue(session).filter(|queue| queue.has_spill())?;
-        let own = self.own_spill_of(queue);
-        let last = self.as_if_offline(queue).last();
+        let queue = self.queue(session)?;
+        let own = self.own_spill_of(queue)?;
+        let last = self.head_by_time(queue).last();
         Some(SpilledParts {
-            id: own.map_or_default(OwnSpill::id),
-            numbers: own.map_or_default(OwnSpill::numbers),
-            queues: self,
+            id: own.id(),
+            numbers: own.numbers(),
             queue,
             place: SPILLED_PLACES,
             at_ms: last.map_or(0, |delivery| delivery.at_ms),
@@ -143,15 +87,11 @@ impl Queues {
     }
 
     /// The parts of the head of a queue, with the front last.
-    pub(crate) fn backup(
-        &self,
-        session: SessionId,
-        client_id: &str,
-    ) -> impl Iterator<Item = BackupQueue> {
+    pub fn backup(&self, session: SessionId, client_id: &str) -> impl Iterator<Item = BackupQueue> {
         let queue = self.queue(session);
         let all = queue
             .into_iter()
-            .flat_map(move |queue| self.as_if_offline(queue));
+            .flat_map(move |queue| self.head_by_time(queue));
         let mut all = all.zip(0..).peekable();
         let part = move |place: u64, deliveries: Vec<u8>| BackupQueue {
             client_id: client_id.to_owned(),
@@ -174,10 +114,14 @@ impl Queues {
         parts.chain([front])
     }
 
-    fn imported<'a>(&'a self, delivery: &'a Delivery) -> ImportedDelivery<'a> {
+    pub(super) fn imported<'a>(
+        &'a self,
+        delivery: &'a Delivery,
+        stage: Stage,
+    ) -> ImportedDelivery<'a> {
         let message = self.message(delivery);
         ImportedDelivery {
-            stage: delivery.stage,
+            stage,
             packet_id: delivery.packet_id,
             options: delivery.options(),
             at_ms: message.at_ms,
@@ -185,38 +129,31 @@ impl Queues {
         }
     }
 
-    /// The deliveries as they would be if the client's node died now.
-    fn as_if_offline<'a>(&'a self, queue: &'a Queue) -> impl Iterator<Item = ImportedDelivery<'a>> {
-        let reach = if queue.is_connected() {
-            queue.reach()
-        } else {
-            0
-        };
+    /// The import of parts sorts by time, and the clocks of nodes differ. So no delivery is older than the one before.
+    fn head_by_time<'a>(&'a self, queue: &'a Queue) -> impl Iterator<Item = ImportedDelivery<'a>> {
         let mut at_ms = 0;
+        queue.as_if_offline().map(move |(delivery, stage)| {
+            let imported = self.imported(delivery, stage);
+            at_ms = imported.at_ms.max(at_ms);
+            ImportedDelivery { at_ms, ..imported }
+        })
+    }
+}
+
+impl Queue {
+    /// The deliveries of the head, each with the stage that it would have if the client's node died now.
+    pub fn as_if_offline(&self) -> impl Iterator<Item = (&Delivery, Stage)> {
+        let reach = if self.is_connected() { self.reach() } else { 0 };
         // Withheld deliveries are older than the unsent ones. The rules of the importing cluster judge them anew.
-        let begun = reach.max(queue.begun());
-        let withheld = queue.withheld().map(|withheld| &withheld.delivery);
-        let all = queue
-            .after(0)
-            .take(begun)
-            .chain(withheld)
-            .chain(queue.after(0).skip(begun));
-        let all = all.enumerate().map(move |(at, delivery)| {
-            let message = self.message(delivery);
-            // The import sorts by time, and the clocks of nodes differ.
-            at_ms = message.at_ms.max(at_ms);
-            ImportedDelivery {
-                stage: match delivery.stage {
-                    Stage::Waiting if at < reach => Stage::MaybeSent,
-                    stage => stage,
-                },
-                packet_id: delivery.packet_id,
-                options: delivery.options(),
-                at_ms,
-                frame: &message.frame,
-            }
+        let begun = reach.max(self.begun());
+        let withheld = self.withheld().map(|withheld| &withheld.delivery);
+        let all = self.after(0).take(begun).chain(withheld);
+        let all = all.chain(self.after(0).skip(begun)).enumerate();
+        let all = all.map(move |(at, delivery)| match delivery.stage {
+            Stage::Waiting if at < reach => (delivery, Stage::MaybeSent),
+            stage => (delivery, stage),
         });
-        all.filter(|delivery| delivery.options.qos > 0 || delivery.stage == Stage::Waiting)
+        all.filter(|(delivery, stage)| delivery.qos > 0 || *stage == Stage::Waiting)
     }
 }
 

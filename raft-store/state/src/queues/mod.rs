@@ -42,6 +42,7 @@ mod fields;
 mod files;
 mod formats;
 mod frame;
+mod import;
 mod largest;
 mod limits;
 mod loans;
@@ -102,8 +103,8 @@ pub use self::source::Source;
 pub use self::space::{Limit, Space};
 use self::spill::Spills;
 pub use self::spill::{
-    Ceiling, Denied, FileEntry, Judge, Load, Loads, Portion, ReadEntry, Rights, Spill, SpillFile,
-    SpillId, SpillLimits, SpillReader, SpillRecord, Survey, Witness,
+    Block, Ceiling, Denied, Export, FileEntry, Judge, Load, Loads, Portion, PushBlock, ReadEntry,
+    Rights, Spill, SpillFile, SpillId, SpillLimits, SpillReader, SpillRecord, Survey, Witness,
 };
 pub use self::streams::StreamRecord;
 use self::streams::{StreamId, Streams};

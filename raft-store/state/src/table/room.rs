@@ -133,7 +133,13 @@ fn added_bytes(op: &Op) -> u64 {
             }
             Some(Item::Account(saved)) => accounts::of_change(saved),
             Some(Item::RemovedUser(saved)) => accounts::of_removed(&saved.name),
-            Some(Item::Queue(_) | Item::Stream(_) | Item::Connector(_) | Item::PluginLoads(_))
+            Some(
+                Item::Queue(_)
+                | Item::Block(_)
+                | Item::Stream(_)
+                | Item::Connector(_)
+                | Item::PluginLoads(_),
+            )
             | None => 0,
         },
         _ => 0,

@@ -23,6 +23,7 @@ fn offer(setting: Option<u64>, disks: &[Disk]) -> Offer<'_> {
         room_bytes: GIB,
         memory_bytes: GIB,
         may_share_files: false,
+        is_importing: false,
     }
 }
 
@@ -42,6 +43,23 @@ fn auto_leaves_a_tenth_of_each_disk_free() {
     );
     assert_eq!(gib(&[disk(100, -1)], 3), Some(0));
     assert_eq!(gib(&[], 0), None);
+}
+
+#[test]
+fn an_import_may_take_a_shared_disk_down_to_the_tenth() {
+    let disks = [Disk {
+        nodes: 3,
+        ..disk(100, 70)
+    }];
+    let bytes = |is_importing| {
+        let usual = offer(None, &disks);
+        Offer {
+            is_importing,
+            ..usual
+        }
+        .bytes(0)
+    };
+    assert_eq!([false, true].map(bytes), [Some(15 * GIB), Some(20 * GIB)]);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::ops::Bound;
 use super::super::fields::{Fields, Malformed};
 use super::super::messages::Slot;
 use super::super::{Delivery, Effects, Loss, Queue, Queues, SessionId};
+use super::block::read_bodies;
 use super::extent::Section;
 use super::parts::{Spill, SpillId};
 use super::record::RecordedLoad;
@@ -102,6 +103,9 @@ impl Queues {
             }
             SpillRecord::Swept(ceiling) => self.spills.ceiling = ceiling,
             SpillRecord::Loaded { bodies, loads } => self.load_all(bodies, loads, effects)?,
+            SpillRecord::Restored { bodies, parts } => {
+                self.restore_block(bodies, parts, effects)?
+            }
             SpillRecord::Purged { session, spill } => {
                 if let Some(spill) = self.spill_named(session, spill) {
                     let keeps_begun = spill.purgeable_count() < spill.count();
@@ -144,18 +148,21 @@ impl Queues {
         (spill.id() == id).then_some(spill)
     }
 
+    /// The caller must release each slot.
+    pub(super) fn insert_bodies(&mut self, bodies: &[u8]) -> Result<Vec<Slot>, Malformed> {
+        let all = read_bodies(bodies)?.into_iter();
+        Ok(Vec::from_iter(
+            all.map(|(at_ms, frame)| self.messages.insert(frame, at_ms)),
+        ))
+    }
+
     fn load_all(
         &mut self,
         bodies: &[u8],
         loads: &[u8],
         effects: &mut dyn Effects,
     ) -> Result<(), Malformed> {
-        let mut from = Fields(bodies);
-        let mut slots = Vec::new();
-        while !from.is_empty() {
-            let at_ms = from.u64()?;
-            slots.push(self.messages.insert(from.bytes()?, at_ms));
-        }
+        let slots = self.insert_bodies(bodies)?;
         let mut from = Fields(loads);
         while !from.is_empty() {
             let load = RecordedLoad::read(&mut from)?;

@@ -17,18 +17,22 @@
 //! | `reading` | finds the next deliveries of a spill in the files, for the leader and for an export |
 //! | `loading` | how much the leader loads, and how deliveries leave a spill |
 //! | `survey`, `thinning` | the part of a file that is still needed; replacing the file by that part |
+//! | `block`, `export`, `restore` | the queues in a backup; writing and importing them |
 //! | `record`, `snapshot` | the encodings |
 
 mod admission;
+mod block;
 mod candidates;
 mod denied;
 mod entries;
+mod export;
 mod extent;
 mod files;
 mod loading;
 mod parts;
 mod reading;
 mod record;
+mod restore;
 mod snapshot;
 mod survey;
 mod tally;
@@ -38,9 +42,11 @@ mod write_out;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+pub use self::block::Block;
 use self::candidates::{Candidates, Key};
 pub use self::denied::Denied;
 pub use self::entries::FileEntry;
+pub use self::export::{Export, PushBlock};
 use self::files::Files;
 pub use self::files::SpillFile;
 pub use self::loading::Rights;

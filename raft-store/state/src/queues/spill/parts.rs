@@ -26,7 +26,7 @@ const _: () = assert!(size_of::<Spill>() <= 240 && size_of::<Extent>() as u64 <=
 /// So many extents of one level fold into one of the next. A spill then has about 1.5 extents for each power of four.
 pub(super) const FOLDED_EXTENTS: usize = 4;
 /// Deliveries that return from the head get the places from here on, so those at the back stay consecutive.
-const FRONT_PLACES: u64 = 1 << 62;
+pub(super) const FRONT_PLACES: u64 = 1 << 62;
 /// Doomed deliveries are worth a read of the files when they take this part of the spill, or [`TRIMMED_BYTES`].
 const TRIMMED_PARTS: u64 = 16;
 const TRIMMED_BYTES: u64 = 64 << 10;

@@ -8,7 +8,7 @@ use super::super::{ImportedDelivery, Queues, SessionId, Stage};
 use super::entries::{Directory, FileEntry, Item, Kind, List, Table};
 use super::extent::{Extent, Section};
 use super::files::{FileIds, first_id_of};
-use super::parts::{Spill, SpillId};
+use super::parts::{FRONT_PLACES, Spill, SpillId};
 use super::tally::{Class, Tally};
 
 /// One load passes at most so many places, and reads at most this much of expired messages.
@@ -39,6 +39,8 @@ pub trait ReadEntry {
 pub enum Portion {
     /// Deliveries for the head: at least one, and none more once they take this much memory.
     Deliveries(u64),
+    /// The deliveries of the next list.
+    List,
     /// Only the deliveries that a full queue has given up.
     Doomed,
     /// Waiting deliveries of about this size, which are dropped for lack of disk space.
@@ -99,6 +101,7 @@ impl Load {
                 Portion::Deliveries(bytes) => {
                     self.loaded_bytes >= bytes.max(1) || self.passed.bytes >= EXPIRED_BYTES_MAX
                 }
+                Portion::List => self.place_count > 0,
                 Portion::Doomed => false,
                 Portion::Evicted(bytes) => self.passed.bytes >= bytes,
             }
@@ -229,6 +232,25 @@ impl SpillReader {
         Ok(load)
     }
 
+    /// The rank of the next list among those of all spills. `None`: no place is left.
+    ///
+    /// The lists of a spill have ascending addresses, but for those that have returned from its head. These rank first.
+    pub(super) fn next_list<F: ReadEntry>(
+        &mut self,
+        files: &mut F,
+    ) -> Result<Option<(bool, u32, u32)>, F::Error> {
+        while let Some(extent) = self.extents.pop_if(|extent| extent.level > 0) {
+            if let Found::Entry(_, entry) = self.find(extent, files)? {
+                // The deliveries of a malformed directory are lost, as in a load.
+                let _: Result<(), Malformed> = self.open_directory(extent, &entry);
+            }
+        }
+        // The readers of a whole fleet wait for their turns, so none may keep a table.
+        self.table = None;
+        let rank = |it: &Extent| (it.first < FRONT_PLACES, it.at.file, it.at.offset);
+        Ok(self.extents.last().map(rank))
+    }
+
     fn find<F: ReadEntry>(&mut self, extent: Extent, files: &mut F) -> Result<Found, F::Error> {
         let Some(&file) = self.files.get(&extent.at.file) else {
             return Ok(Found::Expired);
@@ -304,10 +326,14 @@ impl SpillReader {
             if load.is_complete(portion) || (portion == Portion::Doomed && *doomed == 0) {
                 return Ok(position as u64);
             }
-            let Portion::Deliveries(bytes) = portion else {
-                *doomed = doomed.saturating_sub(1);
-                load.passed.add(tally);
-                continue;
+            let bytes = match portion {
+                Portion::Deliveries(bytes) => bytes,
+                Portion::List => u64::MAX,
+                Portion::Doomed | Portion::Evicted(_) => {
+                    *doomed = doomed.saturating_sub(1);
+                    load.passed.add(tally);
+                    continue;
+                }
             };
             if *doomed > 0 {
                 *doomed -= 1;

@@ -35,6 +35,9 @@ pub enum SpillRecord<'a> {
         spill: SpillId,
         denied: Denied,
     },
+    /// Queues get parts of a backup: see [`Records::restore_block`](super::super::Records::restore_block). Without parts,
+    /// it only writes deliveries to disk.
+    Restored { bodies: &'a [u8], parts: &'a [u8] },
     /// A file gives way to one with its live `entries`, or to none: see [`Survey`](super::Survey). Counts only if the
     /// file has exactly `bytes`. The deliveries in `expired` leave their spills.
     Thinned {
@@ -52,6 +55,7 @@ const PURGED: u8 = 4;
 const EXPIRED: u8 = 5;
 const THINNED: u8 = 6;
 const DENIED: u8 = 7;
+const RESTORED: u8 = 8;
 
 impl<'a> SpillRecord<'a> {
     /// The record that removes a file in which no spill has a place any more.
@@ -77,6 +81,7 @@ impl<'a> SpillRecord<'a> {
             }
             Self::Swept(ceiling) => put(SWEPT, &[ceiling.spill_bytes, ceiling.dead_bytes], &[]),
             Self::Loaded { bodies, loads } => put(LOADED, &[], &[bodies, loads]),
+            Self::Restored { bodies, parts } => put(RESTORED, &[], &[bodies, parts]),
             Self::Purged { session, spill } => put(PURGED, &[session.0, spill.0], &[]),
             Self::Expired {
                 session,
@@ -107,6 +112,10 @@ impl<'a> SpillRecord<'a> {
             LOADED => Self::Loaded {
                 bodies: from.bytes()?,
                 loads: from.bytes()?,
+            },
+            RESTORED => Self::Restored {
+                bodies: from.bytes()?,
+                parts: from.bytes()?,
             },
             PURGED => Self::Purged {
                 session: SessionId(from.u64()?),

@@ -15,7 +15,7 @@ use super::tally::Tally;
 
 /// A piece has at most this part of a file, and so many deliveries. The next queue on its topic then finds the bodies in
 /// the same file.
-const PIECES_PER_FILE: u64 = 8;
+pub(super) const PIECES_PER_FILE: u64 = 8;
 const PIECE_DELIVERIES_MAX: usize = 1_024;
 /// One record writes at most this much, and visits at most so many queues and deliveries: a few milliseconds.
 const WRITTEN_BYTES_MAX: u64 = 2 << 20;

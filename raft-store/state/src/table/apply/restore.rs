@@ -36,7 +36,7 @@ impl Run<'_> {
                 imported.map_err(|_| Refusal::Malformed)
             }
             Some(Kind::PluginLoads(saved)) => Ok(self.table.restore_plugin_loads(saved)),
-            Some(Kind::Queue(_) | Kind::Stream(_) | Kind::Connector(_)) | None => {
+            Some(Kind::Queue(_) | Kind::Block(_) | Kind::Stream(_) | Kind::Connector(_)) | None => {
                 Err(Refusal::Malformed)
             }
         };

@@ -1,5 +1,6 @@
 //! Backlogs in shared files. The tests keep the files, and play the leader.
 
+mod backups;
 mod limits;
 mod plain_list;
 mod space;
@@ -504,48 +505,4 @@ fn the_jobs_of_an_absent_member_pass_through_its_head_and_outlast_its_session() 
         }
     }
     assert_eq!((orphans, node.lost(Loss::SessionEnded)), (2_000, 1_000));
-}
-
-#[test]
-fn a_backup_of_a_fleet_fits_the_same_memory_and_stays_before_later_messages() {
-    let (mut old, begun) = with_begun_on_disk();
-    (3..50).for_each(|session| old.add_offline(session, GROWING));
-    (0..100).for_each(|_| old.publish_to(&one_topic(1..50)));
-    let mut new = Node::with_disk(DISK_BYTES);
-    new.last_serial = old.last_serial;
-    for session in 1..50 {
-        let client_id = &session.to_string();
-        let mut parts = Vec::from_iter(old.queues.backup(SessionId(session), client_id));
-        let mut front = parts.pop().unwrap();
-        if let Some(mut spilled) = old.queues.spilled_parts(SessionId(session)) {
-            let Ok(()) = spilled.write_spill(&mut front, &mut old.files, &mut |part| {
-                parts.push(part);
-                Ok(())
-            });
-        }
-        new.last_epoch += 1;
-        let restored = Owner {
-            client_id,
-            ..owner(claim(session, new.last_epoch), GROWING)
-        };
-        for part in parts.iter().chain(&parts).chain([&front]) {
-            let mut records = Records::default();
-            records.restore(restored, part).unwrap();
-            new.apply_all(&records);
-            new.publish(session, 1, 1);
-            assert!(new.queues.bytes() < MEMORY_BYTES / 10 * 8);
-        }
-    }
-    new.reload();
-    new.connect(1, GROWING);
-    let load = new.next_load(1);
-    new.load(load.as_slice());
-    let front = new.queue(1).after(0).take(2);
-    assert!(front.map(|it| (it.stage, it.packet_id)).eq(begun));
-    for session in 1..50 {
-        let (expected, restored) = (old.drain(session), new.drain(session));
-        assert!(restored.starts_with(&expected) && restored.is_sorted());
-        assert!(restored.len() > expected.len());
-    }
-    assert!(new.files.lost.is_empty());
 }
