@@ -30,7 +30,10 @@ pub use cluster::watch::watch;
 pub use config::ApiConfig;
 pub use http::access::without_url_paths;
 pub use node::{Identity, Node, NodeError, PeerNode, query_server};
-pub use raftmq_api_types::{BackupExtent, ImportCounts, ImportReport, SessionExpiry};
+pub use raftmq_api_types::{
+    BackupExtent, ImportCounts, ImportOptions, ImportReport, RemovedAccounts, SessionExpiry,
+    SkipReason,
+};
 pub use replicated::cleanup::{CleanupError, KnownQueued, OfflineChange, QueuePiece};
 pub use replicated::{BackupFile, ImportError};
 pub use replicated::{

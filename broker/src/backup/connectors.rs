@@ -3,7 +3,7 @@
 //! It stays paused, because the cluster may be a copy for tests, and its target the one in production. Its id has the id
 //! of this cluster, so no target takes it for the connector of the old cluster, whose epochs and numbers were higher.
 
-use raftmq_api::ImportReport;
+use raftmq_api::{ImportReport, SkipReason};
 use raftmq_engine::{Engine, streams::StreamError};
 use raftmq_proto::v1;
 use raftmq_store::{streams::Stream, table::Outcome};
@@ -56,7 +56,9 @@ pub(super) async fn add(
         return Ok(());
     }
     let Some(stored) = importing() else {
-        report.connectors.existing += 1;
+        report
+            .connectors
+            .skip(SkipReason::Existing, 1, &connector.name);
         return Ok(());
     };
     let complete = v1::Connector {

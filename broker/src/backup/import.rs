@@ -3,8 +3,11 @@
 //! Between the two steps, the session collects new messages and its client must wait, as in the import of a journal. So
 //! a repeated import completes an interrupted one.
 
-use super::{queues::add_to_queues, streams::add_to_streams};
-use raftmq_api::{BackupFile, ImportError, ImportReport, SessionExpiry};
+use super::{audit::add_to_audit_log, queues::add_to_queues, streams::add_to_streams};
+use raftmq_api::{
+    BackupFile, ImportError, ImportOptions, ImportReport, RemovedAccounts, SessionExpiry,
+    SkipReason,
+};
 use raftmq_engine::Engine;
 use raftmq_proto::{
     v1::{self, backup_item::Kind},
@@ -12,7 +15,7 @@ use raftmq_proto::{
 };
 use raftmq_store::table::{Outcome, Refusal, Restored, is_default_expiry};
 use raftmq_telemetry::clock::{calendar_offset_ms, steady_ms};
-use raftmq_tools::backup::{file, opening_warning, remove_openings, shift_times};
+use raftmq_tools::backup::{file, name_of, opening_warning, remove_openings, shift_times};
 use std::io::{self, BufReader};
 use std::sync::Arc;
 
@@ -95,7 +98,14 @@ async fn add_to_table(
     raised.map_err(refused)?;
     let (now_ms, mut proposals) = (steady_ms(), Vec::new());
     for saved in items {
-        if !matches!(
+        if let Kind::Account(object) = saved
+            && options.removed == RemovedAccounts::StayRemoved
+            && engine.store.table().read().accounts().would_revive(object)
+        {
+            report
+                .accounts
+                .skip(SkipReason::Removed, 1, &name_of(saved));
+        } else if !matches!(
             saved,
             Kind::Queue(_)
                 | Kind::Block(_)
@@ -128,8 +138,9 @@ async fn add_to_table(
         };
         match proposal.await.map_err(refused)? {
             Outcome::Restored(Restored::Added) => counts.imported += 1,
-            Outcome::Restored(Restored::Existing) => counts.existing += 1,
-            Outcome::Restored(Restored::Expired) => counts.expired += 1,
+            Outcome::Restored(restored) => {
+                counts.skip(reason_for(engine, saved, restored), 1, &name_of(saved));
+            }
             Outcome::Refused(Refusal::TooMany) => {
                 let kind = if matches!(saved, Kind::Ban(_)) {
                     "bans"
@@ -142,6 +153,28 @@ async fn add_to_table(
         }
     }
     Ok(())
+}
+
+/// Why the table has not added an item.
+fn reason_for(engine: &Engine, saved: &Kind, restored: Restored) -> SkipReason {
+    let is_existing = restored == Restored::Existing;
+    if let Kind::Session(saved) = saved {
+        let table = engine.store.table().read();
+        let present = table.session(&saved.client_id);
+        // A client that has come before the import has begun a session of its own.
+        if saved.has_messages && present.is_some_and(|it| it.created_at_ms != saved.created_at_ms) {
+            return SkipReason::Missed;
+        }
+        let user = saved.attributes.as_ref().filter(|it| it.is_table_user);
+        if !is_existing && user.is_some_and(|it| table.accounts().login(&it.username).is_none()) {
+            return SkipReason::Removed;
+        }
+    }
+    if is_existing {
+        SkipReason::Existing
+    } else {
+        SkipReason::Expired
+    }
 }
 
 async fn add_plugin_loads(

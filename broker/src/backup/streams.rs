@@ -5,7 +5,7 @@
 
 use super::{connectors, import::refused};
 use futures::future::join_all;
-use raftmq_api::{ImportError, ImportReport};
+use raftmq_api::{ImportError, ImportReport, SkipReason};
 use raftmq_engine::{
     Engine,
     streams::{INCOMPLETE, StreamError},
@@ -39,18 +39,26 @@ pub(super) async fn add_to_streams(
             Some(Part::Entries(entries)) => add_messages(engine, saved, entries, report).await,
             Some(Part::End(last)) => end(engine, saved, last, report).await,
             Some(Part::Reader(reader)) => {
-                readers.push(async move { (saved, add_reader(engine, saved, reader).await) });
+                readers
+                    .push(async move { (saved, reader, add_reader(engine, saved, reader).await) });
                 Ok(())
             }
             None => Ok(()),
         };
         added.map_err(|error| about(saved, error))?;
     }
-    for (saved, added) in join_all(readers).await {
+    for (saved, reader, added) in join_all(readers).await {
+        let counts = &mut report.stream_readers;
+        let who = if reader.group.is_empty() {
+            &reader.client_id
+        } else {
+            &reader.group
+        };
+        let name = format!("{who} in {}", saved.name);
         match added.map_err(|error| about(saved, error))? {
-            Restored::Added => report.stream_readers.imported += 1,
-            Restored::Existing => report.stream_readers.existing += 1,
-            Restored::Expired => report.stream_readers.expired += 1,
+            Restored::Added => counts.imported += 1,
+            Restored::Existing => counts.skip(SkipReason::Existing, 1, &name),
+            Restored::Expired => counts.skip(SkipReason::Expired, 1, &name),
         }
     }
     Ok(())
@@ -61,6 +69,16 @@ fn same_stream(engine: &Engine, saved: &v1::BackupStream) -> Option<(StreamId, v
     let table = engine.store.table().read();
     let (id, stream) = table.stream(&saved.name)?;
     (stream.created_at_ms == saved.created_at_ms).then(|| (id, stream.clone()))
+}
+
+/// Whether the cluster's stream or connector of this name is the one that the backup has saved.
+fn has_same_history(engine: &Engine, saved: &v1::BackupStream) -> bool {
+    let Some(name) = connector_of(&saved.name) else {
+        return same_stream(engine, saved).is_some();
+    };
+    let table = engine.store.table().read();
+    let present = table.connector(name).and_then(|it| it.connector.as_ref());
+    present.is_some_and(|it| it.created_at_ms == saved.created_at_ms)
 }
 
 fn incomplete_stream(engine: &Engine, saved: &v1::BackupStream) -> Option<StreamId> {
@@ -99,7 +117,13 @@ async fn add_messages(
         }
     }
     report.stream_messages.imported += lacking.len() as u64;
-    report.stream_messages.existing += (entries.len() - lacking.len()) as u64;
+    let reason = if has_same_history(engine, saved) {
+        SkipReason::Existing
+    } else {
+        SkipReason::Missed
+    };
+    let count = (entries.len() - lacking.len()) as u64;
+    report.stream_messages.skip(reason, count, &saved.name);
     Ok(())
 }
 
@@ -111,7 +135,9 @@ async fn end(
 ) -> Result<(), StreamError> {
     let is_ordinary = connector_of(&saved.name).is_none();
     let Some(id) = incomplete_stream(engine, saved) else {
-        report.streams.existing += u64::from(is_ordinary);
+        report
+            .streams
+            .skip(SkipReason::Existing, is_ordinary.into(), &saved.name);
         return Ok(());
     };
     let streams = engine.streams();

@@ -2,16 +2,15 @@
 
 use super::{failed, report};
 use clap::Args;
-use raftmq_api::BackupExtent;
 use raftmq_engine::carry_all;
 use raftmq_legacy::JOURNAL_DIR;
 use raftmq_store::{StoppedDir, StoppedNode};
 use raftmq_telemetry::clock::steady_ms;
 use raftmq_tools::{
-    backup::{Contents, Partial, ReadStream, Source, folder_of},
+    backup::{Contents, ExtentOptions, Partial, ReadStream, Source, folder_of},
     ctl::{
         Failure,
-        output::{Page, count, print},
+        output::{Page, print},
     },
 };
 use std::{
@@ -31,9 +30,8 @@ pub struct Export {
     data_dir: PathBuf,
     /// The file to write, or - for standard output. An existing one is replaced when the backup is complete
     file: PathBuf,
-    /// Add the messages of the streams to their definitions and positions
-    #[arg(long)]
-    with_messages: bool,
+    #[command(flatten)]
+    extent: ExtentOptions,
     /// If the log is damaged: keep the data from before the damage, and give up the later changes
     #[arg(long)]
     salvage: bool,
@@ -105,10 +103,7 @@ impl Export {
             queues: node.queues(),
             read_stream: read,
             spill_files: &|| node.streams().spill_files(),
-            extent: match self.with_messages {
-                true => BackupExtent::WithMessages,
-                false => BackupExtent::WithoutMessages,
-            },
+            extent: self.extent.chosen(),
             now_ms: steady_ms(),
         };
         let contents = source.write(|bytes| out.write_all(&bytes))?;
@@ -118,7 +113,7 @@ impl Export {
 }
 
 fn summary(node: &StoppedNode, contents: &Contents) -> String {
-    let (mut sentences, now_ms) = (report::gaps(node), steady_ms());
+    let mut sentences = report::gaps(node);
     let exists = |id, client_id: &str| {
         node.table()
             .session(client_id)
@@ -130,14 +125,6 @@ fn summary(node: &StoppedNode, contents: &Contents) -> String {
         sentences.push(format!(
             "The backup lacks {count} messages of an ended session that were on their way to other members of its share \
              group. 'raftmq recover' keeps them."
-        ));
-    }
-    let sessions = node.table().sessions_from(None);
-    let ends = sessions.filter_map(|session| node.table().expires_at_ms(session));
-    if let expired @ 1.. = ends.filter(|at_ms| *at_ms <= now_ms).count() {
-        sentences.push(format!(
-            "{} expired since. 'raftmq ctl import --restart-expiry' keeps expired sessions.",
-            count(expired as u64, "session has", "sessions have")
         ));
     }
     let notes = Page::of_terminal().sentences(&sentences);

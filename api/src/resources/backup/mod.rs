@@ -45,8 +45,12 @@ struct BackupBody {
     /// A backup file in base64. `raftmq ctl import` splits a large file into small ones.
     file: String,
     /// Whether the expiry interval of each session starts again with the import, so that none is skipped as expired.
-    #[serde(default)]
+    #[serde(default = "restarts_by_default")]
     restart_expiry: bool,
+}
+
+fn restarts_by_default() -> bool {
+    true
 }
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
@@ -57,9 +61,9 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     )
     .query([query::boolean(
         "with_messages",
-        "true: the backup has the messages of the streams, too.",
+        "false: the backup lacks the messages of the streams.",
     )
-    .default(false)])
+    .default(true)])
     .needs_full_token()
     .fails([Code::NoLeader]);
     let importing = Operation::json::<ImportReport>("import_backup", "Add the content of a backup")
@@ -76,8 +80,8 @@ async fn export(
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let extent = match parameters.boolean("with_messages")? {
-        Some(true) => BackupExtent::WithMessages,
-        _ => BackupExtent::WithoutMessages,
+        Some(false) => BackupExtent::WithoutMessages,
+        _ => BackupExtent::WithMessages,
     };
     // The export takes the table of a moment between the two checks.
     may_export(&api, &caller)?;

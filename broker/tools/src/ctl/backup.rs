@@ -1,40 +1,24 @@
-//! `export`, `import` and `raftmq check-backup`. None holds the file in memory.
+//! `export` and `raftmq check-backup`. Neither holds the file in memory.
 
 use super::{
     Failure,
-    output::{note, print, warn},
-    request::{Server, json, typed},
+    output::{note, print},
+    request::Server,
 };
-use crate::backup::{
-    Contents, Partial,
-    file::{Decoder, Encoder, is_token},
-    opening_warning, remove_openings,
-};
-use base64::prelude::{BASE64_STANDARD, Engine as _};
-use raftmq_api_types::{ImportCounts, ImportReport};
-use raftmq_proto::v1::backup_item::Kind;
+use crate::backup::{Contents, ExtentOptions, Partial};
+use raftmq_api_types::BackupExtent;
 use std::{
-    collections::BTreeMap,
     fs::File,
-    io::{self, BufReader, IsTerminal, Write},
+    io::{self, IsTerminal, Write},
     path::{Path, PathBuf},
     time::Duration,
 };
 
-/// The size of one request of an import.
-const PIECE_BYTES: usize = 128 << 10;
 const SILENCE_MAX: Duration = Duration::from_secs(45);
 /// The file name that stands for standard output or input.
-const PIPE: &str = "-";
-const EXPIRED_ADVICE: &str =
-    "To get the expired sessions, too, import again with --restart-expiry.\n";
-const PAUSED_ADVICE: &str = "Imported connectors are paused. Set their stored secrets again, and start each with: \
-    raftmq ctl connector resume NAME\n";
+pub(super) const PIPE: &str = "-";
 
-const REPEATS: &str = "Subscribers and targets get the messages again that they have had since the export. Messages \
-    that the old cluster acknowledged after the export are not in the backup.\n";
-
-fn about(path: &Path) -> impl Fn(io::Error) -> Failure {
+pub(super) fn about(path: &Path) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::refused(&format!("{}: {error}", path.display()))
 }
 
@@ -42,18 +26,8 @@ fn about(path: &Path) -> impl Fn(io::Error) -> Failure {
 pub struct Export {
     /// The file to write. An existing one is replaced when the backup is complete. - is standard output
     file: PathBuf,
-    /// Add the messages of the streams to their definitions and positions
-    #[arg(long)]
-    with_messages: bool,
-}
-
-#[derive(Debug, PartialEq, clap::Args)]
-pub struct Import {
-    /// A file that 'raftmq ctl export' or 'raftmq export' wrote. - is standard input
-    file: PathBuf,
-    /// Start the expiry interval of each session again, so that none is skipped as expired
-    #[arg(long)]
-    restart_expiry: bool,
+    #[command(flatten)]
+    extent: ExtentOptions,
 }
 
 /// The arguments of `raftmq check-backup`.
@@ -96,27 +70,11 @@ impl CheckBackup {
     }
 }
 
-/// The counts of a report, in the order in which they are shown. The last four concern streams and connectors.
-fn by_kind(report: &ImportReport) -> [(&'static str, &ImportCounts); 10] {
-    [
-        ("sessions", &report.sessions),
-        ("retained_messages", &report.retained_messages),
-        ("delayed_messages", &report.delayed_messages),
-        ("bans", &report.bans),
-        ("accounts", &report.accounts),
-        ("streams", &report.streams),
-        ("stream_readers", &report.stream_readers),
-        ("stream_messages", &report.stream_messages),
-        ("connectors", &report.connectors),
-        ("plugin_loads", &report.plugin_loads),
-    ]
-}
-
 pub async fn export(server: &Server, wish: Export) -> Result<(), Failure> {
     let path = &*wish.file;
-    let route = match wish.with_messages {
-        false => "/backup",
-        true => "/backup?with_messages=true",
+    let route = match wish.extent.chosen() {
+        BackupExtent::WithoutMessages => "/backup?with_messages=false",
+        BackupExtent::WithMessages => "/backup?with_messages=true",
     };
     if path == Path::new(PIPE) {
         return export_to_pipe(server, route).await;
@@ -145,16 +103,6 @@ async fn export_to_pipe(server: &Server, route: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Standard input goes through a temporary file, because a backup is checked whole before it changes anything.
-fn open(path: &Path) -> io::Result<File> {
-    if path != Path::new(PIPE) {
-        return File::open(path);
-    }
-    let mut file = tempfile::tempfile()?;
-    io::copy(&mut io::stdin().lock(), &mut file)?;
-    Ok(file)
-}
-
 async fn download(
     server: &Server,
     route: &str,
@@ -172,106 +120,4 @@ async fn download(
         out.write_all(&chunk).map_err(about(path))?;
     }
     Ok(())
-}
-
-/// Warns if the cluster has taken messages that the backup's sessions, streams and connectors should have got.
-async fn gap_warning(server: &Server) -> Option<String> {
-    let answer = json(&server.try_get("/metrics/sum").await.ok()?).ok()?;
-    let kinds = ["custom", "admin", "bridge", "lastwill"];
-    let counts = kinds.map(|kind| {
-        answer[format!("messages.publish.{kind}")]
-            .as_u64()
-            .unwrap_or(0)
-    });
-    let taken: u64 = counts.iter().sum();
-    (taken > 0).then(|| {
-        format!(
-            "the nodes have taken messages before the end of this import: {taken}. The imported sessions, streams and \
-             connectors lack them. For a restore without this gap, start the nodes with mqtt.closed"
-        )
-    })
-}
-
-pub async fn import(server: &Server, wish: Import) -> Result<(), Failure> {
-    let path = &*wish.file;
-    let input = open(path).map_err(about(path))?;
-    let contents = Contents::of(&input).map_err(about(path))?;
-    let queued = contents.queued_messages;
-    let shown = match (contents.connectors, contents.streams) {
-        _ if contents.plugin_loads > 0 => 10,
-        (1.., _) => 9,
-        (0, 1..) => 8,
-        (0, 0) => 5,
-    };
-    let kinds = &by_kind(&ImportReport::default()).map(|(kind, _)| kind)[..shown];
-    let mut reader = Decoder::open(BufReader::new(input)).map_err(about(path))?;
-    let mut totals: BTreeMap<&str, ImportCounts> = BTreeMap::new();
-    let mut has_more = true;
-    while has_more {
-        let mut piece = Encoder::begin(reader.format());
-        // The tokens are the last items. The first one closes an open API, so they share a request.
-        let mut has_tokens = false;
-        while has_more && (has_tokens || piece.bytes.len() < PIECE_BYTES) {
-            match reader.item().map_err(about(path))? {
-                Some(item) => {
-                    has_tokens = is_token(&item);
-                    if let Kind::PluginLoads(saved) = &item {
-                        for plugin in remove_openings(&mut saved.clone()) {
-                            warn(&opening_warning(&plugin));
-                        }
-                    }
-                    piece.push(item)?;
-                }
-                None => has_more = false,
-            }
-        }
-        let mut body = serde_json::json!({"file": BASE64_STANDARD.encode(piece.finish())});
-        if wish.restart_expiry {
-            body["restart_expiry"] = true.into();
-        }
-        let reply = server.post_patiently("/backup", &body).await;
-        let report = json(&reply.inspect_err(|_| {
-            note("The import is not complete. The same command continues it.")
-        })?)?;
-        for (kind, counts) in &by_kind(&typed(&report)?)[..shown] {
-            let total = totals.entry(kind).or_default();
-            total.imported += counts.imported;
-            total.existing += counts.existing;
-            total.expired += counts.expired;
-        }
-    }
-    let is_new = |kind: &&str| totals.get(kind).is_some_and(|it| it.imported > 0);
-    let has_receivers = ["sessions", "streams", "connectors"].iter().any(is_new);
-    if has_receivers && let Some(gap) = gap_warning(server).await {
-        warn(&gap);
-    }
-    if is_new(&"plugin_loads") {
-        warn(
-            "the nodes now load the plugins that the backup names. A node that lacks the file of such access rules or \
-             of such a login plugin takes no clients: see raftmq ctl doctor",
-        );
-    }
-    server.show(&serde_json::json!(totals), |_| {
-        let lines = kinds.iter().map(|&kind| {
-            let (name, of) = (kind.replace('_', " "), &totals[kind]);
-            format!(
-                "{name}: {} imported, {} existing and kept, {} expired\n",
-                of.imported, of.existing, of.expired
-            )
-        });
-        let mut text = format!(
-            "{}queued messages in the backup: {queued}\n",
-            lines.collect::<String>()
-        );
-        if has_receivers {
-            text += REPEATS;
-        }
-        if is_new(&"connectors") {
-            text += PAUSED_ADVICE;
-        }
-        match !wish.restart_expiry && totals["sessions"].expired != 0 {
-            true => text + EXPIRED_ADVICE,
-            false => text,
-        }
-    })
 }

@@ -1,9 +1,9 @@
 //! All commands with their help, and the function that runs each.
 
 use super::{
-    Detail, Failure, accounts, apply, backup, bans, can_run, cleanup, clients, cluster, connectors,
-    doctor, drain, explain, kick, log, membership, nodes, plan, plugins, publish, rebalance,
-    request::Server, routes, streams, sub, tail, top,
+    Detail, Failure, accounts, apply, backup, backup_import, bans, can_run, cleanup, clients,
+    cluster, connectors, doctor, drain, explain, kick, log, membership, nodes, plan, plugins,
+    publish, rebalance, request::Server, routes, streams, sub, tail, top,
 };
 
 #[expect(missing_docs, reason = "a comment would become the help text")]
@@ -105,7 +105,7 @@ pub enum Command {
     /// Write a backup of sessions, queues, retained and delayed messages, bans, accounts and streams
     Export(backup::Export),
     /// Add the content of a backup; existing sessions, messages and bans are kept
-    Import(backup::Import),
+    Import(backup_import::Import),
     /// Move the clients of a node to the other nodes, for example before maintenance
     Drain(drain::Drain),
     /// Let a drained node take clients again
@@ -163,7 +163,7 @@ pub async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
         Command::Import(wish) => {
             Box::pin(accounts::noting_first_user(
                 server,
-                backup::import(server, wish),
+                backup_import::import(server, wish),
             ))
             .await
         }

@@ -15,6 +15,7 @@ mod accounts;
 mod apply;
 mod arguments;
 mod backup;
+mod backup_import;
 mod bans;
 mod can_run;
 mod choice;

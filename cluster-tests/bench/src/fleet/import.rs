@@ -54,7 +54,8 @@ async fn upload(
     left_at_ms: u64,
 ) -> Result<(), Failure> {
     let count = devices.end - devices.start;
-    let body = json!({"file": STANDARD.encode(backup(devices, qos, left_at_ms))});
+    let body =
+        json!({"file": STANDARD.encode(backup(devices, qos, left_at_ms)), "restart_expiry": false});
     let answer: Value = serde_json::from_str(&http::post(node, "/api/v1/backup", &body).await?)?;
     match answer["sessions"]["imported"] == count {
         true => Ok(()),

@@ -106,7 +106,7 @@ async fn a_backup_with_messages_restores_history_and_positions_once() {
         Cluster::start(3).await,
         backup_file(),
     );
-    let contents = ctl(&old, &["export", "--with-messages", &file]).await;
+    let contents = ctl(&old, &["export", &file]).await;
     let (first, second) = (
         ctl(&new, &["import", &file]).await,
         ctl(&new, &["import", &file]).await,
@@ -118,10 +118,8 @@ async fn a_backup_with_messages_restores_history_and_positions_once() {
     ] {
         assert_eq!(contents[kind], count, "{contents}");
         assert_eq!(first[kind]["imported"], count, "{first}");
-        assert_eq!(
-            second[kind],
-            json!({"imported": 0, "existing": count, "expired": 0})
-        );
+        let counts = ["imported", "existing", "expired"].map(|field| &second[kind][field]);
+        assert_eq!(counts, [0, count, 0], "{second}");
     }
     let (before, after) = (
         wait_for_last(&old, 1, "s", 10).await,
@@ -141,7 +139,8 @@ async fn without_messages_the_numbers_go_on_and_the_readers_have_missed_the_rest
         Cluster::start(1).await,
         backup_file(),
     );
-    assert_eq!(ctl(&old, &["export", &file]).await["stream_messages"], 0);
+    let contents = ctl(&old, &["export", "--without-messages", &file]).await;
+    assert_eq!(contents["stream_messages"], 0);
     ctl(&new, &["import", &file]).await;
     assert!(read_all(&new, 1, "s").await.is_empty());
     let readers = new
@@ -197,7 +196,7 @@ async fn a_repeated_import_completes_an_interrupted_one_despite_live_messages() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_cluster_keeps_its_own_stream_of_the_same_name() {
+async fn the_cluster_keeps_its_own_stream_of_the_same_name_and_the_import_fails() {
     let (old, new, (_folder, file)) = (
         with_readers(1).await,
         Cluster::start(1).await,
@@ -208,10 +207,17 @@ async fn the_cluster_keeps_its_own_stream_of_the_same_name() {
     let writer = new.connect(1, "writer").open().await;
     publish_numbers(&writer, "own", 1..=2).await;
     let history = read_all(&new, 1, "s").await;
-    let report = ctl(&new, &["import", &file]).await;
+    let url = format!("http://{}", new.node(1).http_address());
+    let ran = run_program(&["ctl", "import", &file, "--json"], &[("RAFTMQ_URL", &url)]).await;
+    assert!(
+        ran.code == Some(1) && ran.stderr.contains("have not come back"),
+        "{ran:?}"
+    );
+    let report: Value = serde_json::from_str(&ran.stdout).expect("a report");
     for kind in ["streams", "stream_readers", "stream_messages"] {
         assert_eq!(report[kind]["imported"], 0, "{report}");
     }
+    assert_eq!(report["stream_messages"]["names"]["missed"], json!(["s"]));
     assert_eq!(read_all(&new, 1, "s").await, history);
     assert_eq!(
         wait_for_last(&new, 1, "s", 2).await["topics"],
@@ -243,11 +249,11 @@ async fn a_killed_node_keeps_its_streams_through_a_recovery_and_an_export() {
     let history = read_all(&old, 3, "s").await;
     old.node_mut(3).kill9();
     assert!(
-        on_dir(&old, 3, &["export", &file])
+        on_dir(&old, 3, &["export", "--without-messages", &file])
             .await
             .contains("stream messages: 0\n")
     );
-    on_dir(&old, 3, &["export", "--with-messages", &file]).await;
+    on_dir(&old, 3, &["export", &file]).await;
     let new = Cluster::start(1).await;
     assert_eq!(
         ctl(&new, &["import", &file]).await["stream_readers"]["imported"],

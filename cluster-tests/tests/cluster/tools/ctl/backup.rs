@@ -102,6 +102,37 @@ async fn a_backup_restores_everything_once_and_a_cut_one_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_fails_if_a_newer_session_keeps_messages_from_coming_back() {
+    let (old, new) = (Cluster::start(1).await, Cluster::start(1).await);
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("backup");
+    let file = path.to_str().unwrap();
+    for (cluster, id) in [
+        (&old, "early"),
+        (&old, "idle"),
+        (&new, "early"),
+        (&new, "idle"),
+    ] {
+        let client = cluster.connect(1, id).persistent().open().await;
+        client.subscribed(id, 1).await;
+        client.disconnect().await;
+    }
+    shown(&old, 1, &["publish", "early", "command", "--qos", "1"]).await;
+    shown(&old, 1, &["export", file]).await;
+    let same = shown(&old, 1, &["import", file]).await;
+    assert!(same.contains("existing: early, idle\n"), "{same}");
+
+    let ran = ctl(&new, 1, &["import", file]).await;
+    let names = "    existing: idle\n    1 NOT IMPORTED: early\n";
+    assert!(ran.code == Some(1) && ran.stdout.contains(names), "{ran:?}");
+    let kicked = new.node(1).http().delete("/api/v1/clients/early").await;
+    assert_eq!(kicked.status, 200);
+    shown(&new, 1, &["import", file]).await;
+    let mut early = new.connect(1, "early").persistent().open().await;
+    assert_eq!(early.next_message(SOON).await.payload, "command");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_is_checked_without_a_cluster_and_no_empty_one_replaces_it() {
     let mut cluster = Cluster::start(1).await;
     let folder = tempfile::tempdir().unwrap();

@@ -141,7 +141,7 @@ async fn an_export_from_a_killed_node_changes_nothing_and_imports_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_import_can_restart_the_expiry_of_sessions() {
+async fn an_import_restarts_the_expiry_of_sessions() {
     let (mut old, new) = (Cluster::start(1).await, Cluster::start(1).await);
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("backup");
@@ -151,11 +151,8 @@ async fn an_import_can_restart_the_expiry_of_sessions() {
     old.kill_all();
     on_dir("export", old.node(1).data_dir(), &[file]).await;
     tokio::time::sleep(Duration::from_millis(1_100)).await;
-    let plain = shown(&new, 1, &["import", file]).await;
-    assert!(plain.contains("sessions: 0 imported, 0 existing and kept, 1 expired"));
-    assert!(plain.contains("--restart-expiry"), "{plain}");
-    let again = json(&new, 1, &["import", file, "--restart-expiry"]).await;
-    assert_eq!(again["sessions"]["imported"], 1, "{again}");
+    let report = json(&new, 1, &["import", file]).await;
+    assert_eq!(report["sessions"]["imported"], 1, "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
