@@ -97,6 +97,8 @@ pub struct Timing {
     /// A session that may end early is abandoned after this time offline. `None`, the default: this node's `Tick`s end
     /// no session early.
     pub abandoned_after: Option<Duration>,
+    /// The node admits no client, so the time in which it leads counts for no session's expiry.
+    pub is_closed: bool,
 }
 
 impl Default for Timing {
@@ -115,6 +117,7 @@ impl Default for Timing {
             drain_delay: Duration::from_secs(6),
             default_expiry_seconds: 0,
             abandoned_after: None,
+            is_closed: false,
         }
     }
 }

@@ -341,7 +341,7 @@ impl LeaderDuties {
         proto::Tick {
             now_ms,
             default_expiry_seconds: self.timing.default_expiry_seconds,
-            is_after_outage: self.outage.lock().take(),
+            is_after_outage: self.outage.lock().take() || self.timing.is_closed,
             end_abandoned: None,
         }
     }

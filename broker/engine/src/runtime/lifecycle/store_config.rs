@@ -49,6 +49,7 @@ pub fn store_config(config: &Config, rpc_address: SocketAddr, dialer: Dialer) ->
             default_expiry_seconds: u32::try_from(config.session_expiry_default().as_secs())
                 .unwrap_or(u32::MAX),
             abandoned_after: config.sessions_abandoned_after(),
+            is_closed: config.mqtt.closed,
             // These scale with the cluster's timing, because a slow network also delays lease renewal and applying.
             lease_renewal: cluster.heartbeat,
             apply_lag: cluster.lease.max(cluster.down_after),

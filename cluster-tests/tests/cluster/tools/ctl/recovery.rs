@@ -141,8 +141,10 @@ async fn an_export_from_a_killed_node_changes_nothing_and_imports_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_import_restarts_the_expiry_of_sessions() {
-    let (mut old, new) = (Cluster::start(1).await, Cluster::start(1).await);
+async fn an_import_restarts_the_expiry_of_sessions_and_closed_nodes_stop_it() {
+    let mut old = Cluster::start(1).await;
+    let closed = raftmq_cluster_tests::Setup::nodes(1).set("RAFTMQ_MQTT_CLOSED", "true");
+    let new = closed.start().await;
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("backup");
     let file = path.to_str().unwrap();
@@ -153,6 +155,9 @@ async fn an_import_restarts_the_expiry_of_sessions() {
     tokio::time::sleep(Duration::from_millis(1_100)).await;
     let report = json(&new, 1, &["import", file]).await;
     assert_eq!(report["sessions"]["imported"], 1, "{report}");
+    tokio::time::sleep(Duration::from_millis(3_000)).await;
+    let again = json(&new, 1, &["import", file]).await;
+    assert_eq!(again["sessions"]["existing"], 1, "{again}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
