@@ -40,7 +40,7 @@ pub const VERSIONS: [Version; 2] = [
                   a follower takes several AppendEntries requests at a time; \
                   the backlogs of all queues share their files, and nodes report which disk they use; \
                   the unsent messages of a connector can exceed the size of its stream; \
-                  the queues of a backup share their messages",
+                  the queues of a backup share their messages; the table remembers all removed users and tokens",
     },
 ];
 
@@ -56,6 +56,8 @@ pub const WITH_NARROWING_ROLES: u32 = 19;
 pub const WITH_APPENDS_IN_FLIGHT: u32 = 19;
 /// The version from which the backlogs of all queues share their files.
 pub const WITH_SHARED_SPILLS: u32 = 19;
+/// The version from which the table remembers the names of all removed users and tokens.
+pub const WITH_ALL_REMOVED_NAMES: u32 = 19;
 
 /// The version that a node must speak to understand the command; 0 if the command is never held back.
 ///
@@ -72,6 +74,9 @@ pub fn needed_for(op: &v1::Op) -> u32 {
             match op.item.as_ref().and_then(|item| item.kind.as_ref()) {
                 Some(v1::backup_item::Kind::PluginLoads(_)) => WITH_PLUGIN_LOADS,
                 Some(v1::backup_item::Kind::Account(change)) => needed_for_account(change),
+                Some(v1::backup_item::Kind::RemovedUser(it)) if it.is_only_for_imports => {
+                    WITH_ALL_REMOVED_NAMES
+                }
                 _ => 0,
             }
         }

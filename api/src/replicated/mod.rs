@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use raftmq_accounts::{Accounts, Directory};
-use raftmq_api_types::{BackupExtent, ImportReport, SessionExpiry};
+use raftmq_api_types::{BackupExtent, ImportOptions, ImportReport};
 use raftmq_store::health::NodeHealth;
 use raftmq_store::{
     MembershipChange, MembershipError, Mode,
@@ -189,7 +189,7 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn import(
         &self,
         file: BackupFile,
-        expiry: SessionExpiry,
+        options: ImportOptions,
     ) -> BoxFuture<'_, Result<ImportReport, ImportError>>;
     /// Whether this node holds its lease, which shows that a quorum works and that its table is current.
     fn has_lease(&self) -> bool;

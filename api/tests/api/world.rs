@@ -514,7 +514,7 @@ impl ReplicatedView for View {
     fn import(
         &self,
         _: raftmq_api::BackupFile,
-        _: raftmq_api::SessionExpiry,
+        _: raftmq_api::ImportOptions,
     ) -> BoxFuture<'_, Result<raftmq_api::ImportReport, raftmq_api::ImportError>> {
         Box::pin(async { Ok(raftmq_api::ImportReport::default()) })
     }

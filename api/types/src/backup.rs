@@ -156,3 +156,21 @@ pub enum SessionExpiry {
     /// From the import.
     Restarts,
 }
+
+/// The fate of a backup's user or token that the cluster has removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RemovedAccounts {
+    /// It is skipped.
+    StayRemoved,
+    /// It returns, with its old password or secret.
+    Return,
+}
+
+/// The choices of an import.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ImportOptions {
+    /// For each session.
+    pub expiry: SessionExpiry,
+    /// For each user and token.
+    pub removed: RemovedAccounts,
+}

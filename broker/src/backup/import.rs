@@ -3,15 +3,14 @@
 //! Between the two steps, the session collects new messages and its client must wait, as in the import of a journal. So
 //! a repeated import completes an interrupted one.
 
-use super::{audit::add_to_audit_log, queues::add_to_queues, streams::add_to_streams};
+use super::{queues::add_to_queues, streams::add_to_streams};
 use raftmq_api::{
-    BackupFile, ImportError, ImportOptions, ImportReport, RemovedAccounts, SessionExpiry,
-    SkipReason,
+    BackupFile, ImportError, ImportOptions, ImportReport, RemovedAccounts, SessionExpiry, Skipped,
 };
 use raftmq_engine::Engine;
 use raftmq_proto::{
     v1::{self, backup_item::Kind},
-    versions::WITH_PLUGIN_LOADS,
+    versions::{WITH_ALL_REMOVED_NAMES, WITH_PLUGIN_LOADS},
 };
 use raftmq_store::table::{Outcome, Refusal, Restored, is_default_expiry};
 use raftmq_telemetry::clock::{calendar_offset_ms, steady_ms};
@@ -34,7 +33,7 @@ pub(super) fn refused(why: impl std::fmt::Display) -> ImportError {
 pub async fn import(
     engine: &Arc<Engine>,
     upload: BackupFile,
-    expiry: SessionExpiry,
+    options: ImportOptions,
 ) -> Result<ImportReport, ImportError> {
     let item_bytes_max = engine.budget.total_bytes() / ITEM_SHARE;
     let checking = tokio::task::spawn_blocking(move || checked(upload, item_bytes_max));
@@ -52,7 +51,7 @@ pub async fn import(
         items.extend(item);
         bytes += items.last().map_or(0, Kind::encoded_len);
         if items.len() == ITEMS_AT_ONCE || bytes >= BYTES_AT_ONCE || !has_more {
-            add_to_table(engine, &items, expiry, &mut report).await?;
+            add_to_table(engine, &items, options, &mut report).await?;
             add_to_queues(engine, &items).await?;
             add_to_streams(engine, &items, &mut report).await?;
             add_plugin_loads(engine, &items, &mut report).await?;
@@ -87,24 +86,38 @@ fn extend(session: &mut v1::BackupSession, default_seconds: u32) {
 async fn add_to_table(
     engine: &Engine,
     items: &[Kind],
-    expiry: SessionExpiry,
+    options: ImportOptions,
     report: &mut ImportReport,
 ) -> Result<(), ImportError> {
     let accounts = Vec::from_iter(items.iter().filter_map(|item| match item {
         Kind::Account(change) => Some(change),
         _ => None,
     }));
+    let has_accounts = !accounts.is_empty();
     let raised = crate::node::use_protocol_for(engine, accounts).await;
     raised.map_err(refused)?;
+    if has_accounts {
+        // This node may not know yet of a removal that another one has confirmed.
+        engine.store.read_barrier().await.map_err(refused)?;
+    }
+    if items
+        .iter()
+        .any(|item| matches!(item, Kind::RemovedUser(it) if it.is_only_for_imports))
+    {
+        let raised = engine.store.use_protocol(WITH_ALL_REMOVED_NAMES).await;
+        raised.map_err(|why| {
+            refused(format!(
+                "the backup has the names of removed accounts, but {why}"
+            ))
+        })?;
+    }
     let (now_ms, mut proposals) = (steady_ms(), Vec::new());
     for saved in items {
         if let Kind::Account(object) = saved
             && options.removed == RemovedAccounts::StayRemoved
             && engine.store.table().read().accounts().would_revive(object)
         {
-            report
-                .accounts
-                .skip(SkipReason::Removed, 1, &name_of(saved));
+            report.accounts.skip(Skipped::Removed, 1, &name_of(saved));
         } else if !matches!(
             saved,
             Kind::Queue(_)
@@ -116,7 +129,7 @@ async fn add_to_table(
             let mut kind = saved.clone();
             if let Kind::Session(session) = &mut kind {
                 extend(session, engine.settings.session_expiry_default_seconds);
-                if matches!(expiry, SessionExpiry::Restarts) {
+                if options.expiry == SessionExpiry::Restarts {
                     session.disconnected_at_ms = now_ms;
                 }
             }

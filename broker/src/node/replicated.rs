@@ -67,9 +67,9 @@ impl ReplicatedView for TableView {
     fn import(
         &self,
         file: raftmq_api::BackupFile,
-        expiry: raftmq_api::SessionExpiry,
+        options: raftmq_api::ImportOptions,
     ) -> BoxFuture<'_, Result<raftmq_api::ImportReport, raftmq_api::ImportError>> {
-        Box::pin(crate::backup::import(&self.engine, file, expiry))
+        Box::pin(crate::backup::import(&self.engine, file, options))
     }
 
     fn nodes(&self) -> Vec<KnownNode> {

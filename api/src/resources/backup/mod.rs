@@ -10,7 +10,9 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use raftmq_api_types::{BackupExtent, Code, ImportReport, SessionExpiry};
+use raftmq_api_types::{
+    BackupExtent, Code, ImportOptions, ImportReport, RemovedAccounts, SessionExpiry,
+};
 use raftmq_mqtt::budget::Part;
 use raftmq_proto::v1::{AuditEntry, ChangeAccounts};
 use schemars::JsonSchema;
@@ -47,6 +49,9 @@ struct BackupBody {
     /// Whether the expiry interval of each session starts again with the import, so that none is skipped as expired.
     #[serde(default = "restarts_by_default")]
     restart_expiry: bool,
+    /// Whether the users and tokens that the cluster has removed return, with their old passwords and secrets.
+    #[serde(default)]
+    revive_removed: bool,
 }
 
 fn restarts_by_default() -> bool {
@@ -124,14 +129,14 @@ async fn import(
     let busy = |_| ApiError::new(Code::TooManyRequests, "Too many imports are waiting.");
     let _admitted = ADMITTED.try_acquire().map_err(busy)?;
     let _turn = IMPORTING.acquire().await;
-    let (file, expiry) = receive(body, &api).await.map_err(with_advice)?;
+    let (file, options) = receive(body, &api).await.map_err(with_advice)?;
     caller.confirm(&api)?;
     let file = match caller.may_manage_accounts() {
         Ok(()) => file,
         Err(refusal) => without_accounts(&api, file).await?.ok_or(refusal)?,
     };
     let had_tokens = api.replicated().accounts().tokens().next().is_some();
-    let (code, why) = match api.replicated().import(file, expiry).await {
+    let (code, why) = match api.replicated().import(file, options).await {
         Ok(report) => {
             record_accounts(&api, &caller, report.accounts.imported).await?;
             if !had_tokens && api.replicated().accounts().tokens().next().is_some() {
@@ -189,7 +194,7 @@ fn with_advice(mut error: ApiError) -> ApiError {
     error
 }
 
-async fn receive(mut body: Arriving, api: &Api) -> Result<(BackupFile, SessionExpiry), ApiError> {
+async fn receive(mut body: Arriving, api: &Api) -> Result<(BackupFile, ImportOptions), ApiError> {
     let config = api.config();
     let mut upload = Upload::new(Spool::new(&config.spool_dir));
     let (mut received, mut flushed) = (0, 0);
@@ -216,7 +221,13 @@ async fn receive(mut body: Arriving, api: &Api) -> Result<(BackupFile, SessionEx
         true => SessionExpiry::Restarts,
         false => SessionExpiry::Continues,
     };
-    Ok((upload.finish(&rest.file)?.into_file(), expiry))
+    let removed = if rest.revive_removed {
+        RemovedAccounts::Return
+    } else {
+        RemovedAccounts::StayRemoved
+    };
+    let file = upload.finish(&rest.file)?.into_file();
+    Ok((file, ImportOptions { expiry, removed }))
 }
 
 /// Requires twice `bytes`, so that the logs still have space for the content of the file.

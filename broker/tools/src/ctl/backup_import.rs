@@ -30,6 +30,7 @@ const IS_CHECKED_VARIABLE: &str = "BACKUP_IS_CHECKED";
 
 const PAUSED_ADVICE: &str = "Imported connectors are paused. Set their stored secrets again, and start each with: \
     raftmq ctl connector resume NAME\n";
+const REMOVED_ADVICE: &str = "To get the removed accounts back, with their old passwords and secrets, import again with --revive-removed.\n";
 const REPEATS: &str = "Subscribers and targets get the messages again that they have had since the export. Messages \
     that the old cluster acknowledged after the export are not in the backup.\n";
 const MISSED: &str = "messages of the backup have not come back, because the cluster has other sessions, streams or \
@@ -43,6 +44,9 @@ const MISSED: &str = "messages of the backup have not come back, because the clu
 pub struct Import {
     /// A file that 'raftmq ctl export' or 'raftmq export' wrote. - is standard input
     file: PathBuf,
+    /// Also import the users and tokens that the cluster has removed, with their old passwords and secrets
+    #[arg(long)]
+    revive_removed: bool,
     /// The default. The manual of 0.6.0 has this option
     #[arg(long, hide = true)]
     restart_expiry: bool,
@@ -144,7 +148,9 @@ pub async fn import(server: &Server, wish: Import) -> Result<(), Failure> {
         (piece, has_more) = next_piece(&mut reader, &mut contents).map_err(about(path))?;
         // Base64 needs no escapes, and a large backup spends much of its time here.
         let file = BASE64_STANDARD.encode(piece);
-        let body = format!(r#"{{"restart_expiry":true,"file":"{file}"}}"#);
+        let revives = wish.revive_removed;
+        let body =
+            format!(r#"{{"restart_expiry":true,"revive_removed":{revives},"file":"{file}"}}"#);
         let reply = server.post_text_patiently("/backup", &body).await;
         let report = json(&reply.inspect_err(|_| {
             note("The import is not complete. The same command continues it.")
@@ -174,6 +180,9 @@ pub async fn import(server: &Server, wish: Import) -> Result<(), Failure> {
         );
         if has_receivers {
             text += REPEATS;
+        }
+        if totals["accounts"].removed > 0 {
+            text += REMOVED_ADVICE;
         }
         if is_new(&"connectors") {
             text += PAUSED_ADVICE;

@@ -97,7 +97,8 @@ async fn an_open_api_neither_changes_accounts_for_another_machine_nor_hands_them
         node.http().post(USERS, &json!({"name": "u"})).await.status,
         200
     );
-    let with_accounts = backup(node.http_address()).await;
+    let mut with_accounts = backup(node.http_address()).await;
+    with_accounts["revive_removed"] = true.into();
     assert_eq!(node.http().delete(&format!("{USERS}/u")).await.status, 200);
     assert_eq!(node.http().post(BACKUP, &with_accounts).await.status, 200);
     let audit = node.http().json(&format!("{ACCOUNTS}/audit")).await;

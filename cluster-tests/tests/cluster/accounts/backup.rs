@@ -82,3 +82,42 @@ async fn a_backup_restores_logins_rules_tokens_and_the_sessions_of_users() {
     let mut away = ann.connect(&new, 1, "away").persistent().open().await;
     assert_eq!(away.next_message(SOON).await.payload, "queued");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_revives_no_removed_user_or_token_unless_it_is_asked_to() {
+    let cluster = Cluster::start(1).await;
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("backup");
+    let file = path.to_str().unwrap();
+    let leaked = add_user(&cluster, "leaked", &[]).await;
+    let session = leaked.connect(&cluster, 1, "stranger").persistent();
+    session.open().await.disconnect().await;
+    change(&cluster, "", json!({"require_login": true})).await;
+    let admin = create(&cluster, "tokens", json!({"name": "admin"})).await;
+    let token = admin["token"].as_str().expect("a token");
+    let http = cluster.node(1).http().clone().with_token(token);
+    let tokens = format!("{ACCOUNTS}/tokens");
+    assert!(http.post(&tokens, &json!({"name": "lost"})).await.status < 300);
+    ctl(&cluster, Some(token), "export", file).await;
+    for object in ["users/leaked", "tokens/lost"] {
+        assert!(http.delete(&format!("{ACCOUNTS}/{object}")).await.status < 300);
+    }
+
+    let report = ctl(&cluster, Some(token), "import", file).await;
+    let removed = |kind: &str| &report[kind]["names"]["removed"];
+    assert_eq!(*removed("accounts"), json!(["user leaked", "token lost"]));
+    assert_eq!(*removed("sessions"), json!(["stranger"]));
+    assert!(
+        refusal(leaked.connect(&cluster, 1, "again"))
+            .await
+            .is_some()
+    );
+    assert!(!http.get(&tokens).await.body.contains("lost"));
+
+    let url = format!("http://{}", cluster.node(1).http_address());
+    let environment = [("RAFTMQ_URL", &*url), ("RAFTMQ_TOKEN", token)];
+    let ran = run_program(&["ctl", "import", file, "--revive-removed"], &environment).await;
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    leaked.connect(&cluster, 1, "again").open().await;
+    assert!(http.get(&tokens).await.body.contains("lost"));
+}

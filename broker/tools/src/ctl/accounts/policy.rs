@@ -31,7 +31,7 @@ pub enum AccountsCommand {
     Unrequire,
     /// Change the defaults for requests that no rule matches, or the anonymous group
     Set(Set),
-    /// Free the names of removed users, which the cluster keeps to refuse them
+    /// Free the names of removed users and tokens, which the cluster keeps to refuse their logins and imports
     ForgetRemoved(Forget),
     /// List who changed accounts and tokens, and when
     Audit(Listing),
@@ -120,7 +120,7 @@ pub async fn perform(server: &Server, command: AccountsCommand) -> Result<(), Fa
 async fn forget_removed(server: &Server, forget: &Forget) -> Result<(), Failure> {
     if !forget.dry_run && forget.consent.asks() {
         terminal::confirm(
-            "Forget the names of removed users, and no longer refuse clients for them?",
+            "Forget the names of removed users, and no longer refuse clients or imports for them?",
         )?;
     }
     let body = object!({"with_certificates": forget.with_certificates, "dry_run": forget.dry_run});

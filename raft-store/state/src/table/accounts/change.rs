@@ -184,6 +184,7 @@ impl State {
             Kind::ForgetRemoved(_) => self.removed.keep_only_certified(),
             Kind::RemoveToken(name) => {
                 Arc::make_mut(&mut self.tokens).remove(name);
+                self.remember_removed_token(name);
             }
         }
         self.objects_bytes = self.objects_bytes + of_change(change) - freed;
@@ -265,7 +266,7 @@ impl State {
                 effects.concerned.add(&user.name);
             }
         } else {
-            self.removed.forget(&user.name);
+            self.removed.forget_user(&user.name);
         }
         self.deadlines.replace(known, Some(&new));
         let bound = known.map_or("", |known| known.login().client_id);
@@ -285,11 +286,6 @@ impl State {
         self.profiles.truncate(PROFILES_MAX - 1);
         self.profiles.push_front(profile.clone());
         profile
-    }
-
-    /// Returns whether the name was added.
-    pub(super) fn remember_removed(&mut self, name: &str, by_certificate: bool) -> bool {
-        (by_certificate || !self.policy.requires_login) && self.removed.add(name, by_certificate)
     }
 
     fn put_group(&mut self, group: &v1::Group, version: u64, effects: &mut Effects) -> Changed {
@@ -344,6 +340,7 @@ impl State {
             ..token.clone()
         };
         Arc::make_mut(&mut self.tokens).insert(token.name.clone(), kept);
+        self.removed.forget_token(&token.name);
         Ok(())
     }
 
@@ -357,14 +354,15 @@ impl State {
         if !group.is_empty() && self.groups.get(group).is_none() {
             return Err(AccountRefusal::UnknownGroup(group.clone()));
         }
-        if policy.requires_login && !self.policy.requires_login {
-            effects.begins_to_require_login = true;
-            self.removed.keep_only_certified();
-        }
+        let begins_to_require_login = policy.requires_login && !self.policy.requires_login;
         self.policy = v1::AccountPolicy {
             version,
             ..policy.clone()
         };
+        if begins_to_require_login {
+            effects.begins_to_require_login = true;
+            self.stop_refusing_plain_names();
+        }
         effects.concerned = Concerned::Everybody;
         Ok(())
     }

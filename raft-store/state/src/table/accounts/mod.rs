@@ -60,7 +60,8 @@ struct State {
     policy: v1::AccountPolicy,
     users: Tree<User>,
     client_ids: client_ids::ClientIds,
-    /// An older protocol is in use, under which no identifier is reserved and no role narrows.
+    /// An older protocol is in use, under which no identifier is reserved, no role narrows, and no name is remembered
+    /// only for imports.
     is_held_back: bool,
     removed: removed::Removed,
     deadlines: rotation::Deadlines,
@@ -109,14 +110,14 @@ impl Accounts {
         has_changed
     }
 
-    /// Whether there is no object and no removed name, and the policy has its defaults.
+    /// Whether there is no object and no refused name, and the policy has its defaults.
     pub fn is_empty(&self) -> bool {
         let state = &*self.0;
         let defaults = v1::AccountPolicy {
             version: state.policy.version,
             ..Default::default()
         };
-        state.objects_bytes == 0 && state.removed.bytes() == 0 && state.policy == defaults
+        state.objects_bytes == 0 && !state.removed.refuses_any() && state.policy == defaults
     }
 
     /// The settings for all accounts.
@@ -220,9 +221,10 @@ impl Accounts {
         self.0.audit.entries()
     }
 
-    /// Whether a user of this name was removed. Requiring logins forgets the names, except those that a certificate admitted.
+    /// Whether this name is refused, because its user was removed. Requiring logins ends that, unless a certificate admitted
+    /// the user.
     pub fn was_removed(&self, name: &str) -> bool {
-        self.0.removed.contains(name)
+        self.0.removed.refuses(name)
     }
 
     /// The facts for the login of a user. Allocates nothing.

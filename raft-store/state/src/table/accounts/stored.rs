@@ -95,19 +95,30 @@ impl Accounts {
         Ok(Restored::Added)
     }
 
-    /// Adds a removed name of a backup. Never removes a user.
+    /// Adds a removed name of a backup. Never removes a user or a token.
     pub(in crate::table) fn import_removed(
         &mut self,
         removed: &v1::RemovedUser,
         position: u64,
     ) -> Result<Restored, AccountRefusal> {
-        let v1::RemovedUser {
-            name,
-            by_certificate,
-        } = removed;
-        check(&change(Kind::RemoveUser(name.clone()))).map_err(AccountRefusal::Invalid)?;
+        let name = &removed.name;
+        let removal = if removed.is_token {
+            Kind::RemoveToken
+        } else {
+            Kind::RemoveUser
+        };
+        let removal = removal(name.clone());
+        let exists = self.0.version_of(&removal).is_some();
+        check(&change(removal)).map_err(AccountRefusal::Invalid)?;
         let state = Arc::make_mut(&mut self.0);
-        if state.user(name).is_some() || !state.remember_removed(name, *by_certificate) {
+        let is_added = if exists {
+            false
+        } else if removed.is_only_for_imports {
+            state.removed.add(removed)
+        } else {
+            state.remember_removed(name, removed.by_certificate)
+        };
+        if !is_added {
             return Ok(Restored::Existing);
         }
         state.version = position;
@@ -140,7 +151,7 @@ impl Accounts {
         match record.kind.ok_or_else(no_object)? {
             Record::Version(version) => state.version = version,
             Record::Audit(entry) => Arc::make_mut(&mut state.audit).push(entry),
-            Record::RemovedUser(user) => _ = state.removed.add(&user.name, user.by_certificate),
+            Record::RemovedUser(user) => _ = state.removed.add(&user),
             Record::Object(object) => {
                 let version = version_in(&object).ok_or_else(no_object)?;
                 state.change(&object, version, &mut Effects::default())?;

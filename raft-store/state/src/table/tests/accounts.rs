@@ -322,6 +322,43 @@ fn a_backup_restores_accounts_before_their_sessions_and_replaces_nothing() {
 }
 
 #[test]
+fn all_removed_users_and_tokens_are_remembered_for_imports_from_protocol_19_on() {
+    for (version, expected) in [(18, 0), (19, 3)] {
+        let mut world = with_everything();
+        world.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
+        world.change([
+            policy(|it| it.requires_login = true),
+            Change::RemoveUser("ann".into()),
+            Change::RemoveToken("t".into()),
+            Change::PutUser(user("kept", &[])),
+        ]);
+        let objects = [
+            Change::PutUser(user("ann", &[])),
+            Change::PutUser(user("gone", &[])),
+            Change::PutToken(token("t", 1)),
+        ];
+        let revived = |accounts: &crate::table::accounts::Accounts| {
+            let all = objects.iter().map(|it| change_if(it.clone(), None));
+            all.filter(|it| accounts.would_revive(it)).count()
+        };
+        let mut loaded = crate::table::accounts::Accounts::default();
+        for record in world.table.accounts().records() {
+            loaded.restore(record).unwrap();
+        }
+        let mut imported = World::with_accounts();
+        imported.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
+        imported.import(&world.backup());
+        for accounts in [world.table.accounts(), &loaded, imported.table.accounts()] {
+            assert_eq!(revived(accounts), expected);
+            assert!(!accounts.was_removed("ann") && !accounts.was_removed("gone"));
+        }
+        world.change(objects.clone());
+        assert_eq!(revived(world.table.accounts()), 0);
+        assert_eq!(world.table.accounts().removed_count(), 0);
+    }
+}
+
+#[test]
 fn a_backup_of_emptied_accounts_needs_no_newer_protocol() {
     let mut world = World::with_accounts();
     world.change([Change::PutUser(user("ann", &[]))]);
