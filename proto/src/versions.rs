@@ -106,7 +106,7 @@ pub fn needed_for_account(change: &v1::AccountChange) -> u32 {
 pub fn is_of_accounts(item: &v1::backup_item::Kind) -> bool {
     use v1::backup_item::Kind;
     match item {
-        Kind::Account(_) | Kind::RemovedUser(_) => true,
+        Kind::Account(_) | Kind::RemovedUser(_) | Kind::Audit(_) => true,
         Kind::Session(saved) => saved.attributes.as_ref().is_some_and(|it| it.is_table_user),
         Kind::Retained(message) => has_owner(message),
         Kind::Delayed(saved) => saved.message.as_ref().is_some_and(has_owner),

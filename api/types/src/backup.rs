@@ -30,6 +30,8 @@ pub struct ImportReport {
     pub connectors: ImportCounts,
     /// Commands to load or unload a plugin, one for each node. An unload of access rules or of logins is left out.
     pub plugin_loads: ImportCounts,
+    /// Entries of the audit log. Only a cluster without accounts takes them.
+    pub audit_entries: ImportCounts,
 }
 
 /// The items of one kind in a backup.
@@ -139,13 +141,15 @@ impl ImportCounts {
     }
 }
 
-/// Whether a backup has the messages of the streams, beside their definitions and positions.
+/// The content of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackupExtent {
     /// A restored stream is empty, and continues with the next sequence number.
     WithoutMessages,
     /// The file is as large as the streams.
     WithMessages,
+    /// It has only accounts, bans and the audit log, and needs no quorum.
+    OnlyAccounts,
 }
 
 /// From when the expiry interval of an imported session runs.

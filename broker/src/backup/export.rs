@@ -33,20 +33,9 @@ pub async fn export(
 ) -> Result<BackupStream, ReplicationError> {
     let turn = EXPORTS.acquire().await.map_err(failed)?;
     let store = engine.store.clone();
-    store.read_barrier().await.map_err(|error| {
-        failed(format!(
-            "{error}. Without a majority, stop a node and read its directory: raftmq export --data-dir DIR FILE"
-        ))
-    })?;
-    // An empty proposal is the read barrier of the queues.
-    let proposer = store.queues().proposer();
-    proposer
-        .propose(Records::default(), Urgency::Awaited)
-        .await
-        .map_err(failed)?;
-    // A backup has a message only in the queues that it has entered.
-    raftmq_engine::await_broadcasts(&store).await;
-    await_jobs(&store).await?;
+    if extent != BackupExtent::OnlyAccounts {
+        catch_up(&store).await?;
+    }
     let (out, chunks) = mpsc::channel(4);
     tokio::task::spawn_blocking(move || {
         let pin = store.queues().streams().pin_spills();
@@ -82,6 +71,24 @@ pub async fn export(
         drop(turn);
     });
     Ok(Box::pin(ReceiverStream::new(chunks)))
+}
+
+/// Waits until this node has every acknowledged message in its queues.
+async fn catch_up(store: &Store) -> Result<(), ReplicationError> {
+    store.read_barrier().await.map_err(|error| {
+        failed(format!(
+            "{error}. Without a majority, stop a node and read its directory: raftmq export --data-dir DIR FILE"
+        ))
+    })?;
+    // An empty proposal is the read barrier of the queues.
+    let proposer = store.queues().proposer();
+    proposer
+        .propose(Records::default(), Urgency::Awaited)
+        .await
+        .map_err(failed)?;
+    // A backup has a message only in the queues that it has entered.
+    raftmq_engine::await_broadcasts(store).await;
+    await_jobs(store).await
 }
 
 /// A backup has no place for the jobs of a session that has ended, so it waits until other members have them.

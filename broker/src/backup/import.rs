@@ -3,7 +3,7 @@
 //! Between the two steps, the session collects new messages and its client must wait, as in the import of a journal. So
 //! a repeated import completes an interrupted one.
 
-use super::{queues::add_to_queues, streams::add_to_streams};
+use super::{audit::add_to_audit_log, queues::add_to_queues, streams::add_to_streams};
 use raftmq_api::{
     BackupFile, ImportError, ImportOptions, ImportReport, RemovedAccounts, SessionExpiry, Skipped,
 };
@@ -51,6 +51,7 @@ pub async fn import(
         items.extend(item);
         bytes += items.last().map_or(0, Kind::encoded_len);
         if items.len() == ITEMS_AT_ONCE || bytes >= BYTES_AT_ONCE || !has_more {
+            add_to_audit_log(engine, &items, &mut report).await?;
             add_to_table(engine, &items, options, &mut report).await?;
             add_to_queues(engine, &items).await?;
             add_to_streams(engine, &items, &mut report).await?;
@@ -122,6 +123,7 @@ async fn add_to_table(
             saved,
             Kind::Queue(_)
                 | Kind::Block(_)
+                | Kind::Audit(_)
                 | Kind::Stream(_)
                 | Kind::Connector(_)
                 | Kind::PluginLoads(_)
@@ -143,6 +145,7 @@ async fn add_to_table(
             Kind::Retained(_) => &mut report.retained_messages,
             Kind::Delayed(_) => &mut report.delayed_messages,
             Kind::Ban(_) => &mut report.bans,
+            Kind::Audit(_) => &mut report.audit_entries,
             Kind::Account(_) | Kind::RemovedUser(_) => &mut report.accounts,
             Kind::Session(_) | Kind::Queue(_) | Kind::Block(_) => &mut report.sessions,
             Kind::Stream(_) => &mut report.streams,

@@ -1,5 +1,6 @@
 //! Exports and imports backups of the replicated state while the cluster serves.
 
+mod audit;
 mod connectors;
 mod export;
 mod import;

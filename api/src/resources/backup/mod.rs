@@ -68,7 +68,12 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         "with_messages",
         "false: the backup lacks the messages of the streams.",
     )
-    .default(true)])
+    .default(true),
+    query::boolean(
+        "only_accounts",
+        "true: the backup has only the accounts, the bans and the audit log. This also works without a quorum.",
+    )
+    .default(false)])
     .needs_full_token()
     .fails([Code::NoLeader]);
     let importing = Operation::json::<ImportReport>("import_backup", "Add the content of a backup")
@@ -85,21 +90,35 @@ async fn export(
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let extent = match parameters.boolean("with_messages")? {
+        _ if parameters.boolean("only_accounts")? == Some(true) => BackupExtent::OnlyAccounts,
         Some(false) => BackupExtent::WithoutMessages,
         _ => BackupExtent::WithMessages,
     };
     // The export takes the table of a moment between the two checks.
     may_export(&api, &caller)?;
-    api.require_quorum()?;
+    if extent == BackupExtent::OnlyAccounts {
+        caller.may_manage_accounts()?;
+    }
+    let has_quorum = api.require_quorum().is_ok();
+    if extent != BackupExtent::OnlyAccounts {
+        api.require_quorum()?;
+    }
     let file = api.replicated().export(extent).await;
     let file = file.map_err(|error| ApiError::new(Code::NoLeader, error.0))?;
     may_export(&api, &caller)?;
     let deed = "exported a backup";
     let action = match extent {
-        BackupExtent::WithMessages => format!("{deed} with the messages of the streams"),
-        BackupExtent::WithoutMessages => deed.to_owned(),
+        BackupExtent::WithMessages => deed.to_owned(),
+        BackupExtent::WithoutMessages => format!("{deed} without the messages of the streams"),
+        BackupExtent::OnlyAccounts => format!("{deed} of the accounts"),
     };
-    super::accounts::note(&api, caller, deed, action).await;
+    if has_quorum {
+        super::accounts::note(&api, caller, deed, action).await;
+    } else {
+        let by = caller.author.by;
+        let from = caller.author.from;
+        tracing::info!(by, from, action, "an administrator {deed}");
+    }
     Ok(reply::typed(
         "application/octet-stream",
         Body::from_stream(file),
@@ -138,7 +157,7 @@ async fn import(
     let had_tokens = api.replicated().accounts().tokens().next().is_some();
     let (code, why) = match api.replicated().import(file, options).await {
         Ok(report) => {
-            record_accounts(&api, &caller, report.accounts.imported).await?;
+            record_accounts(&api, &caller, &report).await?;
             if !had_tokens && api.replicated().accounts().tokens().next().is_some() {
                 evidence::announce_tokens(&api).await;
             }
@@ -150,17 +169,23 @@ async fn import(
     Err(ApiError::new(code, format!("The import failed: {why}.")))
 }
 
-/// Adds the import to the audit log, if it has added accounts.
-async fn record_accounts(api: &Api, caller: &Caller, count: u64) -> Result<(), ApiError> {
-    if count == 0 {
-        return Ok(());
-    }
+/// Adds the import to the audit log, if it has added accounts or entries of that log.
+async fn record_accounts(
+    api: &Api,
+    caller: &Caller,
+    report: &ImportReport,
+) -> Result<(), ApiError> {
+    let action = match (report.accounts.imported, report.audit_entries.imported) {
+        (0, 0) => return Ok(()),
+        (0, count) => format!("restored the audit log from a backup (entries: {count})"),
+        (count, _) => format!("restored accounts from a backup (objects: {count})"),
+    };
     let audit = Some(AuditEntry {
         number: 0,
         at_ms: time::now_ms(),
         by: caller.author.by.clone(),
         from: caller.author.from.clone(),
-        action: format!("restored accounts from a backup (objects: {count})"),
+        action,
     });
     let changes = Vec::new();
     let recording = api

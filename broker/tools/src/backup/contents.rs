@@ -37,6 +37,9 @@ pub struct Contents {
     /// Commands to load or unload a plugin. A command counts once for each node.
     #[serde(skip_serializing_if = "is_zero")]
     pub plugin_loads: u64,
+    /// Entries of the audit log.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub audit_entries: u64,
 }
 
 fn is_zero(count: &u64) -> bool {
@@ -70,6 +73,7 @@ impl Contents {
             Kind::Session(_) => self.sessions += 1,
             Kind::Retained(_) => self.retained_messages += 1,
             Kind::Delayed(_) => self.delayed_messages += 1,
+            Kind::Audit(_) => self.audit_entries += 1,
             Kind::Ban(_) => self.bans += 1,
             Kind::Account(_) | Kind::RemovedUser(_) => self.accounts += 1,
             Kind::Stream(saved) => match &saved.part {
@@ -102,6 +106,9 @@ impl fmt::Display for Contents {
         writeln!(f, "delayed messages: {}", self.delayed_messages)?;
         writeln!(f, "bans: {}", self.bans)?;
         writeln!(f, "accounts: {}", self.accounts)?;
+        if self.audit_entries > 0 {
+            writeln!(f, "audit entries: {}", self.audit_entries)?;
+        }
         if self.plugin_loads > 0 {
             writeln!(f, "plugin loads: {}", self.plugin_loads)?;
         }

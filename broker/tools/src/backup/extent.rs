@@ -9,15 +9,20 @@ pub struct ExtentOptions {
     /// Leave out the messages of the streams, and keep only their definitions and positions
     #[arg(long)]
     without_messages: bool,
-    /// The default. The manual of 0.6.0 has this option
-    #[arg(long, hide = true)]
+    /// Keep only the accounts and the bans, and add the audit log
+    #[arg(long)]
+    only_accounts: bool,
+    /// Has no effect, because it is the default
+    #[arg(long)]
     with_messages: bool,
 }
 
 impl ExtentOptions {
     /// The content of the backup.
     pub fn chosen(&self) -> BackupExtent {
-        if self.without_messages {
+        if self.only_accounts {
+            BackupExtent::OnlyAccounts
+        } else if self.without_messages {
             BackupExtent::WithoutMessages
         } else {
             BackupExtent::WithMessages

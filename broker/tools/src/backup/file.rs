@@ -41,7 +41,8 @@ pub enum Format {
     WithStreams = 3,
     /// It can have connectors, too.
     WithConnectors = 4,
-    /// It can have the loads of plugins, reserved client identifiers, prefixes of roles, and blocks of queues, too.
+    /// It can have the loads of plugins, reserved client identifiers, prefixes of roles, blocks of queues, and the
+    /// audit log, too.
     WithPluginLoads = FORMAT_VERSION as isize,
 }
 
@@ -184,7 +185,9 @@ impl<R: Read> Decoder<R> {
         let fits = |kind: &Kind| match kind {
             Kind::Stream(_) => self.format >= Format::WithStreams,
             Kind::Connector(_) => self.format >= Format::WithConnectors,
-            Kind::PluginLoads(_) | Kind::Block(_) => self.format >= Format::WithPluginLoads,
+            Kind::PluginLoads(_) | Kind::Block(_) | Kind::Audit(_) => {
+                self.format >= Format::WithPluginLoads
+            }
             _ => self.format != Format::WithoutAccounts || !is_of_accounts(kind),
         };
         item.kind

@@ -1,5 +1,6 @@
 //! The backup file, which nodes and `raftmq ctl` both read and write.
 
+mod access;
 mod contents;
 mod extent;
 pub mod file;
@@ -9,6 +10,7 @@ mod partial;
 mod source;
 mod times;
 
+pub use access::{Access, Undone};
 pub use contents::Contents;
 pub use extent::ExtentOptions;
 pub use names::name_of;

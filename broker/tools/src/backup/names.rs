@@ -27,6 +27,6 @@ pub fn name_of(item: &Kind) -> String {
             .connector
             .as_ref()
             .map_or_default(|it| it.name.clone()),
-        Kind::Block(_) | Kind::PluginLoads(_) => String::new(),
+        Kind::Block(_) | Kind::PluginLoads(_) | Kind::Audit(_) => String::new(),
     }
 }

@@ -85,31 +85,44 @@ impl Source<'_> {
                 false => Ok(()),
             }
         };
+        if self.extent == BackupExtent::OnlyAccounts {
+            self.table.backup_of_access().try_for_each(&mut push)?;
+        } else {
+            self.push_all(format, &mut push)?;
+        }
+        out(writer.finish())?;
+        Ok(contents)
+    }
+
+    fn push_all(
+        &self,
+        format: Format,
+        push: &mut dyn FnMut(Kind) -> io::Result<()>,
+    ) -> io::Result<()> {
         // The streams come first, because a position cannot lie beyond the end of its stream.
         for (id, stream) in self.streams_of(None) {
             push(stream.backup_item(Part::Start(stream.clone())))?;
             self.push_stream(id, stream, &mut |part| push(stream.backup_item(part)))?;
         }
         for stored in self.table.connectors() {
-            self.push_connector(stored, &mut push)?;
+            self.push_connector(stored, push)?;
         }
         let mut before = self.table.backup_before_sessions(self.queues);
-        before.try_for_each(&mut push)?;
+        before.try_for_each(&mut *push)?;
         if format >= Format::WithPluginLoads {
-            self.push_sessions_with_blocks(&mut push)?;
+            self.push_sessions_with_blocks(push)?;
         } else {
-            self.push_sessions_with_parts(&mut push)?;
+            self.push_sessions_with_parts(push)?;
         }
-        self.table.backup_after_sessions().try_for_each(&mut push)?;
-        out(writer.finish())?;
-        Ok(contents)
+        self.table.backup_after_sessions().try_for_each(push)
     }
 
     /// The table of a stopped node can be older than its queues.
     fn format(&self) -> Format {
-        match self.queues.spill_limits() {
-            Some(_) => Format::WithPluginLoads,
-            None => Format::under(self.table.protocol_in_use()),
+        if self.queues.spill_limits().is_some() || self.extent == BackupExtent::OnlyAccounts {
+            Format::WithPluginLoads
+        } else {
+            Format::under(self.table.protocol_in_use())
         }
     }
 
@@ -243,7 +256,7 @@ impl Source<'_> {
         let waiting = state.and_then(|state| state.lowest_position());
         let first = match self.extent {
             BackupExtent::WithMessages => numbers.start,
-            BackupExtent::WithoutMessages => waiting
+            BackupExtent::WithoutMessages | BackupExtent::OnlyAccounts => waiting
                 .filter(|_| connector_of(&stream.name).is_some())
                 .unwrap_or(next),
         };

@@ -55,6 +55,7 @@ pub fn shift_times(item: &mut Kind, by_ms: i64) -> Result<(), Malformed> {
         | Kind::Connector(_)
         | Kind::Account(_)
         | Kind::RemovedUser(_)
+        | Kind::Audit(_)
         | Kind::PluginLoads(_) => {}
     }
     Ok(())

@@ -2,18 +2,20 @@
 
 use super::{
     Failure,
-    output::{note, print},
+    output::{note, print, printable},
     request::Server,
 };
-use crate::backup::{Contents, ExtentOptions, Partial};
+use crate::backup::{Access, Contents, ExtentOptions, Partial};
 use raftmq_api_types::BackupExtent;
 use std::{
     fs::File,
-    io::{self, IsTerminal, Write},
+    io::{self, IsTerminal, Read, Write},
     path::{Path, PathBuf},
     time::Duration,
 };
 
+/// The names for each effect of a restore.
+const UNDONE_NAMES_MAX: usize = 100;
 const SILENCE_MAX: Duration = Duration::from_secs(45);
 /// The file name that stands for standard output or input.
 pub(super) const PIPE: &str = "-";
@@ -40,6 +42,10 @@ pub struct CheckBackup {
     /// Print the counts as JSON
     #[arg(long)]
     json: bool,
+    /// Print instead what a restore would undo of the accounts and bans in this later backup. 'export --only-accounts'
+    /// writes one
+    #[arg(long, value_name = "FILE", conflicts_with = "json")]
+    replacing: Option<PathBuf>,
 }
 
 impl CheckBackup {
@@ -48,14 +54,11 @@ impl CheckBackup {
     /// # Errors
     /// The file cannot be imported, or is empty.
     pub fn run(&self) -> Result<(), Failure> {
-        let contents = match self.file == Path::new(PIPE) {
-            true => {
-                Contents::read(io::stdin().lock()).map_err(about(Path::new("standard input")))?
-            }
-            false => File::open(&self.file)
-                .and_then(Contents::read)
-                .map_err(about(&self.file))?,
-        };
+        if let Some(present) = &self.replacing {
+            let present = read_with(present, Access::read)?;
+            return print(&undone(&read_with(&self.file, Access::read)?, &present));
+        }
+        let contents = read_with(&self.file, Contents::read)?;
         print(&match self.json {
             true => format!("{}\n", serde_json::json!(contents)),
             false if contents.is_empty() => contents.to_string(),
@@ -70,10 +73,37 @@ impl CheckBackup {
     }
 }
 
+fn read_with<T>(path: &Path, read: fn(Box<dyn Read>) -> io::Result<T>) -> Result<T, Failure> {
+    if path == Path::new(PIPE) {
+        return read(Box::new(io::stdin())).map_err(about(Path::new("standard input")));
+    }
+    let file = File::open(path).map_err(about(path))?;
+    read(Box::new(file)).map_err(about(path))
+}
+
+fn undone(saved: &Access, present: &Access) -> String {
+    let all = saved.undone_of(present);
+    if all.is_empty() {
+        return "The restore would undo no change of accounts or bans.\n".to_owned();
+    }
+    let mut text = "The restore would undo these changes of accounts and bans:\n".to_owned();
+    for (undone, names) in all {
+        let shown = printable(&names[..names.len().min(UNDONE_NAMES_MAX)].join(", "));
+        let more = if names.len() > UNDONE_NAMES_MAX {
+            ", ..."
+        } else {
+            ""
+        };
+        text += &format!("    {} ({}): {shown}{more}\n", undone.effect(), names.len());
+    }
+    text
+}
+
 pub async fn export(server: &Server, wish: Export) -> Result<(), Failure> {
     let path = &*wish.file;
     let route = match wish.extent.chosen() {
         BackupExtent::WithoutMessages => "/backup?with_messages=false",
+        BackupExtent::OnlyAccounts => "/backup?only_accounts=true",
         BackupExtent::WithMessages => "/backup?with_messages=true",
     };
     if path == Path::new(PIPE) {

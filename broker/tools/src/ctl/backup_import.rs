@@ -47,13 +47,16 @@ pub struct Import {
     /// Also import the users and tokens that the cluster has removed, with their old passwords and secrets
     #[arg(long)]
     revive_removed: bool,
-    /// The default. The manual of 0.6.0 has this option
-    #[arg(long, hide = true)]
+    /// Import only the audit log, from a file of 'export --only-accounts'. The cluster must have no accounts yet
+    #[arg(long)]
+    only_audit: bool,
+    /// Has no effect, because it is the default
+    #[arg(long)]
     restart_expiry: bool,
 }
 
-/// The counts of a report, in the order in which they are shown. The last four concern streams and connectors.
-fn by_kind(report: &ImportReport) -> [(&'static str, &ImportCounts); 10] {
+/// The counts of a report, in the order in which they are shown.
+fn by_kind(report: &ImportReport) -> [(&'static str, &ImportCounts); 11] {
     [
         ("sessions", &report.sessions),
         ("retained_messages", &report.retained_messages),
@@ -65,6 +68,7 @@ fn by_kind(report: &ImportReport) -> [(&'static str, &ImportCounts); 10] {
         ("stream_messages", &report.stream_messages),
         ("connectors", &report.connectors),
         ("plugin_loads", &report.plugin_loads),
+        ("audit_entries", &report.audit_entries),
     ]
 }
 
@@ -76,7 +80,9 @@ fn shown_kinds(contents: &Contents) -> Vec<&'static str> {
         (0, 1..) => 8,
         (0, 0) => 5,
     };
-    by_kind(&ImportReport::default()).map(|(kind, _)| kind)[..count].to_vec()
+    let mut kinds = by_kind(&ImportReport::default()).map(|(kind, _)| kind)[..count].to_vec();
+    kinds.extend((contents.audit_entries > 0).then_some("audit_entries"));
+    kinds
 }
 
 /// Checks the whole backup before it changes anything. So standard input goes through a temporary file.
@@ -107,7 +113,7 @@ async fn gap_warning(server: &Server) -> Option<String> {
     (taken > 0).then(|| {
         format!(
             "the nodes have taken messages before the end of this import: {taken}. The imported sessions, streams and \
-             connectors lack them. For a restore without this gap, start the nodes with mqtt.closed"
+             connectors can lack them. For a restore without this gap, start the nodes with mqtt.closed"
         )
     })
 }
@@ -115,6 +121,7 @@ async fn gap_warning(server: &Server) -> Option<String> {
 /// The next items as a backup of their own, and whether further ones follow.
 fn next_piece(
     reader: &mut Decoder<impl Read>,
+    wish: &Import,
     contents: &mut Contents,
 ) -> io::Result<(Vec<u8>, bool)> {
     let mut piece = Encoder::begin(reader.format());
@@ -124,6 +131,9 @@ fn next_piece(
         let Some(item) = reader.item()? else {
             return Ok((piece.finish(), false));
         };
+        if wish.only_audit && !matches!(item, Kind::Audit(_)) {
+            continue;
+        }
         has_tokens = is_token(&item);
         if let Kind::PluginLoads(saved) = &item {
             for plugin in remove_openings(&mut saved.clone()) {
@@ -145,7 +155,7 @@ pub async fn import(server: &Server, wish: Import) -> Result<(), Failure> {
     let mut has_more = true;
     while has_more {
         let piece;
-        (piece, has_more) = next_piece(&mut reader, &mut contents).map_err(about(path))?;
+        (piece, has_more) = next_piece(&mut reader, &wish, &mut contents).map_err(about(path))?;
         // Base64 needs no escapes, and a large backup spends much of its time here.
         let file = BASE64_STANDARD.encode(piece);
         let revives = wish.revive_removed;

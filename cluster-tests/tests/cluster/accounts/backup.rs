@@ -1,7 +1,7 @@
 //! Accounts in backups, from a serving cluster and from a stopped node.
 
 use super::{ACCOUNTS, add_role, add_user, change, create, refusal, remove};
-use raftmq_cluster_tests::{Cluster, SOON, run_program};
+use raftmq_cluster_tests::{Cluster, SOON, START, eventually, run_program};
 use serde_json::{Value, json};
 
 /// With their descriptions, they need several requests of an import.
@@ -120,4 +120,44 @@ async fn an_import_revives_no_removed_user_or_token_unless_it_is_asked_to() {
     assert_eq!(ran.code, Some(0), "{ran:?}");
     leaked.connect(&cluster, 1, "again").open().await;
     assert!(http.get(&tokens).await.body.contains("lost"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_without_a_quorum_tells_what_a_restore_undoes_and_hands_over_its_audit_log() {
+    let (mut old, new) = (Cluster::start(3).await, Cluster::start(1).await);
+    let folder = tempfile::tempdir().unwrap();
+    let [backup, present] =
+        ["backup", "present"].map(|it| folder.path().join(it).display().to_string());
+    let run = async |cluster: &Cluster, arguments: &[&str]| {
+        let url = format!("http://{}", cluster.node(1).http_address());
+        let ran = run_program(arguments, &[("RAFTMQ_URL", &url)]).await;
+        assert_eq!(ran.code, Some(0), "{ran:?}");
+        ran.stdout
+    };
+    add_user(&old, "x4", &[]).await;
+    run(&old, &["ctl", "export", &backup]).await;
+    change(&old, "/users/x4", json!({"disabled": true})).await;
+    let audit = format!("{ACCOUNTS}/audit");
+    let before = old.node(1).http().json(&audit).await;
+    for id in [2, 3] {
+        old.node_mut(id).kill9();
+    }
+    eventually("the loss of the quorum", START, async || {
+        let status = old.node(1).http().get("/ready").await.status;
+        (status == 503).then_some(()).ok_or(status.to_string())
+    })
+    .await;
+
+    run(&old, &["ctl", "export", "--only-accounts", &present]).await;
+    let undone = run(&old, &["check-backup", &backup, "--replacing", &present]).await;
+    assert!(undone.ends_with("enabled again (1): user x4\n"), "{undone}");
+    for _ in 0..2 {
+        run(&new, &["ctl", "import", "--only-audit", &present]).await;
+    }
+    run(&new, &["ctl", "import", &backup]).await;
+    let after = new.node(1).http().json(&audit).await;
+    assert_eq!(
+        after.as_array().unwrap()[2..],
+        before.as_array().unwrap()[..]
+    );
 }

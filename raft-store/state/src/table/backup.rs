@@ -60,6 +60,14 @@ impl Frozen {
         items.chain(self.backup_after_sessions())
     }
 
+    /// The items that decide who has access: the accounts, the bans and the tokens, behind the audit log.
+    pub fn backup_of_access(&self) -> impl Iterator<Item = Kind> {
+        let audit = self.accounts.audit().cloned().map(Kind::Audit);
+        let bans = self.bans.iter().map(|ban| Kind::Ban(ban.stored()));
+        let items = audit.chain(self.accounts.backup()).chain(bans);
+        items.chain(self.accounts.backup_of_tokens())
+    }
+
     /// The sessions of a backup.
     pub fn persistent_sessions(&self) -> impl Iterator<Item = &Session> {
         self.sessions_in_order().filter(|it| it.is_persistent)

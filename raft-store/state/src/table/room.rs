@@ -136,6 +136,7 @@ fn added_bytes(op: &Op) -> u64 {
             Some(
                 Item::Queue(_)
                 | Item::Block(_)
+                | Item::Audit(_)
                 | Item::Stream(_)
                 | Item::Connector(_)
                 | Item::PluginLoads(_),

@@ -36,9 +36,14 @@ impl Run<'_> {
                 imported.map_err(|_| Refusal::Malformed)
             }
             Some(Kind::PluginLoads(saved)) => Ok(self.table.restore_plugin_loads(saved)),
-            Some(Kind::Queue(_) | Kind::Block(_) | Kind::Stream(_) | Kind::Connector(_)) | None => {
-                Err(Refusal::Malformed)
-            }
+            Some(
+                Kind::Queue(_)
+                | Kind::Block(_)
+                | Kind::Audit(_)
+                | Kind::Stream(_)
+                | Kind::Connector(_),
+            )
+            | None => Err(Refusal::Malformed),
         };
         effect.map_or_else(Outcome::Refused, Outcome::Restored)
     }
