@@ -14,7 +14,9 @@
 #   cluster.sh compose [N] ARGUMENT...  docker compose, on each machine or on that of node N
 #   cluster.sh backup FILE       write a backup
 #   cluster.sh check-backup FILE  print what a backup holds
-#   cluster.sh restore FILE [--yes]  check a backup, delete the cluster's data, and import the backup
+#   cluster.sh restore FILE [--yes]  check a backup, import it into empty nodes, and then delete the old data
+#       --delete-first             delete the old data before the import, if both do not fit
+#   cluster.sh restore --undo    after a failed restore, return to the old data
 #   cluster.sh logs N [OPTION]...  the end of the log of node N, with the options of docker logs
 #   cluster.sh restart N         restart a node that hangs
 #   cluster.sh replace N [ADDRESS] [--yes]  give node N a new volume or machine, and fill it from the other nodes
@@ -50,6 +52,7 @@ partial=''  # a file to remove at the end
 . lib/logs.sh
 . lib/backups.sh
 . lib/repair.sh
+. lib/restore.sh
 . lib/rollout.sh
 
 # A lost terminal must not end a task halfway.
@@ -165,7 +168,7 @@ await_service() {
 start() {
     local node is_first_start=yes
     lock
-    [ ! -e .unfinished-restore ] || fail "clients must stay out. To give up the restore: rm $PWD/.unfinished-restore, and roll out"
+    [ ! -e .unfinished-restore ] || fail "clients must stay out. To go on with the incomplete data: rm $PWD/.unfinished-restore, and roll out"
     find_image
     follow_addresses
     (begin_move)
@@ -343,9 +346,9 @@ finish() {
 
 case "${1:-}:$#" in
     init:* | start:1 | rollout:* | update:* | ctl:* | compose:* | verify:* | renew:*) task=("$@") ;;
-    check:1 | keepalived:1 | logs:[2-9] | replace:[234] | recover:[1-4]) task=("$@") ;;
+    check:1 | keepalived:1 | logs:[2-9] | replace:[234] | restore:[234] | recover:[1-4]) task=("$@") ;;
     restart:2) task=(restart_container "$2") ;;
-    backup:2 | check-backup:2 | restore:[23]) task=("${1/-/_}" "$(absolute "$2")" "${3:-}") ;;
+    backup:2 | check-backup:2) task=("${1/-/_}" "$(absolute "$2")") ;;
     reload-haproxy:1) task=(reload_haproxy) ;;
     sync:1) task=(sync_files) ;;
     help:* | --help:* | -h:*) usage; exit ;;

@@ -206,8 +206,15 @@ def test_a_restore_brings_back_users_sessions_and_queues(deploy: Checkout) -> No
     deploy.refuses(deploy.commands("Restore"), "nothing was deleted")
     assert deploy.containers() == before
     deploy.run("./cluster.sh ctl role add later")
-    deploy.run("echo y | " + deploy.commands("Restore"))
+    # The file is cut after its check, so the import fails.
+    cutting = "(until [ -e .unfinished-restore ]; do sleep 0.1; done; truncate -s -9 cut) & cp backups/cluster.backup cut"
+    deploy.refuses(f"{cutting}; ./cluster.sh restore cut --yes", "./cluster.sh restore --undo")
+    deploy.run("./cluster.sh restore --undo")
+    assert "later" in deploy.run("./cluster.sh ctl role list")
+    assert "would be lost (1): role later" in deploy.run("echo y | " + deploy.commands("Restore"))
     assert "later" not in deploy.run("./cluster.sh ctl role list")
+    assert "later" in deploy.run("./cluster.sh ctl accounts audit")
+    assert "before-restore" not in deploy.run("docker compose exec -T raftmq1 ls -A /var/lib/raftmq")
     with closing(Fleet(deploy.ports["MQTTS"], deploy.ca)) as fleet, fleet.publishing("after the restore"):
         soon("the queued message", lambda: b"queued" in fleet.received)
 

@@ -2,6 +2,8 @@
 # Part of cluster.sh: the commands for a node that hangs, a lost volume or machine, and a lost majority.
 
 readonly data_dir=/var/lib/raftmq
+# A node takes a volume with only hidden folders for an empty one.
+readonly data_files='find . -mindepth 1 -maxdepth 1 ! \( -type d -name "[.~#@]*" \) ! -name lost+found'
 
 # Keeps the container, and so its log and its variables.
 restart_container() { # <node>
@@ -152,11 +154,10 @@ replace() { # <node> [host] [--yes]
 recover_on() { in_new_container "$1" recover --data-dir "$data_dir" "${@:2}"; }
 stop_node() { save_log "$1" && compose_node "$1" stop; }
 
-# Deletes nothing: data that cannot be read here may still be the best copy of something. A node takes a volume with
-# only hidden folders for an empty one.
+# Deletes nothing: data that cannot be read here may still be the best copy of something.
 set_data_aside() { # <node>
     quietly shell_beside "$1" 'cd "$1"; aside=.before-recovery-$(date +%Y%m%dT%H%M%S); mkdir "$aside"
-        find . -mindepth 1 -maxdepth 1 ! \( -type d -name "[.~#@]*" \) ! -name lost+found -exec mv -t "$aside" {} +; rmdir "$aside" || true' "$data_dir"
+        '"$data_files"' -exec mv -t "$aside" {} +; rmdir "$aside" || true' "$data_dir"
 }
 
 rebuild() { # <node with the data> <other nodes> [option of raftmq recover]

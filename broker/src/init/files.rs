@@ -25,7 +25,7 @@ const PROMETHEUS: &str = include_str!("deploy/monitoring/https.yml");
 const NO_SETTINGS: &str = "lib/no-settings.env";
 
 /// The files that `cluster.sh` loads.
-const SCRIPT_PARTS: [(&str, &str); 11] = [
+const SCRIPT_PARTS: [(&str, &str); 12] = [
     ("addresses", include_str!("deploy/lib/addresses.sh")),
     ("backups", include_str!("deploy/lib/backups.sh")),
     ("docker", include_str!("deploy/lib/docker.sh")),
@@ -35,6 +35,7 @@ const SCRIPT_PARTS: [(&str, &str); 11] = [
     ("ports", include_str!("deploy/lib/ports.sh")),
     ("published", include_str!("deploy/lib/published.sh")),
     ("repair", include_str!("deploy/lib/repair.sh")),
+    ("restore", include_str!("deploy/lib/restore.sh")),
     ("rollout", include_str!("deploy/lib/rollout.sh")),
     ("settings", include_str!("deploy/lib/settings.sh")),
 ];
