@@ -13,9 +13,11 @@
 //! | `fleet`, `client`, `crowd` | the MQTT clients; hundreds of devices that are mostly away |
 //! | `history`, `checker` | the clients' packets, and the guarantees that must hold for them |
 //! | `inspection` | the checks that read the state of the nodes |
+//! | `backup` | the check that the queues survive an export and an import |
 //! | `search` | many seeds, each in a process of its own |
 
 mod accounts;
+mod backup;
 mod checker;
 mod client;
 mod cluster;

@@ -11,7 +11,7 @@ mod waits;
 use self::report::Report;
 use crate::{
     accounts::Administrator,
-    checker,
+    backup, checker,
     cluster::{Cluster, Ending},
     connectors::ConnectorOperator,
     crowd::{self, Crowd},
@@ -360,6 +360,7 @@ impl Run {
             }
             self.cluster.step();
             self.stream_watch.look(&mut self.cluster);
+            backup::look(&mut self.cluster);
             if let Some(administrator) = &mut self.administrator {
                 administrator.step(&mut self.cluster, self.fleet.is_calm);
             }

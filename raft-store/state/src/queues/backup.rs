@@ -114,11 +114,8 @@ impl Queues {
         parts.chain([front])
     }
 
-    pub(super) fn imported<'a>(
-        &'a self,
-        delivery: &'a Delivery,
-        stage: Stage,
-    ) -> ImportedDelivery<'a> {
+    /// A delivery of this state as a backup has it.
+    pub fn imported<'a>(&'a self, delivery: &'a Delivery, stage: Stage) -> ImportedDelivery<'a> {
         let message = self.message(delivery);
         ImportedDelivery {
             stage,
