@@ -93,7 +93,15 @@ impl Node {
         started.map_err(StartError::Thread)?;
         let (connectors, supervision) = NodeConnectors::start(&engine);
         // The task for the connectors that RMQTT's plugin files define.
-        let of_files = bridges.keep(connectors.cluster.clone());
+        let keeping = bridges.keep(connectors.cluster.clone());
+        let is_closed = config.mqtt.closed;
+        let of_files = async move {
+            // A new connector would take the name of the backup's own, which has the unsent messages.
+            if is_closed {
+                std::future::pending::<()>().await;
+            }
+            keeping.await;
+        };
         let http = Http {
             listener: ports.http,
             later: later_listeners,
