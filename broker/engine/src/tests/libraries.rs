@@ -141,6 +141,29 @@ fn pubrel_for_a_message_that_is_not_resent_waits_a_minute_for_pubrec() {
     assert_eq!(client.receive(PUBREL), [0, 1]);
 }
 
+#[test]
+fn reserved_identifiers_do_not_keep_their_queue_full() {
+    let rig = Rig::with(|mqtt| {
+        mqtt.max_inflight = 2;
+        mqtt.max_queued_messages = raftmq_config::QueueLength::Fixed(1);
+    });
+    let (first, publisher) = (rig.persistent_client("a"), rig.client("b"));
+    first.subscribe("t");
+    for id in [1, 2] {
+        let fields: [&[u8]; 4] = [&string("t"), &[0, id], NO_PROPERTIES, &[b'x'; 110]];
+        publisher.send(&packet(PUBLISH_QOS_2, &fields));
+        first.receive(PUBLISH_QOS_2);
+    }
+    // Session Expiry Interval 200 s, Maximum Packet Size 100, Receive Maximum 1.
+    let properties = [13, 0x11, 0, 0, 0, 200, 0x27, 0, 0, 0, 100, 0x21, 0, 1];
+    let client = rig.open("a");
+    let fields: [&[u8]; 4] = [&string("MQTT"), &[5, 0, 0, 0], &properties, &string("a")];
+    client.send(&packet(CONNECT, &fields));
+    client.receive(CONNACK);
+    rig.pass(3_000);
+    assert_eq!(client.receive(PUBREL), [0, 1]);
+}
+
 /// Two large messages use up the reader's share of the queue, and neither can be resent.
 #[test]
 fn a_stream_reader_goes_on_while_identifiers_are_reserved() {
