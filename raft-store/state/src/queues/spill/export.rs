@@ -1,8 +1,11 @@
 //! Writes the queues of a backup as [blocks](super::block).
 //!
 //! Each queue must keep its order, and the queues that share a message should follow each other. So the export passes all
-//! queues once for each of their sections: the heads, the own spills, the lists on disk, the tails, and the fronts. It
-//! takes messages in memory by their time, and lists by their address, as the write-out has.
+//! queues once for each of their sections: the heads, the own spills, the lists on disk, and the tails. It takes
+//! messages in memory by their time, and lists by their address, as the write-out has.
+//!
+//! The front of a queue opens its session, so it comes as early as possible: right behind the last waiting delivery. A
+//! front with deliveries in flight may share them, and waits for the end of that pass.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -27,10 +30,37 @@ const CACHED_ENTRY_BYTES: u64 = 96;
 /// Takes each block of an [`Export`].
 pub type PushBlock<'p, E> = &'p mut dyn FnMut(BackupBlock) -> Result<(), E>;
 
+/// One pass over all queues. That of the lists includes the own spills.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    Heads,
+    Lists,
+    Tails,
+}
+
 struct Exported<'q> {
     session: SessionId,
     queue: &'q Queue,
     next_place: u64,
+    /// The pass that has its last waiting delivery. `None`: its front is written.
+    last_pass: Option<Pass>,
+}
+
+impl Exported<'_> {
+    fn has_begun(&self) -> bool {
+        let first = self.queue.as_if_offline().next();
+        first.is_some_and(|(_, stage)| stage != Stage::Waiting) || self.queue.has_begun_on_disk()
+    }
+}
+
+fn last_pass_of(queue: &Queue) -> Pass {
+    if queue.spill().is_some_and(|it| it.tail_after(0).len() > 0) {
+        Pass::Tails
+    } else if queue.has_spill() {
+        Pass::Lists
+    } else {
+        Pass::Heads
+    }
 }
 
 /// The export of some queues. Call [`Export::write_heads`], then [`Export::write_own`] for the own spills, and then
@@ -77,10 +107,12 @@ impl<'q> Export<'q> {
     /// The export of the queues of these sessions.
     pub fn of(queues: &'q Queues, sessions: impl Iterator<Item = SessionId>) -> Export<'q> {
         let mut all = Vec::from_iter(sessions.filter_map(|session| {
+            let queue = queues.queue(session)?;
             Some(Exported {
                 session,
-                queue: queues.queue(session)?,
+                queue,
                 next_place: 1,
+                last_pass: Some(last_pass_of(queue)),
             })
         }));
         all.sort_unstable_by_key(|exported| exported.session);
@@ -110,7 +142,11 @@ impl<'q> Export<'q> {
             let all = queue.as_if_offline();
             all.filter_map(|(delivery, stage)| (stage == Stage::Waiting).then_some(delivery))
         };
-        self.write_by_time(waiting, push)
+        self.write_by_time(Pass::Heads, waiting, push)?;
+        for index in self.complete_after(Pass::Heads) {
+            self.write_front(index, &[], push)?;
+        }
+        Ok(())
     }
 
     /// Writes the next deliveries of a session's own spill.
@@ -149,9 +185,10 @@ impl<'q> Export<'q> {
             bytes_max: CACHED_FILES * Export::file_bytes(self.queues),
         };
         self.write_lists(&mut files, push)?;
+        self.write_fronts(Pass::Lists, &mut files, push)?;
         let tail = |queue: &'q Queue| queue.spill().into_iter().flat_map(|it| it.tail_after(0));
-        self.write_by_time(tail, push)?;
-        self.write_fronts(&mut files, push)?;
+        self.write_by_time(Pass::Tails, tail, push)?;
+        self.write_fronts(Pass::Tails, &mut files, push)?;
         self.blocks.close().map_or(Ok(()), push)
     }
 
@@ -178,23 +215,30 @@ impl<'q> Export<'q> {
 
     fn write_by_time<I: Iterator<Item = &'q Delivery>, E>(
         &mut self,
+        pass: Pass,
         section_of: impl Fn(&'q Queue) -> I,
         push: PushBlock<'_, E>,
     ) -> Result<(), E> {
         let queues = self.queues;
         let mut sorted = Vec::new();
+        let mut counts = vec![0; self.all.len()];
         for (exported, index) in self.all.iter().zip(0_u32..) {
             // The clocks of the nodes differ, so the times in a queue need not ascend.
             let mut latest_ms = 0;
             for (delivery, position) in section_of(exported.queue).zip(0_u32..) {
                 latest_ms = queues.message(delivery).at_ms.max(latest_ms);
                 sorted.push((latest_ms, index, position, delivery));
+                counts[index as usize] += 1;
             }
         }
         sorted.sort_unstable_by_key(|&(at_ms, index, position, _)| (at_ms, index, position));
-        for (_, index, _, delivery) in sorted {
+        for (_, index, position, delivery) in sorted {
+            let index = index as usize;
             let one = queues.in_memory(delivery, Stage::Waiting);
-            self.write_waiting(index as usize, &[one], push)?;
+            self.write_waiting(index, &[one], push)?;
+            if position + 1 == counts[index] {
+                self.end_pass_of(index, pass, push)?;
+            }
         }
         Ok(())
     }
@@ -216,44 +260,83 @@ impl<'q> Export<'q> {
             let (index, reader) = &mut readers[position];
             let load = reader.load(Portion::List, files, &never_expired)?;
             self.write_waiting(*index, &Vec::from_iter(deliveries_of(&load)), push)?;
-            turns.extend(reader.next_list(files)?.map(|it| Reverse((it, position))));
+            match reader.next_list(files)? {
+                Some(rank) => turns.push(Reverse((rank, position))),
+                None => self.end_pass_of(*index, Pass::Lists, push)?,
+            }
         }
         Ok(())
     }
 
-    fn write_fronts<F: ReadEntry>(
+    /// Writes the front of a queue that is complete, unless it has deliveries in flight.
+    fn end_pass_of<E>(
         &mut self,
-        files: &mut F,
-        push: PushBlock<'_, F::Error>,
-    ) -> Result<(), F::Error> {
-        let queues = self.queues;
-        self.all.sort_by_cached_key(|Exported { queue, .. }| {
+        index: usize,
+        pass: Pass,
+        push: PushBlock<'_, E>,
+    ) -> Result<(), E> {
+        let exported = &self.all[index];
+        if exported.last_pass == Some(pass) && !exported.has_begun() {
+            self.write_front(index, &[], push)?;
+        }
+        Ok(())
+    }
+
+    /// The queues that lack only their front after this pass. Those that share its deliveries follow each other.
+    fn complete_after(&self, pass: Pass) -> Vec<usize> {
+        let is_complete = |index: &usize| self.all[*index].last_pass == Some(pass);
+        let mut complete = Vec::from_iter((0..self.all.len()).filter(is_complete));
+        complete.sort_by_cached_key(|index| {
+            let queue = self.all[*index].queue;
             let on_disk = queue
                 .spill()
                 .and_then(|it| it.extents_of(Section::Begun).first());
             let address = on_disk.map(|extent| (extent.at.file, extent.at.offset));
-            (address, queues.oldest_ms(queue))
+            (address, self.queues.oldest_ms(queue))
         });
-        for Exported { session, queue, .. } in &self.all {
+        complete
+    }
+
+    fn write_fronts<F: ReadEntry>(
+        &mut self,
+        pass: Pass,
+        files: &mut F,
+        push: PushBlock<'_, F::Error>,
+    ) -> Result<(), F::Error> {
+        for index in self.complete_after(pass) {
             let mut loads = Vec::new();
-            if let Some(spill) = queue.spill() {
-                let mut reader = queues.begun_reader(spill);
+            if let Some(spill) = self.all[index].queue.spill() {
+                let mut reader = self.queues.begun_reader(spill);
                 while !reader.is_finished() {
                     loads.push(reader.load(Portion::List, files, &never_expired)?);
                 }
             }
-            let begun = queue.as_if_offline().filter(|it| it.1 != Stage::Waiting);
-            let begun = begun.map(|(delivery, stage)| queues.in_memory(delivery, stage));
-            let piece = Piece {
-                session: *session,
-                client_id: queue.client_id(),
-                place: 0,
-                unreleased: queue.unreleased().flat_map(u16::to_le_bytes).collect(),
-                deliveries: &Vec::from_iter(begun.chain(loads.iter().flat_map(deliveries_of))),
-            };
-            self.blocks.add(piece).map_or(Ok(()), &mut *push)?;
+            self.write_front(index, &loads, push)?;
         }
         Ok(())
+    }
+
+    /// `loads` have the deliveries in flight that are on disk.
+    fn write_front<E>(
+        &mut self,
+        index: usize,
+        loads: &[Load],
+        push: PushBlock<'_, E>,
+    ) -> Result<(), E> {
+        let queues = self.queues;
+        let exported = &mut self.all[index];
+        exported.last_pass = None;
+        let queue = exported.queue;
+        let begun = queue.as_if_offline().filter(|it| it.1 != Stage::Waiting);
+        let begun = begun.map(|(delivery, stage)| queues.in_memory(delivery, stage));
+        let piece = Piece {
+            session: exported.session,
+            client_id: queue.client_id(),
+            place: 0,
+            unreleased: queue.unreleased().flat_map(u16::to_le_bytes).collect(),
+            deliveries: &Vec::from_iter(begun.chain(loads.iter().flat_map(deliveries_of))),
+        };
+        self.blocks.add(piece).map_or(Ok(()), push)
     }
 }
 

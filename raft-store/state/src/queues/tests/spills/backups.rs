@@ -94,6 +94,19 @@ fn devices_that_have_returned_their_heads_to_the_disk_still_share_the_rest() {
 }
 
 #[test]
+fn a_small_queue_opens_before_the_large_ones_are_complete() {
+    let mut old = Node::with_fleet(1..4);
+    old.publish(1, 1, 5);
+    old.publish(2, 1, 3_000);
+    old.publish(3, 1, 5);
+    assert!(old.queue(1).has_spill() && !old.queue(3).has_spill());
+    let mut new = Node::with_disk(DISK_BYTES);
+    let blocks = old.export();
+    blocks[..2].iter().for_each(|block| new.restore(block));
+    assert_eq!([1, 2, 3].map(|it| new.queue(it).epoch()), [1, 0, 1]);
+}
+
+#[test]
 fn a_repeated_import_keeps_each_message_once_and_before_the_live_ones() {
     for disk_bytes in [DISK_BYTES, 0] {
         let (mut old, begun) = with_begun_on_disk();
