@@ -93,7 +93,9 @@ impl Queues {
 
     /// Whether the publisher of a message of `bytes` for this queue must be refused.
     pub fn refuses(&self, queue: &Queue, bytes: u64, now_ms: u64) -> bool {
-        let may_refuse = queue.limits().policy == DropPolicy::Refuse || self.is_unwritable();
+        let may_refuse = queue.limits().policy == DropPolicy::Refuse
+            || self.is_unwritable()
+            || queue.epoch() == 0;
         may_refuse && self.policy_at_limit(queue, bytes, now_ms) == Some(DropPolicy::Refuse)
     }
 

@@ -302,7 +302,9 @@ impl Queues {
 
     /// `false` if no queue [refuses](Queues::refuses) a publisher. `true` is only a hint, and can differ between nodes.
     pub fn may_refuse(&self) -> bool {
-        self.has_refusing || (self.is_unwritable() && self.is_beyond_mark())
+        self.has_refusing
+            || (self.is_unwritable() && self.is_beyond_mark())
+            || self.lacks_memory_for_imports()
     }
 
     /// The memory of the messages and deliveries that count against the room. Equal on all nodes.

@@ -26,7 +26,8 @@ enum Full {
     Disk,
     /// Memory is short, and the disk is full or not in use.
     Memory(Loss),
-    /// Memory is short although the disk has space: windows fill it, or queues that are smaller than a spill. Nothing that
+    /// Memory is short although the disk has space: windows fill it, or queues that are smaller than a spill or await their
+    /// import. Nothing that
     /// is acknowledged may be dropped then, so the queue refuses publishers, whatever its policy is.
     Unwritable,
 }
@@ -97,6 +98,10 @@ impl Queues {
         Some(full.policy_of(queue))
     }
 
+    pub(in crate::queues) fn lacks_memory_for_imports(&self) -> bool {
+        self.uses_disk() && self.message_bytes() > self.memory_for_messages() / 4 * 3
+    }
+
     /// Whether the last write-out has found nothing that is worth writing.
     #[inline]
     pub(in crate::queues) fn is_unwritable(&self) -> bool {
@@ -126,9 +131,9 @@ impl Queues {
 
     #[inline(never)]
     fn lack_of_space(&self, queue: &Queue, bytes: u64, now_ms: u64) -> Option<Full> {
-        // An import checks the limits itself.
+        // The live messages for a queue that awaits its import stay in memory. They must leave some to that import.
         if queue.epoch() == 0 {
-            return None;
+            return self.lacks_memory_for_imports().then_some(Full::Unwritable);
         }
         if self.is_at_ceiling(queue) {
             // Until the sweep has freed the files, a further delivery could only take the memory of the smaller queues.

@@ -107,6 +107,29 @@ fn a_small_queue_opens_before_the_large_ones_are_complete() {
 }
 
 #[test]
+fn live_messages_for_an_incomplete_queue_leave_memory_to_its_import_and_to_others() {
+    let mut old = Node::with_fleet(1..2);
+    old.publish(1, 1, 3_000);
+    let blocks = old.export();
+    let mut new = Node::with_fleet(2..3);
+    new.last_serial = old.last_serial;
+    new.restore(&blocks[0]);
+    let refuses = |node: &Node, session| {
+        node.queues.may_refuse() && node.queues.refuses(node.queue(session), 1, node.now_ms())
+    };
+    while !refuses(&new, 1) {
+        new.publish(1, 1, 1);
+        assert!(new.queues.bytes() < MEMORY_BYTES / 10 * 8);
+    }
+    assert!(!refuses(&new, 2));
+    for block in &blocks {
+        new.restore(block);
+        assert!(new.queues.bytes() < MEMORY_BYTES / 10 * 9);
+    }
+    assert!(new.drain(1).into_iter().eq(1..=new.last_serial));
+}
+
+#[test]
 fn a_repeated_import_keeps_each_message_once_and_before_the_live_ones() {
     for disk_bytes in [DISK_BYTES, 0] {
         let (mut old, begun) = with_begun_on_disk();
