@@ -10,7 +10,7 @@ use raftmq_api::{
 use raftmq_engine::Engine;
 use raftmq_proto::{
     v1::{self, backup_item::Kind},
-    versions::{WITH_ALL_REMOVED_NAMES, WITH_PLUGIN_LOADS},
+    versions::WITH_PLUGIN_LOADS,
 };
 use raftmq_store::table::{Outcome, Refusal, Restored, is_default_expiry};
 use raftmq_telemetry::clock::{calendar_offset_ms, steady_ms};
@@ -38,7 +38,15 @@ pub async fn import(
     let item_bytes_max = engine.budget.total_bytes() / ITEM_SHARE;
     let checking = tokio::task::spawn_blocking(move || checked(upload, item_bytes_max));
     let upload = checking.await.map_err(refused)?;
-    let upload = upload.map_err(|error| ImportError::Invalid(error.to_string()))?;
+    let (upload, protocol) = upload.map_err(|error| ImportError::Invalid(error.to_string()))?;
+    if let Some(version) = protocol {
+        let raised = engine.store.use_protocol(version).await;
+        raised.map_err(|why| {
+            refused(format!(
+                "the backup is of a cluster with protocol {version}, but {why}"
+            ))
+        })?;
+    }
     let mut reader = file::Decoder::open(BufReader::new(upload)).map_err(refused)?;
     let (mut report, mut items) = (ImportReport::default(), Vec::new());
     let (mut has_more, mut bytes) = (true, 0);
@@ -63,14 +71,20 @@ pub async fn import(
     Ok(report)
 }
 
-/// Checks the whole file, and rewinds it.
-fn checked(mut upload: BackupFile, item_bytes_max: u64) -> io::Result<BackupFile> {
+/// Checks the whole file, and rewinds it. Also returns the protocol version that the backup needs, if not any will do.
+///
+/// The file may be the first piece of a backup. So its format decides, and a refusal comes before the first change.
+fn checked(mut upload: BackupFile, item_bytes_max: u64) -> io::Result<(BackupFile, Option<u32>)> {
     upload.rewind()?;
     let mut reader = file::Decoder::open(BufReader::new(&mut upload))?;
     reader.item_bytes_max = usize::try_from(item_bytes_max).unwrap_or(usize::MAX);
-    while reader.item()?.is_some() {}
+    let mut has_only_audit = true;
+    while let Some(item) = reader.item()? {
+        has_only_audit &= matches!(item, Kind::Audit(_));
+    }
+    let is_new = reader.format() >= file::Format::WithPluginLoads && !has_only_audit;
     upload.rewind()?;
-    Ok(upload)
+    Ok((upload, is_new.then_some(WITH_PLUGIN_LOADS)))
 }
 
 /// A session gets a raised default as if it had been in the table at the node's start.
@@ -100,17 +114,6 @@ async fn add_to_table(
     if has_accounts {
         // This node may not know yet of a removal that another one has confirmed.
         engine.store.read_barrier().await.map_err(refused)?;
-    }
-    if items
-        .iter()
-        .any(|item| matches!(item, Kind::RemovedUser(it) if it.is_only_for_imports))
-    {
-        let raised = engine.store.use_protocol(WITH_ALL_REMOVED_NAMES).await;
-        raised.map_err(|why| {
-            refused(format!(
-                "the backup has the names of removed accounts, but {why}"
-            ))
-        })?;
     }
     let (now_ms, mut proposals) = (steady_ms(), Vec::new());
     for saved in items {
@@ -210,8 +213,6 @@ async fn add_plugin_loads(
         if count == 0 {
             continue;
         }
-        let raised = engine.store.use_protocol(WITH_PLUGIN_LOADS).await;
-        raised.map_err(|why| refused(format!("the backup has loaded plugins, but {why}")))?;
         let kind = Some(Kind::PluginLoads(saved));
         let kind = Some(v1::op::Kind::Restore(v1::Restore {
             item: Some(v1::BackupItem { kind }),

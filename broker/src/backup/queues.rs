@@ -4,7 +4,7 @@ use super::import::refused;
 use raftmq_api::ImportError;
 use raftmq_engine::{Engine, inherited};
 use raftmq_mqtt::budget::Part;
-use raftmq_proto::{v1::backup_item::Kind, versions::WITH_SHARED_SPILLS};
+use raftmq_proto::v1::backup_item::Kind;
 use raftmq_store::{
     Urgency,
     queues::{Block, Claim, Owner, Record, Records, SpillRecord},
@@ -17,12 +17,6 @@ const LIMITS_POLL: Duration = Duration::from_millis(50);
 
 pub(super) async fn add_to_queues(engine: &Engine, items: &[Kind]) -> Result<(), ImportError> {
     if items.iter().any(|item| matches!(item, Kind::Block(_))) {
-        let raised = engine.store.use_protocol(WITH_SHARED_SPILLS).await;
-        raised.map_err(|why| {
-            refused(format!(
-                "the queues of the backup share their messages, but {why}"
-            ))
-        })?;
         await_limits(engine).await;
     }
     let records = records_for(engine, items)?;

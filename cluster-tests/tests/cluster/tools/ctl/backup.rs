@@ -1,7 +1,9 @@
 //! `export` from one cluster, and `import` into another; `check-backup` and `can-run`.
 
 use super::{ctl, json, shown};
-use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, packet, program, run_program};
+use raftmq_cluster_tests::{
+    Cluster, RawClient, SOON, START, Setup, eventually, packet, program, run_program,
+};
 
 async fn raw(cluster: &Cluster, id: &str) -> RawClient {
     RawClient::connect(cluster.node(1).mqtt(), 4, id, false)
@@ -130,6 +132,35 @@ async fn an_import_fails_if_a_newer_session_keeps_messages_from_coming_back() {
     shown(&new, 1, &["import", file]).await;
     let mut early = new.connect(1, "early").persistent().open().await;
     assert_eq!(early.next_message(SOON).await.payload, "command");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_that_holds_protocol_18_refuses_a_later_backup_before_any_change() {
+    let held = Setup::nodes(1).set("RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION", "18");
+    let (old, held) = tokio::join!(Cluster::start(1), held.start());
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("backup");
+    let file = path.to_str().unwrap();
+    let _client = old.connect(1, "device").persistent().open().await;
+    eventually("a backup of format 5", START, async || {
+        shown(&old, 1, &["export", file]).await;
+        let format = std::fs::read(file).unwrap()[8];
+        (format == 5).then_some(()).ok_or(format.to_string())
+    })
+    .await;
+    let ran = ctl(&held, 1, &["import", file]).await;
+    assert!(
+        ran.code == Some(1) && ran.stderr.contains("protocol 19"),
+        "{ran:?}"
+    );
+    assert_eq!(
+        held.node(1)
+            .http()
+            .get("/api/v1/clients/device")
+            .await
+            .status,
+        404
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
