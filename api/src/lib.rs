@@ -32,7 +32,7 @@ pub use http::access::without_url_paths;
 pub use node::{Identity, Node, NodeError, PeerNode, query_server};
 pub use raftmq_api_types::{
     BackupExtent, ImportCounts, ImportOptions, ImportReport, RemovedAccounts, SessionExpiry,
-    Skipped,
+    SkipReason,
 };
 pub use replicated::cleanup::{CleanupError, KnownQueued, OfflineChange, QueuePiece};
 pub use replicated::{BackupFile, ImportError};

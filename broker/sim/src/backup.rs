@@ -142,7 +142,7 @@ fn difference(engine: &Engine) -> Result<Option<String>, StreamReadError> {
         blocks.push(block);
         Ok(())
     };
-    let mut export = Export::of(&old, sessions.values().copied());
+    let mut export = Export::of(&old, sessions.values().copied(), now_ms());
     export.write_heads(&mut push)?;
     export.finish(&mut old_files, &mut push)?;
     let mut new_files = Files::default();

@@ -5,7 +5,8 @@
 
 use super::{audit::add_to_audit_log, queues::add_to_queues, streams::add_to_streams};
 use raftmq_api::{
-    BackupFile, ImportError, ImportOptions, ImportReport, RemovedAccounts, SessionExpiry, Skipped,
+    BackupFile, ImportError, ImportOptions, ImportReport, RemovedAccounts, SessionExpiry,
+    SkipReason,
 };
 use raftmq_engine::Engine;
 use raftmq_proto::{
@@ -61,7 +62,7 @@ pub async fn import(
         if items.len() == ITEMS_AT_ONCE || bytes >= BYTES_AT_ONCE || !has_more {
             add_to_audit_log(engine, &items, &mut report).await?;
             add_to_table(engine, &items, options, &mut report).await?;
-            add_to_queues(engine, &items).await?;
+            add_to_queues(engine, &items, &mut report).await?;
             add_to_streams(engine, &items, &mut report).await?;
             add_plugin_loads(engine, &items, &mut report).await?;
             items.clear();
@@ -121,7 +122,9 @@ async fn add_to_table(
             && options.removed == RemovedAccounts::StayRemoved
             && engine.store.table().read().accounts().would_revive(object)
         {
-            report.accounts.skip(Skipped::Removed, 1, &name_of(saved));
+            report
+                .accounts
+                .skip(SkipReason::Removed, 1, &name_of(saved));
         } else if !matches!(
             saved,
             Kind::Queue(_)

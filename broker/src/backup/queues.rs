@@ -1,7 +1,7 @@
 //! Imports the queues of the sessions that await theirs. It writes no faster than the messages move to disk.
 
 use super::import::refused;
-use raftmq_api::ImportError;
+use raftmq_api::{ImportError, ImportReport, SkipReason};
 use raftmq_engine::{Engine, inherited};
 use raftmq_mqtt::budget::Part;
 use raftmq_proto::v1::backup_item::Kind;
@@ -15,10 +15,15 @@ use std::time::{Duration, Instant};
 const LIMITS_WAIT_MAX: Duration = Duration::from_secs(5);
 const LIMITS_POLL: Duration = Duration::from_millis(50);
 
-pub(super) async fn add_to_queues(engine: &Engine, items: &[Kind]) -> Result<(), ImportError> {
+pub(super) async fn add_to_queues(
+    engine: &Engine,
+    items: &[Kind],
+    report: &mut ImportReport,
+) -> Result<(), ImportError> {
     if items.iter().any(|item| matches!(item, Kind::Block(_))) {
         await_limits(engine).await;
     }
+    note_missed(engine, items, report);
     let records = records_for(engine, items)?;
     if records.is_empty() {
         return Ok(());
@@ -32,6 +37,7 @@ pub(super) async fn add_to_queues(engine: &Engine, items: &[Kind]) -> Result<(),
         let before = log.bytes();
         let mut records = Records::default();
         records.push(&Record::Spill(SpillRecord::Restored {
+            backup_id: 0,
             bodies: &[],
             parts: &[],
         }));
@@ -41,6 +47,23 @@ pub(super) async fn add_to_queues(engine: &Engine, items: &[Kind]) -> Result<(),
         }
     }
     Ok(())
+}
+
+/// Counts the sessions that an interrupted import of another backup has begun.
+fn note_missed(engine: &Engine, items: &[Kind], report: &mut ImportReport) {
+    let queues = engine.store.queues().read();
+    let table = engine.store.table().read();
+    for item in items {
+        let Kind::Block(block) = item else { continue };
+        for front in block.parts.iter().filter(|part| part.place == 0) {
+            let session = table.session(&front.client_id);
+            if session.is_some_and(|it| queues.awaits_other_backup(it.id, block.backup_id)) {
+                report
+                    .sessions
+                    .skip(SkipReason::Missed, 1, &front.client_id);
+            }
+        }
+    }
 }
 
 /// Without the limits, the messages would stay in memory.

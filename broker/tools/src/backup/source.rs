@@ -143,7 +143,7 @@ impl Source<'_> {
             }
         }
         let mut push_block = |block| push(Kind::Block(block));
-        let mut export = Export::of(queues, with_messages.iter().copied());
+        let mut export = Export::of(queues, with_messages.iter().copied(), self.now_ms);
         export.write_heads(&mut push_block)?;
         for session in with_messages {
             self.push_own_spill(session, &mut |part| {

@@ -34,7 +34,7 @@ const REMOVED_ADVICE: &str = "To get the removed accounts back, with their old p
 const REPEATS: &str = "Subscribers and targets get the messages again that they have had since the export. Messages \
     that the old cluster acknowledged after the export are not in the backup.\n";
 const MISSED: &str = "messages of the backup have not come back, because the cluster has other sessions, streams or \
-    connectors with the names above. To get the messages, delete those, and import again";
+    connectors with the names above, or has begun them from another backup. To get the messages, delete those, and import again";
 
 #[derive(Debug, PartialEq, clap::Args)]
 #[command(

@@ -123,14 +123,16 @@ struct OpenBlock {
 
 /// Collects pieces into blocks. The pieces that share messages must come close to each other.
 pub(super) struct Blocks {
+    backup_id: u64,
     least_bytes: u64,
     open: OpenBlock,
     seen: FxHashSet<BodyId>,
 }
 
 impl Blocks {
-    pub fn new(least_bytes: u64) -> Blocks {
+    pub fn new(backup_id: u64, least_bytes: u64) -> Blocks {
         Blocks {
+            backup_id,
             least_bytes,
             open: OpenBlock::default(),
             seen: FxHashSet::default(),
@@ -209,6 +211,7 @@ impl Blocks {
             ..part
         };
         (!open.parts.is_empty()).then(|| BackupBlock {
+            backup_id: self.backup_id,
             bodies: open.bodies.into(),
             parts: Vec::from_iter(open.parts.into_iter().map(complete)),
         })

@@ -104,8 +104,12 @@ impl Queues {
 }
 
 impl<'q> Export<'q> {
-    /// The export of the queues of these sessions.
-    pub fn of(queues: &'q Queues, sessions: impl Iterator<Item = SessionId>) -> Export<'q> {
+    /// The export of the queues of these sessions. `backup_id` tells it from other exports.
+    pub fn of(
+        queues: &'q Queues,
+        sessions: impl Iterator<Item = SessionId>,
+        backup_id: u64,
+    ) -> Export<'q> {
         let mut all = Vec::from_iter(sessions.filter_map(|session| {
             let queue = queues.queue(session)?;
             Some(Exported {
@@ -121,7 +125,7 @@ impl<'q> Export<'q> {
         Export {
             queues,
             all,
-            blocks: Blocks::new(piece_bytes.max(BLOCK_BYTES_MIN)),
+            blocks: Blocks::new(backup_id, piece_bytes.max(BLOCK_BYTES_MIN)),
         }
     }
 

@@ -103,9 +103,11 @@ impl Queues {
             }
             SpillRecord::Swept(ceiling) => self.spills.ceiling = ceiling,
             SpillRecord::Loaded { bodies, loads } => self.load_all(bodies, loads, effects)?,
-            SpillRecord::Restored { bodies, parts } => {
-                self.restore_block(bodies, parts, effects)?
-            }
+            SpillRecord::Restored {
+                backup_id,
+                bodies,
+                parts,
+            } => self.restore_block(backup_id, bodies, parts, effects)?,
             SpillRecord::Purged { session, spill } => {
                 if let Some(spill) = self.spill_named(session, spill) {
                     let keeps_begun = spill.purgeable_count() < spill.count();

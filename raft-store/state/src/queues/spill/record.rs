@@ -37,7 +37,11 @@ pub enum SpillRecord<'a> {
     },
     /// Queues get parts of a backup: see [`Records::restore_block`](super::super::Records::restore_block). Without parts,
     /// it only writes deliveries to disk.
-    Restored { bodies: &'a [u8], parts: &'a [u8] },
+    Restored {
+        backup_id: u64,
+        bodies: &'a [u8],
+        parts: &'a [u8],
+    },
     /// A file gives way to one with its live `entries`, or to none: see [`Survey`](super::Survey). Counts only if the
     /// file has exactly `bytes`. The deliveries in `expired` leave their spills.
     Thinned {
@@ -81,7 +85,11 @@ impl<'a> SpillRecord<'a> {
             }
             Self::Swept(ceiling) => put(SWEPT, &[ceiling.spill_bytes, ceiling.dead_bytes], &[]),
             Self::Loaded { bodies, loads } => put(LOADED, &[], &[bodies, loads]),
-            Self::Restored { bodies, parts } => put(RESTORED, &[], &[bodies, parts]),
+            Self::Restored {
+                backup_id,
+                bodies,
+                parts,
+            } => put(RESTORED, &[backup_id], &[bodies, parts]),
             Self::Purged { session, spill } => put(PURGED, &[session.0, spill.0], &[]),
             Self::Expired {
                 session,
@@ -114,6 +122,7 @@ impl<'a> SpillRecord<'a> {
                 loads: from.bytes()?,
             },
             RESTORED => Self::Restored {
+                backup_id: from.u64()?,
                 bodies: from.bytes()?,
                 parts: from.bytes()?,
             },

@@ -13,7 +13,8 @@ use super::entries::Item;
 
 /// Added to a session's id, this is the log whose [carried](Queues::carried) place is that of its last restored delivery.
 const BLOCK_LOGS: u64 = 0xBB << 56;
-const BLOCK_LOGS_END: u64 = 0xBC << 56;
+/// The same for the id of the backup that these deliveries are from.
+const BACKUP_IDS: u64 = 0xBC << 56;
 
 impl Records {
     /// Appends the record that restores the parts of a block, as far as `owner_of` their client identifier is known.
@@ -33,6 +34,7 @@ impl Records {
         }
         if !parts.is_empty() {
             self.push(&Record::Spill(SpillRecord::Restored {
+                backup_id: block.saved.backup_id,
                 bodies: &block.saved.bodies,
                 parts: &parts,
             }));
@@ -43,16 +45,24 @@ impl Records {
 impl Queues {
     /// Whether a queue has some blocks of a backup, and awaits the rest.
     pub fn is_importing(&self) -> bool {
-        let mut logs = self.carried.range(BLOCK_LOGS..BLOCK_LOGS_END);
+        let mut logs = self.carried.range(BLOCK_LOGS..BACKUP_IDS);
         logs.next().is_some()
     }
 
+    /// Whether the queue of a session has a part of another backup than this one. Only that backup can complete it.
+    pub fn awaits_other_backup(&self, session: SessionId, backup_id: u64) -> bool {
+        let begun = self.carried.get(&(BACKUP_IDS | session.0));
+        begun.is_some_and(|id| *id != backup_id)
+    }
+
     pub(in crate::queues) fn forget_import(&mut self, session: SessionId) {
+        self.carried.remove(&(BACKUP_IDS | session.0));
         self.carried.remove(&(BLOCK_LOGS | session.0));
     }
 
     pub(super) fn restore_block(
         &mut self,
+        backup_id: u64,
         bodies: &[u8],
         parts: &[u8],
         effects: &mut dyn Effects,
@@ -75,12 +85,13 @@ impl Queues {
                 owner.client_id,
                 effects,
             );
-            if queue.epoch() != 0 {
+            if queue.epoch() != 0 || self.awaits_other_backup(session, backup_id) {
                 continue;
             }
             if place == 0 {
                 self.restore_front(&owner, unreleased, &items, effects);
             } else {
+                self.carried.insert(BACKUP_IDS | session.0, backup_id);
                 self.restore_waiting(session, place, &items);
             }
         }

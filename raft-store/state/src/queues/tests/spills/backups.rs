@@ -11,7 +11,11 @@ impl Node {
             blocks.push(block);
             Ok::<_, Infallible>(())
         };
-        let mut export = Export::of(&self.queues, self.queues.iter().map(|it| it.0));
+        let mut export = Export::of(
+            &self.queues,
+            self.queues.iter().map(|it| it.0),
+            self.now_ms(),
+        );
         let Ok(()) = export.write_heads(&mut push);
         let Ok(()) = export.finish(&mut self.files, &mut push);
         blocks
@@ -127,6 +131,28 @@ fn live_messages_for_an_incomplete_queue_leave_memory_to_its_import_and_to_other
         assert!(new.queues.bytes() < MEMORY_BYTES / 10 * 9);
     }
     assert!(new.drain(1).into_iter().eq(1..=new.last_serial));
+}
+
+#[test]
+fn another_backup_does_not_continue_an_interrupted_import() {
+    let mut old = Node::with_fleet(1..2);
+    old.publish(1, 1, 1_000);
+    let first = old.export();
+    old.drain(1);
+    old.disconnect(1, 0);
+    old.publish(1, 1, 1_000);
+    let second = old.export();
+    let mut new = Node::with_disk(DISK_BYTES);
+    first[..1]
+        .iter()
+        .chain(&second)
+        .for_each(|it| new.restore(it));
+    assert!(
+        new.queues
+            .awaits_other_backup(FIRST.session, second[0].backup_id)
+    );
+    first.iter().for_each(|block| new.restore(block));
+    assert!(new.drain(1).into_iter().eq(1..=1_000));
 }
 
 #[test]
