@@ -26,7 +26,8 @@ const BEHIND_FIX: &str = "See whether a disk, a processor or the network is the 
     1, top); raftmq ctl cluster --verbose shows the progress of each node.";
 const DIFFER_FIX: &str = "Keep a copy of the data directories of all nodes and report this. Then \
     replace the node whose hash differs by an empty one: raftmq ctl join.";
-const IMPORT_FIX: &str = "Start all nodes with the new version; the log names the missing one. If its \
+const IMPORT_FIX: &str = "If the import of a backup was interrupted, import the same file again. After an upgrade \
+    from 0.1.0, start all nodes with the new version; the log names the missing one. If its \
     disk is gone, replace or remove it: raftmq ctl join, raftmq ctl remove.";
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
@@ -80,7 +81,7 @@ fn unimported(evidence: &Evidence) -> Option<Finding> {
     let count = replicas(&evidence.nodes)
         .map(|replica| replica.unimported)
         .max()?;
-    let message = "Sessions wait for their data of version 0.1.0, so their clients are refused.";
+    let message = "Sessions wait for the import of their queues, so their clients are refused.";
     (count > 0).then(|| {
         Finding::new(Severity::Warning, "queues_not_imported", message)
             .shown_by("sessions_at_least", count)
