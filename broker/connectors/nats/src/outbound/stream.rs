@@ -203,6 +203,11 @@ impl Sink for StreamSink {
             while done < records.len() {
                 let round = self.next_round(&records[done..]);
                 let answers = self.exchange(round).await?;
+                // A failure must not repeat the messages before it, because their ids may have left the duplicate window.
+                let is_stored =
+                    |answer: &&Answer| matches!(answer, Answer::Stored(it) if it.sequence > 0);
+                let first_ones = &sequences[done..][..answers.iter().take_while(is_stored).count()];
+                carryover.lock().confirmed.extend(first_ones);
                 let stored = self.count_stored(round, answers, done).await?;
                 if let Round::Chain(length) = &mut self.round {
                     *length = match stored == round.len() {
@@ -210,10 +215,6 @@ impl Sink for StreamSink {
                         false => stored,
                     };
                 }
-                carryover
-                    .lock()
-                    .confirmed
-                    .extend(&sequences[done..][..stored]);
                 done += stored;
             }
             Ok(())
