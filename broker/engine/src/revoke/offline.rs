@@ -283,9 +283,12 @@ fn judge_absent(
         .account()
         .is_some_and(|account| account.permissions().restricts_receiving())
         || (extensions.access.as_ref()).is_some_and(|rules| rules.restricts_reading());
+    // The queue gets the quota of a changed role only later.
+    let limits = identity.account().map(|it| it.permissions().limits());
+    let is_limited =
+        queue.is_some_and(Queue::has_own_limit) || limits.is_some_and(|it| it.queue_bytes > 0);
     // Without this condition, each change of any account would have all backlogs read.
-    let is_spill_read =
-        has_suspended || (has_denying_rule && queue.is_some_and(Queue::has_own_limit));
+    let is_spill_read = has_suspended || (has_denying_rule && is_limited);
     let others = shard.engine.other_rules(table, extensions);
     let votes = Votes::new(others, table, client_id, &identity, "");
     let mut rights =
