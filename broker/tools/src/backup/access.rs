@@ -7,7 +7,7 @@ use std::{
     io::{self, BufReader, Read},
 };
 
-/// One effect of a restore. Those that give access back come first.
+/// One effect of a restore. The effects that give access back come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Undone {
     /// An object was removed since the backup.

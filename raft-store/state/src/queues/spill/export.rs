@@ -286,7 +286,7 @@ impl<'q> Export<'q> {
         Ok(())
     }
 
-    /// The queues that lack only their front after this pass. Those that share its deliveries follow each other.
+    /// The queues that lack only their front after this pass. Queues that share messages in flight follow each other.
     fn complete_after(&self, pass: Pass) -> Vec<usize> {
         let is_complete = |index: &usize| self.all[*index].last_pass == Some(pass);
         let mut complete = Vec::from_iter((0..self.all.len()).filter(is_complete));
