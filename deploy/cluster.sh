@@ -101,7 +101,7 @@ serves() { is_running "$1" && wait_seconds=10 await is_ready "$1" 2>/dev/null; }
 can_be_spared() { others_are_ready "$1" && ctl_on "$1" drain "$1" --dry-run --exit-code; }
 is_drained() { ctl_on "$1" drain "$1" --status --exit-code; }
 has_returned() { ctl_on "$1" undrain "$1" && is_ready "$1"; }
-would_start() { quietly in_new_container "$1" check --id "$1" || fail "node $1 cannot start with these files"; }
+would_start() { quietly in_new_container "$1" check --id "$1" "${@:2}" || fail "node $1 cannot start with these files"; }
 
 need_node() { [[ $1 =~ ^[0-9]+$ && " ${nodes[*]} " == *" $1 "* ]] || fail "$1 is no node. The nodes are ${nodes[*]}"; }
 

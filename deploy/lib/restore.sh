@@ -149,7 +149,8 @@ restore() { # <file> [--yes] [--delete-first], or --undo
             fail "node $node has a volume but no container, so its data may be another folder's. If it is yours: ./cluster.sh compose up --no-start"
         fi
     done
-    for node in $used; do would_start "$node"; done
+    # The old data may be damaged, so the check gets a folder without any.
+    for node in $used; do would_start "$node" --data-dir "$data_dir/.no-data"; done
     # The data of an unfinished restore is not worth keeping.
     if [ -z "$used" ] || { [ -e .unfinished-restore ] && ! can_undo_restore; }; then keeps=''; fi
     # shellcheck disable=SC2086 # Each node is a word.
