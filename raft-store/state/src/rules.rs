@@ -3,8 +3,8 @@
 //! Every start replays the logs since the last snapshots, and any release may have written them. An entry must have the
 //! effect that it had when it was committed: clients have seen that effect, and other nodes have it in their snapshots.
 //! So the state knows which rules were in force at each entry. `UseProtocol` moves the table on to later rules. In the
-//! queues, [`Record::LiveFirst`], [`StreamRecord::Budgeted`], [`Record::Room`], the first salt and
-//! the first broadcast do.
+//! queues, [`Record::LiveFirst`], [`StreamRecord::Budgeted`], [`Record::Room`], the first limits of the spills,
+//! the first salt and the first broadcast do.
 //!
 //! Each predicate is `true` under the present rule. Its comment gives the old rule, and the harm of replaying an old
 //! entry by the present one.
@@ -128,6 +128,8 @@ pub(crate) struct QueueRules {
     pub is_live_first: bool,
     /// `StreamRecord::Budgeted` is applied. Leaders propose it since protocol 15, in a cluster with a stream.
     pub is_budgeted: bool,
+    /// `SpillRecord::Limits` is applied. Leaders propose it since protocol 19.
+    pub has_spill_limits: bool,
 }
 
 impl QueueRules {
@@ -180,6 +182,12 @@ impl QueueRules {
     /// the shared limit would refuse.
     pub fn limits_all_positions(self) -> bool {
         self.is_budgeted
+    }
+
+    /// Whether a segment from before a limit was lowered stays until its last message is due. Before, it went as soon as
+    /// the stream exceeded the limit. Its file is gone, so its messages cannot come back.
+    pub fn drops_only_excess(self) -> bool {
+        self.has_spill_limits
     }
 }
 

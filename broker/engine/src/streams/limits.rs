@@ -25,12 +25,9 @@ pub(crate) fn enforce(queues: &Queues, table: &Table, now_ms: u64, records: &mut
         return push_definitions(queues, table, records);
     }
     for (id, stream) in queues.streams() {
-        let age_ms = stream.limits().max_age_ms;
-        let segments = stream.segments().iter();
-        let old = segments
-            .take_while(|it| age_ms > 0 && now_ms.saturating_sub(it.last_steady_ms()) >= age_ms);
-        if let Some(last) = old.last() {
-            trim(id, last.end(), records);
+        let first = stream.first_by_age(stream.limits(), now_ms);
+        if first > stream.first() {
+            trim(id, first, records);
         }
     }
 }

@@ -54,7 +54,10 @@ impl Loader {
             STREAMS => self.state.streams.read_item(from)?,
             OWN_SPILLS => self.state.own_spills.read_header(from)?,
             OWN_SPILL => self.state.own_spills.read_spill(from)?,
-            SPILLS => self.state.spills = Spills::read(from)?,
+            SPILLS => {
+                self.state.spills = Spills::read(from)?;
+                self.state.streams.rules.has_spill_limits = self.state.spill_limits().is_some();
+            }
             SPILL => {
                 let (session, queue) = self.last.as_mut().ok_or(Malformed)?;
                 queue.set_spill(Some(Spill::read(*session, from)?));

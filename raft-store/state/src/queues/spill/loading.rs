@@ -97,6 +97,7 @@ impl Queues {
         match record {
             SpillRecord::Limits(limits) => {
                 self.spills.limits = Some(limits);
+                self.streams.rules.has_spill_limits = true;
                 self.spills.retry_bytes = 0;
                 self.spills.files.continue_after(self.own_spills.begun());
                 self.own_spills.follow(limits);

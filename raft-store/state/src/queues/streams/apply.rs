@@ -102,7 +102,7 @@ impl Streams {
                 Stream::with_salt(self.salt, self.rules.folds_message_ids().then_some(1))
             });
             stream.limits = limits;
-            stream.make_space(id, effects);
+            stream.make_space(id, self.rules, effects);
         }
         Ok(())
     }
@@ -121,6 +121,7 @@ impl Streams {
         effects: &mut dyn Effects,
     ) -> Result<(), Malformed> {
         let offset_ms = self.calendar_offset_ms;
+        let rules = self.rules;
         let Some(stream) = self.created(id) else {
             return Ok(());
         };
@@ -139,6 +140,7 @@ impl Streams {
                     id,
                     entry.user,
                     (&Message { frame, at_ms }, offset_ms),
+                    rules,
                     effects,
                 );
             }
@@ -178,8 +180,9 @@ impl Queues {
         effects: &mut dyn Effects,
     ) {
         let message = (self.messages.get(slot), self.streams.calendar_offset_ms);
+        let rules = self.streams.rules;
         if let Some(stream) = self.streams.created(id) {
-            stream.append(id, user, message, effects);
+            stream.append(id, user, message, rules, effects);
         }
     }
 

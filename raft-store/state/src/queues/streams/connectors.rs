@@ -205,6 +205,7 @@ impl Streams {
                     state.dead_letters,
                     entry.user,
                     (&Message { frame, at_ms }, self.calendar_offset_ms),
+                    self.rules,
                     effects,
                 );
             }

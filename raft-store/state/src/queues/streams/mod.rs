@@ -7,6 +7,7 @@
 //! | `definition` | the limits that follow from a definition |
 //! | `entry` | one message in a segment file |
 //! | `stream` | one stream: appending, and dropping segments |
+//! | `excess` | the oldest messages that a limit does not allow |
 //! | `reader`, `readers` | one position with its bookings; all positions of a stream |
 //! | `members`, `feeding` | the clients that get a position or join a group; messages for the queue of a reader |
 //! | `outlook` | the time until the limits reach a position |
@@ -21,6 +22,7 @@ mod bridge_letters;
 mod connectors;
 mod definition;
 mod entry;
+mod excess;
 mod feeding;
 mod members;
 mod outlook;
@@ -42,6 +44,7 @@ pub use self::definition::{
     encode_limits,
 };
 pub use self::entry::Entry;
+pub use self::excess::Excess;
 pub use self::members::{Applicant, Likeness, Members, ReaderRefusal};
 pub use self::outlook::Outlook;
 pub use self::reader::{Booking, DEAD_LETTERS_MAX, DELIVERIES_MIN, Reader, ReaderKey};
@@ -125,6 +128,11 @@ impl Queues {
     /// A stream. `None`: it has ended, or no record has named it yet.
     pub fn stream(&self, id: StreamId) -> Option<&Stream> {
         self.streams.all.get(&id)
+    }
+
+    /// The messages of a stream that these limits do not allow, at the steady time `now_ms`.
+    pub fn excess_of_stream(&self, stream: &Stream, limits: Limits, now_ms: u64) -> Excess {
+        stream.excess(limits, self.streams.rules, now_ms)
     }
 
     /// All streams, by ascending id.

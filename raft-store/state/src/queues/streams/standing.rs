@@ -2,7 +2,7 @@
 //!
 //! Both stay while the stream has space. The messages that it then drops count as missed by their reader.
 
-use super::{ReaderKey, Stream, StreamId, Streams};
+use super::{Limits, ReaderKey, Stream, StreamId, Streams};
 
 /// Whether a stream that refuses publishers waits for a reader. A group is always live, because its jobs outlast its
 /// members.
@@ -19,7 +19,12 @@ impl Stream {
     ///
     /// A stream that refuses drops no message that nobody has read. So suspended readers count if no live one is left.
     pub fn droppable_before(&self) -> u64 {
-        if !self.limits.refuses {
+        self.droppable_under(self.limits)
+    }
+
+    /// Like [`Stream::droppable_before`], if the stream had these limits.
+    pub(super) fn droppable_under(&self, limits: Limits) -> u64 {
+        if !limits.refuses {
             return u64::MAX;
         }
         let live = self.readers.lowest_position(Standing::Live);

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use super::super::{Effects, Message, SessionId};
 use super::readers::Readers;
 use super::{Entry, Limits, Reader, ReaderKey, Salts, Standing, StreamId};
+use crate::rules::QueueRules;
 
 /// Consecutive messages that share a file. A segment is never empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -248,6 +249,7 @@ impl Stream {
         id: StreamId,
         user: &str,
         (message, offset_ms): (&Message, i64),
+        rules: QueueRules,
         effects: &mut dyn Effects,
     ) {
         let on_calendar_ms = message.at_ms.saturating_add_signed(offset_ms);
@@ -285,7 +287,7 @@ impl Stream {
         }
         self.segments.push_back(open);
         (self.next, self.last_ms, self.bytes) = (sequence + 1, at_ms, self.bytes + bytes);
-        self.make_space(id, effects);
+        self.make_space(id, rules, effects);
     }
 
     /// Leaves no time after `latest_ms`, which is `steady_ms` on the calendar. Returns whether there was one.
@@ -315,21 +317,12 @@ impl Stream {
         }
     }
 
-    /// Drops the oldest segments until the stream is within its size. The open one stays.
+    /// Drops the oldest segments that exceed the stream's size.
     #[inline]
-    pub(super) fn make_space(&mut self, id: StreamId, effects: &mut dyn Effects) {
-        if self.bytes <= self.limits.max_bytes {
-            return;
+    pub(super) fn make_space(&mut self, id: StreamId, rules: QueueRules, effects: &mut dyn Effects) {
+        if self.bytes > self.limits.max_bytes {
+            self.trim(id, self.first_by_size(self.limits, rules), effects);
         }
-        let droppable_before = self.droppable_before();
-        let mut left = self.bytes;
-        let kept = self.segments.iter().find(|segment| {
-            let fits = left <= self.limits.max_bytes;
-            left -= segment.bytes;
-            fits || left == 0 || segment.end() > droppable_before
-        });
-        let before = kept.map_or(0, |segment| segment.first);
-        self.trim(id, before, effects);
     }
 
     /// Drops the segments that lie wholly below `before`.

@@ -19,6 +19,7 @@ mod sessions;
 mod space;
 mod spills;
 mod standing;
+mod stream_limits;
 mod streams;
 
 use super::*;
