@@ -14,11 +14,13 @@ export class ApiError extends Error {
    * @param {number} status 0: there was no answer.
    * @param {string} code From the API's list, or `no_answer`, `too_slow`, `no_json`.
    * @param {string} message
+   * @param {number} [unreadLost] With the code `loses_unread`: the most messages that the change would lose.
    */
-  constructor(status, code, message) {
+  constructor(status, code, message, unreadLost = 0) {
     super(message);
     this.status = status;
     this.code = code;
+    this.unreadLost = unreadLost;
   }
 }
 
@@ -161,7 +163,7 @@ function octets(text) {
  */
 async function read(response) {
   const { body, text } = await parse(response);
-  if (!response.ok) throw new ApiError(response.status, body?.code ?? "", body?.message ?? `The node answered with status ${response.status}.`);
+  if (!response.ok) throw new ApiError(response.status, body?.code ?? "", body?.message ?? `The node answered with status ${response.status}.`, body?.unread_lost);
   const { headers } = response;
   const total = headers.get("x-total-count");
   return {

@@ -181,8 +181,8 @@ export async function editConnector(connector, say) {
   for (const control of [direction, url]) control.addEventListener("input", adapt);
   adapt();
   const unedited = read(form, settings);
-  const act = async () => {
-    const parameters = query({ test: "test" in valuesOf(form) ? null : false });
+  const act = async (/** @type {{ allow_loss?: true }} */ consent) => {
+    const parameters = query({ test: "test" in valuesOf(form) ? null : false, ...consent });
     return ask((connector ? pathOf(connector.name) : "/connectors") + parameters, { method: connector ? "PATCH" : "POST", body: definition() });
   };
   confirm({

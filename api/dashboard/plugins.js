@@ -2,7 +2,7 @@
 // Plugins: one row for each, one column for each node.
 
 import { adminButton, badge, failure, h, heading, show } from "./dom.js";
-import { ask, segment } from "./api.js";
+import { ask, query, segment } from "./api.js";
 import { confirm, dialog } from "./dialog.js";
 import { listed } from "./format.js";
 import { List } from "./list.js";
@@ -139,7 +139,7 @@ function askTo(action, name, nodes, say, isPartial = false) {
       isPartial ? h("p", {}, "Nodes that do not answer stay as they are.") : null,
     ],
     verb: title,
-    act: () => onEach(action, name, nodes),
+    act: (consent) => onEach(action, name, nodes, query(consent)),
     done: () => say(action === "reload" ? `The file of ${name} on ${where} ${done}.` : `${name} on ${where} ${done}.`),
     isHarmless: action !== "unload",
   });
@@ -150,14 +150,16 @@ function askTo(action, name, nodes, say, isPartial = false) {
  * @param {Action} action
  * @param {string} name
  * @param {number[]} nodes
+ * @param {string} parameters
  */
-async function onEach(action, name, nodes) {
+async function onEach(action, name, nodes, parameters) {
   for (const [index, node] of nodes.entries()) {
     try {
-      await ask(`/plugins/${node}/${segment(name)}/${ACTIONS[action].path}`, { method: "PUT" });
+      await ask(`/plugins/${node}/${segment(name)}/${ACTIONS[action].path}${parameters}`, { method: "PUT" });
     } catch (error) {
       const before = index ? ` Done before that on node ${listed(nodes.slice(0, index))}.` : "";
-      throw nodes.length > 1 ? new Error(`Node ${node}: ${error.message}${before}`) : error;
+      if (nodes.length > 1) error.message = `Node ${node}: ${error.message}${before}`;
+      throw error;
     }
   }
 }

@@ -2,7 +2,7 @@
 // The dialogs that add, change, empty and delete a stream.
 
 import { h, notice, show } from "./dom.js";
-import { ask, segment } from "./api.js";
+import { ask, query, segment } from "./api.js";
 import { confirm } from "./dialog.js";
 import { number, text } from "./editor.js";
 import { bytes, plural } from "./format.js";
@@ -81,10 +81,10 @@ export function editStream(stream, say) {
   const loss = h("div", {});
   form.addEventListener("input", () => show(loss, stream && dropsMessages(stream, read(form)) && notice("warn", "These limits drop the oldest messages. This cannot be undone.")));
   const unedited = new Map(Object.entries(read(form)).map(([name, value]) => [name, JSON.stringify(value)]));
-  const act = async () => {
+  const act = async (/** @type {{ allow_loss?: true }} */ consent) => {
     if (!stream) return ask("/streams", { method: "POST", body: { name: naming.value.trim(), ...read(form) } });
     const edited = Object.entries(read(form)).filter(([name, value]) => JSON.stringify(value) !== unedited.get(name));
-    return edited.length ? ask(pathOf(stream.name), { method: "PUT", body: Object.fromEntries(edited) }) : null;
+    return edited.length ? ask(pathOf(stream.name) + query(consent), { method: "PUT", body: Object.fromEntries(edited) }) : null;
   };
   confirm({
     title: stream ? `Change the stream ${stream.name}` : "Add a stream",

@@ -3,6 +3,7 @@
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use raftmq_api_types::{Code, ErrorBody};
+use raftmq_mqtt::consent::UnreadLoss;
 
 use crate::node::NodeError;
 use crate::reply;
@@ -13,6 +14,7 @@ pub(crate) struct ApiError {
     pub(crate) status: StatusCode,
     pub(crate) code: Code,
     pub(crate) message: String,
+    unread_lost: Option<u64>,
 }
 
 impl ApiError {
@@ -22,6 +24,7 @@ impl ApiError {
             status: code.status(),
             code,
             message: message.into(),
+            unread_lost: None,
         }
     }
 
@@ -40,6 +43,7 @@ impl ApiError {
             status,
             code,
             message: status.to_string(),
+            unread_lost: None,
         }
     }
 
@@ -53,6 +57,15 @@ impl ApiError {
     pub(crate) fn unknown_node(id: u64) -> Self {
         let message = format!("The cluster has no node {id}.");
         Self::new(Code::UnknownNode, message)
+    }
+}
+
+impl From<UnreadLoss> for ApiError {
+    fn from(loss: UnreadLoss) -> Self {
+        Self {
+            unread_lost: Some(loss.messages),
+            ..Self::new(Code::LosesUnread, format!("Nothing was changed: {loss}."))
+        }
     }
 }
 
@@ -81,6 +94,7 @@ impl From<NodeError> for ApiError {
             NodeError::TooLarge(_) => Self::new(Code::MessageTooLarge, message),
             NodeError::TableFull(_) => Self::new(Code::TableFull, message),
             NodeError::QueuesFull(_) => Self::new(Code::QueuesFull, message),
+            NodeError::LosesUnread(loss) => loss.into(),
             NodeError::NotKept(_) => Self::new(Code::NotKept, message),
             NodeError::Failed(_) => Self::internal(message),
         }
@@ -99,6 +113,7 @@ impl IntoResponse for ApiError {
         let body = ErrorBody {
             code: self.code.name(),
             message: &self.message,
+            unread_lost: self.unread_lost,
         };
         let mut response = reply::json(&body);
         *response.status_mut() = self.status;

@@ -40,7 +40,8 @@ pub const VERSIONS: [Version; 2] = [
                   a follower takes several AppendEntries requests at a time; \
                   the backlogs of all queues share their files, and nodes report which disk they use; \
                   the unsent messages of a connector can exceed the size of its stream; \
-                  the queues of a backup share their messages; the table remembers all removed users and tokens",
+                  the queues of a backup share their messages; the table remembers all removed users and tokens; \
+                  a lowered limit of a stream drops only the excess; a reload can have the consent to a loss",
     },
 ];
 

@@ -1,5 +1,7 @@
 //! Why an operation on a stream or a connector failed. The engine and the runner return these, and the HTTP API reads them.
 
+use raftmq_mqtt::consent::UnreadLoss;
+
 use crate::error::{ProposeError, ReadError};
 use crate::queue_log::RecordsLost;
 use crate::stream_files::StreamReadError;
@@ -25,6 +27,9 @@ pub enum StreamError {
     /// A member could not apply the command.
     #[error("this change needs every node up and upgraded, but {0}")]
     NotUpgraded(String),
+    /// The change needs consent.
+    #[error(transparent)]
+    LosesUnread(#[from] UnreadLoss),
     /// The cluster did not confirm the operation. It may have taken effect.
     #[error("{0}")]
     Unavailable(String),
@@ -74,6 +79,9 @@ pub enum ConnectorError {
     /// The connector's state forbids the operation.
     #[error("{0}")]
     Conflict(String),
+    /// The change needs consent.
+    #[error(transparent)]
+    LosesUnread(#[from] UnreadLoss),
     /// The cluster did not confirm the operation. It may have taken effect.
     #[error("{0}")]
     Unavailable(String),
@@ -84,6 +92,7 @@ impl From<StreamError> for ConnectorError {
         match error {
             StreamError::Invalid(why) => ConnectorError::Invalid(why),
             StreamError::Full(why) => ConnectorError::Full(why),
+            StreamError::LosesUnread(loss) => loss.into(),
             _ => ConnectorError::Unavailable(error.to_string()),
         }
     }

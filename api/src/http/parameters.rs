@@ -9,6 +9,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use percent_encoding::percent_decode_str;
 use raftmq_api_types::Code;
+use raftmq_mqtt::consent::Consent;
 use serde::de::DeserializeOwned;
 
 use super::page::{Value, decode_cursor};
@@ -189,6 +190,11 @@ impl Parameters {
         Ok(self.boolean("dry_run")?.unwrap_or(false))
     }
 
+    /// `allow_loss`: whether a change may drop or skip unread messages.
+    pub(crate) fn consent(&self) -> Result<Consent, ApiError> {
+        Ok(self.boolean("allow_loss")?.unwrap_or(false).into())
+    }
+
     /// `_total`: whether the rows of all pages are counted.
     pub(crate) fn total(&self) -> Result<bool, ApiError> {
         Ok(self.boolean("_total")?.unwrap_or(false))
@@ -246,7 +252,8 @@ impl Parameters {
             .unwrap_or(Consistency::Local))
     }
 
-    fn read<T>(
+    /// A value that `parse` accepts. `expected` completes the sentence "it has to be ...".
+    pub(crate) fn read<T>(
         &self,
         name: &str,
         parse: impl FnOnce(&str) -> Option<T>,

@@ -22,6 +22,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use futures::{future::BoxFuture, stream::BoxStream};
+use raftmq_mqtt::consent::UnreadLoss;
 pub use raftmq_proto::v1::{
     AclVerdict, Arrivals, Backlog, CertificateState, ClientLoss, DrainProgress, DrainReply,
     ExplainReply, ExplainedGroup, ExplainedStream, ExplainedSubscriber, FlushState, InspectReply,
@@ -137,6 +138,9 @@ pub enum NodeError {
     /// Nobody has got the message, because the queues of its subscribers are full.
     #[error("{0}")]
     QueuesFull(String),
+    /// The change needs consent. Nothing was done.
+    #[error(transparent)]
+    LosesUnread(UnreadLoss),
     /// Some node that must store the message could not; others may have it.
     #[error("{0}")]
     NotKept(String),

@@ -4,6 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use raftmq_mqtt::consent::UnreadLoss;
 use raftmq_proto::v1::{QueryOrigin, node_query_client::NodeQueryClient};
 use raftmq_store::{PeerChannel, TlsFailure};
 use tonic::transport::{Channel, Endpoint};
@@ -145,7 +146,10 @@ impl PeerNode {
             Code::NotFound => NodeError::UnknownClient,
             Code::FailedPrecondition => NodeError::ClientOffline,
             Code::ResourceExhausted => NodeError::NotServing(message),
-            Code::InvalidArgument => NodeError::Refused(message),
+            Code::InvalidArgument => match status.details().try_into().map(u64::from_le_bytes) {
+                Ok(messages) => NodeError::LosesUnread(UnreadLoss { messages }),
+                Err(_) => NodeError::Refused(message),
+            },
             Code::OutOfRange => NodeError::TooLarge(message),
             Code::Aborted if status.details() == TABLE_FULL => NodeError::TableFull(message),
             Code::Aborted if status.details() == QUEUES_FULL => NodeError::QueuesFull(message),

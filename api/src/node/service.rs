@@ -88,6 +88,10 @@ pub(super) fn status(error: NodeError) -> Status {
         NodeError::QueuesFull(_) => {
             Status::with_details(tonic::Code::Aborted, message, QUEUES_FULL.into())
         }
+        NodeError::LosesUnread(loss) => {
+            let count = loss.messages.to_le_bytes().to_vec();
+            Status::with_details(tonic::Code::InvalidArgument, message, count.into())
+        }
         NodeError::Failed(_) => Status::internal(message),
     }
 }

@@ -258,6 +258,13 @@ impl Operation {
         self.query([dry_run.default(false)])
     }
 
+    /// A change that can lose unread messages. The handler must pass on the consent of `allow_loss`.
+    pub(crate) fn with_consent(self) -> Self {
+        let description = "true: make the change even if it drops or skips unread messages.";
+        self.query([query::boolean("allow_loss", description).default(false)])
+            .fails([Code::LosesUnread])
+    }
+
     /// Adds pagination: `_limit`, a cursor to the next page, and the total number of rows.
     pub(crate) fn paged(self) -> Self {
         self.query([query::limit("_limit"), query::cursor()])

@@ -34,6 +34,11 @@ pub trait ConnectorsView: Send + Sync {
         name: &'a str,
         change: ConnectorChange,
     ) -> BoxFuture<'a, Result<u64, ConnectorError>>;
+    /// The number of unsent messages that an existing connector would lose with this checked definition.
+    fn forecast<'a>(
+        &'a self,
+        definition: &'a Definition,
+    ) -> BoxFuture<'a, Result<u64, ConnectorError>>;
     /// The waiting dead letters from a number on.
     fn dead_letters<'a>(
         &'a self,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use raftmq_api_types::ReaderKind;
-use raftmq_mqtt::stream_filter::Start;
+use raftmq_mqtt::{consent::Consent, stream_filter::Start};
 use raftmq_plugin_api::LoginError;
 use raftmq_proto::v1;
 use raftmq_store::StreamError;
@@ -44,6 +44,12 @@ pub trait StreamsView: Send + Sync {
         name: &'a str,
         change: StreamChange,
     ) -> BoxFuture<'a, Result<(), StreamError>>;
+    /// The number of unread messages that an edit would drop.
+    fn forecast<'a>(
+        &'a self,
+        name: &'a str,
+        edit: StreamEdit,
+    ) -> BoxFuture<'a, Result<u64, StreamError>>;
     /// Completes when this node has every message and position that was committed before the call.
     fn caught_up(&self) -> BoxFuture<'_, ()>;
     /// The sequence number of a start; at most that of the next message.
@@ -300,7 +306,7 @@ pub enum StreamChange {
     /// Adds the stream.
     Add(v1::Stream),
     /// Changes its filters or limits.
-    Edit(StreamEdit),
+    Edit(StreamEdit, Consent),
     /// Drops its messages.
     Empty,
     /// Repairs the times that lie in the future, in all streams. It takes no name.

@@ -3,12 +3,14 @@
 use axum::extract::State;
 use axum::response::Response;
 use raftmq_api_types::{Code, MissingPlugins, NodePlugins, Plugin, Row};
+use raftmq_mqtt::consent::Consent;
 use serde_json::{Value, value::RawValue};
 
 use crate::api::{Api, Member};
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
 use crate::http::access::visible;
+use crate::http::parameters::Parameters;
 use crate::http::segment::{NodeAndName, NodeSegment};
 use crate::node::{NodeError, PluginCommand, PluginRow};
 use crate::openapi::{Operation, Text};
@@ -60,6 +62,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                     "`ok`, or a sentence that begins with `inactive` if the plugin is not loaded.",
                 ),
             )
+            .with_consent()
             .fails([Code::Refused]),
         )
         .put(
@@ -158,19 +161,29 @@ async fn config(State(api): State<Api>, path: NodeAndName) -> Result<Response, A
     Ok(reply::json(&json))
 }
 
-async fn command(api: &Api, path: NodeAndName, command: PluginCommand) -> Result<bool, ApiError> {
+async fn command(
+    api: &Api,
+    path: NodeAndName,
+    command: PluginCommand,
+    consent: Consent,
+) -> Result<bool, ApiError> {
+    let allows_loss = consent == Consent::Given;
     let member = api.known_member(path.node)?;
     let changed = api
         .ask(&member, |node| {
-            Box::pin(async move { node.command_plugin(path.name, command).await })
+            Box::pin(async move { node.command_plugin(path.name, command, allows_loss).await })
         })
         .await?;
     Ok(changed)
 }
 
-async fn reload(State(api): State<Api>, path: NodeAndName) -> Result<Response, ApiError> {
+async fn reload(
+    State(api): State<Api>,
+    path: NodeAndName,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
     Ok(reply::text(
-        match command(&api, path, PluginCommand::Reload).await? {
+        match command(&api, path, PluginCommand::Reload, parameters.consent()?).await? {
             true => "ok",
             false => "inactive: the plugin is not loaded, so its file has no effect",
         },
@@ -178,11 +191,11 @@ async fn reload(State(api): State<Api>, path: NodeAndName) -> Result<Response, A
 }
 
 async fn load(State(api): State<Api>, path: NodeAndName) -> Result<Response, ApiError> {
-    command(&api, path, PluginCommand::Load).await?;
+    command(&api, path, PluginCommand::Load, Consent::Withheld).await?;
     Ok(reply::text("ok"))
 }
 
 async fn unload(State(api): State<Api>, path: NodeAndName) -> Result<Response, ApiError> {
-    let changed = command(&api, path, PluginCommand::Unload).await?;
+    let changed = command(&api, path, PluginCommand::Unload, Consent::Withheld).await?;
     Ok(reply::json(&changed))
 }

@@ -103,6 +103,9 @@ impl ConnectorsView for Connectors {
         let missing = ConnectorError::NoConnector(name.to_owned());
         Box::pin(ready(self.make(name, change).ok_or(missing)))
     }
+    fn forecast<'a>(&'a self, _: &'a Definition) -> BoxFuture<'a, Result<u64, ConnectorError>> {
+        Box::pin(ready(Ok(0)))
+    }
     fn dead_letters<'a>(
         &'a self,
         _: &'a str,

@@ -131,7 +131,7 @@ impl Streams {
             }
             (StreamChange::RepairTimes, _) => {}
             (_, None) => return Err(StreamError::NoStream(name.to_owned())),
-            (StreamChange::Edit(edit), Some(at)) => edit.apply_to(&mut all[at].definition),
+            (StreamChange::Edit(edit, _), Some(at)) => edit.apply_to(&mut all[at].definition),
             (StreamChange::Delete, Some(at)) => drop(all.remove(at)),
             _ => {}
         }
@@ -191,6 +191,16 @@ impl StreamsView for Streams {
         change: StreamChange,
     ) -> BoxFuture<'a, Result<(), StreamError>> {
         Box::pin(ready(self.make(name, change)))
+    }
+    fn forecast<'a>(
+        &'a self,
+        name: &'a str,
+        _: raftmq_api::streams::StreamEdit,
+    ) -> BoxFuture<'a, Result<u64, StreamError>> {
+        let unread = self.named(name).map(|stream| stream.backlog.messages);
+        Box::pin(ready(
+            unread.ok_or_else(|| StreamError::NoStream(name.to_owned())),
+        ))
     }
     fn caught_up(&self) -> BoxFuture<'_, ()> {
         Box::pin(ready(()))

@@ -821,7 +821,7 @@ impl Node for TestNode {
             _ => now(Err(NodeError::UnknownPlugin)),
         }
     }
-    fn command_plugin(&self, plugin: String, command: PluginCommand) -> Answer<'_, bool> {
+    fn command_plugin(&self, plugin: String, command: PluginCommand, _: bool) -> Answer<'_, bool> {
         self.tell(format!("{command:?} {plugin}"));
         match plugin.as_str() {
             "rmqtt-acl" => now(Ok(command != PluginCommand::Load)),

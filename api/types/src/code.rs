@@ -153,6 +153,8 @@ codes! {
         TargetFailed = "target_failed",
         /// The change is refused; the message says why.
         ChangeRefused = "change_refused",
+        /// The change would drop or skip unread messages. It needs allow_loss=true.
+        LosesUnread = "loses_unread",
         /// The limit of 100,000 bans is reached, or the memory for them is used up.
         TooManyBans = "too_many_bans",
         /// The memory for accounts, sessions, subscriptions, retained and delayed messages is used up.

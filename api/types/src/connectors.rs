@@ -153,4 +153,6 @@ pub struct ConnectorTestResult {
     pub output: Option<Vec<Box<serde_json::value::RawValue>>>,
     /// The reason why the sample would become a dead letter.
     pub dead_letter: Option<String>,
+    /// For changes of an existing connector: the most unsent messages that they would drop or skip. Otherwise null.
+    pub unread_lost: Option<u64>,
 }

@@ -16,4 +16,7 @@ pub struct ErrorBody<'a> {
     /// The cause and the remedy, for people.
     #[schemars(length(min = 1))]
     pub message: &'a str,
+    /// Only with the code `loses_unread`: the most unread messages that the change would drop or skip.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unread_lost: Option<u64>,
 }

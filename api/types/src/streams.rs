@@ -34,6 +34,13 @@ pub enum WhenFull {
     Refuse,
 }
 
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct StreamForecast {
+    /// The most messages that the stream would drop although a group, a persistent session, a connector or a bridge waits
+    /// for them.
+    pub unread_lost: u64,
+}
+
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(!default)]

@@ -11,11 +11,13 @@
 //! - [`stream_filter`]: topic filters that read a stream, and their start.
 //! - [`topic_alias`]: numbers that stand for topic names on one connection.
 //! - [`user_properties`]: the properties that the broker adds to a message.
+//! - [`consent`]: whether a change of settings may lose unread messages.
 //! - [`budget`]: the memory of a node, and the bytes that each part holds.
 
 pub mod budget;
 pub mod client_id;
 pub mod codec;
+pub mod consent;
 pub mod fanout;
 pub mod publication;
 pub mod questionable;

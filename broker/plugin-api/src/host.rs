@@ -1,9 +1,9 @@
 //! The services of a node that a plugin's own tasks can use.
 
-use super::{Agreement, Fingerprint};
+use super::{Agreement, Fingerprint, MessageStorage};
 use futures::future::BoxFuture;
 use raftmq_config::QueueLength;
-use raftmq_mqtt::codec::QoS;
+use raftmq_mqtt::{codec::QoS, consent::Consent};
 use raftmq_telemetry::counters::{LossReason, Metrics, Stats};
 use std::{io, sync::Arc};
 use tokio::net::UnixStream;
@@ -87,7 +87,36 @@ pub trait Host: Send + Sync {
     fn count_loss(&self, client_id: &str, reason: LossReason, messages: u64);
 
     /// Makes the stream and the node's index follow [`Extensions::message_storage`](super::Extensions::message_storage).
-    fn keep_message_storage(&self) -> BoxFuture<'_, Result<StorageCounts, String>>;
+    fn keep_message_storage(
+        &self,
+        consent: Consent,
+    ) -> BoxFuture<'_, Result<StorageCounts, String>>;
+
+    /// The number of unread messages that a change would drop or skip.
+    fn forecast<'a>(&'a self, change: PlannedChange<'a>) -> BoxFuture<'a, Result<u64, String>>;
+}
+
+/// A change of a plugin's settings that can lose messages.
+#[derive(Clone, Copy)]
+pub enum PlannedChange<'a> {
+    /// A local client passes over more topics of its stream.
+    Topics {
+        /// The client's identifier.
+        client_id: &'a str,
+        /// The name of the stream.
+        stream: &'a str,
+        /// Whether the client takes a topic now, but not after the change.
+        skips: &'a (dyn Fn(&str) -> bool + Sync),
+    },
+    /// A local client drops the large messages of its queue.
+    PacketSize {
+        /// The client's identifier.
+        client_id: &'a str,
+        /// The size of the largest packet that it will forward.
+        bytes_max: u32,
+    },
+    /// The message storage gets these settings.
+    MessageStorage(MessageStorage),
 }
 
 /// The figures of this node's index of stored messages.

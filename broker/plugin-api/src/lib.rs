@@ -205,7 +205,7 @@ pub use extensions::{Extensions, ExtensionsCell, ExtensionsView, MessageStorage,
 pub use flapping::{BrokenOn, FlappingDetector};
 pub use host::{
     Counters, Host, KnownClient, KnownMember, KnownRetained, KnownStream, LocalClient, Message,
-    NodeStatus, PublishError, Receipt, StorageCounts,
+    NodeStatus, PlannedChange, PublishError, Receipt, StorageCounts,
 };
 pub use ignored_settings::IgnoredSettings;
 pub use inbox::{Inbox, InboxLimits};

@@ -77,6 +77,15 @@ pub trait Prepared: Send + Sync {
         None
     }
 
+    /// The number of unread messages that a reload with these settings would drop or skip.
+    fn forecast(&self) -> BoxFuture<'_, Result<u64, String>> {
+        Box::pin(std::future::ready(Ok(0)))
+    }
+
+    /// Called before [`Prepared::begin`] if the operator has allowed that loss. Otherwise the plugin keeps such messages:
+    /// a start or a load has no forecast.
+    fn allow_loss(&mut self) {}
+
     /// Adds the plugin's values to the extensions.
     fn extend(&self, extensions: &mut Extensions);
 

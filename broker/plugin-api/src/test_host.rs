@@ -6,7 +6,7 @@ use super::{
 };
 use futures::future::{BoxFuture, ready};
 use parking_lot::Mutex;
-use raftmq_mqtt::{codec::QoS, topic};
+use raftmq_mqtt::{codec::QoS, consent::Consent, topic};
 use raftmq_telemetry::counters::LossReason;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -194,7 +194,14 @@ impl Host for TestHost {
         Ok(of_plugin)
     }
 
-    fn keep_message_storage(&self) -> BoxFuture<'_, Result<crate::StorageCounts, String>> {
+    fn forecast<'a>(&'a self, _: crate::PlannedChange<'a>) -> BoxFuture<'a, Result<u64, String>> {
+        Box::pin(ready(Ok(0)))
+    }
+
+    fn keep_message_storage(
+        &self,
+        _: Consent,
+    ) -> BoxFuture<'_, Result<crate::StorageCounts, String>> {
         Box::pin(ready(Ok(Default::default())))
     }
 

@@ -10,6 +10,7 @@ use raftmq_engine::{
     Engine,
     streams::{INCOMPLETE, StreamError},
 };
+use raftmq_mqtt::consent::Consent;
 use raftmq_proto::v1::{self, backup_item::Kind, backup_stream::Part};
 use raftmq_store::{
     streams::{ReaderKey, Stream, StreamId, StreamRecord, connector_of},
@@ -144,7 +145,7 @@ async fn end(
     streams.restore(id, &[], last.next).await?;
     if is_ordinary {
         let open = |stream: &mut v1::Stream| stream.filters.clone_from(&last.filters);
-        streams.change(&saved.name, open).await?;
+        streams.change(&saved.name, Consent::Withheld, open).await?;
         report.streams.imported += 1;
     }
     Ok(())

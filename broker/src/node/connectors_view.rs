@@ -110,6 +110,13 @@ impl ConnectorsView for NodeConnectorsView {
         Box::pin(self.connectors.cluster.make(name, change))
     }
 
+    fn forecast<'a>(
+        &'a self,
+        definition: &'a Definition,
+    ) -> BoxFuture<'a, Result<u64, ConnectorError>> {
+        Box::pin(self.connectors.cluster.forecast(definition))
+    }
+
     fn dead_letters<'a>(
         &'a self,
         name: &'a str,

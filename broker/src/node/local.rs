@@ -155,6 +155,7 @@ fn plugin_error(error: CommandError) -> NodeError {
     match error {
         CommandError::UnknownPlugin => NodeError::UnknownPlugin,
         CommandError::Refused(why) => NodeError::Refused(why),
+        CommandError::LosesUnread(loss) => NodeError::LosesUnread(loss),
         CommandError::Failed(why) => NodeError::Failed(why),
     }
 }
@@ -269,11 +270,16 @@ impl Node for LocalNode {
         Box::pin(async move { self.plugins.config(&plugin).await.map_err(plugin_error) })
     }
 
-    fn command_plugin(&self, plugin: String, command: PluginCommand) -> Answer<'_, bool> {
+    fn command_plugin(
+        &self,
+        plugin: String,
+        command: PluginCommand,
+        allows_loss: bool,
+    ) -> Answer<'_, bool> {
         let command = match command {
             PluginCommand::Load => Command::Load,
             PluginCommand::Unload => Command::Unload,
-            PluginCommand::Reload => Command::Reload,
+            PluginCommand::Reload => Command::Reload(allows_loss.into()),
         };
         Box::pin(async move {
             self.protection

@@ -2,11 +2,12 @@
 
 use super::Node;
 use raftmq_api::node::PluginNoticeKind;
+use raftmq_mqtt::consent::Consent;
 use raftmq_plugins::Command;
 
 impl Node {
-    /// Reloads the files of active plugins, the password files that they name, and the certificates. An invalid file is
-    /// logged and changes nothing; the other files are still applied.
+    /// Reloads the files of active plugins, the password files that they name, and the certificates. A file that is
+    /// invalid, or would lose unread messages, is logged and changes nothing; the other files are still applied.
     pub async fn reload(&self) {
         tracing::info!(
             "SIGHUP: reading the plugins' files and the certificates again; the main configuration needs a restart, except log.filter"
@@ -15,7 +16,9 @@ impl Node {
         let changeable = plugins.iter().filter(|row| row.active && !row.immutable);
         let mut refused = 0;
         for plugin in changeable {
-            let command = self.plugins.command(&plugin.name, Command::Reload);
+            let command = self
+                .plugins
+                .command(&plugin.name, Command::Reload(Consent::Withheld));
             if let Err(error) = command.await {
                 refused += 1;
                 let why = error.to_string();

@@ -5,8 +5,8 @@ use futures::future::BoxFuture;
 use raftmq_api::{
     node::PublishProperties,
     streams::{
-        Backlog, KnownReader, KnownStream, ReaderChoice, StreamChange, StreamStorage, StreamsView,
-        UserLogin, UserRights,
+        Backlog, KnownReader, KnownStream, ReaderChoice, StreamChange, StreamEdit, StreamStorage,
+        StreamsView, UserLogin, UserRights,
     },
 };
 use raftmq_api_types::ReaderKind;
@@ -49,8 +49,8 @@ impl NodeStreams {
         let streams = self.0.streams();
         match change {
             StreamChange::Add(stream) => streams.add(stream).await.map(drop),
-            StreamChange::Edit(edit) => streams
-                .change(name, |stream| edit.apply_to(stream))
+            StreamChange::Edit(edit, consent) => streams
+                .change(name, consent, |stream| edit.apply_to(stream))
                 .await
                 .map(drop),
             StreamChange::Empty => streams.empty(name).await,
@@ -337,6 +337,17 @@ impl StreamsView for NodeStreams {
         change: StreamChange,
     ) -> BoxFuture<'a, Result<(), StreamError>> {
         Box::pin(self.make(name, change))
+    }
+
+    fn forecast<'a>(
+        &'a self,
+        name: &'a str,
+        edit: StreamEdit,
+    ) -> BoxFuture<'a, Result<u64, StreamError>> {
+        Box::pin(async move {
+            let streams = self.0.streams();
+            streams.forecast(name, |stream| edit.apply_to(stream)).await
+        })
     }
 
     fn caught_up(&self) -> BoxFuture<'_, ()> {

@@ -97,8 +97,8 @@ expand::queries! {
         ///
         /// # Errors
         /// [`NodeError::UnknownPlugin`]; [`NodeError::Refused`] when it is immutable or its file is wrong,
-        /// and nothing has changed.
-        fn command_plugin(name: String, command: PluginCommand) -> bool
+        /// and nothing has changed; [`NodeError::LosesUnread`].
+        fn command_plugin(name: String, command: PluginCommand, allows_loss: bool) -> bool
             = command_plugin(CommandPluginRequest) -> CommandPluginReply { changed }, client: ask_about_plugin;
 
         /// Applies the change, if there is one, and returns the filter of the node's log.

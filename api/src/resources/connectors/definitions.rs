@@ -4,7 +4,7 @@ use axum::response::Response;
 use raftmq_api_types::{Code, ConnectorList, ConnectorRow};
 use raftmq_connector_api::ConnectorChange;
 use raftmq_connector_api::{Definition, Direction};
-use raftmq_mqtt::stream_filter::Start;
+use raftmq_mqtt::{consent::Consent, stream_filter::Start};
 use serde_json::Value;
 
 use super::edit::{Edit, differences};
@@ -79,12 +79,13 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                 "replace_connector",
                 "Replace the definition of a connector",
                 REPLACING,
-            ),
+            )
+            .with_consent(),
         )
         .patch(
             "/connectors/{name}",
             amend,
-            defining("change_connector", "Change parts of a connector", CHANGING),
+            defining("change_connector", "Change parts of a connector", CHANGING).with_consent(),
         )
         .delete("/connectors/{name}", remove, removing)
 }
@@ -196,6 +197,7 @@ async fn change(
     new: Definition,
 ) -> Result<Response, ApiError> {
     let (name, changed) = (old.name.clone(), differences(&old, &new));
+    let consent = parameters.consent()?;
     // The limits must be adjustable while the target is down.
     let is_of_broker = |field: &String| {
         [
@@ -212,14 +214,18 @@ async fn change(
         false => tested(operator, parameters, &new).await?,
     };
     if !changed.is_empty() {
-        let action = format!(
+        let mut action = format!(
             "changed connector {name:?} at {}: {}",
             secrets::server(&new.url),
             changed.join(", ")
         );
+        if consent == Consent::Given {
+            action += ", with allow_loss";
+        }
         let change = ConnectorChange::Replace {
             old: Box::new(old),
             new: Box::new(new),
+            consent,
         };
         operator.make(&name, change, action).await?;
     }

@@ -91,6 +91,7 @@ impl From<ConnectorError> for ApiError {
             ConnectorError::Full(_)
             | ConnectorError::NotUpgraded(_)
             | ConnectorError::Conflict(_) => Code::ChangeRefused,
+            ConnectorError::LosesUnread(loss) => return loss.into(),
             ConnectorError::Unavailable(_) => {
                 let message = format!(
                     "The request is not confirmed: {why}. Look whether it took effect, and try again."

@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures::future::join_all;
 use raftmq_api_types::{Code, ConnectorTestResult};
 use raftmq_connector_api::{Definition, Direction, Message, Setting};
-use raftmq_mqtt::topic;
+use raftmq_mqtt::{consent::UnreadLoss, topic};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -230,8 +230,13 @@ async fn try_out(
 ) -> Result<Response, ApiError> {
     let api = operator.api.clone();
     let edit = Edit::parse(trial.definition)?;
+    let mut unread_lost = None;
     let definition = match &trial.name {
-        Some(name) => edit.amend(&api, &current(&api, name).await?)?,
+        Some(name) => {
+            let new = edit.amend(&api, &current(&api, name).await?)?;
+            unread_lost = Some(api.replicated().connectors().forecast(&new).await?);
+            new
+        }
         None => edit.create(&api)?,
     };
     if let Some(stream) = &definition.stream
@@ -253,6 +258,10 @@ async fn try_out(
         Some(message) => preview(&api, &definition, message)?,
         None => ConnectorTestResult::default(),
     };
+    outcome.unread_lost = unread_lost;
+    if let Some(Err(loss)) = unread_lost.map(UnreadLoss::check) {
+        outcome.remarks.push(sentence(&loss.to_string()));
+    }
     let mut is_checked = false;
     if trial.connect != Some(false) {
         outcome.remarks.extend(probe(&operator, &definition).await?);

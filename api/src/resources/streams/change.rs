@@ -51,6 +51,7 @@ impl From<StreamError> for ApiError {
             StreamError::NoStream(_) => Code::UnknownStream,
             StreamError::NoReader => Code::UnknownReader,
             StreamError::Full(_) | StreamError::NotUpgraded(_) => Code::ChangeRefused,
+            StreamError::LosesUnread(loss) => return loss.into(),
             StreamError::Unavailable(_) => {
                 let message = format!(
                     "The change is not confirmed: {why}. Look whether it took effect, and try again."

@@ -3,7 +3,8 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use raftmq_api_types::{Code, StreamCopy, StreamList, StreamRow, WhenFull, Word};
+use raftmq_api_types::{Code, StreamCopy, StreamForecast, StreamList, StreamRow, WhenFull, Word};
+use raftmq_mqtt::consent::Consent;
 use raftmq_proto::v1;
 use raftmq_store::streams::{
     DEFAULT_MAX_AGE_SECONDS, DEFAULT_MAX_BYTES, FILTERS_MAX, MAX_BYTES_MIN,
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::{change, find, freshen, message::precise_time, warnings::Surroundings};
 use crate::api::Api;
 use crate::endpoints::Endpoints;
-use crate::openapi::{Operation, Text};
+use crate::openapi::{Operation, Text, query};
 use crate::replicated::streams::{KnownStream, StreamChange, StreamEdit};
 use crate::resources::accounts::described;
 use crate::{
@@ -28,7 +29,9 @@ use crate::{
 
 const ADDING: &str = "The stream keeps every matching message that a node receives after the answer. The first stream \
     needs every node up and upgraded.";
-const CHANGING: &str = "Fields that are left out stay. Lower limits drop messages at once.";
+const CHANGING: &str = "Fields that are left out stay. Lower limits drop the excess. If readers still wait for it, the \
+    change needs `allow_loss`.";
+const FORECASTING: &str = "Limits that are left out stay. Nothing is changed.";
 const EMPTYING: &str = "The sequence numbers go on, and the readers stay.";
 const REPAIRING: &str = "A wrong clock can leave the time of a stream in the future, and all further messages then get \
     that time. This gives the present time to those messages, in all streams and in those of connectors. No message \
@@ -51,8 +54,22 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             .detail(CHANGING)
             .body::<Settings>()
             .destructive()
+            .with_consent()
             .fails(change::FAILURES)
             .fails([Code::InvalidStream, Code::UnknownStream]);
+    let summary = "Count the unread messages that other limits would drop";
+    let forecasting = Operation::json::<StreamForecast>("forecast_stream", summary)
+        .detail(FORECASTING)
+        .query([
+            query::number("max_bytes", u64::MAX, "The size on the disk of each node."),
+            query::number("max_age_seconds", u64::MAX, "0: no limit."),
+            query::one_of(
+                "when_full",
+                &["drop_oldest", "refuse"],
+                "The policy at that size.",
+            ),
+        ])
+        .fails([Code::UnknownStream, Code::NoLeader]);
     let removal = |id, summary| {
         Operation::text(id, summary, Text::OK_OR_FORECAST)
             .bulk_deletion()
@@ -74,6 +91,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .post("/streams", add, adding)
         .get("/streams/{name}", show, showing)
         .put("/streams/{name}", edit, changing)
+        .get("/streams/{name}/forecast", forecast, forecasting)
         .delete("/streams/{name}", delete, deleting)
         .delete("/streams/{name}/messages", empty, emptying)
 }
@@ -214,17 +232,49 @@ async fn edit(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
     Segment(name): Segment,
+    parameters: Parameters,
     JsonBody(settings): JsonBody<Settings>,
 ) -> Result<Response, ApiError> {
-    let action = described(format!("changed stream {name:?}"), &settings);
+    let consent = parameters.consent()?;
+    let mut action = described(format!("changed stream {name:?}"), &settings);
+    if consent == Consent::Given {
+        action += ", with allow_loss";
+    }
     let edit = StreamEdit {
         filters: settings.topics,
         max_age_seconds: settings.max_age_seconds,
         max_bytes: settings.max_bytes,
         refuses: settings.when_full.map(|policy| policy == WhenFull::Refuse),
     };
-    change::make(&api, caller, &name, StreamChange::Edit(edit), action).await?;
+    change::make(
+        &api,
+        caller,
+        &name,
+        StreamChange::Edit(edit, consent),
+        action,
+    )
+    .await?;
     shown(&api, &name)
+}
+
+async fn forecast(
+    State(api): State<Api>,
+    Segment(name): Segment,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let parse_refuses = |word: &str| match word {
+        "drop_oldest" => Some(false),
+        "refuse" => Some(true),
+        _ => None,
+    };
+    let edit = StreamEdit {
+        filters: None,
+        max_age_seconds: parameters.number("max_age_seconds")?,
+        max_bytes: parameters.number("max_bytes")?,
+        refuses: parameters.read("when_full", parse_refuses, "drop_oldest or refuse")?,
+    };
+    let unread_lost = api.replicated().streams().forecast(&name, edit).await?;
+    Ok(reply::json(&StreamForecast { unread_lost }))
 }
 
 async fn delete(

@@ -1,7 +1,7 @@
 //! The changes that the HTTP API asks of the runner.
 
 use crate::Definition;
-use raftmq_mqtt::stream_filter::Start;
+use raftmq_mqtt::{consent::Consent, stream_filter::Start};
 
 /// An operator's change of one connector.
 #[derive(Debug, Clone, PartialEq)]
@@ -14,6 +14,8 @@ pub enum ConnectorChange {
         old: Box<Definition>,
         /// The new definition.
         new: Box<Definition>,
+        /// Whether the new one may drop or skip unsent messages.
+        consent: Consent,
     },
     /// Removes it, with its own stream and its dead letters.
     Remove,

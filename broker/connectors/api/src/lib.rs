@@ -35,6 +35,6 @@ pub use raftmq_mqtt::stream_filter::write_rfc3339;
 pub use room::Room;
 pub use secret::{Secret, SecretSource};
 pub use target::{
-    Batch, Opened, Position, RETRY_SETTING, Rehearsal, Setting, Setup, Sink, Source, Target,
+    Batch, Opened, Position, RETRY_SETTING, Rehearsal, Setting, Setup, Sink, Skips, Source, Target,
 };
 pub use template::Template;

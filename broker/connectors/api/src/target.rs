@@ -31,6 +31,12 @@ pub trait Target: Send + Sync {
         message: &Message<'_>,
     ) -> Result<Vec<Preview>, String>;
 
+    /// Compares two checked definitions, for a target whose mapping has conditions. `None`: the new one writes something
+    /// for each message for which the old one does.
+    fn skips_more(&self, _old: &Definition, _new: &Definition) -> Option<Skips> {
+        None
+    }
+
     /// Tests connection, login, permissions and mapping. Leaves no data behind, and disturbs no running connector.
     /// Returns remarks for the operator, such as a table that the connector will create.
     fn probe<'a>(&'a self, setup: &'a Setup) -> BoxFuture<'a, Result<Vec<String>, Failure>>;
@@ -61,6 +67,9 @@ pub trait Target: Send + Sync {
         Box::pin(async { Err(Failure::Misconfigured(refusal)) })
     }
 }
+
+/// Whether a new definition leaves out a message, or a part of it, that the old one writes.
+pub type Skips = Box<dyn Fn(&Message<'_>) -> bool + Send + Sync>;
 
 /// A setting or secret of a target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

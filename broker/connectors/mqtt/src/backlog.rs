@@ -112,6 +112,7 @@ impl BacklogWork {
         Reader {
             backlog: self.backlog.clone(),
             entry: relay.entry.clone(),
+            inherited: relay.inherited.clone(),
             ends: relay.ends.clone(),
         }
     }

@@ -82,9 +82,7 @@ pub(super) async fn local(host: &dyn Host, entry: &Entry) -> Result<Accepted, Br
         properties: ConnectProperties {
             session_expiry_interval: is_source.then_some(EXPIRY_NEVER),
             receive_maximum: NonZeroU16::new(entry.remote.receive_maximum),
-            // The id and the time would take the largest messages of a stream beyond the limit.
-            maximum_packet_size: NonZeroU32::new(entry.remote.packet_bytes_max)
-                .filter(|_| !entry.reads_stream()),
+            // No Maximum Packet Size: this node would drop the larger messages of the backlog.
             ..ConnectProperties::default()
         },
     };

@@ -193,6 +193,26 @@ impl Entry {
             .any(|filter| topic::matches(without_share(filter), name))
     }
 
+    /// The entry that sends a message of the source: this one, or one whose session it has inherited. `None`: the message
+    /// is one of the stream's other topics.
+    pub fn sender_of<'e>(
+        &'e self,
+        inherited: &'e [Arc<Entry>],
+        publish: &Publish<'_>,
+    ) -> Option<&'e Entry> {
+        let is_of_own_subscription = inherited.is_empty() && !self.reads_stream();
+        if is_of_own_subscription || self.wants(publish.topic) {
+            return Some(self);
+        }
+        let was_in_force = |old: &Entry| {
+            let until_ms = old.recipe.replaced_at_ms.filter(|_| old.reads_stream());
+            until_ms.is_none_or(|until_ms| Stored::of(publish).at_ms <= until_ms)
+        };
+        let mut earlier = inherited.iter().map(Arc::as_ref);
+        let old = earlier.rfind(|old| old.wants(publish.topic) && was_in_force(old));
+        old.or((!self.reads_stream()).then_some(self))
+    }
+
     /// The reason why the stream does not bring all messages of the entry. `known` is `None` for a missing stream.
     pub fn stream_problem(&self, known: Option<&KnownStream>) -> Option<String> {
         let name = self.stream()?;

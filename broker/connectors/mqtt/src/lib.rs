@@ -22,6 +22,7 @@
 //! | `findings` | warnings about valid files |
 //! | `majority` | compares the entries with those of the other nodes |
 //! | `handover` | keeps the backlog of a removed entry, and passes its topics to its successor |
+//! | `forecast` | the waiting messages that a reload would lose |
 //! | `loop_check` | detects configurations that loop |
 //! | `mapping` | maps topic, QoS and RETAIN, and adds marks against loops |
 //! | `relay`, `pending` | messages in flight and their acknowledgements, without socket or clock |
@@ -45,6 +46,7 @@ mod election;
 mod entries;
 mod entry;
 mod findings;
+mod forecast;
 mod from_stream;
 mod handover;
 #[cfg(test)]
@@ -83,6 +85,7 @@ use handover::Handover;
 use loop_check::{LoopCheck, LoopSettings};
 use parking_lot::Mutex;
 use raftmq_config::Compatibility;
+use raftmq_mqtt::consent::Consent;
 use raftmq_plugin_api::{Extensions, Fingerprint, Host, Plugin, Prepared};
 use serde_json::Value;
 use service::Service;
@@ -123,6 +126,7 @@ struct PreparedBridge {
     loop_settings: Arc<LoopSettings>,
     /// See [`Handover::votes`].
     votes: Vec<(String, Fingerprint)>,
+    consent: Consent,
 }
 
 impl Plugin for Bridge {
@@ -156,6 +160,7 @@ impl Plugin for Bridge {
             votes: self.handover.votes(self.direction, &settings),
             settings,
             loop_settings,
+            consent: Consent::Withheld,
         }))
     }
 }
@@ -190,9 +195,17 @@ impl Prepared for PreparedBridge {
         extensions.fingerprints.extend(self.votes.iter().cloned());
     }
 
+    fn forecast(&self) -> BoxFuture<'_, Result<u64, String>> {
+        Box::pin(self.service.forecast(&self.settings))
+    }
+
+    fn allow_loss(&mut self) {
+        self.consent = Consent::Given;
+    }
+
     fn begin(&self) {
         self.loop_settings.activate();
-        self.service.apply(&self.settings);
+        self.service.apply(&self.settings, self.consent);
     }
 
     fn end(&self) {

@@ -33,7 +33,7 @@ impl Default for LimitsTable {
 pub(super) struct Limits {
     /// Applies to PUBLISH and SUBSCRIBE.
     pub qos_max: QoS,
-    packet_bytes_max: u32,
+    pub packet_bytes_max: u32,
     rate: Option<Rate>,
     /// The time after which a missing acknowledgement ends the connection.
     pub ack_timeout: Duration,

@@ -2,8 +2,13 @@
 //!
 //! Servers and credentials are not compared. They may differ between nodes, and a wrong one only delays messages.
 
-use super::settings::{BridgeSettings, Entry};
+use super::{
+    remote::PACKET_BYTES_DEFAULT,
+    settings::{BridgeSettings, Entry},
+};
+use raftmq_mqtt::codec::PACKET_SIZE_MAX;
 use raftmq_plugin_api::{Agreement, Fingerprint, Host};
+use serde_json::json;
 
 /// The queue limit that stands for `auto` in a fingerprint. It is the default of 0.6.0, so equal files agree during an upgrade.
 const REPORTED_FOR_AUTO: u32 = 100_000;
@@ -43,13 +48,22 @@ impl Entry {
             .two_way
             .iter()
             .flat_map(|two_way| two_way.back.filters());
-        let settings = serde_json::json!([
-            Vec::from_iter(self.filters()),
-            Vec::from_iter(incoming),
-            self.queue_messages_max.unwrap_or(REPORTED_FOR_AUTO),
-            self.expiry_seconds,
-        ]);
-        Fingerprint::of(&settings.to_string())
+        let mut settings = vec![
+            json!(Vec::from_iter(self.filters())),
+            json!(Vec::from_iter(incoming)),
+            json!(self.queue_messages_max.unwrap_or(REPORTED_FOR_AUTO)),
+            json!(self.expiry_seconds),
+        ];
+        // Default sizes add nothing, so such files agree with those of 0.6.0 during an upgrade.
+        let sent_bytes_max = self.remote.limits.packet_bytes_max;
+        if self.outgoing().is_some() && sent_bytes_max != PACKET_SIZE_MAX {
+            settings.push(json!({"sent": sent_bytes_max}));
+        }
+        let receives = self.outgoing().is_none() || self.two_way.is_some();
+        if receives && self.remote.packet_bytes_max != PACKET_BYTES_DEFAULT {
+            settings.push(json!({"received": self.remote.packet_bytes_max}));
+        }
+        Fingerprint::of(&json!(settings).to_string())
     }
 
     /// The part that a node reports if its file has replaced the entry. A majority of such reports keeps a node with the

@@ -29,6 +29,10 @@ pub(super) struct Recipe {
     pub keep_ids_from: Vec<String>,
     /// Whether any bridge of the file has a stream.
     pub is_beside_stream: bool,
+    /// With a stream: when an entry with other filters took its place, in Unix milliseconds. The messages up to then are
+    /// still sent. 0: the operator has given them up.
+    #[serde(default)]
+    pub replaced_at_ms: Option<u64>,
 }
 
 /// The topics of an entry at both brokers.

@@ -24,6 +24,8 @@ const RECEIVE_MAXIMUM: u16 = 100;
 const RECEIVE_MAXIMUM_MAX: u16 = 10_000;
 /// Default Maximum Packet Size, in RMQTT's notation.
 const PACKET_SIZE: &str = "1M";
+/// [`PACKET_SIZE`] in bytes.
+pub(super) const PACKET_BYTES_DEFAULT: u32 = 1 << 20;
 /// Default Session Expiry Interval of an ingress entry at the remote broker.
 const SESSION_EXPIRY: &str = "2h";
 

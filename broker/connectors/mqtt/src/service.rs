@@ -1,6 +1,7 @@
 //! Runs all entries of one plugin on a dedicated thread, so that a remote broker cannot delay a shard or a heartbeat.
 
 use super::{
+    forecast,
     handover::Handover,
     loop_check::LoopCheck,
     runner::{Order, Runner},
@@ -8,6 +9,7 @@ use super::{
     tally::Tally,
 };
 use parking_lot::Mutex;
+use raftmq_mqtt::consent::Consent;
 use raftmq_mqtt::text::shell_word;
 use raftmq_plugin_api::Host;
 use serde_json::{Value, json};
@@ -122,7 +124,7 @@ impl Service {
     }
 
     /// Applies these settings. Unchanged entries keep running.
-    pub fn apply(&self, settings: &BridgeSettings) {
+    pub fn apply(&self, settings: &BridgeSettings, consent: Consent) {
         let mut state = self.state.lock();
         state.revision += 1;
         if state.threads.is_none() {
@@ -134,7 +136,7 @@ impl Service {
                 }
             }
         }
-        let removed = self.handover.apply(self.direction, settings);
+        let removed = self.handover.apply(self.direction, settings, consent);
         let present = settings.entries.iter().map(|entry| (entry, Order::Work));
         let removed = removed.iter().map(|entry| (entry, Order::Retire));
         let wanted: Vec<_> = present.chain(removed).collect();
@@ -144,6 +146,20 @@ impl Service {
                 state.start_entry(self, entry, order);
             }
         }
+    }
+
+    /// The number of waiting messages that these settings would drop or skip.
+    ///
+    /// # Errors
+    /// The node cannot count them.
+    pub async fn forecast(&self, settings: &BridgeSettings) -> Result<u64, String> {
+        let mut lost = 0;
+        for new in &settings.entries {
+            if let Some(old) = self.handover.predecessor(new) {
+                lost += forecast::lost_between(&*self.host, &old, new).await?;
+            }
+        }
+        Ok(lost)
     }
 
     /// Stops all entries and keeps their sessions.

@@ -248,6 +248,7 @@ impl<E: Written> Bridge<E> {
             retry_dead_letters: self.retry_dead_letters,
             keep_ids_from: self.keep_ids_from.clone().unwrap_or_default(),
             is_beside_stream: false,
+            replaced_at_ms: None,
         };
         let mut recipes: Vec<(usize, Recipe)> = Vec::new();
         let mut ids = BTreeSet::new();

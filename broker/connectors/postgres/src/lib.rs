@@ -25,7 +25,8 @@ mod transfer;
 
 use futures::future::BoxFuture;
 use raftmq_connector_api::{
-    Definition, Direction, Failure, Message, Opened, Preview, Setting, Setup, Target, preview_of,
+    Definition, Direction, Failure, Message, Opened, Preview, Setting, Setup, Skips, Target,
+    preview_of,
 };
 
 use crate::options::Options;
@@ -65,6 +66,24 @@ impl Target for Postgres {
             Ok(())
         })?;
         Ok(rows)
+    }
+
+    fn skips_more(&self, old: &Definition, new: &Definition) -> Option<Skips> {
+        let part =
+            |definition: &Definition, name: &str| definition.mapping.as_ref()?.get(name).cloned();
+        let has_same_elements = part(old, "each") == part(new, "each");
+        if has_same_elements && part(old, "when") == part(new, "when") {
+            return None;
+        }
+        let old = mapping::Mapping::of(old).ok()?;
+        let new = mapping::Mapping::of(new).ok()?;
+        Some(Box::new(move |message: &Message<'_>| {
+            match (old.row_count(message), new.row_count(message)) {
+                (Some(before), Some(after)) => after < before && (after == 0 || has_same_elements),
+                // A dead letter is kept.
+                _ => false,
+            }
+        }))
     }
 
     fn probe<'a>(&'a self, setup: &'a Setup) -> BoxFuture<'a, Result<Vec<String>, Failure>> {

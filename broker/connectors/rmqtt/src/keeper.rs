@@ -7,11 +7,11 @@ use crate::{
 use parking_lot::Mutex;
 use raftmq_connector_api::{Definition, Direction};
 use raftmq_connector_runner::{ConnectorError, Connectors, Known, without_secrets};
-use raftmq_mqtt::stream_filter::Start;
+use raftmq_mqtt::{consent::Consent, stream_filter::Start};
 use raftmq_plugin_api::{Agreement, Fingerprint, Host, NodeStatus};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, Weak},
     time::Duration,
 };
 use tokio::{sync::Notify, time::Instant};
@@ -31,14 +31,19 @@ const NO_TOPIC: &str = "$connectors/retired";
 #[derive(Default)]
 pub(crate) struct Wishes {
     connectors: Arc<Vec<Definition>>,
+    /// Whether they may lose unsent messages.
+    consent: Consent,
     /// Rises with each load, reload and unload.
     loads: u64,
     loaded: Arc<Notify>,
     pub trouble: Option<String>,
+    /// For forecasts. A plugin must not keep the engine alive.
+    pub cluster: Weak<Connectors>,
 }
 
 impl Wishes {
-    pub fn replace(&mut self, connectors: Vec<Definition>) {
+    pub fn replace(&mut self, connectors: Vec<Definition>, consent: Consent) {
+        self.consent = consent;
         self.connectors = Arc::new(connectors);
         self.loads += 1;
         self.loaded.notify_one();
@@ -58,6 +63,8 @@ pub(crate) fn fingerprint_of(definition: &Definition) -> Fingerprint {
 struct Keeper<'a> {
     plugin: &'static str,
     connectors: &'a Connectors,
+    /// That of the latest load.
+    consent: Consent,
     /// The load to which `fresh` belongs.
     load: Option<u64>,
     /// The names that the node has not dealt with since that load.
@@ -78,6 +85,7 @@ pub(crate) async fn run(
         let keeper = Keeper {
             plugin: kind.plugin,
             connectors,
+            consent: Consent::Withheld,
             load: None,
             fresh: BTreeSet::new(),
             versions: BTreeMap::new(),
@@ -94,6 +102,7 @@ impl Keeper<'_> {
         loop {
             let (wanted, load) = {
                 let wishes = wishes.lock();
+                self.consent = wishes.consent;
                 (wishes.connectors.clone(), wishes.loads)
             };
             // A plugin that was never active here may be active on a node that has not started yet.
@@ -212,7 +221,9 @@ impl Keeper<'_> {
                     connectors.resume(name).await?;
                 }
                 connectors
-                    .change(name, &defined, |definition| definition.clone_from(&wanted))
+                    .change(name, &defined, self.consent, |definition| {
+                        definition.clone_from(&wanted)
+                    })
                     .await?;
             }
             Step::Mark(stage) => {
@@ -223,16 +234,18 @@ impl Keeper<'_> {
                     }
                 };
                 connectors
-                    .change(name, &stage.label(self.plugin), restore)
+                    .change(name, &stage.label(self.plugin), self.consent, restore)
                     .await?;
             }
             Step::Retire if is_inbound => {
                 connectors.pause(name).await?;
-                connectors.change(name, &retired, |_| {}).await?;
+                connectors
+                    .change(name, &retired, Consent::Withheld, |_| {})
+                    .await?;
             }
             Step::Retire => {
                 connectors
-                    .change(name, &retired, |definition| {
+                    .change(name, &retired, Consent::Withheld, |definition| {
                         definition.topics = vec![NO_TOPIC.to_owned()]
                     })
                     .await?;

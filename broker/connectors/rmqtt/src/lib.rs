@@ -19,10 +19,12 @@ mod plan;
 mod tests;
 
 use file::{Kind, Translation};
+use futures::future::BoxFuture;
 use keeper::Wishes;
 use parking_lot::Mutex;
 use raftmq_connector_api::Target;
 use raftmq_connector_runner::{Connectors, without_secrets};
+use raftmq_mqtt::consent::Consent;
 use raftmq_plugin_api::{Extensions, Host, IgnoredSettings, Plugin, Prepared};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -58,6 +60,10 @@ impl RmqttBridges {
     /// connectors behind.
     pub async fn keep(self, connectors: Connectors) {
         let files = self.bridges.map(|bridge| (bridge.kind, bridge.wishes));
+        let connectors = Arc::new(connectors);
+        for (_, wishes) in &files {
+            wishes.lock().cluster = Arc::downgrade(&connectors);
+        }
         keeper::run(&*self.host, &connectors, &files).await;
     }
 }
@@ -87,12 +93,14 @@ impl Plugin for Bridge {
         Ok(Box::new(PreparedBridge {
             translation,
             wishes: self.wishes.clone(),
+            consent: Consent::Withheld,
         }))
     }
 }
 
 struct PreparedBridge {
     translation: Translation,
+    consent: Consent,
     wishes: Arc<Mutex<Wishes>>,
 }
 
@@ -134,13 +142,34 @@ impl Prepared for PreparedBridge {
         }
     }
 
+    fn forecast(&self) -> BoxFuture<'_, Result<u64, String>> {
+        let cluster = self.wishes.lock().cluster.upgrade();
+        Box::pin(async move {
+            let Some(cluster) = cluster else {
+                return Ok(0);
+            };
+            let mut lost = 0;
+            for wanted in &self.translation.connectors {
+                let known = cluster.named(&wanted.name);
+                if known.is_some_and(|known| known.connector.definition != *wanted) {
+                    let forecast = cluster.forecast(wanted).await;
+                    lost += forecast.map_err(|error| error.to_string())?;
+                }
+            }
+            Ok(lost)
+        })
+    }
+
+    fn allow_loss(&mut self) {
+        self.consent = Consent::Given;
+    }
+
     fn begin(&self) {
-        self.wishes
-            .lock()
-            .replace(self.translation.connectors.clone());
+        let connectors = self.translation.connectors.clone();
+        self.wishes.lock().replace(connectors, self.consent);
     }
 
     fn end(&self) {
-        self.wishes.lock().replace(Vec::new());
+        self.wishes.lock().replace(Vec::new(), Consent::Withheld);
     }
 }

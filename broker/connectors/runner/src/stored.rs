@@ -2,7 +2,7 @@
 
 use raftmq_connector_api::{Definition, Secret, SecretSource, WhenFull};
 use raftmq_proto::v1;
-use raftmq_store::streams::{DEFAULT_MAX_BYTES, StreamId};
+use raftmq_store::streams::{DEFAULT_MAX_BYTES, Limits, StreamId};
 
 /// The limit for the dead letters of a connector, unless its `max_bytes` is lower.
 const DEAD_LETTER_BYTES: u64 = 64 << 20;
@@ -151,6 +151,15 @@ pub(crate) fn definition_of(connector: &v1::Connector) -> Result<Definition, Str
     Ok(definition)
 }
 
+/// The limits of a connector's own stream.
+pub(crate) fn limits_of(definition: &Definition) -> Limits {
+    Limits {
+        max_bytes: definition.max_bytes.unwrap_or(DEFAULT_MAX_BYTES),
+        max_age_ms: 0,
+        refuses: definition.when_full == WhenFull::Refuse,
+    }
+}
+
 /// Sets all fields that follow from the definition.
 pub(crate) fn define(connector: &mut v1::Connector, definition: &Definition) -> Result<(), String> {
     let json = serde_json::to_string(&without_secrets(definition));
@@ -164,7 +173,7 @@ pub(crate) fn define(connector: &mut v1::Connector, definition: &Definition) -> 
             }),
             SecretSource::File(_) | SecretSource::Variable(_) => None,
         });
-    let max_bytes = definition.max_bytes.unwrap_or(DEFAULT_MAX_BYTES);
+    let limits = limits_of(definition);
     *connector = v1::Connector {
         name: definition.name.clone(),
         definition: json.map_err(|error| error.to_string())?,
@@ -174,9 +183,9 @@ pub(crate) fn define(connector: &mut v1::Connector, definition: &Definition) -> 
             Some(_) => Vec::new(),
             None => definition.topics.clone(),
         },
-        max_bytes,
-        refuses: definition.when_full == WhenFull::Refuse,
-        dead_letter_bytes: max_bytes.min(DEAD_LETTER_BYTES),
+        max_bytes: limits.max_bytes,
+        refuses: limits.refuses,
+        dead_letter_bytes: limits.max_bytes.min(DEAD_LETTER_BYTES),
         ..std::mem::take(connector)
     };
     Ok(())

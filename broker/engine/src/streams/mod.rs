@@ -11,6 +11,7 @@
 //! | `workers`, `lines`, `joined_groups` | the members of a consumer group: their rights, their turns, their recent joins |
 //! | `storage` | the stream of `rmqtt-message-storage`, its index, and its replay |
 //! | `operations` | the handle [`Streams`]: changes of definitions, messages and positions |
+//! | `forecast` | the unread messages that a change of settings would lose |
 //! | `message` | a stored message, decoded |
 //! | `limits` | on the leader: follows the definitions, and drops segments for age or disk space |
 //! | `connector_space` | on the leader: shares the disk between connectors and backlogs |
@@ -26,6 +27,7 @@ mod access;
 mod capture;
 pub(crate) mod connector_space;
 mod counts;
+mod forecast;
 pub(crate) mod interests;
 mod joined_groups;
 pub(crate) mod leavers;
@@ -42,6 +44,7 @@ mod workers;
 
 pub use counts::StreamCounts;
 pub(crate) use counts::Uncaptured;
+pub use forecast::{Change, Skips};
 pub use joined_groups::JoinedGroups;
 pub use message::StreamMessage;
 pub(crate) use node_readers::Readers;

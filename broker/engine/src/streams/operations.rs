@@ -1,7 +1,8 @@
 //! The operations of operators and of backups on streams.
 
-use super::{StreamError, counts::StreamCounts, message::StreamMessage, push_definitions};
+use super::{Change, StreamError, counts::StreamCounts, message::StreamMessage, push_definitions};
 use crate::node::engine::Engine;
+use raftmq_mqtt::consent::{Consent, UnreadLoss};
 use raftmq_proto::v1;
 use raftmq_store::streams::LetterOrder;
 use raftmq_store::{
@@ -83,19 +84,24 @@ impl Streams {
     /// result and edits that.
     ///
     /// # Errors
-    /// [`StreamError`].
+    /// [`StreamError::LosesUnread`] without consent, and others.
     pub async fn change(
         &self,
         name: &str,
+        consent: Consent,
         change: impl Fn(&mut v1::Stream),
     ) -> Result<StreamId, StreamError> {
         for _ in 0..CHANGE_ATTEMPTS_MAX {
-            let (_, read) = self.find(name).await?;
+            let (id, read) = self.find(name).await?;
             let mut stream = read.clone();
             change(&mut stream);
             name.clone_into(&mut stream.name);
             streams::check(&stream).map_err(StreamError::Invalid)?;
             self.check_filters(&stream.filters, &read.filters)?;
+            if consent == Consent::Withheld {
+                let change = Change::Limits(id, (&stream).into());
+                UnreadLoss::check(self.0.forecast(change).await?)?;
+            }
             let kind = v1::op::Kind::SetStream(v1::SetStream {
                 stream: Some(stream),
                 is_new: false,
@@ -108,6 +114,20 @@ impl Streams {
         }
         let why = "other changes of the stream keep coming in between; try again";
         Err(StreamError::Full(why.to_owned()))
+    }
+
+    /// The number of unread messages that [`Streams::change`] would drop.
+    ///
+    /// # Errors
+    /// [`StreamError`].
+    pub async fn forecast(
+        &self,
+        name: &str,
+        change: impl FnOnce(&mut v1::Stream),
+    ) -> Result<u64, StreamError> {
+        let (id, mut stream) = self.find(name).await?;
+        change(&mut stream);
+        self.0.forecast(Change::Limits(id, (&stream).into())).await
     }
 
     /// Gives the present time to each message whose time is in the future, in all streams. Further messages then get their

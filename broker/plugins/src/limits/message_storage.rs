@@ -1,10 +1,12 @@
 //! `rmqtt-message-storage`: a stream keeps all messages until they expire, and a new subscription gets those that its
 //! client has not had. The engine does both; the plugin has the settings, and the task that keeps the stream in place.
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use raftmq_mqtt::consent::Consent;
 use raftmq_plugin_api::{
-    Extensions, Fingerprint, Host, IgnoredSettings, MessageStorage, Mistake, NodeStatus, Plugin,
-    Prepared, StorageCounts, file,
+    Extensions, Fingerprint, Host, IgnoredSettings, MessageStorage, Mistake, NodeStatus,
+    PlannedChange, Plugin, Prepared, StorageCounts, file,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -117,6 +119,8 @@ pub(crate) struct MessageStoragePlugin(Arc<Shared>);
 struct Shared {
     host: Arc<dyn Host>,
     started: Once,
+    /// Whether the settings in force may drop unread messages.
+    consent: Mutex<Consent>,
     /// The result of the last update.
     state: Mutex<Result<StorageCounts, String>>,
 }
@@ -126,6 +130,7 @@ impl MessageStoragePlugin {
         Self(Arc::new(Shared {
             host,
             started: Once::new(),
+            consent: Mutex::default(),
             state: Mutex::new(Ok(StorageCounts::default())),
         }))
     }
@@ -136,7 +141,8 @@ async fn keep(shared: Weak<Shared>) {
     while let Some(shared) = shared.upgrade() {
         let mut pause = PERIOD_AT_START;
         if shared.host.status() != NodeStatus::Unavailable {
-            let state = shared.host.keep_message_storage().await;
+            let consent = *shared.consent.lock();
+            let state = shared.host.keep_message_storage(consent).await;
             let before = std::mem::replace(&mut *shared.state.lock(), state.clone());
             if let (Ok(_), Err(error)) = (before, state) {
                 tracing::warn!(
@@ -156,6 +162,7 @@ struct PreparedStorage {
     settings: MessageStorage,
     file: File,
     runtime: Handle,
+    consent: Consent,
 }
 
 impl Plugin for MessageStoragePlugin {
@@ -178,6 +185,7 @@ impl Plugin for MessageStoragePlugin {
             settings: file.settings().map_err(|mistake| mistake.render(text))?,
             file,
             runtime: Handle::current(),
+            consent: Consent::Withheld,
         }))
     }
 }
@@ -214,7 +222,17 @@ impl Prepared for PreparedStorage {
         );
     }
 
+    fn forecast(&self) -> BoxFuture<'_, Result<u64, String>> {
+        let change = PlannedChange::MessageStorage(self.settings);
+        self.shared.host.forecast(change)
+    }
+
+    fn allow_loss(&mut self) {
+        self.consent = Consent::Given;
+    }
+
     fn begin(&self) {
+        *self.shared.consent.lock() = self.consent;
         let start = || drop(self.runtime.spawn(keep(Arc::downgrade(&self.shared))));
         self.shared.started.call_once(start);
     }

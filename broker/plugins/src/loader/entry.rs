@@ -6,6 +6,7 @@ use super::{
     registry::CommandError,
     startup::{ACCESS_RULES, Deployment},
 };
+use raftmq_mqtt::consent::{Consent, UnreadLoss};
 use raftmq_plugin_api::{Extensions, Plugin, Prepared, Unmatched, file, ignored_settings};
 use raftmq_proto::v1::{PluginNotice, PluginNoticeKind, PluginRow};
 use std::collections::BTreeMap;
@@ -44,6 +45,25 @@ pub(crate) struct Reading {
     differences: Vec<String>,
     had_file: bool,
     is_blank: bool,
+}
+
+impl Reading {
+    /// Tells the plugin of the operator's consent, or makes sure that these settings need none.
+    ///
+    /// # Errors
+    /// They would lose unread messages, or the node cannot tell.
+    pub async fn obtain(&mut self, consent: Consent) -> Result<(), CommandError> {
+        if consent == Consent::Given {
+            self.prepared.allow_loss();
+            return Ok(());
+        }
+        let lost = self.prepared.forecast().await.map_err(|why| {
+            CommandError::Refused(format!(
+                "the change may lose unread messages, and they cannot be counted now: {why}"
+            ))
+        })?;
+        Ok(UnreadLoss::check(lost)?)
+    }
 }
 
 impl Entry {
@@ -147,15 +167,15 @@ impl Entry {
         self.is_emptied = false;
     }
 
-    /// Reads the file again, and applies it. For an active plugin, `check` can refuse the new settings.
+    /// Reads the file for a reload. For an active plugin, `check` can refuse the new settings.
     ///
     /// # Errors
     /// The file is invalid or gone. Or it controls access and has become empty, as after a failed copy.
-    pub fn reload(
+    pub fn read_again(
         &mut self,
         deployment: &Deployment,
         check: impl FnOnce(&Reading) -> Result<(), String>,
-    ) -> Result<(), String> {
+    ) -> Result<Reading, String> {
         self.check_file(deployment)?;
         let (reading, name) = (self.read(deployment)?, self.plugin.name());
         if self.active && controls_access(name) && reading.is_blank && !self.is_blank {
@@ -171,8 +191,7 @@ impl Entry {
                 .inspect_err(|_| self.is_emptied = true)?;
             check(&reading)?;
         }
-        self.apply(reading);
-        Ok(())
+        Ok(reading)
     }
 
     /// Checks before a reload that the file still exists. Otherwise the plugin would lose its settings, which may be

@@ -16,6 +16,7 @@ use super::{
     unused_files,
 };
 use crate::authentication::jwt;
+use raftmq_mqtt::consent::{Consent, UnreadLoss};
 use raftmq_plugin_api::{AccessDigest, Extensions, ExtensionsCell, Note, Plugin};
 use raftmq_proto::v1::{PluginNotice, PluginNoticeKind, PluginRow};
 use std::sync::Arc;
@@ -29,7 +30,7 @@ pub enum Command {
     /// Deactivates the plugin.
     Unload,
     /// Reads the plugin's file again. An invalid file changes nothing, and an inactive plugin stays inactive.
-    Reload,
+    Reload(Consent),
 }
 
 /// The reason why a request about a plugin had no effect.
@@ -41,6 +42,9 @@ pub enum CommandError {
     /// The plugin's file is invalid, or the plugin does not allow the command.
     #[error("{0}")]
     Refused(String),
+    /// The reload needs consent.
+    #[error(transparent)]
+    LosesUnread(#[from] UnreadLoss),
     /// The command could not be stored.
     #[error("{0}")]
     Failed(String),
@@ -260,15 +264,16 @@ impl PluginRegistry {
     /// Runs a command, and returns whether it changed anything. The reload of an inactive plugin does not.
     ///
     /// # Errors
-    /// The plugin is unknown or cannot be changed, its file is invalid, or the command cannot be stored.
+    /// The plugin is unknown or cannot be changed, its file is invalid or needs consent, or the command cannot be
+    /// stored.
     pub async fn command(&self, name: &str, command: Command) -> Result<bool, CommandError> {
         let mut plugins = self.plugins.lock().await;
-        let outcome = self.carry_out(&mut plugins, name, command);
+        let outcome = self.carry_out(&mut plugins, name, command).await;
         self.log_new_mistakes(&mut plugins);
         outcome
     }
 
-    fn carry_out(
+    async fn carry_out(
         &self,
         plugins: &mut Plugins,
         name: &str,
@@ -310,10 +315,13 @@ impl PluginRegistry {
                 self.keep(commands, entry, Activity::Inactive)?;
                 std::mem::replace(&mut entry.active, false)
             }
-            Command::Reload => {
-                entry
-                    .reload(&self.deployment, check_beside_others)
-                    .map_err(CommandError::Refused)?;
+            Command::Reload(consent) => {
+                let reading = entry.read_again(&self.deployment, check_beside_others);
+                let mut reading = reading.map_err(CommandError::Refused)?;
+                if entry.active {
+                    reading.obtain(consent).await?;
+                }
+                entry.apply(reading);
                 entry.active
             }
         };

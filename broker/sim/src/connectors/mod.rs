@@ -14,6 +14,7 @@ use crate::{
 use raftmq_connector_api::{Definition, Direction, retry::ROUND_FAILURES};
 use raftmq_connector_runner::{ConnectorError, Connectors, DeadLetter, Known};
 use raftmq_engine::Engine;
+use raftmq_mqtt::consent::Consent;
 use raftmq_mqtt::{publication::Publication, stream_filter::Start};
 use raftmq_proto::v1;
 use raftmq_store::{ReadLimits, streams::MAX_BYTES_MIN};
@@ -188,7 +189,9 @@ impl ConnectorOperator {
                 5..7 => connectors.pause(NAME).await,
                 7..9 => {
                     connectors
-                        .change(NAME, "", |it| it.batch_messages = Some(length))
+                        .change(NAME, "", Consent::Withheld, |it| {
+                            it.batch_messages = Some(length)
+                        })
                         .await
                 }
                 9..13 if rewinds => {

@@ -14,6 +14,7 @@ pub use watch::{StreamWatch, await_equal_files};
 
 use crate::{cluster::Cluster, history::StreamHistory, machine::now_ms};
 use raftmq_engine::streams::StreamError;
+use raftmq_mqtt::consent::Consent;
 use raftmq_proto::v1;
 use raftmq_store::streams::{DELIVERIES_MIN, LetterOrder, MAX_BYTES_MIN, ReaderKey, StreamId};
 use rand::{RngExt, rngs::StdRng};
@@ -155,7 +156,12 @@ impl StreamOperator {
         self.answer = process.begin(|engine| async move {
             let answer = match engine.streams().add(definition).await {
                 // The answer to an earlier attempt was lost.
-                Err(StreamError::Exists(_)) => engine.streams().change(NAME, |_| {}).await,
+                Err(StreamError::Exists(_)) => {
+                    engine
+                        .streams()
+                        .change(NAME, Consent::Withheld, |_| {})
+                        .await
+                }
                 answer => answer,
             };
             tracing::info!("the creation of the stream: {answer:?}");
@@ -178,7 +184,7 @@ impl StreamOperator {
                 0 => streams.delete(SCRATCH).await,
                 1 => streams.empty(SCRATCH).await,
                 2 => streams
-                    .change(SCRATCH, |old| *old = new.clone())
+                    .change(SCRATCH, Consent::Given, |old| *old = new.clone())
                     .await
                     .map(drop),
                 _ => streams.add(new).await.map(drop),

@@ -8,6 +8,7 @@ use crate::{
     run::{RECOVERY_MS, Run, Stuck},
 };
 use raftmq_engine::streams::{StreamError, StreamMessage};
+use raftmq_mqtt::consent::Consent;
 use raftmq_proto::v1;
 use raftmq_store::streams::{Entry, StreamId};
 use rand::RngExt;
@@ -48,7 +49,12 @@ impl PresenceOperator {
                 ..v1::Stream::default()
             };
             let answer = match engine.streams().add(definition).await {
-                Err(StreamError::Exists(_)) => engine.streams().change(NAME, |_| {}).await,
+                Err(StreamError::Exists(_)) => {
+                    engine
+                        .streams()
+                        .change(NAME, Consent::Withheld, |_| {})
+                        .await
+                }
                 answer => answer,
             };
             added.set((answer.ok()?, now_ms())).ok()

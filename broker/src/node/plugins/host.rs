@@ -3,14 +3,19 @@
 use super::backlog::BridgeBacklog;
 use crate::node::{local::LocalNode, unread};
 use futures::future::BoxFuture;
-use raftmq_engine::{Engine, PublishOutcome, admin};
+use raftmq_engine::{
+    Engine, PublishOutcome, admin,
+    streams::{Change, StreamError, StreamMessage},
+};
 use raftmq_mqtt::{
+    consent::Consent,
     publication::{Expiry, Origin, Publication},
     topic,
 };
 use raftmq_plugin_api::{
     Agreement, Backlog, Counters, Fingerprint, Host, KnownClient, KnownMember, KnownRetained,
-    KnownStream, LocalClient, Message, NodeStatus, PublishError, Receipt, StorageCounts,
+    KnownStream, LocalClient, Message, NodeStatus, PlannedChange, PublishError, Receipt,
+    StorageCounts,
 };
 use raftmq_telemetry::{clock::steady_ms, counters::LossReason};
 use std::{
@@ -50,6 +55,32 @@ impl NodeHost {
 
     fn engine(&self) -> Option<Arc<Engine>> {
         Some(self.node()?.engine.clone())
+    }
+}
+
+async fn forecast(engine: &Arc<Engine>, change: PlannedChange<'_>) -> Result<u64, StreamError> {
+    match change {
+        PlannedChange::Topics {
+            client_id,
+            stream,
+            skips,
+        } => {
+            let found = engine.store.table().read().stream(stream).map(|(id, _)| id);
+            let Some(stream) = found else {
+                return Ok(0);
+            };
+            let skips = |message: &StreamMessage<'_>| skips(message.publication.topic);
+            let change = Change::BridgeSkips(stream, client_id, &skips);
+            engine.forecast(change).await
+        }
+        PlannedChange::PacketSize {
+            client_id,
+            bytes_max,
+        } => {
+            let change = Change::BridgePacketSize(client_id, bytes_max);
+            engine.forecast(change).await
+        }
+        PlannedChange::MessageStorage(settings) => engine.forecast_message_storage(settings).await,
     }
 }
 
@@ -201,11 +232,22 @@ impl Host for NodeHost {
         raftmq_engine::local_client::connect(&engine, &client)
     }
 
-    fn keep_message_storage(&self) -> BoxFuture<'_, Result<StorageCounts, String>> {
-        Box::pin(async {
+    fn keep_message_storage(
+        &self,
+        consent: Consent,
+    ) -> BoxFuture<'_, Result<StorageCounts, String>> {
+        Box::pin(async move {
             let engine = self.engine().ok_or("the node does not run")?;
-            let kept = engine.keep_message_storage().await;
+            let kept = engine.keep_message_storage(consent).await;
             kept.map_err(|error| error.to_string())
+        })
+    }
+
+    fn forecast<'a>(&'a self, change: PlannedChange<'a>) -> BoxFuture<'a, Result<u64, String>> {
+        Box::pin(async move {
+            let engine = self.engine().ok_or("the node does not run")?;
+            let lost = forecast(&engine, change).await;
+            lost.map_err(|error| error.to_string())
         })
     }
 

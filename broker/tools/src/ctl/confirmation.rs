@@ -6,6 +6,7 @@ use super::{
     output::{Page, print, terminal},
     request::Server,
 };
+use raftmq_mqtt::consent::Consent;
 use raftmq_plugins::passwords::prompt;
 use serde_json::Value;
 
@@ -25,6 +26,25 @@ impl Yes {
     pub(super) fn asks(&self) -> bool {
         !self.yes && terminal::is_interactive()
     }
+}
+
+/// Whether a change may lose unread messages.
+#[derive(Debug, Default, PartialEq, clap::Args)]
+pub struct AllowLoss {
+    /// Make the change even if it drops or skips messages for which a group, a session, a connector or a bridge waits
+    #[arg(long)]
+    allow_loss: bool,
+}
+
+impl AllowLoss {
+    pub(super) fn consent(&self) -> Consent {
+        self.allow_loss.into()
+    }
+}
+
+/// The query parameter that tells the server of a consent.
+pub fn parameter(consent: Consent) -> Option<(&'static str, &'static str)> {
+    (consent == Consent::Given).then_some(("allow_loss", "true"))
 }
 
 /// The expected effect of a change, and the confirmation prompt.

@@ -2,7 +2,8 @@
 
 use super::{
     Failure, Format,
-    encoding::segment,
+    confirmation::{self, AllowLoss},
+    encoding::{query, segment},
     missing_nodes::reason,
     output::{Page, cells, generic, json_line, nodes, print, table::Table, terminal},
     plan::node,
@@ -20,7 +21,12 @@ pub enum PluginCommand {
     /// Deactivate a plugin. It stays inactive after a restart
     Unload(PluginArgs),
     /// Read the configuration file of a plugin again
-    Reload(PluginArgs),
+    Reload {
+        #[command(flatten)]
+        plugin: PluginArgs,
+        #[command(flatten)]
+        loss: AllowLoss,
+    },
     /// Print the settings of a plugin that are in effect, without secrets
     Config(PluginArgs),
 }
@@ -85,7 +91,7 @@ struct Outcome {
 /// The command is invalid, or it failed on at least one node.
 pub async fn order(server: &Server, command: &PluginCommand) -> Result<(), Failure> {
     use PluginCommand::{Config, Load, Reload, Unload};
-    let (Load(order) | Unload(order) | Reload(order) | Config(order)) = command;
+    let (Load(order) | Unload(order) | Reload { plugin: order, .. } | Config(order)) = command;
     let answer = json(&server.ask(Verb::Get, "/plugins").await?)?;
     let rows = chosen(typed(&answer)?, order.node)?;
     let name = known_name(&rows, &order.name)?;
@@ -161,21 +167,24 @@ async fn carry_out(
     name: &str,
 ) -> Result<Value, Failure> {
     let (verb, path) = match action {
-        PluginCommand::Load(_) => (Verb::Put, "load"),
-        PluginCommand::Unload(_) => (Verb::Put, "unload"),
-        PluginCommand::Reload(_) => (Verb::Put, "config/reload"),
-        PluginCommand::Config(_) => (Verb::Get, "config"),
+        PluginCommand::Load(_) => (Verb::Put, "load".to_owned()),
+        PluginCommand::Unload(_) => (Verb::Put, "unload".to_owned()),
+        PluginCommand::Reload { loss, .. } => {
+            let parameters = query(confirmation::parameter(loss.consent()));
+            (Verb::Put, format!("config/reload{parameters}"))
+        }
+        PluginCommand::Config(_) => (Verb::Get, "config".to_owned()),
     };
     let path = format!("/plugins/{node}/{}/{path}", segment(name));
     let reply = server.ask(verb, &path).await?;
     Ok(match action {
         PluginCommand::Load(_) => "loaded".into(),
-        PluginCommand::Reload(_) if reply.body.starts_with(b"inactive") => format!(
+        PluginCommand::Reload { .. } if reply.body.starts_with(b"inactive") => format!(
             "is inactive, so its file has no effect. To activate it: raftmq ctl plugin load {name}",
             name = shell_word(&name)
         )
         .into(),
-        PluginCommand::Reload(_) => "reloaded".into(),
+        PluginCommand::Reload { .. } => "reloaded".into(),
         PluginCommand::Unload(_) if json(&reply)? == false => "was not loaded".into(),
         PluginCommand::Unload(_) => "unloaded".into(),
         PluginCommand::Config(_) => json(&reply)?,

@@ -31,6 +31,7 @@ pub(super) struct Letters {
 pub(super) struct Reader {
     pub backlog: Arc<dyn Backlog>,
     pub entry: Arc<Entry>,
+    pub inherited: Vec<Arc<Entry>>,
     pub ends: Ends,
 }
 
@@ -41,9 +42,9 @@ impl Reader {
         let Packet::Publish(publish) = codec::decode(Version::V5, &frame).ok()? else {
             return None;
         };
-        let is_wanted = !self.entry.reads_stream() || self.entry.wants(publish.topic);
-        let mapped = is_wanted.then(|| self.entry.forwarded(&publish, &self.ends));
-        mapped.filter(|mapped| *mapped != Err(Unforwarded::Loop))
+        let sender = self.entry.sender_of(&self.inherited, &publish)?;
+        let mapped = sender.forwarded(&publish, &self.ends);
+        (mapped != Err(Unforwarded::Loop)).then_some(mapped)
     }
 
     pub async fn ahead(&self, ahead: Ahead) -> Vec<Option<Message>> {

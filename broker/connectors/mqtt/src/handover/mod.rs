@@ -13,7 +13,7 @@
 //! for step 4, because the remote broker may drop them meanwhile.
 //!
 //! If the new entry has the same session as the old one, it *inherits* that session instead. It ends the old subscriptions,
-//! and maps their messages as the old entry did.
+//! and maps their messages as the old entry did. In a stream, those are the messages from before the change.
 //!
 //! This module answers the questions of the running entries, and `io_loop/leaving.rs` takes the steps of the old one.
 
@@ -30,7 +30,9 @@ use super::{
     settings::{BridgeSettings, Direction},
 };
 use parking_lot::Mutex;
+use raftmq_mqtt::consent::Consent;
 use raftmq_plugin_api::{Fingerprint, Host, NodeStatus};
+use raftmq_telemetry::clock::wall_clock_ms;
 use relations::{
     has_other_filters, inherits_local_session, inherits_remote_session, replaces,
     replaces_incoming, replaces_outgoing, shares_client_id,
@@ -76,7 +78,13 @@ impl Handover {
     }
 
     /// The state of a side once it has these settings.
-    fn planned(&self, direction: Direction, side: &mut Side, settings: &BridgeSettings) -> Side {
+    fn planned(
+        &self,
+        direction: Direction,
+        side: &mut Side,
+        settings: &BridgeSettings,
+        consent: Consent,
+    ) -> Side {
         let known = side.recipes.get_or_insert_with(|| {
             file::read(&*self.host, direction).unwrap_or_else(|error| {
                 tracing::warn!(%error, "the former entries of the bridges cannot be read; the sessions of removed ones stay");
@@ -86,17 +94,23 @@ impl Handover {
         let known = known.clone();
         let mut recipes = Vec::new();
         let mut removed = Vec::new();
-        for recipe in known {
+        for mut recipe in known {
             let id = recipe.id();
             if settings.disabled.contains(&id) {
                 recipes.push(recipe);
                 continue;
             }
+            let present = settings.entries.iter().find(|entry| entry.id == id);
+            if present.is_some() && recipe.stream.is_some() {
+                recipe.replaced_at_ms.get_or_insert(match consent {
+                    Consent::Withheld => wall_clock_ms(),
+                    Consent::Given => 0,
+                });
+            }
             let remote = remote_of(&recipe, settings, side);
             let old = remote
                 .and_then(|remote| recipe.entry(&remote, 0).ok())
                 .map(Arc::new);
-            let present = settings.entries.iter().find(|entry| entry.id == id);
             if let Some(new) = present
                 && !old.as_ref().is_some_and(|old| has_other_filters(old, new))
             {
@@ -121,7 +135,12 @@ impl Handover {
         direction: Direction,
         settings: &BridgeSettings,
     ) -> Vec<(String, Fingerprint)> {
-        let side = self.planned(direction, &mut self.side(direction).lock(), settings);
+        let side = self.planned(
+            direction,
+            &mut self.side(direction).lock(),
+            settings,
+            Consent::Withheld,
+        );
         let is_replaced = |old: &&Arc<Entry>| {
             side.present.iter().all(|new| new.id != old.id)
                 && side.present.iter().any(|new| replaces(old, new))
@@ -130,10 +149,20 @@ impl Handover {
         replaced.map(|old| old.vote_as_replaced()).collect()
     }
 
+    /// The entry in force that has the same sessions as `new`.
+    pub fn predecessor(&self, new: &Entry) -> Option<Arc<Entry>> {
+        self.present().into_iter().find(|old| old.id == new.id)
+    }
+
     /// Takes the settings of a plugin. Returns the removed entries that need a task of their own.
-    pub fn apply(&self, direction: Direction, settings: &BridgeSettings) -> Vec<Arc<Entry>> {
+    pub fn apply(
+        &self,
+        direction: Direction,
+        settings: &BridgeSettings,
+        consent: Consent,
+    ) -> Vec<Arc<Entry>> {
         let mut side = self.side(direction).lock();
-        *side = self.planned(direction, &mut side, settings);
+        *side = self.planned(direction, &mut side, settings, consent);
         let mut removed = side.removed.clone();
         drop(side);
         removed.retain(|old| !self.is_inherited(old));
@@ -227,7 +256,7 @@ impl Handover {
 
     /// The removed entries whose outgoing messages can be in the local session of `new`.
     pub fn inherited_outgoing(&self, new: &Entry) -> Vec<Arc<Entry>> {
-        if new.outgoing().is_none() || new.reads_stream() {
+        if new.outgoing().is_none() {
             return Vec::new();
         }
         let mut earlier = self.earlier(new);

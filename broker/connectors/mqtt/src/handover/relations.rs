@@ -39,14 +39,13 @@ pub(super) fn replaces(old: &Arc<Entry>, new: &Arc<Entry>) -> bool {
             || replaces_incoming(old, new))
 }
 
-/// Whether `old` has a subscription that `new` lacks, given that both have the same sessions.
+/// Whether `old` has a filter that `new` lacks, given that both have the same sessions.
 pub(super) fn has_other_filters(old: &Arc<Entry>, new: &Arc<Entry>) -> bool {
     let has_other = |old: &Entry, new: &Entry| {
         old.filters()
             .any(|filter| new.filters().all(|own| own != filter))
     };
-    // A stream is one subscription, whatever the filters are.
-    if !new.reads_stream() && has_other(old, new) {
+    if has_other(old, new) {
         return true;
     }
     match (old.incoming(), new.incoming()) {

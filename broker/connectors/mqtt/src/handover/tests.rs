@@ -26,7 +26,7 @@ fn read(text: &str) -> BridgeSettings {
 fn restarted(old: &str) -> (Arc<TestHost>, Handover) {
     let host = TestHost::new();
     let node = Handover::new(host.clone());
-    node.apply(Direction::Egress, &read(old));
+    node.apply(Direction::Egress, &read(old), Consent::Withheld);
     node.store_changes(Direction::Egress);
     (host.clone(), Handover::new(host))
 }
@@ -64,7 +64,7 @@ fn each_edit_of_the_identity_leaves_a_removed_entry_with_its_own_topics_also_aft
         let (_, node) = restarted(old);
         let settings = read(&new);
         assert_eq!(node.votes(Direction::Egress, &settings).len(), 1, "{new}");
-        let removed = node.apply(Direction::Egress, &settings);
+        let removed = node.apply(Direction::Egress, &settings, Consent::Withheld);
         assert_eq!(removed.len(), 1, "{new}");
         assert_eq!(removed[0].id, read(old).entries[0].id);
         assert_eq!(removed[0].topic_of("up/a/x").as_deref(), Some("b/up/a/x"));
@@ -80,7 +80,8 @@ fn no_backlog_goes_through_a_disabled_bridge_or_with_the_login_of_another() {
     ] {
         let (host, node) = restarted(&old);
         assert!(
-            node.apply(Direction::Egress, &read(&new)).is_empty(),
+            node.apply(Direction::Egress, &read(&new), Consent::Withheld)
+                .is_empty(),
             "{new}"
         );
         node.store_changes(Direction::Egress);
@@ -89,7 +90,11 @@ fn no_backlog_goes_through_a_disabled_bridge_or_with_the_login_of_another() {
             .expect("a file");
         assert!(stored.is_some_and(|text| !text.contains("zq7")));
         // The node still knows the entry when its bridge returns.
-        let removed = node.apply(Direction::Egress, &read(&bridge("b", "", "#")));
+        let removed = node.apply(
+            Direction::Egress,
+            &read(&bridge("b", "", "#")),
+            Consent::Withheld,
+        );
         assert_eq!(removed[0].filter, "up/#");
     }
 }
@@ -97,13 +102,21 @@ fn no_backlog_goes_through_a_disabled_bridge_or_with_the_login_of_another() {
 #[test]
 fn a_reload_keeps_the_connection_of_a_removed_bridge_until_its_entry_has_ended() {
     let node = Handover::new(TestHost::new());
-    node.apply(Direction::Egress, &read(&bridge("b", "", "up/#")));
-    node.apply(Direction::Egress, &read(""));
-    let removed = node.apply(Direction::Egress, &read(""));
+    node.apply(
+        Direction::Egress,
+        &read(&bridge("b", "", "up/#")),
+        Consent::Withheld,
+    );
+    node.apply(Direction::Egress, &read(""), Consent::Withheld);
+    let removed = node.apply(Direction::Egress, &read(""), Consent::Withheld);
     node.forget(&removed[0]);
     assert!(
-        node.apply(Direction::Egress, &read(&bridge("b", "", "#")))
-            .is_empty()
+        node.apply(
+            Direction::Egress,
+            &read(&bridge("b", "", "#")),
+            Consent::Withheld
+        )
+        .is_empty()
     );
 }
 
@@ -111,7 +124,7 @@ fn a_reload_keeps_the_connection_of_a_removed_bridge_until_its_entry_has_ended()
 fn the_successor_subscribes_first_and_sends_last() {
     let (host, node) = restarted(&bridge("b", "", "up/a/#"));
     let settings = read(&(bridge("b", "", "up/#") + &bridge("unrelated", "", "other/#")));
-    let old = &node.apply(Direction::Egress, &settings)[0];
+    let old = &node.apply(Direction::Egress, &settings, Consent::Withheld)[0];
     let new = &settings.entries[0];
     host.set_session(&old.local_client_id(), with_subscriptions(1));
     host.set_session(&new.local_client_id(), with_subscriptions(0));
@@ -128,13 +141,16 @@ fn the_successor_subscribes_first_and_sends_last() {
 fn an_entry_with_the_same_session_inherits_it() {
     let (_, node) = restarted(&two_way("b", "old/#"));
     let changed = read(&two_way("b", "new/#"));
-    assert!(node.apply(Direction::Egress, &changed).is_empty());
+    assert!(
+        node.apply(Direction::Egress, &changed, Consent::Withheld)
+            .is_empty()
+    );
     assert_eq!(node.inherited_outgoing(&changed.entries[0]).len(), 1);
     assert_eq!(node.inherited_incoming(&changed.entries[0]).len(), 1);
 
     // Under another name, only the remote session is the same.
     let renamed = read(&two_way("renamed", "new/#"));
-    let removed = node.apply(Direction::Egress, &renamed);
+    let removed = node.apply(Direction::Egress, &renamed, Consent::Withheld);
     assert!(removed.len() == 1 && node.has_remote_heir(&removed[0]));
     assert!(node.inherited_outgoing(&renamed.entries[0]).is_empty());
     assert_eq!(node.inherited_incoming(&renamed.entries[0]).len(), 2);
@@ -145,7 +161,11 @@ fn a_node_writes_nothing_before_its_store_has_the_data_directory() {
     let host = TestHost::new();
     host.set_status(NodeStatus::Unavailable);
     let node = Handover::new(host.clone());
-    node.apply(Direction::Egress, &read(&bridge("b", "", "#")));
+    node.apply(
+        Direction::Egress,
+        &read(&bridge("b", "", "#")),
+        Consent::Withheld,
+    );
     let is_stored = || {
         node.store_changes(Direction::Egress);
         host.read_file("bridge-entries-egress.json")

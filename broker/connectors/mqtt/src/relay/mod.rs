@@ -102,7 +102,7 @@ struct Connection {
 pub(super) struct Relay {
     pub entry: Arc<Entry>,
     /// The removed entries whose messages can be in the same session at the source, the oldest first.
-    inherited: Vec<Arc<Entry>>,
+    pub inherited: Vec<Arc<Entry>>,
     pub ends: Ends,
     tally: Arc<Tally>,
     /// In order of arrival.
@@ -212,18 +212,11 @@ impl Relay {
 
     /// Takes over the source's session from these removed entries. Call it for each connection to the source.
     pub fn inherit(&mut self, removed: Vec<Arc<Entry>>) {
+        // A stream is one subscription, whatever the filters are.
+        let subscribed = removed.iter().filter(|old| !old.reads_stream());
         self.subscriptions
-            .inherit(removed.iter().flat_map(|old| old.filters()));
+            .inherit(subscribed.flat_map(|old| old.filters()));
         self.inherited = removed;
-    }
-
-    /// The entry that maps the messages of this topic.
-    fn entry_for(&self, topic: &str) -> &Entry {
-        if self.inherited.is_empty() || self.entry.wants(topic) {
-            return &self.entry;
-        }
-        let old = self.inherited.iter().rfind(|old| old.wants(topic));
-        old.unwrap_or(&self.entry)
     }
 
     /// How long the oldest message has been the oldest, and its description.
@@ -337,11 +330,13 @@ impl Relay {
         if let Some(packet_id) = publish.packet_id {
             self.extras.last_taken = Some((packet_id, stored.map_or(0, |stored| stored.sequence)));
         }
-        let entry = self.entry_for(publish.topic);
+        let Some(entry) = self.entry.sender_of(&self.inherited, publish) else {
+            self.hold(Pending::new(answer, None, now));
+            return Ok(());
+        };
         // An entry that is leaving does not mirror, but its backlog can have deletions.
         let owes_deletions = entry.is_leaving && entry.retain == Retain::AsReceived;
         let treatment = match &self.ledger {
-            _ if stored.is_some() && !self.entry.wants(publish.topic) => Treatment::Skip,
             Some(ledger) if publish.retain => ledger.lock().judge(entry, publish, mark, now),
             None if mark == Some(DELETION_COPY) && !owes_deletions => Treatment::Skip,
             _ => Treatment::Forward,

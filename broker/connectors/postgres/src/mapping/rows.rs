@@ -72,6 +72,16 @@ impl Mapping {
         Ok(())
     }
 
+    /// The number of rows of a message. `None`: it is a dead letter.
+    pub fn row_count(&self, message: &Message<'_>) -> Option<usize> {
+        let mut count = 0;
+        let counted = self.for_each_row(message, |_| {
+            count += 1;
+            Ok(())
+        });
+        counted.ok().map(|()| count)
+    }
+
     /// The column `json` stays NULL for a payload that is no JSON, so another one must have it. An operator's
     /// mapping chooses for itself which parts of a message to keep.
     fn check_without_json(&self, message: &Message<'_>) -> Result<(), String> {

@@ -3,10 +3,12 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `check` | the rules for a definition |
+//! | `forecast` | the unsent messages that a change would lose |
 //! | `known` | position, lag and dead letters |
 //! | `letters` | reading, resending and discarding dead letters |
 
 mod check;
+mod forecast;
 mod known;
 mod letters;
 mod operator;
@@ -18,7 +20,11 @@ pub use raftmq_store::ConnectorError;
 use crate::stored::{define, definition_of};
 use raftmq_connector_api::{Definition, HIDDEN, SecretSource, Setup, Target};
 use raftmq_engine::Engine;
-use raftmq_mqtt::{stream_filter::Start, topic};
+use raftmq_mqtt::{
+    consent::{Consent, UnreadLoss},
+    stream_filter::Start,
+    topic,
+};
 use raftmq_proto::v1::{self, op::Kind};
 use raftmq_store::{
     ReadLimits,
@@ -223,16 +229,19 @@ impl Connectors {
     /// Lets `change` edit the definition. It is called again if another change comes between.
     ///
     /// # Errors
-    /// [`ConnectorError::Conflict`] if a file defines the connector and `defined_by` is empty, and others.
+    /// [`ConnectorError::Conflict`] if a file defines the connector and `defined_by` is empty,
+    /// [`ConnectorError::LosesUnread`] without consent, and others.
     pub async fn change(
         &self,
         name: &str,
         defined_by: &str,
+        consent: Consent,
         change: impl Fn(&mut Definition),
     ) -> Result<(), ConnectorError> {
-        self.edit(name, "changed", move |_, connector| {
-            check_author(connector, defined_by)?;
-            let earlier = definition_of(connector).map_err(ConnectorError::Conflict)?;
+        for _ in 0..ATTEMPTS_MAX {
+            let (stored, mut connector) = self.find_complete(name).await?;
+            check_author(&connector, defined_by)?;
+            let earlier = definition_of(&connector).map_err(ConnectorError::Conflict)?;
             let mut definition = earlier.clone();
             change(&mut definition);
             let fixed = |it: &Definition| (it.name.clone(), it.direction, it.stream.clone());
@@ -241,10 +250,19 @@ impl Connectors {
                 return Err(ConnectorError::Invalid(why.to_owned()));
             }
             self.check_topics(&definition, &earlier.topics)?;
+            let definition = self.check(definition)?;
             defined_by.clone_into(&mut connector.defined_by);
-            define(connector, &self.check(definition)?).map_err(ConnectorError::Invalid)
-        })
-        .await
+            define(&mut connector, &definition).map_err(ConnectorError::Invalid)?;
+            check_connector(&connector).map_err(ConnectorError::Invalid)?;
+            if consent == Consent::Withheld {
+                UnreadLoss::check(self.forecast(&definition).await?)?;
+            }
+            if self.set(connector, stored.version).await? {
+                tracing::info!(connector = name, "connector changed");
+                return Ok(());
+            }
+        }
+        Err(overtaken())
     }
 
     /// Removes a connector with its unsent messages and its dead letters.
@@ -357,6 +375,20 @@ impl Connectors {
         found.ok_or_else(|| ConnectorError::NoConnector(name.to_owned()))
     }
 
+    /// Like `find`, for a connector that may be changed.
+    async fn find_complete(
+        &self,
+        name: &str,
+    ) -> Result<(v1::TableConnector, v1::Connector), ConnectorError> {
+        let (stored, connector) = self.find(name).await?;
+        if connector.is_importing {
+            let why =
+                "the import of the connector is not complete; repeat it, or remove the connector";
+            return Err(ConnectorError::Conflict(why.to_owned()));
+        }
+        Ok((stored, connector))
+    }
+
     pub(crate) async fn edit<T>(
         &self,
         name: &str,
@@ -364,11 +396,7 @@ impl Connectors {
         edit: impl Fn(&v1::TableConnector, &mut v1::Connector) -> Result<T, ConnectorError>,
     ) -> Result<T, ConnectorError> {
         for _ in 0..ATTEMPTS_MAX {
-            let (stored, mut connector) = self.find(name).await?;
-            if connector.is_importing {
-                let why = "the import of the connector is not complete; repeat it, or remove the connector";
-                return Err(ConnectorError::Conflict(why.to_owned()));
-            }
+            let (stored, mut connector) = self.find_complete(name).await?;
             let result = edit(&stored, &mut connector)?;
             if self.set(connector, stored.version).await? {
                 tracing::info!(connector = name, "connector {verb}");

@@ -2,6 +2,7 @@
 
 use super::{ConnectorError, Connectors};
 use raftmq_connector_api::{ConnectorChange, Definition};
+use raftmq_mqtt::consent::Consent;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The author of a change that no file has made.
@@ -18,7 +19,9 @@ impl Connectors {
             ConnectorChange::Add(definition, start) => {
                 self.add(*definition, start, OPERATOR).await?
             }
-            ConnectorChange::Replace { old, new } => self.replace(name, &old, &new).await?,
+            ConnectorChange::Replace { old, new, consent } => {
+                self.replace(name, &old, &new, consent).await?
+            }
             ConnectorChange::Remove => self.remove(name, OPERATOR).await?,
             ConnectorChange::Pause => self.pause(name).await?,
             ConnectorChange::Resume => self.resume(name).await?,
@@ -34,13 +37,14 @@ impl Connectors {
         name: &str,
         old: &Definition,
         new: &Definition,
+        consent: Consent,
     ) -> Result<(), ConnectorError> {
         let is_overtaken = AtomicBool::new(false);
         let replace = |definition: &mut Definition| match definition == old || definition == new {
             true => definition.clone_from(new),
             false => is_overtaken.store(true, Ordering::Relaxed),
         };
-        self.change(name, OPERATOR, replace).await?;
+        self.change(name, OPERATOR, consent, replace).await?;
         match is_overtaken.load(Ordering::Relaxed) {
             true => Err(ConnectorError::Conflict(
                 "the connector was changed meanwhile; try again".to_owned(),

@@ -12,6 +12,7 @@ pub(crate) use index::Found;
 use index::Index;
 use raftmq_mqtt::{
     codec::QoS,
+    consent::Consent,
     publication::{Origin, Publication},
     topic::FilterTree,
 };
@@ -132,21 +133,42 @@ pub(crate) fn expires_ms(message: &StreamMessage<'_>, settings: MessageStorage) 
     message.at_ms.saturating_add(lifetime_ms)
 }
 
+fn set_limits(stream: &mut v1::Stream, settings: MessageStorage) {
+    stream.max_bytes = settings.max_bytes;
+    stream.max_age_seconds = settings.max_expiry_seconds;
+}
+
 impl Engine {
+    /// The number of unread messages that the stream of `rmqtt-message-storage` would drop under these settings.
+    ///
+    /// # Errors
+    /// [`StreamError::Unavailable`].
+    pub async fn forecast_message_storage(
+        self: &Arc<Self>,
+        settings: MessageStorage,
+    ) -> Result<u64, StreamError> {
+        let is_changed = self.extensions.current().message_storage != Some(settings);
+        if !is_changed || self.storage_stream().is_none() {
+            return Ok(0);
+        }
+        let limit = |stream: &mut v1::Stream| set_limits(stream, settings);
+        self.streams().forecast(STREAM_NAME, limit).await
+    }
+
     /// Adds the stream of `rmqtt-message-storage` if it is missing, and updates the index. Frees the index if the plugin
     /// is inactive. The plugin calls this every second.
     ///
     /// # Errors
     /// The stream cannot be added, changed or read.
-    pub async fn keep_message_storage(self: &Arc<Self>) -> Result<StorageCounts, StreamError> {
+    pub async fn keep_message_storage(
+        self: &Arc<Self>,
+        consent: Consent,
+    ) -> Result<StorageCounts, StreamError> {
         let Some(settings) = self.extensions.current().message_storage else {
             *self.streaming.storage.0.lock().await = State::default();
             return Ok(StorageCounts::default());
         };
-        let limit = |stream: &mut v1::Stream| {
-            stream.max_bytes = settings.max_bytes;
-            stream.max_age_seconds = settings.max_expiry_seconds;
-        };
+        let limit = |stream: &mut v1::Stream| set_limits(stream, settings);
         let known = self
             .store
             .table()
@@ -162,6 +184,7 @@ impl Engine {
         // Each node sets its limits only once, so an operator's later change of the stream stays.
         let is_defined = self.streaming.storage.0.lock().await.defined == Some(settings);
         let agreement = self.agreement(Fingerprint::MESSAGE_STORAGE, Some(settings.fingerprint()));
+        let mut refusal = None;
         let has_own_limits = match known {
             None => match self.streams().add(stream).await {
                 Ok(_) => true,
@@ -171,8 +194,12 @@ impl Engine {
             Some(_) if agreement != Agreement::Majority => false,
             Some(known) if known == stream || is_defined => true,
             Some(_) => {
-                self.streams().change(STREAM_NAME, limit).await?;
-                true
+                refusal = self
+                    .streams()
+                    .change(STREAM_NAME, consent, limit)
+                    .await
+                    .err();
+                refusal.is_none()
             }
         };
         self.streaming.storage.0.lock().await.defined = has_own_limits.then_some(settings);
@@ -182,6 +209,9 @@ impl Engine {
         }
         let index = &mut self.streaming.storage.0.lock().await.index;
         index.remove_expired(steady_ms());
+        if let Some(refusal) = refusal {
+            return Err(refusal);
+        }
         Ok(StorageCounts {
             messages: index.messages,
             displaced: index.displaced,

@@ -68,7 +68,7 @@ impl PluginRegistry {
             let failure = match earlier.remove(&name) {
                 Some(failure) if failure.retry_at > Instant::now() => Some(failure),
                 earlier => {
-                    let failure = self.adopt(&mut plugins, &name, wanted).err();
+                    let failure = self.adopt(&mut plugins, &name, wanted).await.err();
                     if let Some(Failure { why, .. }) = &failure
                         && earlier.is_none_or(|earlier| earlier.why != *why)
                     {
@@ -90,7 +90,12 @@ impl PluginRegistry {
     }
 
     /// Brings a plugin into the state of the table's command or, without a valid one, into that of the configuration.
-    fn adopt(&self, plugins: &mut Plugins, name: &str, kept: Option<Kept>) -> Result<(), Failure> {
+    async fn adopt(
+        &self,
+        plugins: &mut Plugins,
+        name: &str,
+        kept: Option<Kept>,
+    ) -> Result<(), Failure> {
         let configured = self.deployment.configured(name);
         let kept = kept.filter(|kept| !kept.is_overruled(configured));
         let activity = kept.map_or(configured.activity(), |kept| kept.wanted);
@@ -108,7 +113,7 @@ impl PluginRegistry {
         // As at a start, a command has no effect on such a plugin.
         let is_fixed = entry.is_some_and(|entry| entry.plugin.is_always_active());
         if !is_fixed {
-            let outcome = self.carry_out(plugins, name, command);
+            let outcome = self.carry_out(plugins, name, command).await;
             outcome.map_err(|error| failure(error.to_string()))?;
             self.log_new_mistakes(plugins);
         }

@@ -120,11 +120,19 @@ async fn a_plugin_is_loaded_unloaded_and_loaded_again() {
 async fn a_reload_with_an_invalid_file_keeps_the_old_settings() {
     let f = start(&[NAME], "strategy = \"random\"").expect("good files");
     f.write("strategy = \"random\"\nfoo = 1\n");
-    let refused = f.registry.command(NAME, Command::Reload).await;
+    let refused = f
+        .registry
+        .command(NAME, Command::Reload(Consent::Withheld))
+        .await;
     assert_matches!(&refused, Err(CommandError::Refused(why)) if why.contains("line 2"));
     assert_eq!(f.strategy(), ShareStrategy::Random);
     f.write("strategy = \"sticky\"\n");
-    assert_eq!(f.registry.command(NAME, Command::Reload).await, Ok(true));
+    assert_eq!(
+        f.registry
+            .command(NAME, Command::Reload(Consent::Withheld))
+            .await,
+        Ok(true)
+    );
     assert_eq!(f.strategy(), ShareStrategy::Sticky);
     let config = f.registry.config(NAME).await.expect("its settings");
     assert_eq!(config, r#"{"strategy":"sticky"}"#);
@@ -140,14 +148,24 @@ async fn ignored_rmqtt_settings_are_reported() {
         "{attributes}"
     );
     f.write("strategy = \"local\"");
-    assert_eq!(f.registry.command(NAME, Command::Reload).await, Ok(true));
+    assert_eq!(
+        f.registry
+            .command(NAME, Command::Reload(Consent::Withheld))
+            .await,
+        Ok(true)
+    );
     assert_eq!(f.row().await.attributes_json, "{}");
 }
 
 #[tokio::test]
 async fn a_reload_does_not_load_an_inactive_plugin() {
     let f = start(&[], "strategy = \"random\"").expect("good files");
-    assert_eq!(f.registry.command(NAME, Command::Reload).await, Ok(false));
+    assert_eq!(
+        f.registry
+            .command(NAME, Command::Reload(Consent::Withheld))
+            .await,
+        Ok(false)
+    );
     assert!(!f.row().await.active);
     assert_eq!(f.strategy(), ShareStrategy::default());
 }
@@ -155,7 +173,11 @@ async fn a_reload_does_not_load_an_inactive_plugin() {
 #[tokio::test]
 async fn an_immutable_plugin_refuses_and_an_unknown_one_is_not_found() {
     let f = start(&[], "").expect("good files");
-    for command in [Command::Load, Command::Unload, Command::Reload] {
+    for command in [
+        Command::Load,
+        Command::Unload,
+        Command::Reload(Consent::Withheld),
+    ] {
         let refused = f.registry.command("rmqtt-counter", command).await;
         assert_matches!(refused, Err(CommandError::Refused(_)));
         let unknown = f.registry.command("rmqtt-nothing", command).await;
@@ -319,7 +341,10 @@ async fn a_file_that_has_vanished_changes_nothing() {
     };
     assert_eq!(rules(), Some(1));
     std::fs::remove_file(&file).expect("the file");
-    let refused = f.registry.command(RULES, Command::Reload).await;
+    let refused = f
+        .registry
+        .command(RULES, Command::Reload(Consent::Withheld))
+        .await;
     assert_matches!(&refused, Err(CommandError::Refused(why)) if why.contains("the file is gone"));
     assert_eq!(rules(), Some(1));
 }

@@ -1,21 +1,26 @@
 //! Reads the objects of the cluster for a plan, and makes its steps.
 
 use super::{
-    accounts, mistakes,
+    accounts,
+    losses::loss_of_change,
+    mistakes,
     plan::{self, Action, Present, Step},
     report::Report,
     wanted::{Declared, Kind, Pattern, Wanted},
 };
 use crate::ctl::{
-    Extent, Failure,
+    Extent, Failure, confirmation,
     encoding::{query, segment},
     output::{generic::cell, warn},
     request::{Server, error_of, json},
-    streams::FRESH,
+    streams::{FRESH, forecast_path},
 };
 use raftmq_api_types::Code;
-use raftmq_mqtt::text::shell_word;
+use raftmq_mqtt::{consent::Consent, text::shell_word};
 use serde_json::{Value, json as object};
+
+/// The fields of a connector whose change can lose messages.
+const SELECTING_FIELDS: [&str; 4] = ["max_bytes", "when_full", "topics", "mapping"];
 
 /// Why an attempt has ended.
 pub enum Setback {
@@ -76,10 +81,7 @@ pub async fn rows(server: &Server, kind: Kind, pattern: &Pattern) -> Result<Vec<
 
 /// Asks only for the kinds that the files concern, so a token for accounts suffices for accounts.
 async fn present(server: &Server, wanted: &Wanted) -> Result<Present, Setback> {
-    let mut present = Present {
-        now_seconds: jiff::Timestamp::now().as_second(),
-        ..Present::default()
-    };
+    let mut present = Present::default();
     let policy = call(server, "GET", &(Kind::Policy.path() + FRESH), None).await?;
     present.rows.insert((Kind::Policy, String::new()), policy);
     let concerns =
@@ -119,8 +121,11 @@ pub async fn plan(server: &Server, wanted: &Wanted) -> Result<Vec<Step>, Setback
         if step.action == Action::Remove && matches!(step.kind, Kind::Role | Kind::Group) {
             step.loss = loss_of_links(server, wanted, &present, step).await?;
         }
+        if (step.action, step.kind) == (Action::Change, Kind::Stream) {
+            step.loss = loss_of_limits(server, step).await?;
+        }
     }
-    for step in steps.iter().filter(|it| it.kind == Kind::Connector) {
+    for step in steps.iter_mut().filter(|it| it.kind == Kind::Connector) {
         let Some(declared) = wanted.get(step.kind, &step.name) else {
             continue;
         };
@@ -137,13 +142,34 @@ pub async fn plan(server: &Server, wanted: &Wanted) -> Result<Vec<Step>, Setback
                 declared.place,
                 step.kind.with(&step.name)
             )),
-            other => _ = other?,
+            Err(passing) => return Err(passing),
+            Ok(result) => {
+                let selects = |field: &&str| step.fields.contains_key(*field);
+                if SELECTING_FIELDS.iter().any(selects) {
+                    step.loss = loss_of_change(result["unread_lost"].as_u64());
+                }
+            }
         }
     }
     match refused.is_empty() {
         true => Ok(steps),
         false => Err(mistakes(refused).into()),
     }
+}
+
+async fn loss_of_limits(server: &Server, step: &Step) -> Result<Option<String>, Setback> {
+    let changes = step.fields.iter();
+    let changes = Value::from_iter(changes.map(|(field, [_, new])| (field.clone(), new.clone())));
+    let Some(path) = forecast_path(&step.name, &changes) else {
+        return Ok(None);
+    };
+    let reply = server.try_patiently("GET", &path, None).await;
+    let reply = reply.map_err(Setback::Passing)?;
+    if reply.status == 503 {
+        return Err(Setback::Passing(server.refusal(&reply)));
+    }
+    let forecast = json(&reply).unwrap_or_default();
+    Ok(loss_of_change(forecast["unread_lost"].as_u64()))
 }
 
 /// A removal takes a role or group from all accounts. No later run gives it back to those that the files do not declare.
@@ -196,6 +222,7 @@ pub async fn change(
     server: &Server,
     wanted: &Wanted,
     steps: &[Step],
+    consent: Consent,
     report: &mut Report,
 ) -> Result<(), Setback> {
     report.note_new_streams(steps);
@@ -208,7 +235,7 @@ pub async fn change(
         let path = format!("{}/{}", step.kind.path(), segment(&step.name));
         let made = match wanted.get(step.kind, &step.name) {
             None => call(server, "DELETE", &path, None).await.map(drop),
-            Some(declared) => put(server, step, declared, report).await,
+            Some(declared) => put(server, step, declared, consent, report).await,
         };
         let named =
             |why: Failure| Failure::Refused(format!("{}: {why}", step.kind.with(&step.name)));
@@ -240,6 +267,7 @@ async fn put(
     server: &Server,
     step: &Step,
     declared: &Declared,
+    consent: Consent,
     report: &Report,
 ) -> Result<(), Setback> {
     let stream = declared.fields["stream"].as_str();
@@ -247,9 +275,10 @@ async fn put(
     let start = declared.start.as_deref().or(is_new.then_some("earliest"));
     let (mut body, list) = (body_of(step, declared), step.kind.path());
     let one = format!("{list}/{}", segment(&step.name));
+    let consent = confirmation::parameter(consent);
     let (method, path) = match (step.kind, step.action) {
         (Kind::Stream, Action::Add) => ("POST", list),
-        (Kind::Stream, _) => ("PUT", one),
+        (Kind::Stream, _) => ("PUT", one + &query(consent)),
         (_, Action::Add) => {
             let parameters = start
                 .map(|it| ("from", it))
@@ -257,7 +286,10 @@ async fn put(
                 .chain([("test", "false")]);
             ("POST", list + &query(parameters))
         }
-        _ => ("PATCH", one + "?test=false"),
+        _ => (
+            "PATCH",
+            one + &query(consent.into_iter().chain([("test", "false")])),
+        ),
     };
     if step.action == Action::Add {
         body["name"] = step.name.as_str().into();

@@ -122,7 +122,7 @@ impl Apply {
         let losses = steps.iter().filter(|step| step.loss.is_some()).count();
         let is_refused = losses > 0 && !self.allow_loss;
         if !self.dry_run && !is_refused {
-            return cluster::change(&server, wanted, &steps, report).await;
+            return cluster::change(&server, wanted, &steps, self.allow_loss.into(), report).await;
         }
         steps.iter().try_for_each(|step| report.planned(step))?;
         let why = count(losses as u64, "change loses", "changes lose");

@@ -1,7 +1,7 @@
 //! The steps from the present objects to the wanted ones. It does no I/O.
 
 use super::{
-    losses::{loss_of_change, loss_of_removal},
+    losses::loss_of_removal,
     wanted::{Declared, Kind, Wanted},
 };
 use crate::ctl::output::name;
@@ -30,7 +30,7 @@ pub struct Step {
     pub kind: Kind,
     pub name: String,
     pub fields: Fields,
-    /// The data that the step destroys.
+    /// The data that the step destroys. For a change, only the cluster can tell.
     pub loss: Option<String>,
 }
 
@@ -60,7 +60,6 @@ pub fn runs(steps: &[Step]) -> impl Iterator<Item = &[Step]> {
 #[derive(Default)]
 pub struct Present {
     pub rows: BTreeMap<(Kind, String), Value>,
-    pub now_seconds: i64,
 }
 
 impl Present {
@@ -197,10 +196,8 @@ fn step_to(
             "its {fixed} cannot change. Give the new connector another name"
         ));
     }
-    let loss = loss_of_change(kind, row, &fields, present.now_seconds);
     let step = Step {
         fields,
-        loss,
         ..Step::new(Action::Change, kind, object)
     };
     Ok(Some(step).filter(|it| !it.fields.is_empty()))

@@ -2,7 +2,7 @@
 
 use super::{
     losses::{loss_of_change, loss_of_removal},
-    plan::{Fields, Present, plan},
+    plan::{Present, plan},
     wanted::{Kind, Passwords, Wanted},
 };
 use serde_json::{Value, json};
@@ -133,33 +133,30 @@ fn present(rows: &[(Kind, &str, Value)]) -> Present {
         .map(|(kind, name, row)| ((*kind, (*name).to_owned()), row.clone()));
     Present {
         rows: rows.collect(),
-        now_seconds: 10 * 86_400,
     }
 }
 
 #[test]
-fn only_a_change_that_destroys_data_is_a_loss() {
+fn the_order_of_topics_and_the_unit_of_a_limit_are_no_change() {
     let stream = json!({
         "topics": ["b", "a"], "max_age_seconds": 604_800, "max_bytes": 1 << 30, "when_full": "drop_oldest",
-        "bytes": 5 << 20, "oldest_at": "1970-01-09T00:00:00Z",
     });
     let present = present(&[(Kind::Stream, "s", stream)]);
-    for (line, losses) in [
-        ("max_bytes = '1GiB'", &[][..]),
-        ("max_bytes = '5MiB'", &[false]),
-        ("max_bytes = '4MiB'", &[true]),
-        ("max_age = '3d'", &[false]),
-        ("max_age = '1d'", &[true]),
-        ("max_age = 'none'", &[false]),
-    ] {
+    for (line, changes) in [("max_bytes = '1024MiB'", 0), ("max_bytes = '5MiB'", 1)] {
         let wanted = good(&format!("[streams.s]\ntopics = ['a', 'b']\n{line}"));
         let steps = plan(&wanted, &present, Vec::new()).expect(line);
-        assert_eq!(
-            Vec::from_iter(steps.iter().map(|it| it.loss.is_some())),
-            losses,
-            "{line}"
-        );
+        assert_eq!(steps.len(), changes, "{line}");
     }
+}
+
+#[test]
+fn a_change_without_a_forecast_counts_as_a_loss() {
+    assert_eq!(loss_of_change(Some(0)), None);
+    assert_eq!(
+        loss_of_change(Some(2)).as_deref(),
+        Some("up to 2 unread messages")
+    );
+    assert!(loss_of_change(None).is_some());
 }
 
 #[test]
@@ -176,42 +173,6 @@ fn a_connector_loses_only_messages_that_it_still_holds() {
         removal(json!({"dead_letters": 2})).as_deref(),
         Some("2 dead letters")
     );
-    for (field, sides, state, is_loss) in [
-        (
-            "when_full",
-            [json!("refuse"), json!("drop")],
-            json!({"is_full": true}),
-            true,
-        ),
-        (
-            "when_full",
-            [json!("refuse"), json!("drop")],
-            json!({"lag": 5}),
-            false,
-        ),
-        (
-            "topics",
-            [json!(["a", "b"]), json!(["a"])],
-            json!({"lag": 5}),
-            true,
-        ),
-        (
-            "topics",
-            [json!(["a", "b"]), json!(["a"])],
-            json!({}),
-            false,
-        ),
-        (
-            "topics",
-            [json!(["a", "b"]), json!([])],
-            json!({"lag": 5}),
-            false,
-        ),
-    ] {
-        let fields = Fields::from_iter([(field.to_owned(), sides)]);
-        let loss = loss_of_change(Kind::Connector, &row(state), &fields, 0);
-        assert_eq!(loss.is_some(), is_loss, "{fields:?}: {loss:?}");
-    }
 }
 
 #[test]

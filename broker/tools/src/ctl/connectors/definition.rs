@@ -3,6 +3,7 @@
 use super::{CONNECTORS, path, settings::Settings, status::Connector, trial};
 use crate::ctl::{
     Failure,
+    confirmation::{self, AllowLoss},
     encoding::query,
     output::{Page, name},
     request::{Server, json, typed},
@@ -79,6 +80,8 @@ pub struct Set {
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
     #[command(flatten)]
+    loss: AllowLoss,
+    #[command(flatten)]
     tests: Tests,
 }
 
@@ -101,7 +104,8 @@ impl Set {
                 object!({"name": self.name, "definition": changes, "connect": !self.tests.no_test});
             return trial::run(server, request, sample).await;
         }
-        let path = path(&self.name) + &query(self.tests.parameter());
+        let consent = confirmation::parameter(self.loss.consent());
+        let path = path(&self.name) + &query(self.tests.parameter().into_iter().chain(consent));
         show(server, "Changed", &server.patch(&path, &changes).await?)
     }
 }

@@ -1,19 +1,21 @@
 //! `stream add`, `change`, `empty`, `delete` and `repair-times`.
 
 use super::{
-    STREAMS, filter,
+    STREAMS, filter, forecast_path,
     measures::{age, shown_age, shown_size, size},
     path, status,
 };
 use crate::ctl::{
     Failure,
-    confirmation::{self, Forecast, Yes},
+    confirmation::{self, AllowLoss, Forecast, Yes},
+    encoding::query,
     output::{Page, count, list, name, warn},
     request::{Server, Verb, json, typed},
 };
 use clap::{ArgGroup, Args, ValueEnum};
 use raftmq_api::client::Reply;
-use raftmq_api_types::StreamRow;
+use raftmq_api_types::{StreamForecast, StreamRow};
+use raftmq_mqtt::consent::Consent;
 use serde::Serialize;
 use serde_json::{Value, json as object};
 
@@ -77,13 +79,27 @@ pub struct Change {
     #[command(flatten)]
     settings: Settings,
     #[command(flatten)]
+    loss: AllowLoss,
+    #[command(flatten)]
     consent: Yes,
 }
 
 impl Change {
     pub(super) async fn run(self, server: &Server) -> Result<(), Failure> {
+        let changes = object!(self.settings);
+        let mut consent = self.loss.consent();
         if self.consent.asks() {
-            let sentences = self.losses(&status::get(server, &self.name).await?);
+            let mut sentences = self.losses(&status::get(server, &self.name).await?);
+            if let Some(path) = forecast_path(&self.name, &changes) {
+                let forecast: StreamForecast = typed(&server.get(&path).await?)?;
+                if forecast.unread_lost > 0 {
+                    let lost = count(forecast.unread_lost, "message", "messages");
+                    sentences.push(format!(
+                        "Readers still wait for up to {lost} that it drops."
+                    ));
+                    consent = Consent::Given;
+                }
+            }
             let question = format!("Change stream {}?", name(&self.name));
             if !sentences.is_empty() {
                 confirmation::ask(&Forecast {
@@ -92,10 +108,8 @@ impl Change {
                 })?;
             }
         }
-        let reply = server
-            .put(&path(&self.name), &object!(self.settings))
-            .await?;
-        show_definition(server, "Changed", &reply)
+        let path = path(&self.name) + &query(confirmation::parameter(consent));
+        show_definition(server, "Changed", &server.put(&path, &changes).await?)
     }
 
     /// A sentence for each change that costs messages.

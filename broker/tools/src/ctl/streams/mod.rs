@@ -10,9 +10,15 @@ mod status;
 
 pub(super) use copying::with_copy_progress;
 
-use super::{Failure, encoding::segment, habits, request::Server};
+use super::{
+    Failure,
+    encoding::{query, segment},
+    habits,
+    request::Server,
+};
 use clap::{Args, Subcommand};
 use raftmq_mqtt::{stream_filter::Start, topic};
+use serde_json::Value;
 
 const STREAMS: &str = "/streams";
 /// Asks for an answer that includes every acknowledged change. It needs a leader.
@@ -33,7 +39,7 @@ pub enum StreamCommand {
     List,
     /// Show the limits, size, age and readers of a stream
     Show(One),
-    /// Change the filters or limits of a stream. Lower limits drop messages at once
+    /// Change the filters or limits of a stream. Lower limits drop the oldest messages
     #[command(
         alias = "set",
         after_help = "Example:\n  raftmq ctl stream change telemetry --max-age 36h --max-bytes 10GiB"
@@ -114,6 +120,23 @@ pub(super) async fn perform(server: &Server, command: StreamCommand) -> Result<(
 
 fn path(name: &str) -> String {
     format!("{STREAMS}/{}", segment(name))
+}
+
+/// The request for the unread messages that these changes of a stream would drop. `None`: they leave its limits alone.
+pub(super) fn forecast_path(name: &str, changes: &Value) -> Option<String> {
+    let mut limits = Vec::new();
+    for field in ["max_bytes", "max_age_seconds", "when_full"] {
+        match &changes[field] {
+            Value::Null => {}
+            Value::String(word) => limits.push((field, word.clone())),
+            number => limits.push((field, number.to_string())),
+        }
+    }
+    if limits.is_empty() {
+        return None;
+    }
+    let parameters = query(limits.iter().map(|(field, text)| (*field, text.as_str())));
+    Some(format!("{}/forecast{parameters}", path(name)))
 }
 
 pub(super) fn filter(text: &str) -> Result<String, String> {

@@ -319,7 +319,12 @@ impl Stream {
 
     /// Drops the oldest segments that exceed the stream's size.
     #[inline]
-    pub(super) fn make_space(&mut self, id: StreamId, rules: QueueRules, effects: &mut dyn Effects) {
+    pub(super) fn make_space(
+        &mut self,
+        id: StreamId,
+        rules: QueueRules,
+        effects: &mut dyn Effects,
+    ) {
         if self.bytes > self.limits.max_bytes {
             self.trim(id, self.first_by_size(self.limits, rules), effects);
         }

@@ -2,6 +2,7 @@
 
 use crate::{Command, CommandError, Deployment, PluginRegistry, Setup, TokenListener};
 use raftmq_config::{Compatibility, ListenerConfig, Sources};
+use raftmq_mqtt::consent::Consent;
 use raftmq_plugin_api::TestHost;
 use std::path::Path;
 
@@ -151,9 +152,14 @@ async fn no_load_or_reload_brings_an_unproved_name_into_effect() {
     write_tokens(dir.path(), USER_LINE);
     assert_eq!(registry.command(JWT, Command::Load).await, Ok(true));
     write_tokens(dir.path(), "");
-    assert!(is_refused(JWT, Command::Reload).await);
+    assert!(is_refused(JWT, Command::Reload(Consent::Withheld)).await);
     write(dir.path(), ACL, &BY_USER.replace("%u", "%c"));
-    assert!(is_refused(ACL, Command::Reload).await);
+    assert!(is_refused(ACL, Command::Reload(Consent::Withheld)).await);
     write(dir.path(), ACL, BY_USER);
-    assert_eq!(registry.command(ACL, Command::Reload).await, Ok(true));
+    assert_eq!(
+        registry
+            .command(ACL, Command::Reload(Consent::Withheld))
+            .await,
+        Ok(true)
+    );
 }
