@@ -41,7 +41,8 @@ pub const VERSIONS: [Version; 2] = [
                   the backlogs of all queues share their files, and nodes report which disk they use; \
                   the unsent messages of a connector can exceed the size of its stream; \
                   the queues of a backup share their messages; the table remembers all removed users and tokens; \
-                  a lowered limit of a stream drops only the excess; a reload can have the consent to a loss",
+                  a lowered limit of a stream drops only the excess; a reload can have the consent to a loss; \
+                  a connector remembers the former places of its position",
     },
 ];
 
@@ -59,6 +60,8 @@ pub const WITH_APPENDS_IN_FLIGHT: u32 = 19;
 pub const WITH_SHARED_SPILLS: u32 = 19;
 /// The version from which the table remembers the names of all removed users and tokens.
 pub const WITH_ALL_REMOVED_NAMES: u32 = 19;
+/// The version from which a connector remembers the former places of its position.
+pub const WITH_MOVING_POSITIONS: u32 = 19;
 
 /// The version that a node must speak to understand the command; 0 if the command is never held back.
 ///
@@ -68,6 +71,10 @@ pub fn needed_for(op: &v1::Op) -> u32 {
     match &op.kind {
         Some(v1::op::Kind::UseProtocol(op)) => op.version,
         Some(v1::op::Kind::ReportPluginLoads(_)) => WITH_PLUGIN_LOADS,
+        Some(v1::op::Kind::SetConnector(v1::SetConnector {
+            connector: Some(connector),
+            ..
+        })) if !connector.former_settings.is_empty() => WITH_MOVING_POSITIONS,
         Some(v1::op::Kind::ChangeAccounts(op)) => {
             op.changes.iter().map(needed_for_account).max().unwrap_or(0)
         }

@@ -15,6 +15,11 @@ pub trait Target: Send + Sync {
     /// Its settings and secrets. `None`: the target lacks this direction.
     fn settings(&self, direction: Direction) -> Option<&'static [Setting]>;
 
+    /// The settings that say where it stores a connector's position. See [`Setup::former_settings`].
+    fn position_settings(&self) -> &'static [&'static str] {
+        &[]
+    }
+
     /// Checks a definition without I/O. The caller has refused unknown settings and secrets.
     ///
     /// # Errors
@@ -107,6 +112,8 @@ pub enum Rehearsal {
 pub struct Setup {
     /// The connector.
     pub definition: Definition,
+    /// Earlier values of the [`Target::position_settings`]. A sink moves the position from there.
+    pub former_settings: Vec<BTreeMap<String, String>>,
     /// The values of [`Definition::secrets`].
     pub secrets: BTreeMap<String, Secret>,
     /// Identifies the cluster and the connector. It has only ASCII letters, digits and `-`.

@@ -44,6 +44,10 @@ impl Target for Postgres {
         (direction == Direction::Out).then_some(options::SETTINGS)
     }
 
+    fn position_settings(&self) -> &'static [&'static str] {
+        &["table", "position_table"]
+    }
+
     fn check(&self, definition: &Definition) -> Result<(), String> {
         Options::of(definition)?;
         let when = definition.mapping.as_ref().map(|it| &it["when"]);

@@ -1,6 +1,6 @@
 //! The connector's row in the table of positions. Its epoch supersedes earlier runners.
 
-use raftmq_connector_api::{Failure, Position, Setup};
+use raftmq_connector_api::{Definition, Failure, Position, Setup};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Error, Row};
@@ -61,6 +61,32 @@ impl Positions {
                 exists: false,
             },
         })
+    }
+
+    /// The other tables that have had the connector's position, as far as they exist and the user may see them.
+    pub async fn former_tables(
+        &self,
+        client: &Client,
+        setup: &Setup,
+    ) -> Result<Vec<TableName>, Failure> {
+        let mut tables = Vec::new();
+        for settings in &setup.former_settings {
+            let definition = Definition {
+                settings: settings.clone(),
+                ..setup.definition.clone()
+            };
+            let finding = async {
+                let options = Options::of(&definition).map_err(Failure::Misconfigured)?;
+                let rows = Table::find(client, &options.table).await?;
+                Positions::find(client, &options, rows.as_ref()).await
+            };
+            match finding.await {
+                Ok(former) if former.exists && former.name != self.name => tables.push(former.name),
+                Ok(_) | Err(Failure::Misconfigured(_)) => {}
+                Err(failure) => return Err(failure),
+            }
+        }
+        Ok(tables)
     }
 
     /// Raises the row's epoch in the open transaction. The row's lock makes it wait for a commit that is on its way.
@@ -149,6 +175,48 @@ impl Claim {
             return Ok(());
         }
         Err(self.changed(client).await)
+    }
+
+    /// Takes the position out of a former table, in the open transaction. If it stayed there, a return to that table would
+    /// look like a database that has lost its latest commits, and their messages would be written again.
+    pub async fn move_from(
+        &mut self,
+        connection: &Connection,
+        former: &TableName,
+    ) -> Result<(), Failure> {
+        let client = &connection.client;
+        let action = format!("move the position from {former}");
+        connection.run(&action, "SAVEPOINT former").await?;
+        let sql = format!(
+            "UPDATE {former} AS stored SET generation = NULL, next = NULL, next_dead_letter = NULL, epoch = $2 \
+             FROM (SELECT * FROM {former} WHERE id = $1 AND epoch <= $2 FOR UPDATE) AS earlier \
+             WHERE stored.id = earlier.id \
+             RETURNING earlier.generation, earlier.next, earlier.next_dead_letter, earlier.reached"
+        );
+        let row = client
+            .query_typed_opt(&sql, &[(&self.id, Type::TEXT), (&self.epoch, Type::INT8)])
+            .await;
+        let found = row.and_then(|row| row.as_ref().map(read).transpose());
+        let (position, reached) = match found.map_err(|error| cannot(&action, &error)) {
+            Ok(Some((Some(position), reached))) => (position, reached),
+            Ok(_) => return Ok(()),
+            // A table that the user may not write is the usual reason for the change.
+            Err(Failure::Misconfigured(_)) => {
+                return connection.run(&action, "ROLLBACK TO former").await;
+            }
+            Err(failure) => return Err(failure),
+        };
+        let place = |at: Position| (at.generation, at.next, at.next_dead_letter);
+        if self.position.map(place) >= Some(place(position)) {
+            return Ok(());
+        }
+        // The column `reached` keeps the highest `next` that was written.
+        for next in [reached, position.next] {
+            let step = Position { next, ..position };
+            self.write(client, step).await?;
+            self.committed(step);
+        }
+        Ok(())
     }
 
     /// Fails unless the row is unchanged, on a server that takes writes. A pooler can hide a failover.

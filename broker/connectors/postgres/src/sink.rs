@@ -37,11 +37,15 @@ pub(crate) async fn open(setup: &Setup) -> Result<Opened, Failure> {
         )
         .await?;
     }
+    let former_tables = positions.former_tables(client, setup).await?;
     connection.end_earlier_transactions().await;
 
     connection.begin().await?;
     let plan = Plan::prepare(&connection, &options, found).await?;
-    let claim = positions.claim(&connection, setup, &setup.id).await?;
+    let mut claim = positions.claim(&connection, setup, &setup.id).await?;
+    for former in &former_tables {
+        claim.move_from(&connection, former).await?;
+    }
     connection.run("commit the takeover", "COMMIT").await?;
     Ok(Opened {
         position: claim.position,

@@ -175,6 +175,7 @@ impl Run {
         };
         Ok(Setup {
             definition: definition.clone(),
+            former_settings: self.connector.former_settings.clone(),
             secrets: secrets?,
             id: self.connector.target_id(&self.engine.cluster_id()),
             epoch: self.connector.epoch,

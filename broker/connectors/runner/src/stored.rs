@@ -3,9 +3,12 @@
 use raftmq_connector_api::{Definition, Secret, SecretSource, WhenFull};
 use raftmq_proto::v1;
 use raftmq_store::streams::{DEFAULT_MAX_BYTES, Limits, StreamId};
+use std::collections::BTreeMap;
 
 /// The limit for the dead letters of a connector, unless its `max_bytes` is lower.
 const DEAD_LETTER_BYTES: u64 = 64 << 20;
+/// The most places of its position that a connector remembers. A place is done with once a sink has opened.
+const FORMER_SETTINGS_MAX: usize = 8;
 
 /// A connector as the table has it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -38,6 +41,8 @@ pub struct Connector {
     pub fork: u64,
     /// That copy may have written the messages below this number.
     pub forked_at: u64,
+    /// The value for `Setup::former_settings`.
+    pub former_settings: Vec<BTreeMap<String, String>>,
     /// The stream that it reads. An inbound connector has none.
     pub stream: Option<StreamId>,
     /// The stream of its dead letters. It exists from the first claim on.
@@ -105,6 +110,9 @@ impl Connector {
             chosen_letters: connector.chosen_letters.clone(),
             fork: connector.fork,
             forked_at: connector.forked_at,
+            former_settings: (connector.former_settings.iter())
+                .filter_map(|json| serde_json::from_str(json).ok())
+                .collect(),
             stream: some(stored.stream_id).map(StreamId),
             dead_letters: some(stored.dead_letters_id).map(StreamId),
             node: some(stored.node_id),
@@ -149,6 +157,29 @@ pub(crate) fn definition_of(connector: &v1::Connector) -> Result<Definition, Str
         definition.secrets.insert(secret.name.clone(), value);
     }
     Ok(definition)
+}
+
+/// Remembers where the target stored the position under `old`, if `new` names another place by one of these settings.
+pub(crate) fn note_former_settings(
+    connector: &mut v1::Connector,
+    names: &[&str],
+    old: &Definition,
+    new: &Definition,
+) {
+    let place_of = |definition: &Definition| {
+        let mut settings = definition.settings.clone();
+        settings.retain(|name, _| names.contains(&name.as_str()));
+        serde_json::json!(settings).to_string()
+    };
+    let old = place_of(old);
+    let new = place_of(new);
+    if old == new {
+        return;
+    }
+    let former = &mut connector.former_settings;
+    former.retain(|place| *place != old && *place != new);
+    former.push(old);
+    former.drain(..former.len().saturating_sub(FORMER_SETTINGS_MAX));
 }
 
 /// The limits of a connector's own stream.

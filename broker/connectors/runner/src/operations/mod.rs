@@ -17,7 +17,7 @@ pub use check::checked;
 pub use known::Known;
 pub use raftmq_store::ConnectorError;
 
-use crate::stored::{define, definition_of};
+use crate::stored::{define, definition_of, note_former_settings};
 use raftmq_connector_api::{Definition, HIDDEN, SecretSource, Setup, Target};
 use raftmq_engine::Engine;
 use raftmq_mqtt::{
@@ -25,7 +25,10 @@ use raftmq_mqtt::{
     stream_filter::Start,
     topic,
 };
-use raftmq_proto::v1::{self, op::Kind};
+use raftmq_proto::{
+    v1::{self, op::Kind},
+    versions::WITH_MOVING_POSITIONS,
+};
 use raftmq_store::{
     ReadLimits,
     streams::{Stream, StreamId},
@@ -253,6 +256,10 @@ impl Connectors {
             let definition = self.check(definition)?;
             defined_by.clone_into(&mut connector.defined_by);
             define(&mut connector, &definition).map_err(ConnectorError::Invalid)?;
+            if self.engine.store.uses_protocol(WITH_MOVING_POSITIONS) {
+                let names = self.target(&definition)?.position_settings();
+                note_former_settings(&mut connector, names, &earlier, &definition);
+            }
             check_connector(&connector).map_err(ConnectorError::Invalid)?;
             if consent == Consent::Withheld {
                 UnreadLoss::check(self.forecast(&definition).await?)?;
