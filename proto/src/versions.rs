@@ -42,7 +42,8 @@ pub const VERSIONS: [Version; 2] = [
                   the unsent messages of a connector can exceed the size of its stream; \
                   the queues of a backup share their messages; the table remembers all removed users and tokens; \
                   a lowered limit of a stream drops only the excess; a reload can have the consent to a loss; \
-                  a connector remembers the former places of its position",
+                  a connector remembers the former places of its position; \
+                  the table has the nodes' settings for queues and expiry, and offline sessions follow them",
     },
 ];
 
@@ -62,6 +63,8 @@ pub const WITH_SHARED_SPILLS: u32 = 19;
 pub const WITH_ALL_REMOVED_NAMES: u32 = 19;
 /// The version from which a connector remembers the former places of its position.
 pub const WITH_MOVING_POSITIONS: u32 = 19;
+/// The version from which the table has the nodes' settings for queues and expiry.
+pub const WITH_NODE_SETTINGS: u32 = 19;
 
 /// The version that a node must speak to understand the command; 0 if the command is never held back.
 ///
@@ -75,6 +78,7 @@ pub fn needed_for(op: &v1::Op) -> u32 {
             connector: Some(connector),
             ..
         })) if !connector.former_settings.is_empty() => WITH_MOVING_POSITIONS,
+        Some(v1::op::Kind::NodeSettings(_)) => WITH_NODE_SETTINGS,
         Some(v1::op::Kind::ChangeAccounts(op)) => {
             op.changes.iter().map(needed_for_account).max().unwrap_or(0)
         }

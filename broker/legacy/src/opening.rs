@@ -12,7 +12,7 @@ use super::{
 };
 use raftmq_engine::{
     Engine,
-    inherited::{awaited_on, awaits_import, limits_of},
+    inherited::{awaited_on, awaits_import, limits_of_import},
 };
 use raftmq_store::{
     RecordsLost,
@@ -149,7 +149,7 @@ fn openings(
                 },
                 client_id: &session.client_id,
                 node: session.node.0,
-                limits: limits_of(engine, &session.client_id),
+                limits: limits_of_import(engine, &table, session),
             };
             records.push(&Record::Imported {
                 owner,

@@ -31,7 +31,7 @@ pub struct EngineSettings {
     /// See `mqtt.min_inflight`.
     pub min_inflight: Option<u16>,
     /// Whether `queue_drop` has its default. Any other value asks for a queue that is full at its number.
-    has_default_queue_drop: bool,
+    pub has_default_queue_drop: bool,
     /// See `mqtt.max_queued_disk`; `None` stands for `auto`.
     pub max_queued_disk_bytes: Option<u64>,
     /// Whether `mqtt.queue_drop` is `refuse`.
@@ -102,8 +102,9 @@ pub struct EngineSettings {
     /// The expiry interval of a persistent session of MQTT 3.1 or 3.1.1.
     pub session_expiry_default_seconds: u32,
     /// Whether the operator has not chosen that interval.
-    is_default_expiry_built_in: bool,
-    session_expiry_seconds_max: u32,
+    pub is_default_expiry_built_in: bool,
+    /// See `mqtt.max_session_expiry`.
+    pub session_expiry_seconds_max: u32,
 }
 
 impl EngineSettings {
@@ -338,28 +339,6 @@ impl EngineSettings {
     pub fn keep_alive_timeout_ms(&self, request: &ConnectRequest) -> u32 {
         let keep_alive = f64::from(self.keep_alive_seconds(request));
         (keep_alive * self.keep_alive_multiplier * 1000.0) as u32
-    }
-
-    /// The effective session expiry, in seconds. MQTT 3.1 and 3.1.1 have only clean and persistent sessions; a
-    /// persistent one lasts for `mqtt.session_expiry_default`.
-    pub fn session_expiry_seconds(&self, request: &ConnectRequest) -> u32 {
-        match request.session_expiry_seconds {
-            Some(asked) => asked.min(self.session_expiry_seconds_max),
-            None if request.clean_start => 0,
-            None => self.session_expiry_default_seconds,
-        }
-    }
-
-    /// Whether the session is persistent, and neither the client nor the operator has chosen its expiry interval.
-    pub fn has_built_in_expiry(&self, request: &ConnectRequest) -> bool {
-        self.is_default_expiry_built_in
-            && request.session_expiry_seconds.is_none()
-            && !request.clean_start
-    }
-
-    /// Caps the Session Expiry Interval of a DISCONNECT at the configured maximum.
-    pub fn limited_expiry_seconds(&self, asked: u32) -> u32 {
-        asked.min(self.session_expiry_seconds_max)
     }
 }
 

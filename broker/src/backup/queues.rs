@@ -109,7 +109,7 @@ fn records_for<'i>(engine: &Engine, items: &'i [Kind]) -> Result<Records, Import
             },
             client_id,
             node: session.node.0,
-            limits: inherited::limits_of(engine, client_id),
+            limits: inherited::limits_of_import(engine, &table, session),
         })
     };
     let mut records = Records::default();

@@ -115,6 +115,12 @@ impl TableRules {
         self.protocol >= 19
     }
 
+    /// Whether a session remembers the expiry interval that its client has asked for. Before, it did not, and the
+    /// snapshots of other nodes lack it.
+    pub fn remembers_asked_expiry(self) -> bool {
+        self.protocol >= 19
+    }
+
     /// Whether a claim marks a session that may end early. Before, none did, and older nodes keep such a session.
     pub fn marks_sessions_to_end_early(self) -> bool {
         self.protocol >= 19

@@ -5,19 +5,18 @@
 
 use super::members::MemberRules;
 use crate::node::{
+    common_settings::CommonSettings,
     control_topics::{CONTROL_TOPIC, RESPONSE_TOPIC, is_control},
     engine::Engine,
 };
-
 use raftmq_mqtt::topic;
-use raftmq_net::{connect_request::is_reserved, listener::Listener};
+use raftmq_net::connect_request::is_reserved;
 use raftmq_plugin_api::{Access, Extensions, Judgement, Ruling, Source, TopicRules};
 use raftmq_proto::v1;
 use raftmq_store::table::{
     Session, Table,
     accounts::{Accounts, Decision, Login, Names, Permissions, Request},
 };
-use std::sync::Arc;
 
 /// Whether the request can reach a [control topic](is_control).
 #[inline]
@@ -145,25 +144,23 @@ impl Account {
         }
     }
 
-    /// The present rights of a session's latest client, on any node. `None` also if this node lacks its listener, whose
-    /// mount point is then unknown.
+    /// The present rights of a session's latest client, on any node. `None` also if its listener has no mount point on which
+    /// a majority agrees.
     pub fn of_session(engine: &Engine, table: &Table, session: &Session) -> Option<Account> {
-        Account::on_listeners(&engine.listeners, table, session)
+        Account::under(engine.common_settings(table), table, session)
     }
 
-    pub(super) fn on_listeners(
-        listeners: &[Arc<Listener>],
+    pub(super) fn under(
+        common: CommonSettings<'_>,
         table: &Table,
         session: &Session,
     ) -> Option<Account> {
         permissions_of(table, session)?;
         let attributes = session.attributes();
-        let mut listeners = listeners.iter();
-        let listener = listeners.find(|listener| *listener.name == *attributes.listener)?;
         let holder = AccountHolder {
             client_id: &session.client_id,
             user_name: &attributes.username,
-            mount_point: &listener.settings.mount_point,
+            mount_point: common.mount_point(session.listener())?,
             is_superuser: attributes.superuser,
         };
         Account::find(table.accounts(), holder)

@@ -6,13 +6,14 @@ use super::{
     other_rules::OtherRules,
     receivers::{may_be_promoted, withholds},
 };
+use crate::node::common_settings::CommonSettings;
 use crate::node::engine::Engine;
 use raftmq_mqtt::topic::sparkplug;
-use raftmq_net::listener::Listener;
 use raftmq_plugin_api::{
     Access, AccessRequest, AccessRules, Extensions, Principal, ReadFilter, Ruling, StoredClient,
     TopicRules,
 };
+use raftmq_proto::v1::NodeSettings;
 use raftmq_store::table::{Session, ShareMember, Table, accounts::Request};
 use std::sync::Arc;
 
@@ -28,7 +29,7 @@ pub(crate) enum Admission {
 /// The rules of all nodes, at one moment.
 #[derive(Default)]
 pub(crate) struct MemberRules<'e> {
-    listeners: &'e [Arc<Listener>],
+    settings: Option<&'e NodeSettings>,
     own: Arc<Extensions>,
     others: OtherRules,
 }
@@ -37,7 +38,7 @@ impl<'e> MemberRules<'e> {
     pub fn new(engine: &'e Engine, table: &Table) -> MemberRules<'e> {
         let own = engine.extensions.current();
         MemberRules {
-            listeners: &engine.listeners,
+            settings: Some(&engine.settings_report),
             others: engine.other_rules(table, &own),
             own,
         }
@@ -71,7 +72,7 @@ impl<'e> MemberRules<'e> {
         let Some(session) = table.session(client_id) else {
             return true;
         };
-        let account = Account::on_listeners(self.listeners, table, session);
+        let account = self.account_of(table, session);
         if self.roles_on_subscribing(account.as_ref(), filter) == Some(false) {
             return false;
         }
@@ -97,7 +98,7 @@ impl<'e> MemberRules<'e> {
         let Some(session) = table.session(member.client_id) else {
             return Admission::Unknown;
         };
-        let account = Account::on_listeners(self.listeners, table, session);
+        let account = self.account_of(table, session);
         let roles = self.roles_on_subscribing(account.as_ref(), member.filter);
         let request = AccessRequest::from(Access::Subscribe(member.filter)).in_group(share);
         let may_subscribe = !self.on_subscribing(session, roles, request).is_denied();
@@ -109,6 +110,11 @@ impl<'e> MemberRules<'e> {
             Some(true) => Admission::Allowed,
             None => self.file_on_receiving(session, name),
         }
+    }
+
+    fn account_of(&self, table: &Table, session: &Session) -> Option<Account> {
+        let common = CommonSettings::new(self.settings?, table.node_settings());
+        Account::under(common, table, session)
     }
 
     fn roles_on_subscribing(&self, account: Option<&Account>, filter: &str) -> Option<bool> {

@@ -41,6 +41,8 @@ pub(crate) struct OtherRules {
     differing: Vec<NodeRules>,
     /// The number of other nodes with this node's rules.
     alike: usize,
+    /// See [`OtherRules::outvoting`].
+    is_outvoted: bool,
 }
 
 fn report_of(table: &Table, node: NodeId) -> Option<&v1::Fingerprint> {
@@ -125,6 +127,20 @@ impl OtherRules {
         self.is_agreed() || self.is_majority_with(self.each().filter(|rules| denies(rules)).count())
     }
 
+    /// Whether every node would repeat a denial of this node.
+    pub fn all_confirm(&self, denies: impl Fn(&Extensions) -> bool) -> bool {
+        self.each().all(|rules| denies(rules))
+    }
+
+    /// The same nodes for a client whose mount point here is not the majority's. They confirm nothing: this node cannot
+    /// tell how they would judge it.
+    pub fn outvoting(self) -> OtherRules {
+        OtherRules {
+            is_outvoted: true,
+            ..self
+        }
+    }
+
     /// Like [`OtherRules::confirm`], for a request that this node's rules may allow.
     pub fn is_majority_for(&self, own: &Extensions, denies: impl Fn(&Extensions) -> bool) -> bool {
         match denies(own) {
@@ -139,7 +155,7 @@ impl OtherRules {
     }
 
     pub fn is_majority(&self, votes: usize) -> bool {
-        2 * votes > 1 + self.alike + self.differing.len()
+        !self.is_outvoted && 2 * votes > 1 + self.alike + self.differing.len()
     }
 
     /// The rules of each node that differs.

@@ -4,6 +4,7 @@
 use super::Claimant;
 use crate::{
     access::{identity::ClientIdentity, login::LoginCheck},
+    node::common_settings::SessionExpiry,
     scheduler,
     shard::ShardRef,
 };
@@ -23,6 +24,7 @@ pub(super) fn claim_op(
     request: &ConnectRequest,
     listener: &Listener,
     node_id: u64,
+    expiry: SessionExpiry,
     stream: &Transport,
     peer: SocketAddr,
 ) -> v1::Op {
@@ -42,6 +44,7 @@ pub(super) fn claim_op(
         listener: listener.name.to_string(),
         is_table_user: false,
         by_old_password: false,
+        asked_expiry_seconds: expiry.asked_seconds,
         mount_point: request
             .will
             .as_ref()
@@ -51,7 +54,7 @@ pub(super) fn claim_op(
         client_id: request.client_id.clone(),
         node_id,
         clean_start: request.clean_start,
-        expiry_seconds: settings.session_expiry_seconds(request),
+        expiry_seconds: expiry.seconds,
         will: request.will.clone(),
         attributes: Some(attributes),
         now_ms,
@@ -59,7 +62,7 @@ pub(super) fn claim_op(
         user_guard: None,
         login_version: 0,
         is_login_checked: false,
-        has_built_in_expiry: settings.has_built_in_expiry(request),
+        has_built_in_expiry: expiry.is_built_in,
     };
     v1::Op {
         kind: Some(v1::op::Kind::ClaimSession(claim)),
@@ -155,6 +158,7 @@ impl Claimant<'_> {
             reason: "its CONNECT was not answered in time".to_owned(),
             now_ms: self.clock.steady_ms(),
             broken: false,
+            asked_expiry_seconds: 0,
         };
         self.disconnector().release(&client_id, release);
         true

@@ -17,6 +17,8 @@ pub(crate) struct ConnAckInputs<'a> {
     pub request: &'a ConnectRequest,
     pub settings: &'a EngineSettings,
     pub session_present: bool,
+    /// The session's lifetime behind this connection.
+    pub expiry_seconds: u32,
     /// Whether messages can be retained now.
     pub retain_available: bool,
     /// The final data of an enhanced authentication [MQTT-4.12.0-5].
@@ -49,7 +51,7 @@ impl ConnAckInputs<'_> {
 
     fn properties<'a>(&'a self, response_information: Option<&'a str>) -> ConnAckProperties<'a> {
         let (request, settings) = (self.request, self.settings);
-        let expiry = settings.session_expiry_seconds(request);
+        let expiry = self.expiry_seconds;
         let keep_alive = settings.keep_alive_seconds(request);
         let unless = |is_available: bool| (!is_available).then_some(false);
         ConnAckProperties {
@@ -123,6 +125,7 @@ mod tests {
             request,
             settings: &EngineSettings::new(config),
             session_present: false,
+            expiry_seconds: 0,
             retain_available: true,
             proof: None,
             cluster_id: None,
@@ -209,6 +212,7 @@ mod tests {
                 request: &request,
                 settings: &EngineSettings::new(&config),
                 session_present: false,
+                expiry_seconds: 0,
                 retain_available: true,
                 proof: None,
                 cluster_id,
@@ -235,6 +239,7 @@ mod tests {
             request: &request,
             settings: &EngineSettings::new(&config),
             session_present: false,
+            expiry_seconds: 0,
             retain_available: true,
             proof: None,
             cluster_id: None,

@@ -50,6 +50,8 @@ pub(crate) fn adopt(shard: &ShardRef, handed_over: HandedOver) {
 
 /// A claim that has been won.
 pub(crate) struct WonClaim {
+    /// The session's lifetime behind this connection.
+    pub expiry_seconds: u32,
     pub epoch: u64,
     pub session_present: bool,
     /// The claim of a persistent session's queue.
@@ -278,7 +280,10 @@ async fn win_session(
     hold.until_serving(&engine, request.version, stream, rest)
         .await?;
     check_disk_space(&engine, request, listener)?;
-    queue_claim::require_queue(&engine, request, &listener.settings).await?;
+    let expiry = engine
+        .common_settings(&engine.store.table().read())
+        .session_expiry(request);
+    queue_claim::require_queue(&engine, request, expiry.seconds).await?;
     if old_connection::is_superseded(&engine, &request.client_id, accepted_at_ms, (stream, rest)) {
         return Err(Refusal::hung_up());
     }
@@ -286,7 +291,7 @@ async fn win_session(
     if engine.draining.order().is_some() {
         return Err(Refusal::try_again("this node is draining"));
     }
-    let mut op = claim::claim_op(request, listener, engine.node_id, stream, peer);
+    let mut op = claim::claim_op(request, listener, engine.node_id, expiry, stream, peer);
     claim::set_rights(&mut op, identity, user_guard);
     let limits = engine.settings.outbound_limits_of(&request.client_id);
     let in_flight = shard
@@ -310,6 +315,7 @@ async fn win_session(
         }) => WonClaim {
             epoch: epoch.into(),
             session_present,
+            expiry_seconds: expiry.seconds,
             previous,
             pending_queue: None,
             queues_index,
@@ -345,7 +351,7 @@ async fn win_session(
         }
     };
     lost_wills::delay_connack(shard).await;
-    let claimed = queue_claim::claim_queue(shard, key, request, &won, &listener.settings).await;
+    let claimed = queue_claim::claim_queue(shard, key, request, &won, listener).await;
     let claimed = claimed.map(|pending| won.pending_queue = pending);
     // The old connection or the API may have added a subscription before the claim.
     let claimed = claimed.and(ask_server::about_session(shard, request, identity).await);
@@ -367,7 +373,7 @@ async fn win_session(
         let mut shard = Shard::enter(shard);
         shard
             .claimant()
-            .own_offline(in_flight, request, &won, &listener.settings);
+            .own_offline(in_flight, &won, &listener.settings);
         return Err(shard
             .claimant()
             .release_withdrawn(&request.client_id, won.epoch));
@@ -376,7 +382,7 @@ async fn win_session(
         let settings = &listener.settings;
         Shard::enter(shard)
             .claimant()
-            .own_offline(in_flight, request, &won, settings);
+            .own_offline(in_flight, &won, settings);
         return Err(refusal);
     }
     Ok((in_flight, won, authorized))

@@ -82,7 +82,7 @@ impl Installer<'_> {
         let listener = endpoint.1.clone();
         let settings = &listener.settings;
         let key = in_flight.key();
-        self.claimant.own(in_flight, request, won, settings)?;
+        self.claimant.own(in_flight, won, settings)?;
         // From this turn on, the shard finds the connection when the accounts change.
         let is_login_valid = authorized.follow_accounts(self.engine, &request.client_id, &listener);
         self.count_connected(request);
@@ -106,6 +106,7 @@ impl Installer<'_> {
             request,
             settings,
             session_present: won.session_present,
+            expiry_seconds: won.expiry_seconds,
             retain_available: retain_available(self.engine, self.extensions),
             proof: proof.as_ref(),
             cluster_id: cluster_id.as_deref(),

@@ -13,7 +13,7 @@ use crate::{
     },
 };
 use raftmq_mqtt::codec::ReasonCode;
-use raftmq_net::{connect_request::ConnectRequest, engine_settings::EngineSettings};
+use raftmq_net::engine_settings::EngineSettings;
 use raftmq_store::queues::Record;
 use raftmq_telemetry::event::ClaimName;
 
@@ -47,7 +47,6 @@ impl Claimant<'_> {
     pub(crate) fn own(
         &mut self,
         claim: ClaimInFlight,
-        request: &ConnectRequest,
         won: &WonClaim,
         settings: &EngineSettings,
     ) -> Option<()> {
@@ -63,7 +62,7 @@ impl Claimant<'_> {
         let entry = self.deliverer.sessions.get_mut(key)?;
         entry.ownership.win(latest);
         entry.last_login = None;
-        entry.expiry_seconds = settings.session_expiry_seconds(request);
+        entry.expiry_seconds = won.expiry_seconds;
         entry.session.outbound.set_limits(settings.outbound_limits);
         entry.cursor = won
             .queue
@@ -88,12 +87,11 @@ impl Claimant<'_> {
     pub(super) fn own_offline(
         &mut self,
         claim: ClaimInFlight,
-        request: &ConnectRequest,
         won: &WonClaim,
         settings: &EngineSettings,
     ) {
         let key = claim.key();
-        if self.own(claim, request, won, settings).is_none() {
+        if self.own(claim, won, settings).is_none() {
             return;
         }
         self.deliverer.record_connection_end(key);

@@ -23,7 +23,9 @@ use crate::{
 };
 use raftmq_config::Durability;
 use raftmq_mqtt::{codec::ReasonCode, session::QueuedQos0, stream_filter::StreamFilter};
-use raftmq_net::{connect_request::ConnectRequest, engine_settings::EngineSettings};
+use raftmq_net::{
+    connect_request::ConnectRequest, engine_settings::EngineSettings, listener::Listener,
+};
 use raftmq_plugin_api::NoticeKind;
 use raftmq_store::{
     Urgency,
@@ -75,9 +77,9 @@ impl SessionEntry {
 pub(super) async fn require_queue(
     engine: &Engine,
     request: &ConnectRequest,
-    settings: &EngineSettings,
+    expiry_seconds: u32,
 ) -> Result<(), Refusal> {
-    if settings.session_expiry_seconds(request) > 0 && engine.store.queues().is_behind() {
+    if expiry_seconds > 0 && engine.store.queues().is_behind() {
         return Err(Refusal::try_again(
             "this node's copy of the queues is behind",
         ));
@@ -93,7 +95,7 @@ pub(super) async fn claim_queue(
     key: SessionKey,
     request: &ConnectRequest,
     won: &WonClaim,
-    settings: &EngineSettings,
+    listener: &Listener,
 ) -> Result<Option<PendingClaim>, Refusal> {
     let (engine, client_id) = (shard.lock().engine.clone(), &*request.client_id);
     await_will(shard, &engine, client_id).await;
@@ -117,9 +119,9 @@ pub(super) async fn claim_queue(
         return Ok(None);
     };
     crate::durable::limits::await_room(&engine).await;
-    let limits = crate::durable::limits::limits_of_claim(settings, request);
+    let limits = crate::durable::limits::limits_of_claim(&engine, listener, request);
     let quota = quota_records(&engine, client_id, claim);
-    let is_early = quota.is_empty() && is_at_rest(&engine, client_id, won, settings);
+    let is_early = quota.is_empty() && is_at_rest(&engine, client_id, won, &listener.settings);
     let claimed = Record::Claimed(Owner {
         claim,
         client_id,

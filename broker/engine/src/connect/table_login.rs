@@ -290,6 +290,7 @@ impl Claimant<'_> {
             reason: why.to_owned(),
             now_ms: self.clock.steady_ms(),
             broken: false,
+            asked_expiry_seconds: 0,
         };
         self.disconnector().release(&client_id.into(), release);
         Refusal::try_again(why)

@@ -1,12 +1,12 @@
 //! When a message expires in the queue of a session: by its own interval, or else by `mqtt.max_queue_time`.
 
-use crate::node::engine::Engine;
+use crate::node::common_settings::CommonSettings;
 use raftmq_mqtt::publication::{Origin, Publication};
 use raftmq_store::{queues::Delivery, table::Table};
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 /// The `max_queue_time` of one queue; zero: it has none.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct QueueTime(pub Duration);
 
 impl QueueTime {
@@ -35,16 +35,21 @@ impl QueueTime {
     }
 }
 
-/// This node's listeners that have a `max_queue_time`, by name.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct QueueTimes(pub Vec<(String, QueueTime)>);
+/// The listeners that have a `max_queue_time` on all their nodes, by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct QueueTimes(pub BTreeMap<String, QueueTime>);
 
 impl QueueTimes {
-    pub fn of(engine: &Engine) -> QueueTimes {
-        let all = engine.listeners.iter();
-        let limited = all.filter(|listener| !listener.settings.max_queue_time.is_zero());
-        let times = limited.map(|it| (it.name.to_string(), QueueTime(it.settings.max_queue_time)));
-        QueueTimes(times.collect())
+    pub fn of(common: CommonSettings<'_>) -> QueueTimes {
+        let times = common
+            .listener_names()
+            .map(|name| (name, common.queue_time(name)));
+        let limited = times.filter(|(_, time)| !time.is_zero());
+        QueueTimes(
+            limited
+                .map(|(name, time)| (name.to_owned(), QueueTime(time)))
+                .collect(),
+        )
     }
 
     /// That of the listener of the client's latest connection. With an unknown listener, the messages stay.
@@ -52,8 +57,9 @@ impl QueueTimes {
         if self.0.is_empty() {
             return QueueTime::default();
         }
-        let listener = table.session(client_id).map(|it| it.attributes().listener);
-        let found = self.0.iter().find(|it| Some(&it.0) == listener.as_ref());
-        found.map_or_default(|(_, time)| *time)
+        let found = table
+            .session(client_id)
+            .and_then(|session| self.0.get(session.listener()));
+        found.copied().unwrap_or_default()
     }
 }

@@ -30,7 +30,7 @@ use raftmq_store::{
     Urgency,
     queues::{self, Queue, Queues, Record, Stage, Withheld},
 };
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 /// A denied job waits at least this long, whatever `mqtt.revocation_grace` is. The leader looks for it every second.
 const JOB_GRACE_MS_MIN: u64 = 10_000;
@@ -55,6 +55,8 @@ struct Reading<'s> {
     queues: &'s Queues,
     queue: &'s Queue,
     now_ms: u64,
+    /// Zero: no limit.
+    queue_time: Duration,
     /// Whether a plugin needs each message again when it is acknowledged.
     reports_acks: bool,
     /// The queue may have messages that are newer than a change which `read_filter` lacks.
@@ -124,6 +126,15 @@ impl Deliverer<'_> {
         };
         let has_account_news = self.engine.has_account_news(self.id);
         let is_wary = self.engine.strikes.is_wary(self.clock.steady_ms());
+        // No other node can shorten a time that has no limit here.
+        let mut queue_time = connection.listener.settings.max_queue_time;
+        if !queue_time.is_zero() {
+            let table = self.engine.store.table().read();
+            queue_time = self
+                .engine
+                .common_settings(&table)
+                .queue_time(&connection.listener.name);
+        }
         read(&mut Reading {
             key,
             client_id: &entry.client_id,
@@ -142,6 +153,7 @@ impl Deliverer<'_> {
             queues: &queues,
             queue,
             now_ms: self.clock.steady_ms(),
+            queue_time,
             reports_acks,
             has_account_news,
             strikes: is_wary.then(|| (&*self.engine.strikes, &*entry.client_id)),
@@ -389,7 +401,7 @@ impl Reading<'_> {
 
     /// Whether `mqtt.max_queue_time` ends the delivery. A stream's messages and retained ones are old on purpose.
     fn is_overdue(&self, delivery: &queues::Delivery) -> bool {
-        let limit = self.connection.listener.settings.max_queue_time;
+        let limit = self.queue_time;
         if limit.is_zero() || delivery.is_fed() {
             return false;
         }

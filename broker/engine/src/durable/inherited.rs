@@ -1,8 +1,9 @@
 //! Sessions whose queues are still being imported, from a backup or from the journals of version 0.1.0.
 
+pub use super::limits::limits_of_import;
 use crate::node::engine::Engine;
 use raftmq_store::{
-    queues::{QueueLimits, Queues},
+    queues::Queues,
     table::{Session, Table},
 };
 use std::time::{Duration, Instant};
@@ -55,10 +56,4 @@ pub fn awaited_on(engine: &Engine, client_id: &str) -> Option<u64> {
     let table = engine.store.table().read();
     let session = table.session(client_id)?;
     awaits_import(session, &table, &queues).then_some(session.node.0)
-}
-
-/// The limits of the queue of an imported session, until its client connects.
-pub fn limits_of(engine: &Engine, client_id: &str) -> QueueLimits {
-    let limits = engine.settings.outbound_limits_of(client_id);
-    super::limits::queue_limits(&engine.settings, limits, engine.settings.max_inflight)
 }

@@ -12,6 +12,7 @@
 //! | `from_queue` | out of the queues: sends from this node's replica |
 //! | `passed` | messages that came through the log for sessions without a queue |
 //! | `limits`, `quotas` | the limits that records carry; the limit of each queue's user |
+//! | `limit_review` | makes the queues follow changed settings |
 //! | `duties` | hints for the leader's task, `runtime/leader_duties` |
 //! | `ends`, `chosen_ends` | finds queues whose session has ended, and tells an expiry from a wanted end |
 //! | `spill_loader`, `spill_sweep`, `spill_limits` | backlogs on disk: the leader loads them, frees their files, and gives them their part of the disks |
@@ -41,6 +42,7 @@ mod from_queue;
 pub(crate) mod gauges;
 pub(crate) mod idle;
 pub mod inherited;
+pub(crate) mod limit_review;
 pub(crate) mod limits;
 mod moved_replay;
 pub(crate) mod observer;

@@ -129,7 +129,6 @@ impl Planner {
 /// Runs while this node leads and there is a spill.
 pub(crate) async fn run(engine: Arc<Engine>) {
     let log = engine.store.queues();
-    let times = QueueTimes::of(&engine);
     let mut planner = Planner::default();
     // The index at which the present pass began, as long as it has loaded nothing.
     let mut idle_since = None;
@@ -138,11 +137,12 @@ pub(crate) async fn run(engine: Arc<Engine>) {
             planner.visits = 0;
             idle_since = Some(log.applied_index());
         }
-        let wanted = planner.plan(
-            (&log.read(), &engine.store.table().read()),
-            &times,
-            steady_ms(),
-        );
+        let wanted = {
+            let queues = log.read();
+            let table = engine.store.table().read();
+            let times = QueueTimes::of(engine.common_settings(&table));
+            planner.plan((&queues, &table), &times, steady_ms())
+        };
         match load(&engine, wanted).await {
             Err(RecordsLost) => return,
             Ok(Round::Loaded) => idle_since = None,

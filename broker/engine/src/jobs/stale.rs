@@ -56,7 +56,7 @@ pub(crate) struct StaleSearch {
     next_pass_ms: u64,
     /// Whether the next pass begins without a pause, because a spill has refilled a queue with jobs.
     pub is_hurried: bool,
-    pub times: QueueTimes,
+    times: QueueTimes,
     /// When `given` was last cleared. Hurried passes share it, so an ordinary member gets no more jobs through them.
     given_since_ms: u64,
     validity: Validity,
@@ -93,6 +93,16 @@ struct Notes {
 }
 
 impl StaleSearch {
+    /// Begins anew if the times have changed, because the notes know when messages expire.
+    pub fn follow(&mut self, times: QueueTimes) {
+        if times != self.times {
+            *self = StaleSearch {
+                times,
+                ..StaleSearch::default()
+            };
+        }
+    }
+
     /// Appends the records of one round, which must be applied before the next. Returns whether the pass goes on.
     pub fn round(
         &mut self,

@@ -38,6 +38,8 @@ pub struct Engine {
     pub node_id: u64,
     /// Settings of listeners, connections and sessions.
     pub settings: EngineSettings,
+    /// The part of its settings that the node reports to the table.
+    pub(crate) settings_report: raftmq_proto::v1::NodeSettings,
     /// The node's memory, and how much of it each part holds.
     pub budget: Budget,
     /// Plain TCP or TLS between the nodes.
@@ -153,9 +155,11 @@ impl Engine {
         self.budget.of(Part::Replication).set_used(bytes);
     }
 
-    /// When the parts of a session that are denied now end for good.
+    /// When the parts of a session that are denied now end for good. Locks the table.
     pub(crate) fn end_of_grace_ms(&self) -> u64 {
-        let grace_ms = self.settings.revocation_grace.as_millis() as u64;
+        let grace_ms = self
+            .common_settings(&self.store.table().read())
+            .revocation_grace_ms();
         raftmq_telemetry::clock::steady_ms() + grace_ms
     }
 

@@ -9,6 +9,7 @@
 //! | `proposer` | proposes commands to the table |
 //! | `events`, `metrics` | client events for listeners; counters and gauges |
 //! | `agreement` | keeps a node with other plugin files than the majority's from deleting data |
+//! | `common_settings` | the settings for queues and expiry that count where nodes differ |
 //! | `account_news` | the changes of accounts that a shard has not applied yet |
 //! | `draining`, `entrance`, `disk_watch` | reasons to refuse a client: a drain, the limits on connections, a full disk |
 //! | `lockout` | keeps all clients out of a node that cannot protect them |
@@ -28,6 +29,7 @@
 pub(crate) mod account_news;
 pub(crate) mod agreement;
 pub(crate) mod clock;
+pub(crate) mod common_settings;
 pub(crate) mod control_topics;
 pub(crate) mod disk_watch;
 pub(crate) mod draining;

@@ -72,13 +72,14 @@ impl Votes {
         let table = engine.store.table().read();
         let identity = &connection.identity;
         let mount_point = identity.mount_point(&connection.listener);
-        Votes::new(
-            engine.other_rules(&table, own),
-            &table,
-            client_id,
-            identity,
-            mount_point,
-        )
+        let mut others = engine.other_rules(&table, own);
+        if !engine
+            .common_settings(&table)
+            .confirms_mount_point(&connection.listener)
+        {
+            others = others.outvoting();
+        }
+        Votes::new(others, &table, client_id, identity, mount_point)
     }
 
     fn count(&self, denies: impl Fn(&Vote) -> bool) -> usize {

@@ -9,6 +9,7 @@ use crate::{
         expiry::QueueTimes,
         forwarding,
         idle::Revision,
+        limit_review::LimitReview,
         limits::room,
         observer::Observer,
         own_spill_loader,
@@ -61,6 +62,7 @@ struct Work {
     search: StaleSearch,
     withheld_jobs: WithheldJobs,
     quotas: QuotaReview,
+    limits: LimitReview,
     room_set_at: Option<Instant>,
     freeing: Freeing,
     eviction: Eviction,
@@ -272,11 +274,18 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
         if work.quotas.advance(&queues, &table, &mut records) {
             engine.queue_duties.wake();
         }
+        let common = engine.common_settings(&table);
+        if work
+            .limits
+            .advance((&queues, &table), common, Instant::now(), &mut records)
+        {
+            engine.queue_duties.wake();
+        }
         work.tend_streams(engine, (&queues, &table), &mut records);
         let uncaptured = forwarding::carry(&queues, &table, &mut records);
         let members = MemberRules::new(engine, &table);
         let unwanted = orphans::hand_on(&queues, &table, &members, &mut records);
-        work.search.times = QueueTimes::of(engine);
+        work.search.follow(QueueTimes::of(common));
         // After the orphans, because they would be dropped if a move took their places.
         if let Some(rules) = room.map(|room| search_rules(engine, room))
             && work.search.round(

@@ -42,6 +42,7 @@ pub fn client_of(op: &Op) -> Option<&str> {
         | Kind::EnterStandby(_)
         | Kind::Fingerprints(_)
         | Kind::ReportPluginLoads(_)
+        | Kind::NodeSettings(_)
         | Kind::ForgetNode(_)
         | Kind::SetBan(_)
         | Kind::LiftBan(_)

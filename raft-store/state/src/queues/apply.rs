@@ -13,8 +13,8 @@ use super::queue::Presence;
 use super::session_map::SessionMap;
 use super::source::Fingerprint;
 use super::{
-    Claim, DropPolicy, Effects, Loss, Owner, Queue, Queues, Record, SessionId, Source, Stage,
-    TABLE_LOG, Target,
+    Claim, DropPolicy, Effects, Loss, Owner, Queue, QueueLimits, Queues, Record, SessionId, Source,
+    Stage, TABLE_LOG, Target,
 };
 
 /// The results of some records for their proposer.
@@ -210,6 +210,7 @@ impl Queues {
             Record::Lapsed { session, at_ms } => self.lapse(session, at_ms, effects),
             Record::LiveFirst => self.streams.put_live_first(),
             Record::Quota { session, quota } => self.set_quota(session, quota, effects),
+            Record::Limited { claim, limits } => self.set_limits(claim, limits),
             Record::Stream(record) => self.apply_to_streams(record, effects)?,
             Record::OwnSpill(record) => self.apply_to_own_spills(record, effects)?,
             Record::Spill(record) => self.apply_to_spills(record, effects)?,
@@ -239,6 +240,13 @@ impl Queues {
         }
         self.has_refusing |= owner.limits.policy == DropPolicy::Refuse;
         owner
+    }
+
+    fn set_limits(&mut self, claim: Claim, limits: QueueLimits) {
+        if let Ok(queue) = owned(&mut self.sessions, claim) {
+            self.sums.change(queue, |queue| queue.set_limits(limits));
+            self.has_refusing |= limits.policy == DropPolicy::Refuse;
+        }
     }
 
     fn claim(&mut self, owner: &Owner<'_>, effects: &mut dyn Effects) -> Result<(), Refusal> {

@@ -189,6 +189,10 @@ impl Queue {
         (self.node, self.epoch, self.limits) = (owner.node, owner.claim.epoch, owner.limits);
     }
 
+    pub(super) fn set_limits(&mut self, limits: QueueLimits) {
+        self.limits = limits;
+    }
+
     /// Ends the connection, and marks the deliveries that it was sent, or may have been sent.
     pub(super) fn disconnect(
         &mut self,

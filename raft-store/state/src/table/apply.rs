@@ -157,6 +157,9 @@ impl Run<'_> {
             Some(Kind::Fingerprints(op)) if op.node_id == proposer.0 => {
                 self.table.set_fingerprints(op.clone())
             }
+            Some(Kind::NodeSettings(op)) if op.node_id == proposer.0 => {
+                self.table.set_node_settings(op.clone())
+            }
             Some(Kind::ReportPluginLoads(op)) => self.table.report_plugin_loads(proposer, op),
             Some(Kind::SetDrain(op)) => self.set_drain(op),
             Some(Kind::SetAutomaticDrain(op)) => self.set_automatic_drain(op),
@@ -190,7 +193,7 @@ impl Run<'_> {
                 index: epoch.index(),
             },
             // An older node decodes a new command as `None`, so its proposer must first call `Store::use_protocol`.
-            Some(Kind::ClaimSession(_) | Kind::Fingerprints(_)) | None => {
+            Some(Kind::ClaimSession(_) | Kind::Fingerprints(_) | Kind::NodeSettings(_)) | None => {
                 Outcome::Refused(Refusal::Malformed)
             }
         }
@@ -223,6 +226,9 @@ impl Run<'_> {
                 session.will = None;
             }
         });
+        if op.expiry_seconds.is_some() {
+            self.note_asked_expiry(&op.client_id, op.asked_expiry_seconds);
+        }
         self.go_offline(&op.client_id, op.now_ms, reason, EndReason::Expired);
         Outcome::Released
     }

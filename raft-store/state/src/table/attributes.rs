@@ -25,6 +25,7 @@ pub(super) struct Attributes {
 struct ConnectionKind {
     protocol_version: u32,
     keep_alive_seconds: u32,
+    asked_expiry_seconds: u32,
     superuser: bool,
     is_table_user: bool,
     by_old_password: bool,
@@ -38,6 +39,7 @@ impl ConnectionKind {
         ConnectionKind {
             protocol_version: stored.protocol_version,
             keep_alive_seconds: stored.keep_alive_seconds,
+            asked_expiry_seconds: stored.asked_expiry_seconds,
             superuser: stored.superuser,
             is_table_user: stored.is_table_user,
             by_old_password: stored.by_old_password,
@@ -49,6 +51,7 @@ impl ConnectionKind {
 
     fn is_of(&self, stored: &ClientAttributes) -> bool {
         self.keep_alive_seconds == stored.keep_alive_seconds
+            && self.asked_expiry_seconds == stored.asked_expiry_seconds
             && self.protocol_version == stored.protocol_version
             && self.superuser == stored.superuser
             && self.is_table_user == stored.is_table_user
@@ -104,6 +107,7 @@ impl Attributes {
             },
             local_address: self.kind.local_address.to_string(),
             keep_alive_seconds: self.kind.keep_alive_seconds,
+            asked_expiry_seconds: self.kind.asked_expiry_seconds,
             connected_at_ms: self.connected_at_ms,
             superuser: self.kind.superuser,
             is_table_user: self.kind.is_table_user,
@@ -122,6 +126,11 @@ impl Attributes {
 
     pub fn mount_point(&self) -> Option<&str> {
         self.kind.mount_point.as_deref()
+    }
+
+    /// 0: the client got the interval that it has asked for.
+    pub fn asked_expiry_seconds(&self) -> u32 {
+        self.kind.asked_expiry_seconds
     }
 
     pub fn is_superuser(&self) -> bool {

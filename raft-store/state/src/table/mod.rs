@@ -10,6 +10,7 @@
 //! | `session_clock` | the outages of the cluster, which count for no session |
 //! | `connections` | the connected sessions of each node |
 //! | `streams`, `connectors` | the definitions of the streams; the connectors and their claims |
+//! | `node_settings` | each node's settings for queues and expiry |
 //! | `fingerprints`, `plugin_loads` | what each node's plugin files say; the plugins that were loaded at run time |
 //! | `suspensions` | subscriptions and wills that access rules deny at present |
 //! | `parts` | large commands that are not complete |
@@ -51,6 +52,7 @@ mod hash;
 mod ids;
 mod limits;
 mod listing;
+mod node_settings;
 mod outbox;
 mod outcome;
 mod parts;
@@ -99,6 +101,7 @@ pub use direction::Direction;
 pub use guard::TableGuard;
 pub use ids::{Epoch, Incarnation, NodeId, SessionId};
 pub use listing::{Listed, Piece, Place, Scope};
+pub use node_settings::SettingsReports;
 pub use outbox::{Outgoing, OutgoingKind, WillPosition};
 pub use outcome::{
     Applied, Countable, EndReason, Ended, LostClient, Outcome, Previous, Refusal, Restored,
@@ -185,6 +188,7 @@ pub struct Table {
     stopped: BTreeSet<NodeId>,
     fingerprints: BTreeMap<NodeId, Arc<raftmq_proto::v1::Fingerprints>>,
     plugin_loads: plugin_loads::PluginLoads,
+    node_settings: Arc<SettingsReports>,
     sessions: sessions::Sessions,
     session_clock: session_clock::SessionClock,
     ended_as_abandoned: Option<raftmq_proto::v1::AbandonedSessions>,

@@ -48,6 +48,7 @@ impl Table {
         }
         self.plugin_loads.record_members(self.nodes.keys().copied());
         self.nodes.clear();
+        self.node_settings = Arc::default();
         // By its report, the node notices a loss of its access rules.
         self.fingerprints.retain(|node, _| *node == recovery.node);
         self.removed.extend(old.into_iter().filter(|id| *id != 0));

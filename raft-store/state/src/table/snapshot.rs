@@ -19,7 +19,8 @@ use raftmq_proto::v1::{
 use raftmq_proto::versions::WITH_PLUGIN_LOADS;
 
 use super::{
-    DelayedMessage, Drain, Epoch, NodeEntry, NodeId, Outgoing, QueuesFormed, Session, Table,
+    DelayedMessage, Drain, Epoch, NodeEntry, NodeId, Outgoing, QueuesFormed, Session,
+    SettingsReports, Table,
     accounts::Accounts,
     bans::Bans,
     connectors::Connectors,
@@ -52,6 +53,7 @@ mod kind {
     pub const FINGERPRINTS: u8 = 17;
     pub const SUSPENSIONS: u8 = 18;
     pub const PLUGIN_LOADS: u8 = 19;
+    pub const NODE_SETTINGS: u8 = 20;
 }
 
 /// A point-in-time view of a table. It shares unchanged data with the live table.
@@ -62,6 +64,7 @@ pub struct Frozen {
     removed: Vec<u64>,
     fingerprints: Vec<Arc<v1::Fingerprints>>,
     pub(super) plugin_loads: PluginLoads,
+    node_settings: Arc<SettingsReports>,
     sessions: FrozenSessions,
     pub(super) session_clock: SessionClock,
     ended_as_abandoned: Option<v1::AbandonedSessions>,
@@ -112,6 +115,7 @@ impl Table {
             removed: self.removed.iter().copied().collect(),
             fingerprints: self.fingerprints.values().cloned().collect(),
             plugin_loads: self.plugin_loads.clone(),
+            node_settings: self.node_settings.clone(),
             sessions: self.sessions.freeze(),
             session_clock: self.session_clock.clone(),
             ended_as_abandoned: self.ended_as_abandoned,
@@ -147,6 +151,7 @@ impl Table {
                 kind::CONNECTORS if version < 6 => Some("connectors"),
                 kind::FINGERPRINTS if version < 7 => Some("fingerprints"),
                 kind::PLUGIN_LOADS if version < 9 => Some("plugin loads"),
+                kind::NODE_SETTINGS if version < 9 => Some("settings of nodes"),
                 _ => None,
             };
             if let Some(part) = lacking {
@@ -240,6 +245,9 @@ impl Table {
             kind::PLUGIN_LOADS => {
                 let stored = v1::PluginLoads::decode(record).map_err(damaged)?;
                 self.plugin_loads.restore(stored);
+            }
+            kind::NODE_SETTINGS => {
+                self.set_node_settings(v1::NodeSettings::decode(record).map_err(damaged)?);
             }
             other => return Err(RestoreError::Record(format!("unknown section {other}"))),
         }
@@ -382,6 +390,9 @@ impl Frozen {
         for loads in self.plugin_loads.stored() {
             visit(kind::PLUGIN_LOADS, &loads.encode_to_vec());
         }
+        for report in self.node_settings.values() {
+            visit(kind::NODE_SETTINGS, &report.encode_to_vec());
+        }
         for part in self.parts() {
             visit(kind::PARTS, &part.encode_to_vec());
         }
@@ -429,6 +440,11 @@ impl Frozen {
         section(out, kind::SUSPENSIONS, self.suspensions.stored())?;
         if format > WITHOUT_PLUGIN_LOADS {
             section(out, kind::PLUGIN_LOADS, self.plugin_loads.stored())?;
+            section(
+                out,
+                kind::NODE_SETTINGS,
+                self.node_settings.values().cloned(),
+            )?;
         }
         section(out, kind::END, std::iter::empty::<TableHead>())
     }

@@ -16,7 +16,7 @@ const MAGIC: &[u8; 8] = b"RAFTMQTB";
 /// | 6 | connectors |
 /// | 7 | fingerprints, suspensions, presence, and the state of drains |
 /// | 8 | the undrains of operators |
-/// | 9 | the loads of plugins, reserved client identifiers, the prefixes of roles, outages, and abandoned sessions |
+/// | 9 | the loads of plugins, reserved client identifiers, the prefixes of roles, outages, abandoned sessions, the nodes' settings, and asked expiry intervals |
 pub(super) const FORMAT_VERSION: u32 = 9;
 /// The format that is written until protocol version 19 is in use.
 pub(super) const WITHOUT_PLUGIN_LOADS: u32 = 8;

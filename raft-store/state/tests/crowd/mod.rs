@@ -64,6 +64,7 @@ impl Crowd {
             superuser: false,
             listener: "tcp".into(),
             by_old_password: false,
+            asked_expiry_seconds: 0,
             is_table_user: false,
             mount_point: None,
         };

@@ -71,7 +71,7 @@ struct Files {
 /// Runs while this node leads and there is a spill.
 pub(crate) async fn run(engine: Arc<Engine>) {
     let mut sweep = Sweep {
-        times: QueueTimes::of(&engine),
+        times: QueueTimes::default(),
         engine,
         notes: BTreeMap::new(),
         oldest_spill: SpillId::default(),
@@ -117,7 +117,18 @@ impl Sweep {
         Ok(())
     }
 
+    /// The notes know when the messages of each file expire, so they are void under other times.
+    fn follow_queue_times(&mut self) {
+        let table = self.engine.store.table().read();
+        let times = QueueTimes::of(self.engine.common_settings(&table));
+        if times != self.times {
+            self.times = times;
+            self.notes.clear();
+        }
+    }
+
     async fn pass(&mut self) -> Result<(), RecordsLost> {
+        self.follow_queue_times();
         let files = self.visit_files().await?;
         let sizes = self.visit_queues().await?;
         self.oldest_spill = sizes.oldest_spill();

@@ -5,6 +5,7 @@
 //! So the shard judges suspended sessions again after each of these.
 
 use crate::{access::other_rules::RuleReport, revoke::connected::Change, shard::Shard};
+use raftmq_store::table::SettingsReports;
 use std::sync::Arc;
 
 /// A shard's last look at the table.
@@ -13,6 +14,8 @@ pub(super) struct FileWatch {
     is_reporting: bool,
     /// The nodes with other access rules.
     reports: Vec<RuleReport>,
+    /// They have the mount points.
+    settings: Arc<SettingsReports>,
     /// This node's life, the number of nodes that were up and the version of the streams, when the shard last judged
     /// the suspended sessions.
     reconsidered_at: Option<(u64, usize, u64)>,
@@ -34,8 +37,11 @@ impl Shard {
             .reports();
         let streams_version = table.streams_version();
         let nodes_up = table.nodes().filter(|(_, node)| node.is_up).count();
+        let settings = table.node_settings().clone();
         drop(table);
-        if self.timers.files.reports != reports {
+        let has_other_settings = !Arc::ptr_eq(&self.timers.files.settings, &settings);
+        if self.timers.files.reports != reports || has_other_settings {
+            self.timers.files.settings = settings;
             self.timers.files.reports = reports;
             self.routes.forget_all();
             self.timers.files.reconsidered_at = None;

@@ -3,8 +3,8 @@
 mod availability;
 mod cluster_threads;
 mod cluster_watch;
-mod default_expiry;
 pub(crate) mod open;
+mod own_settings;
 mod peer_server;
 pub(crate) mod store_config;
 mod unsent_events;
@@ -97,9 +97,7 @@ impl Lifecycle {
         self.tasks
             .push(tokio::spawn(cluster_watch::raise_protocol(engine.clone())));
         self.tasks
-            .push(tokio::spawn(default_expiry::extend_sessions(
-                engine.clone(),
-            )));
+            .push(tokio::spawn(own_settings::spread(engine.clone())));
         Ok(())
     }
 

@@ -112,9 +112,15 @@ impl Lifecycle {
         };
         let cluster = ClusterThreads::start(mailboxes.len()).map_err(OpenError::Thread)?;
         let store = cluster.run(Store::open(store, observer)).await?;
+        let settings = EngineSettings::new(config);
         let engine = Arc::new(Engine {
             node_id: config.node.id,
-            settings: EngineSettings::new(config),
+            settings_report: crate::node::common_settings::report(
+                config.node.id,
+                &settings,
+                &listeners,
+            ),
+            settings,
             proposer: Proposer {
                 store: store.clone(),
                 permits: Semaphore::new(config.cluster.proposal_queue),

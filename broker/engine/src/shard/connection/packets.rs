@@ -290,8 +290,7 @@ impl PacketHandler<'_> {
         // Only 0x00 (Normal disconnection) discards the will [MQTT-3.14.4-3].
         Next::Disconnect {
             discard_will: disconnect.reason_code == ReasonCode::Success,
-            expiry_seconds: expiry
-                .map(|seconds| self.engine.settings.limited_expiry_seconds(seconds)),
+            expiry_seconds: expiry,
         }
     }
 

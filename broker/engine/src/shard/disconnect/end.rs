@@ -136,7 +136,7 @@ impl Disconnector<'_> {
         ) {
             self.deliverer.count_strikes(key, &connection);
         }
-        let (discard_will, expiry_seconds, reason) = match end {
+        let (discard_will, asked_seconds, reason) = match end {
             End::Lost { why } => {
                 self.deliverer
                     .reporter()
@@ -184,6 +184,11 @@ impl Disconnector<'_> {
             }
         };
         self.deliverer.record_connection_end(key);
+        let expiry = asked_seconds.map(|seconds| {
+            let table = self.engine.store.table().read();
+            self.engine.common_settings(&table).limited_expiry(seconds)
+        });
+        let expiry_seconds = expiry.map(|expiry| expiry.seconds);
         let Some(entry) = self.deliverer.sessions.get_mut(key) else {
             return;
         };
@@ -197,6 +202,7 @@ impl Disconnector<'_> {
             reason,
             now_ms: self.clock.steady_ms(),
             broken,
+            asked_expiry_seconds: expiry.map_or(0, |expiry| expiry.asked_seconds),
         };
         let (ends, is_claimed) = (entry.expiry_seconds == 0, entry.ownership.is_claiming());
         if ends && !is_claimed {

@@ -1,5 +1,5 @@
-//! Decides whether a reader waits at a message that it may not read. It waits if it has lost all its topics, or if no
-//! majority of the nodes confirms the denial.
+//! Decides whether a reader waits at a message that it may not read. It waits if it has lost all its topics, or if any
+//! node would send the message: a skipped message never comes back.
 
 use super::task::Task;
 use crate::{
@@ -17,7 +17,12 @@ pub(super) struct Denials<'t> {
     task: &'t Task,
     access: StreamAccess<'t>,
     /// Set at the first denial, if the reader has topics left.
-    others: Option<OtherRules>,
+    others: Option<OtherNodes>,
+}
+
+struct OtherNodes {
+    rules: OtherRules,
+    has_one_mount_point: bool,
 }
 
 impl<'t> Denials<'t> {
@@ -36,14 +41,22 @@ impl<'t> Denials<'t> {
             return Some(true);
         }
         let engine = deliverer.engine;
-        let others = self.others.get_or_insert_with(|| {
-            engine.other_rules(&engine.store.table().read(), deliverer.extensions)
-        });
         let entry = deliverer.sessions.get(self.task.client.key)?;
         let connection = entry.connection.as_ref()?;
+        let others = self.others.get_or_insert_with(|| {
+            let table = engine.store.table().read();
+            let common = engine.common_settings(&table);
+            OtherNodes {
+                rules: engine.other_rules(&table, deliverer.extensions),
+                has_one_mount_point: common.has_one_mount_point(&connection.listener),
+            }
+        });
+        if !others.has_one_mount_point {
+            return Some(true);
+        }
         let identity = &connection.identity;
         let is_outside = !topic.starts_with(identity.mount_point(&connection.listener));
-        let is_confirmed = others.confirm(|extensions| {
+        let is_confirmed = others.rules.all_confirm(|extensions| {
             let rules = ReaderRules::new(self.access, &entry.client_id, identity, extensions);
             is_outside
                 || !rules.allow(topic)

@@ -39,7 +39,7 @@ async fn start(rules: &str) -> (Cluster, [TempDir; 3]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_denial_acts_as_soon_as_a_majority_of_the_files_has_it() {
+async fn a_majority_of_the_files_suspends_and_only_all_of_them_let_a_reader_skip() {
     let (cluster, folders) = start("['deny', 'all', 'receive', ['m/secret']],").await;
     add_stream(&cluster, "s", "m/#").await;
     let writer = cluster.connect(3, "writer").open().await;
@@ -59,9 +59,12 @@ async fn a_denial_acts_as_soon_as_a_majority_of_the_files_has_it() {
     has_subscriptions(&cluster, "device", 1).await;
 
     reload(&cluster, &folders, 2, denial).await;
-    expect_numbers(&mut reader, 4..=4).await;
     has_subscriptions(&cluster, "device", 0).await;
+    assert!(reader.message_within(super::EXPOSURE).await.is_none());
+    reload(&cluster, &folders, 1, denial).await;
+    expect_numbers(&mut reader, 4..=4).await;
 
+    reload(&cluster, &folders, 1, "").await;
     reload(&cluster, &folders, 3, "").await;
     has_subscriptions(&cluster, "device", 1).await;
     expect_numbers(&mut device.open().await, 3..=3).await;

@@ -19,6 +19,28 @@ fn an_offline_queue_holds_exactly_its_limit() {
 }
 
 #[test]
+fn an_offline_queue_follows_new_limits_and_a_lower_one_drops_nothing_stored() {
+    let limited = |claim, waiting_max, policy| Record::Limited {
+        claim,
+        limits: limits(waiting_max, 2, policy),
+    };
+    for (policy, kept) in [(Newest, [1, 2, 3, 4]), (Oldest, [2, 3, 4, 5])] {
+        let mut replica = Replica::offline(limits(2, 2, Newest));
+        replica.apply(limited(FIRST, 4, Newest));
+        replica.fill(&[1; 4]);
+        replica.apply(limited(FIRST, 1, policy));
+        replica.reload();
+        assert_eq!(replica.serials(), [1, 2, 3, 4]);
+        replica.fill(&[1]);
+        assert_eq!(replica.serials(), kept);
+
+        replica.connect(SECOND, ROOMY);
+        replica.apply(limited(FIRST, 1, policy));
+        assert_eq!(replica.queues.queue(FIRST.session).unwrap().limits(), ROOMY);
+    }
+}
+
+#[test]
 fn deliveries_in_flight_neither_count_nor_give_way() {
     let mut replica = Replica::connected(limits(1, 2, Oldest));
     replica.fill(&[1; 5]);

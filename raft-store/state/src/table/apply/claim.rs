@@ -118,14 +118,24 @@ impl Run<'_> {
         let node = NodeId(op.node_id);
         let will = op.will.as_ref().map(|will| self.will_to_keep(will));
         let by_old_password = self.note_password(op);
+        let asked_expiry_seconds = match &op.attributes {
+            Some(given) if self.table.rules().remembers_asked_expiry() => {
+                given.asked_expiry_seconds
+            }
+            _ => 0,
+        };
         let kinds = &mut self.table.sessions.kinds;
         let attributes = match &op.attributes {
-            Some(given) if given.by_old_password == by_old_password => {
+            Some(given)
+                if given.by_old_password == by_old_password
+                    && given.asked_expiry_seconds == asked_expiry_seconds =>
+            {
                 Attributes::new(given, kinds)
             }
             given => {
                 let attributes = v1::ClientAttributes {
                     by_old_password,
+                    asked_expiry_seconds,
                     ..given.clone().unwrap_or_default()
                 };
                 Attributes::new(&attributes, kinds)

@@ -111,8 +111,8 @@ impl Run<'_> {
             let Some(session) = session.filter(|session| slice.admit(steps_to_end(session))) else {
                 break;
             };
-            if self.table.extends(session, default_seconds) {
-                self.extend(&client_id, default_seconds);
+            if let Some(seconds) = self.table.raised_expiry(session, default_seconds) {
+                self.extend(&client_id, seconds);
                 continue;
             }
             if self.table.has_expired(session, now_ms) {

@@ -221,6 +221,7 @@ impl Run<'_> {
         self.table.stopped.remove(&node);
         self.table.fingerprints.remove(&NodeId(op.node_id));
         self.table.plugin_loads.forget(node);
+        std::sync::Arc::make_mut(&mut self.table.node_settings).remove(&node);
         self.table.nodes.remove(&node);
         self.applied.changed.everything = true;
         Outcome::NodeForgotten

@@ -150,3 +150,67 @@ fn a_fleet_is_extended_in_slices_takes_no_further_byte_and_needs_no_command_at_t
     assert_eq!(world.table.sessions.bytes(), bytes);
     assert_eq!(world.start_with_default(RAISED_SECONDS), [0; 0]);
 }
+
+pub(super) fn report_of_maximum(node_id: u64, session_expiry_max_seconds: u32) -> Kind {
+    Kind::NodeSettings(v1::NodeSettings {
+        node_id,
+        session_expiry_max_seconds,
+        ..Default::default()
+    })
+}
+
+/// A client of MQTT 5 asks for 300 s and gets [`OLD_SECONDS`]. Its DISCONNECT may ask for another interval.
+fn visit_with_wish(world: &mut World, client: &str, asked_at_disconnect: Option<u32>) {
+    let claim = v1::ClaimSession {
+        client_id: client.into(),
+        node_id: 1,
+        expiry_seconds: OLD_SECONDS,
+        attributes: Some(v1::ClientAttributes {
+            protocol_version: 5,
+            asked_expiry_seconds: 300,
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    world.run(1, Kind::ClaimSession(claim));
+    let release = v1::ReleaseSession {
+        client_id: client.into(),
+        epoch: world.session(client).epoch.0,
+        expiry_seconds: asked_at_disconnect.map(|seconds| seconds.min(OLD_SECONDS)),
+        asked_expiry_seconds: asked_at_disconnect
+            .filter(|seconds| *seconds > OLD_SECONDS)
+            .unwrap_or(0),
+        ..Default::default()
+    };
+    world.run(1, Kind::ReleaseSession(release));
+}
+
+#[test]
+fn a_raised_maximum_gives_a_session_the_interval_that_it_has_asked_for() {
+    let mut world = World::using(18);
+    visit_with_wish(&mut world, "of-18", Some(900));
+    world.run(1, Kind::UseProtocol(v1::UseProtocol { version: 19 }));
+    world.visit("content", 5, OLD_SECONDS);
+    for (client, asked) in [("same", None), ("more", Some(900)), ("less", Some(30))] {
+        visit_with_wish(&mut world, client, asked);
+    }
+    world.run(1, report_of_maximum(1, RAISED_SECONDS));
+    let mut world = world.restored();
+    assert_eq!(world.start_with_default(OLD_SECONDS), [2]);
+    world.run(1, report_of_maximum(1, 1));
+    assert_eq!(world.start_with_default(OLD_SECONDS), [0; 0]);
+    let clients = ["of-18", "content", "same", "more", "less"];
+    let seconds = clients.map(|client| world.session(client).expiry_seconds);
+    assert_eq!(seconds, [60, 60, 300, 600, 30]);
+}
+
+#[test]
+fn a_tick_extends_a_session_for_which_a_node_has_a_higher_maximum() {
+    let mut world = World::using(19);
+    visit_with_wish(&mut world, "c", None);
+    world.run(1, report_of_maximum(1, RAISED_SECONDS));
+    for now_ms in (0..=61_000).step_by(500) {
+        world.tick_with_default(now_ms, OLD_SECONDS);
+    }
+    assert_eq!(world.deadline_ms("c"), Some(300_000));
+}

@@ -155,10 +155,11 @@ fn add_undrain(world: &mut World) {
     world.run(1, Kind::SetDrain(undrain));
 }
 
-/// A loaded plugin, and a role with a prefix of client identifiers.
+/// A loaded plugin, a node's settings, and a role with a prefix of client identifiers.
 fn add_everything_of_format_9(world: &mut World) {
     use_protocol(world, 19);
     world.run(1, plugin_loads::load("rmqtt-auth-file"));
+    world.run(1, default_expiry::report_of_maximum(1, 60));
     let tenant = limited("tenant", |limits| limits.client_id_prefix = "t-".into());
     world.change([tenant]);
 }
@@ -184,6 +185,7 @@ fn assert_content(table: &Table, format: u8) {
         ("index of a drain", 7, drain.index > 0),
         ("undrain", 8, table.nodes[&NodeId(1)].is_kept_in_service),
         ("plugin load", 9, table.plugin_loads_of(NodeId(1)).is_some()),
+        ("settings", 9, !table.node_settings().is_empty()),
     ];
     for (fact, since, is_there) in facts {
         assert_eq!(is_there, format >= since, "{fact} in format {format}");

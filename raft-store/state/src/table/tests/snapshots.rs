@@ -56,6 +56,7 @@ pub(super) fn everything() -> World {
             superuser: number == 1,
             listener: ["", "tcp:1883"][number % 2].into(),
             by_old_password: number == 2,
+            asked_expiry_seconds: 0,
             is_table_user: false,
             mount_point: None,
         };
