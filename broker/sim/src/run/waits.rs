@@ -61,7 +61,7 @@ impl Run {
             let mut latest = run.cluster.history.stored_from_ms.iter();
             latest.any(|(node, at_ms)| Some(*node) != except && *at_ms > since_ms)
         };
-        // A full queue that refuses messages must first shrink, which can take as long again on a slow disk.
+        // A full queue that refuses messages must first shrink. On slow disks, each of its messages can need a commit.
         let mut longest = 0;
         self.until(what, limit_ms, |run| {
             let length = inspection::refusing_queue_length(run);
@@ -69,7 +69,14 @@ impl Run {
             let is_shrinking = (SMALL_QUEUE_MESSAGES..longest).contains(&length);
             is_acknowledged(run) || (is_shrinking && now_ms() > since_ms + limit_ms)
         })?;
-        self.until(what, limit_ms, is_acknowledged)
+        while !is_acknowledged(self) {
+            let shortest = inspection::refusing_queue_length(self);
+            self.until(what, limit_ms, |run| {
+                let length = inspection::refusing_queue_length(run);
+                is_acknowledged(run) || (1..shortest).contains(&length)
+            })?;
+        }
+        Ok(())
     }
 
     pub(super) fn come_to_rest(&mut self) -> Result<(), Stuck> {
