@@ -12,6 +12,7 @@ use raftmq_plugin_api::{Extensions, ExtensionsCell, RetainLimits};
 use raftmq_store::{Limits, health::NodeState, queues::IdSpace, table::BroadcastSizes};
 use rand::{RngExt, rngs::StdRng};
 use std::{
+    collections::BTreeMap,
     error::Error,
     future::poll_fn,
     sync::{Arc, OnceLock},
@@ -46,6 +47,8 @@ pub struct Setup {
     pub queues_qos_0: bool,
     /// `mqtt.session_expiry_default` of the processes that start from now on.
     pub default_expiry_seconds: Option<u32>,
+    /// For each node number, a few settings that replace the usual ones in the processes that start from now on.
+    pub own_settings: BTreeMap<usize, Vec<(&'static str, String)>>,
     /// Whether the table has room for few sessions.
     pub has_small_table: bool,
     shards: usize,
@@ -77,6 +80,7 @@ impl Setup {
             manages_members: dice.random_ratio(1, 3),
             queues_qos_0: dice.random_ratio(1, 3),
             default_expiry_seconds: None,
+            own_settings: BTreeMap::new(),
             has_small_table: false,
             shards: dice.random_range(1..=2),
             snapshot_log_bytes: 2 << dice.random_range(10..16),
@@ -152,6 +156,10 @@ impl Setup {
         }
         if self.has_small_table {
             settings.push(("mqtt.max_table_bytes", "64KiB".to_owned()));
+        }
+        for (key, value) in self.own_settings.get(&machine.id).into_iter().flatten() {
+            settings.retain(|(usual, _)| usual != key);
+            settings.push((key, value.clone()));
         }
         let flag = |(key, value): (&str, String)| FlagValue {
             flag: key.to_owned(),

@@ -83,6 +83,12 @@ fn clients_with_random_identifiers_do_not_fill_the_table() {
     simulated(&["4200000000..4200000001"]);
 }
 
+/// A queue's limits, its time, the session expiry, a mount point, and the size of a stream.
+#[test]
+fn a_change_loses_nothing_that_the_most_lenient_settings_keep() {
+    simulated(&["4300000000..4300000005"]);
+}
+
 mod long {
     #[test]
     #[ignore = "long: scripts/test --long runs it"]
@@ -90,5 +96,6 @@ mod long {
         super::simulated(&["20..1000"]);
         super::simulated(&["1000000006..1000000100"]);
         super::simulated(&["2000000009..2000000200"]);
+        super::simulated(&["4300000005..4300000200"]);
     }
 }

@@ -1,9 +1,11 @@
-//! Runs about the end of offline sessions. Each kind has a range of seeds, and a script instead of random faults.
+//! Runs about the end of offline sessions and of their messages. Each kind has a range of seeds, and a script instead of random faults.
 
+mod changed_settings;
 mod default_expiry;
 mod outages;
 mod random_ids;
 mod steps;
+mod worker;
 
 use super::{Report, Run};
 use crate::{machine::now_ms, node::Setup};
@@ -12,12 +14,15 @@ use crate::{machine::now_ms, node::Setup};
 const FIRST_SEED_OF_OUTAGES: u64 = 4_100_000_000;
 /// The seeds from this one on have clients with [`random_ids`]. The odd ones have a single node.
 const FIRST_SEED_OF_RANDOM_IDS: u64 = 4_200_000_000;
+/// The seeds from this one on restart nodes with [`changed_settings`].
+const FIRST_SEED_OF_SETTINGS: u64 = 4_300_000_000;
 
 pub(super) fn adjust(setup: &mut Setup, seed: u64) {
     match seed {
         ..FIRST_SEED_OF_OUTAGES => default_expiry::adjust(setup, seed),
         FIRST_SEED_OF_OUTAGES..FIRST_SEED_OF_RANDOM_IDS => outages::adjust(setup, seed),
-        FIRST_SEED_OF_RANDOM_IDS.. => random_ids::adjust(setup, seed),
+        FIRST_SEED_OF_RANDOM_IDS..FIRST_SEED_OF_SETTINGS => random_ids::adjust(setup, seed),
+        FIRST_SEED_OF_SETTINGS.. => changed_settings::adjust(setup, seed),
     }
 }
 
@@ -28,7 +33,8 @@ impl Run {
         let _ = match self.seed {
             ..FIRST_SEED_OF_OUTAGES => self.phases_with_defaults(),
             FIRST_SEED_OF_OUTAGES..FIRST_SEED_OF_RANDOM_IDS => self.phases_with_interruptions(),
-            FIRST_SEED_OF_RANDOM_IDS.. => self.phases_with_random_ids(),
+            FIRST_SEED_OF_RANDOM_IDS..FIRST_SEED_OF_SETTINGS => self.phases_with_random_ids(),
+            FIRST_SEED_OF_SETTINGS.. => self.phases_with_changed_settings(),
         };
         let summary = format!("seed {}: {} ms simulated", self.seed, now_ms());
         self.into_report(summary)
