@@ -4,6 +4,7 @@ mod access;
 mod backup;
 mod capture;
 mod changes;
+mod consent;
 mod ctl;
 mod damage;
 mod dead_letters;

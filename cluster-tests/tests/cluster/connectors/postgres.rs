@@ -1,5 +1,6 @@
 //! The connector to PostgreSQL, against a real server.
 
+mod changes;
 mod connecting;
 mod copies;
 mod failover;

@@ -325,3 +325,36 @@ async fn the_bridges_to_pulsar_and_reductstore_are_refused_by_name() {
         output.contains("no bridge to Pulsar") && output.contains("no bridge to ReductStore");
     assert!(ran.code != Some(0) && names_both, "{output}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_file_drops_unsent_messages_only_with_consent() {
+    let mut nodes = Nodes::new(1, &[EGRESS]);
+    let servers = nodes.cluster.address().port(NATS_PORT).to_string();
+    let file = bridge(&servers, &["local.topic_filter = 't'\nremote.topic = 't'"]);
+    nodes.write(&[1], EGRESS, &file);
+    let name = nodes.start(1).await.remove(0);
+    let publisher = nodes.cluster.connect(1, "sensor").open().await;
+    for _ in 0..10 {
+        assert_eq!(publisher.publish("t", 1, vec![0; 20_000]).await, Ok(0));
+    }
+    let limits = "max_bytes = '64K'\nwhen_full = 'drop'\nservers";
+    nodes.write(&[1], EGRESS, &file.replace("servers", limits));
+    let path = format!("/api/v1/plugins/1/{EGRESS}/config/reload");
+    assert_eq!(
+        nodes.cluster.node(1).http().put(&path).await.json()["code"],
+        "loses_unread"
+    );
+
+    // A start has nobody to ask.
+    nodes.cluster.node_mut(1).restart();
+    nodes.cluster.all_ready().await;
+    nodes.doctor_says("--allow-loss").await;
+    assert_eq!(nodes.connectors(1).await[0]["lag"], 10);
+    nodes
+        .command(1, EGRESS, "config/reload?allow_loss=true")
+        .await;
+    connector_when(&nodes.cluster, 1, &name, "the new limit", |connector| {
+        connector["definition"]["max_bytes"] == 64 << 10
+    })
+    .await;
+}

@@ -102,3 +102,34 @@ async fn a_stream_is_added_read_changed_emptied_and_deleted() {
     page.wait_for_text(".empty", "This cluster has no streams", SOON)
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_that_loses_unread_messages_is_confirmed_with_their_number() {
+    let Some(browser) = Browser::start() else {
+        return;
+    };
+    let cluster = Cluster::start(1).await;
+    let http = cluster.node(1).http();
+    crate::streams::add_stream(&cluster, "house", "t").await;
+    let group = json!({"kind": "group", "name": "workers", "from": "earliest"});
+    http.put_json("/api/v1/streams/house/readers", &group).await;
+    let publisher = cluster.connect(1, "camera").open().await;
+    for _ in 0..3 {
+        assert_eq!(publisher.publish("t", 1, vec![0; 100_000]).await, Ok(0));
+    }
+    let page = dashboard(&browser, &cluster, 1).await;
+    view(&page, "streams").await;
+    page.click("[data-stream=house] a", SOON).await;
+    page.click("[data-action=change]", SOON).await;
+    page.submit("dialog [name=size]", "0.0001", SOON).await;
+    page.wait_for_text(CONFIRM, "Save and lose them", SOON)
+        .await;
+    page.wait_for_text("dialog", "unread messages", SOON).await;
+    fits_phone_and_desktop(&page, "stream-consent").await;
+    assert_eq!(
+        http.json("/api/v1/streams/house").await["max_bytes"],
+        1 << 30
+    );
+    page.click(CONFIRM, SOON).await;
+    page.wait_for_text(".said", "was changed", SOON).await;
+}

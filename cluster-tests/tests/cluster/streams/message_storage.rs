@@ -231,3 +231,30 @@ async fn a_reload_changes_the_limits_and_an_unload_keeps_the_stream() {
     late.subscribed("a", 1).await;
     expect(&mut late, 1..=1).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_smaller_storage_needs_consent_if_a_group_waits_for_its_messages() {
+    let (folder, cluster, writer) = start_with(1, &[(PLUGIN, "")]).await;
+    let http = cluster.node(1).http();
+    let stream = format!("{STREAMS}/{PLUGIN}");
+    let group = serde_json::json!({"kind": "group", "name": "g", "from": "earliest"});
+    http.put_json(&format!("{stream}/readers"), &group).await;
+    for _ in 0..10 {
+        assert_eq!(writer.publish("t", 1, vec![0; 20_000]).await, Ok(0));
+    }
+    let file = folder.path().join(format!("{PLUGIN}.toml"));
+    std::fs::write(file, "storage.ram.cache_capacity = '64K'").expect("a file");
+    let reload = format!("/api/v1/plugins/1/{PLUGIN}/config/reload");
+    assert_eq!(http.put(&reload).await.json()["code"], "loses_unread");
+    assert_eq!(
+        http.put(&format!("{reload}?allow_loss=true")).await.status,
+        200
+    );
+    eventually("the new size", START, async || {
+        let stream = http.try_json(&stream).await?;
+        (stream["max_bytes"] == 64 << 10)
+            .then_some(())
+            .ok_or(stream.to_string())
+    })
+    .await;
+}

@@ -298,15 +298,70 @@ async fn the_position_outlasts_a_new_filter_and_server_and_ends_with_the_bridge(
     let entries = [("plant/a", "site/new")];
     site.bridged
         .write(EGRESS, site.mosquitto.address(), STREAM, &entries);
-    assert_eq!(
-        site.bridged.command(1, EGRESS, "config/reload").await.0,
-        200
-    );
+    let (status, refusal) = site.bridged.command(1, EGRESS, "config/reload").await;
+    assert_eq!(status, 409);
+    assert!(refusal.contains(r#""unread_lost":295"#), "{refusal}");
+    let node = site.bridged.cluster.node(1);
+    node.sighup();
+    eventually("the refusal of SIGHUP", START, async || {
+        let is_logged = node.log_text().contains("295 unread messages");
+        is_logged.then_some(()).ok_or_else(String::new)
+    })
+    .await;
+    let reload = "config/reload?allow_loss=true";
+    assert_eq!(site.bridged.command(1, EGRESS, reload).await.0, 200);
     assert_eq!(site.received(600).await, Vec::from_iter(301..=600));
     site.all_is_acknowledged().await;
     site.reload(&[]).await;
     site.readers_become(&[]).await;
     assert_eq!(read_all(&site.bridged.cluster, 1, "up").await.len(), 600);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_start_with_a_narrower_filter_still_sends_the_backlog() {
+    let Some(mut site) = Site::start(&[STREAM, ENTRY]).await else {
+        return;
+    };
+    add_stream(&site.bridged.cluster, "up", "plant/#").await;
+    site.readers_become(&[":up"]).await;
+    publish_numbers(&site.publisher().await, "plant/b", 1..=100).await;
+    let entries = [("plant/a", "site/new")];
+    site.bridged
+        .write(EGRESS, site.mosquitto.address(), STREAM, &entries);
+    site.restart().await;
+    let publisher = site.publisher().await;
+    publish_numbers(&publisher, "plant/b", 101..=110).await;
+    publish_numbers(&publisher, "plant/a", 111..=111).await;
+    assert_eq!(
+        site.received(111).await,
+        Vec::from_iter((1..=100).chain([111]))
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lower_packet_size_drops_no_queued_message_without_consent() {
+    let Some(mut site) = Site::start(&[ENTRY]).await else {
+        return;
+    };
+    eventually("a subscription", START, async || {
+        let http = site.bridged.cluster.node(1).http();
+        let rows = http.try_json("/api/v1/subscriptions").await?.to_string();
+        rows.contains("plant/#").then_some(()).ok_or(rows)
+    })
+    .await;
+    let publisher = site.publisher().await;
+    for bytes in [10, 5_000] {
+        assert_eq!(publisher.publish("plant/a", 1, vec![0; bytes]).await, Ok(0));
+    }
+    let keys = ["limits.max_packet_size = '1K'", ENTRY].join("\n");
+    site.bridged
+        .write(EGRESS, site.bridged.remote(), &keys, &[]);
+    let (_, refusal) = site.bridged.command(1, EGRESS, "config/reload").await;
+    assert!(refusal.contains(r#""unread_lost":1}"#), "{refusal}");
+
+    site.reload(&["v5.maximum_packet_size = '1K'", ENTRY]).await;
+    site.line.set(LinkState::Open);
+    while site.far.next_message(START).await.payload.len() != 5_000 {}
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
