@@ -166,9 +166,9 @@ listener_settings! {
     max_qos: Option<u8> = None, 0 => 2;
     /// Replaces `mqtt.topic_alias_max` for this listener.
     topic_alias_max: Option<u16> = None, 0 => 65_535;
-    /// Replaces `mqtt.max_queued_messages` for the clients of this listener, from the time they connect.
+    /// Replaces `mqtt.max_queued_messages` for the sessions whose latest CONNECT came through this listener.
     max_queued_messages: Option<QueueLength> = None, 0 => 10_000_000;
-    /// Replaces `mqtt.queue_drop` for the queues of the clients of this listener, from the time they connect.
+    /// Replaces `mqtt.queue_drop` for the sessions whose latest CONNECT came through this listener.
     queue_drop: Option<QueueDrop> = None;
     /// Replaces `mqtt.max_queue_time` for the subscribers of this listener.
     max_queue_time: Option<Duration> = None, 0 => super::settings::EXPIRY_MAX;

@@ -139,7 +139,9 @@ fn at_risk(forecast: &LossForecast) -> Option<Finding> {
         LossCause::Expiry => ("expiry", expiry_fix(forecast).to_owned()),
         LossCause::Length => (
             "queue_length",
-            format!("{remedy} A higher mqtt.max_queued_messages applies from its next connection."),
+            gain_time(
+                "raise mqtt.max_queued_messages, or that of its listener, and restart the nodes one by one: the first one raises the limit",
+            ),
         ),
         LossCause::Quota => (
             "user_limit",
