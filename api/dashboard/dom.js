@@ -177,7 +177,7 @@ export function heading(title, sentence, ...actions) {
 /**
  * A button.
  * @param {string} title
- * @param {() => void} act
+ * @param {(event: MouseEvent) => void} act
  * @param {Attributes} [attributes]
  */
 export function button(title, act, attributes = {}) {
