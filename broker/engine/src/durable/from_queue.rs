@@ -96,11 +96,11 @@ impl Deliverer<'_> {
         };
         entry.session.inbound.connection_lost();
         if let Some(cursor) = &entry.cursor {
-            let unsent = entry.session.outbound.first_unrepeated();
+            let sent_upto = entry.sent_upto();
             entry.session.outbound.abandon_inflight();
             self.records.push(&Record::Disconnected {
                 claim: cursor.claim,
-                sent_upto: Some(unsent.map_or(cursor.read_upto, |number| number - 1)),
+                sent_upto,
             });
             self.output.wake();
             self.replicate_waiting(key);
@@ -291,6 +291,11 @@ impl Reading<'_> {
         if self.cursor.awaits_begun {
             self.resume_loaded();
         }
+        if self.cursor.has_moved_begun && !self.cursor.is_stalled(self.records) {
+            self.cursor.has_moved_begun = false;
+            let has_left = |number| !self.queue.contains(number);
+            self.session.outbound.forget_unrepeated(has_left);
+        }
         self.session.outbound.repeat(
             &mut self.connection.wire(),
             self.now_ms,
@@ -310,7 +315,7 @@ impl Reading<'_> {
             if packet_id == 0
                 || self.has_account_news
                 || !can_send
-                || (self.cursor.is_stalled(self.records) && !self.has_expired(delivery))
+                || (self.cursor.is_stalled_at(number, self.records) && !self.has_expired(delivery))
             {
                 return;
             }

@@ -94,6 +94,7 @@ impl Deliverer<'_> {
         let facts = Job {
             is_pinned: self.extensions.share_strategy.pins(),
             hops_and_others: Some((target.hops(), others)),
+            ..Job::default()
         };
         let moves = reassign(member, facts).heir().is_some();
         if moves {

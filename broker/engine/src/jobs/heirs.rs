@@ -1,7 +1,10 @@
 //! Chooses the member of a share group that takes over a job. One round reads each group once, however many jobs it
 //! has.
 
-use super::reassign::Fitness;
+use super::{
+    pace::{Pace, Paces},
+    reassign::Fitness,
+};
 use crate::{
     access::members::{Admission, MemberRules},
     node::{
@@ -11,11 +14,11 @@ use crate::{
     },
 };
 use raftmq_store::{
-    queues::{Delivery, Queues, SessionId},
-    table::{ShareMember, Table},
+    queues::{Delivery, Queue, Queues, SessionId},
+    table::Table,
 };
 use rustc_hash::FxHashMap;
-use std::borrow::Cow;
+use std::{borrow::Cow, time::Instant};
 
 /// The jobs that an ordinary member gets from other queues in a second, if its own queue can grow.
 const GROWING_PLACES: usize = 8_192;
@@ -31,6 +34,15 @@ pub(crate) fn ordinary_places(engine: &Engine) -> usize {
     }
 }
 
+/// The members of one group that may get a topic.
+#[derive(Default)]
+struct Group {
+    /// By [`Fitness`].
+    ranks: [Vec<GroupMember>; Fitness::Denied as usize + 1],
+    /// Whether the paces show that no connected member acknowledges.
+    is_silent: bool,
+}
+
 /// The members of the groups that a round has asked for.
 pub(crate) struct Heirs<'s> {
     queues: &'s Queues,
@@ -39,8 +51,10 @@ pub(crate) struct Heirs<'s> {
     /// A member with a worse admission counts as denied.
     pub admission_max: Admission,
     now_ms: u64,
-    /// The members of each group by [`Fitness`]. If a member is denied some topics, each topic has an entry.
-    groups: FxHashMap<Box<str>, [Vec<GroupMember>; 5]>,
+    /// If a member is denied some topics, each topic has an entry.
+    groups: FxHashMap<Box<str>, Group>,
+    /// With these and the present time, a persistent member takes only its portion. Otherwise it takes all that fits.
+    pub paces: Option<(&'s mut Paces, Instant)>,
     /// The jobs that each member can still take, from all its groups.
     pub places: FxHashMap<SessionId, usize>,
     /// The first value of `places` for a member whose queue only its own node knows.
@@ -62,6 +76,7 @@ impl<'s> Heirs<'s> {
             admission_max: Admission::Unknown,
             now_ms,
             groups: FxHashMap::default(),
+            paces: None,
             places: FxHashMap::default(),
             ordinary_places,
         }
@@ -70,9 +85,23 @@ impl<'s> Heirs<'s> {
     /// Whether [`Heirs::take`] may find a member.
     pub fn has_any(&mut self, group: &str, topic: &str, worst: Fitness) -> bool {
         let key = self.read(group, topic);
-        self.groups[&*key][..=worst as usize]
+        self.groups[&*key].ranks[..=worst as usize]
             .iter()
             .any(|members| !members.is_empty())
+    }
+
+    /// Whether no connected member of the job's group acknowledges.
+    pub fn are_all_silent(&mut self, job: &Delivery) -> bool {
+        publication_in(self.queues.message(job)).is_some_and(|publication| {
+            let key = self.read(job.options().group, publication.topic);
+            self.groups[&*key].is_silent
+        })
+    }
+
+    /// `None` if this round does not go by portions, or the member is offline.
+    pub(super) fn pace_of(&mut self, session: SessionId, queue: &Queue) -> Option<Pace> {
+        let (paces, now) = self.paces.as_mut().filter(|_| queue.is_connected())?;
+        Some(paces.read(session, queue, *now))
     }
 
     /// One of the fittest members of a group whose filter matches `topic`, if it is at least as fit as `worst`.
@@ -86,7 +115,7 @@ impl<'s> Heirs<'s> {
     ) -> Option<GroupMember> {
         debug_assert!(!group.is_empty(), "only a job moves");
         let key = self.read(group, topic);
-        let ranks = self.groups.get_mut(&*key)?;
+        let ranks = &mut self.groups.get_mut(&*key)?.ranks;
         loop {
             let rank = (0..=worst as usize).find(|rank| !ranks[*rank].is_empty())?;
             let at = (turn % ranks[rank].len() as u64) as usize;
@@ -143,7 +172,7 @@ impl<'s> Heirs<'s> {
             return of_topic.into();
         }
         let mut depends_on_topic = false;
-        let mut ranks = <[Vec<GroupMember>; 5]>::default();
+        let mut members = Vec::new();
         let table = self.table;
         table.for_each_share_member(topic, |share, member| {
             let filter = group
@@ -157,54 +186,117 @@ impl<'s> Heirs<'s> {
                     .rules
                     .depend_on_topic(table, member.client_id, member.filter);
             let is_admitted = self.rules.admit(table, share, &member, topic) <= self.admission_max;
-            match self.judge(member) {
-                Some((fitness, member)) if is_admitted => ranks[fitness as usize].push(member),
-                Some((_, member)) if member.is_queued() => {
-                    ranks[Fitness::Denied as usize].push(member)
-                }
-                _ => {}
-            }
+            let is_up = table.is_node_up(member.node);
+            members.push(Candidate {
+                is_admitted,
+                is_connected: member.connected && is_up,
+                member: GroupMember {
+                    client_id: member.client_id.clone(),
+                    is_stranded: !is_up,
+                    recipient: Recipient::of(table, member.client_id),
+                    node: member.node,
+                    options: member.options,
+                    subscription_id: member.subscription_id,
+                },
+            });
         });
+        let mut working = members
+            .iter()
+            .filter(|candidate| candidate.is_admitted && candidate.is_connected);
+        let mut found = Group {
+            is_silent: working.all(|candidate| self.is_silent(&candidate.member)),
+            ..Group::default()
+        };
+        for candidate in members {
+            let rank = match self.judge(&candidate, &found) {
+                Some(fitness) if candidate.is_admitted => fitness,
+                Some(_) if candidate.member.is_queued() => Fitness::Denied,
+                _ => continue,
+            };
+            found.ranks[rank as usize].push(candidate.member);
+        }
         let key = match depends_on_topic {
             true => Cow::Owned(of_topic),
             false => Cow::Borrowed(group),
         };
-        self.groups.insert(Box::from(&*key), ranks);
+        self.groups.insert(Box::from(&*key), found);
         key
     }
 
+    fn queue_of(&self, member: &GroupMember) -> Option<&'s Queue> {
+        let queue = self.queues.queue(member.recipient.session);
+        queue.filter(|_| member.is_queued())
+    }
+
+    fn is_silent(&mut self, member: &GroupMember) -> bool {
+        let queue = self.queue_of(member);
+        let pace = queue.and_then(|queue| self.pace_of(member.recipient.session, queue));
+        pace.is_some_and(Pace::is_silent)
+    }
+
     /// `None` for a member from which the job would return at once, or never.
-    fn judge(&mut self, found: ShareMember<'_>) -> Option<(Fitness, GroupMember)> {
-        let is_up = self.table.is_node_up(found.node);
-        let member = GroupMember {
-            client_id: found.client_id.clone(),
-            is_stranded: !is_up,
-            recipient: Recipient::of(self.table, found.client_id),
-            node: found.node,
-            options: found.options,
-            subscription_id: found.subscription_id,
-        };
-        let (session, is_connected) = (member.recipient.session, found.connected && is_up);
-        let (fitness, places) = match self.queues.queue(session).filter(|_| member.is_queued()) {
-            Some(queue) => {
-                let fitness = match is_connected && queue.is_connected() {
-                    true if self.queues.is_idle(queue, self.now_ms) => Fitness::Idle,
-                    true => Fitness::Busy,
-                    false => Fitness::Absent,
-                };
-                // A member with a backlog on disk takes no job over.
-                let places = self.queues.places_in(queue, self.now_ms);
-                (fitness, if queue.has_spill() { 0 } else { places })
+    fn judge(&mut self, candidate: &Candidate, group: &Group) -> Option<Fitness> {
+        let member = &candidate.member;
+        let session = member.recipient.session;
+        let (fitness, places) = match self.queue_of(member) {
+            Some(queue) if candidate.is_connected && queue.is_connected() => {
+                self.judge_connected(session, queue, group)
             }
+            // The backlog on disk of an absent member takes no job over.
+            Some(queue) if queue.has_spill() => (Fitness::Absent, 0),
+            Some(queue) => (Fitness::Absent, self.queues.places_in(queue, self.now_ms)),
             None if member.is_queued() && member.recipient.is_inherited => {
                 (Fitness::Absent, usize::MAX)
             }
-            None if !member.is_queued() && is_connected => (Fitness::Idle, self.ordinary_places),
-            None => return None,
+            None if member.is_queued() || !candidate.is_connected => return None,
+            // Only its own shard knows the pace of an ordinary member.
+            None if self.paces.is_some() => (Fitness::Busy, self.ordinary_places),
+            None => (Fitness::Idle, self.ordinary_places),
         };
         match *self.places.entry(session).or_insert(places) {
-            0 => Some((Fitness::Full, member)),
-            _ => Some((fitness, member)),
+            0 => Some(Fitness::Full),
+            _ => Some(fitness),
         }
     }
+
+    /// The fitness and the places of a persistent member that is connected.
+    fn judge_connected(
+        &mut self,
+        session: SessionId,
+        queue: &Queue,
+        group: &Group,
+    ) -> (Fitness, usize) {
+        let queues = self.queues;
+        if queue.has_spill() && !queues.takes_jobs_into_head(queue) {
+            return (Fitness::Full, 0);
+        }
+        let places = queues.places_in(queue, self.now_ms);
+        let Some(pace) = self.pace_of(session, queue) else {
+            let fitness = if queue.has_spill() {
+                Fitness::Backlogged
+            } else if queues.is_idle(queue, self.now_ms) {
+                Fitness::Idle
+            } else {
+                Fitness::Busy
+            };
+            return (fitness, places);
+        };
+        let (fitness, portion) = if group.is_silent {
+            (Fitness::Busy, pace.portion_in_silence())
+        } else if pace.is_silent() {
+            (Fitness::Busy, 0)
+        } else {
+            (Fitness::Idle, pace.portion())
+        };
+        let held = queues.counts_of(queue).deliveries() as usize;
+        (fitness, places.min(portion.saturating_sub(held)))
+    }
+}
+
+/// A member of a group, as the table shows it.
+struct Candidate {
+    member: GroupMember,
+    /// Whether it may read the topic.
+    is_admitted: bool,
+    is_connected: bool,
 }

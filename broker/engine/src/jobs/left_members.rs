@@ -106,7 +106,7 @@ pub(super) fn is_in_target_group(
     session.is_some_and(|session| session.is_subscribed(filter, Some(share)))
 }
 
-pub(super) fn is_member(table: &Table, client_id: &str) -> bool {
+pub(crate) fn is_member(table: &Table, client_id: &str) -> bool {
     let mut held = table.subscriptions_of(client_id);
     held.any(|held| held.share().is_some())
 }

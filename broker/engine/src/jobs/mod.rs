@@ -8,9 +8,10 @@
 //! | `balance` | the publisher's shard | passes over members whose replicated queues are stalled or full |
 //! | `forward` | any shard | sends a job to the chosen member |
 //! | `busy_member` | the member's shard | a new job for a member that is stalled, full or denied |
-//! | `hung_member` | the member's shard | the unsent jobs of a member that acknowledges nothing |
+//! | `behind`, `pace` | the member's shard | the unsent jobs of a persistent member beyond its portion; that portion |
+//! | `behind_ordinary` | the member's shard | the unsent jobs of a member with a clean session that is behind |
 //! | `left_members` | the member's shard | the jobs of a clean session that has ended |
-//! | `stale` | the leader | the jobs and expired messages in queues that nobody reads |
+//! | `stale` | the leader | the jobs of offline members, and the expired messages in queues that nobody reads |
 //! | `withheld` | the leader | the jobs that their member may not read |
 //! | `orphans` | the leader | the jobs of a persistent session that has ended |
 //! | `heirs` | both | finds the member that takes a job over |
@@ -23,12 +24,14 @@
 //! - A job that goes from shard to shard counts its hops, so it stops.
 
 mod balance;
+pub(crate) mod behind;
+mod behind_ordinary;
 mod busy_member;
 mod forward;
 pub(crate) mod heirs;
-mod hung_member;
-mod left_members;
+pub(crate) mod left_members;
 pub(crate) mod orphans;
-mod reassign;
+mod pace;
+pub(crate) mod reassign;
 pub(crate) mod stale;
 pub(crate) mod withheld;

@@ -4,17 +4,21 @@
 use raftmq_mqtt::share::Load;
 
 /// A connected member hangs if jobs wait for it, and it has acknowledged nothing for this time.
-const HUNG_MS: u64 = 3_000;
+pub(super) const HUNG_MS: u64 = 3_000;
+/// A member is behind if a job has waited this long to be sent. A member that keeps up clears a burst sooner.
+const BEHIND_MS: u64 = 1_000;
 /// A persistent member keeps its jobs for this time after a disconnect, because most clients return at once.
 const RETURN_MS: u64 = 1_000;
+/// The same for its QoS 1 jobs in flight. A worker that restarts may have done them, and only it can know.
+pub const RESTART_MS: u64 = 20_000;
 
 /// The state of the member that has a job, or that was chosen for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Member {
     /// It gets a new job.
     Chosen(Load),
-    /// It is connected, and has acknowledged nothing for this time.
-    Silent { for_ms: u64 },
+    /// It is connected, and unsent jobs have waited for `for_ms`. It has acknowledged nothing for `silent_ms`.
+    Behind { for_ms: u64, silent_ms: u64 },
     /// Its persistent session has had no connection for this time.
     Offline { for_ms: u64 },
     /// It may not read the job.
@@ -30,6 +34,8 @@ pub(crate) enum Member {
 pub(crate) struct Job {
     /// Whether the share strategy ties it to its member, as a hash does.
     pub is_pinned: bool,
+    /// Whether it was in flight with QoS 1 when its member disconnected.
+    pub is_begun: bool,
     /// For a job that goes from shard to shard: the members that have handed it on, and the other members of its group.
     pub hops_and_others: Option<(usize, usize)>,
 }
@@ -37,16 +43,18 @@ pub(crate) struct Job {
 /// How well a member can take a job, the best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fitness {
-    /// Connected, and without a backlog as far as the leader knows.
+    /// Connected, and likely to begin the job soon.
     Idle = 0,
-    /// Connected, with room.
+    /// Connected, with room. It may be slow, or hang.
     Busy = 1,
+    /// Connected, with room, and with a backlog on disk. Only `Record::HandedOn` gets a job past that.
+    Backlogged = 2,
     /// Offline, with room.
-    Absent = 2,
+    Absent = 3,
     /// Its policy decides the fate of the job.
-    Full = 3,
+    Full = 4,
     /// It may not read the job, which can only wait in its queue.
-    Denied = 4,
+    Denied = 5,
 }
 
 /// The result of [`reassign`].
@@ -85,16 +93,19 @@ pub(crate) fn reassign(member: Member, job: Job) -> Step {
             Step::Move(Fitness::Absent)
         }
         Member::Denied | Member::Chosen(Load::Free) => Step::Keep,
-        Member::Silent { for_ms } if for_ms < HUNG_MS => Step::Wait,
+        Member::Behind { for_ms, .. } if for_ms < BEHIND_MS => Step::Wait,
         Member::Offline { for_ms } if for_ms < RETURN_MS => Step::Wait,
         _ if job.is_pinned => Step::Keep,
         Member::Chosen(load) if has_hops(&|others| load.hops_max(others)) => {
             Step::Move(Fitness::Full)
         }
         Member::Chosen(_) => Step::Keep,
-        // Not to a member with a backlog, or two slow ones would swap their jobs for ever.
-        Member::Silent { .. } => Step::Move(Fitness::Idle),
-        Member::Offline { .. } => Step::Move(Fitness::Busy),
+        // The job is in no danger, so it moves only to a member that is known to work.
+        Member::Behind { silent_ms, .. } if silent_ms < HUNG_MS => Step::Move(Fitness::Idle),
+        Member::Behind { .. } => Step::Move(Fitness::Busy),
+        Member::Offline { .. } if !job.is_begun => Step::Move(Fitness::Busy),
+        Member::Offline { for_ms } if for_ms < RESTART_MS => Step::Wait,
+        Member::Offline { .. } => Step::Move(Fitness::Backlogged),
     }
 }
 
@@ -104,11 +115,13 @@ mod tests {
 
     #[test]
     fn a_pinned_job_moves_only_if_its_member_can_never_do_it() {
+        let behind = |for_ms, silent_ms| Member::Behind { for_ms, silent_ms };
         for (member, free, pinned) in [
             (Member::Chosen(Load::Free), Keep, Keep),
             (Member::Chosen(Load::Stalled), Move(Full), Keep),
-            (Member::Silent { for_ms: 2_999 }, Wait, Wait),
-            (Member::Silent { for_ms: 3_000 }, Move(Idle), Keep),
+            (behind(999, 0), Wait, Wait),
+            (behind(1_000, 2_999), Move(Idle), Keep),
+            (behind(3_000, 3_000), Move(Busy), Keep),
             (Member::Offline { for_ms: 999 }, Wait, Wait),
             (Member::Offline { for_ms: 1_000 }, Move(Busy), Keep),
             (Member::Denied, Move(Absent), Move(Absent)),
@@ -117,7 +130,7 @@ mod tests {
         ] {
             let job = |is_pinned| Job {
                 is_pinned,
-                hops_and_others: None,
+                ..Job::default()
             };
             let steps = [false, true].map(|is_pinned| reassign(member, job(is_pinned)));
             assert_eq!(steps, [free, pinned], "{member:?}");
@@ -125,11 +138,26 @@ mod tests {
     }
 
     #[test]
+    fn a_job_in_flight_waits_for_a_worker_that_restarts() {
+        let step = |for_ms, is_pinned| {
+            let job = Job {
+                is_pinned,
+                is_begun: true,
+                hops_and_others: None,
+            };
+            reassign(Member::Offline { for_ms }, job)
+        };
+        assert_eq!(step(19_999, false), Wait);
+        assert_eq!(step(20_000, false), Move(Backlogged));
+        assert_eq!(step(20_000, true), Keep);
+    }
+
+    #[test]
     fn a_job_stops_later_the_less_its_members_can_do_with_it() {
         let hops_of = |member, others| {
             let job = |hops| Job {
-                is_pinned: false,
                 hops_and_others: Some((hops, others)),
+                ..Job::default()
             };
             (0..1_000).find(|hops| reassign(member, job(*hops)) == Keep)
         };

@@ -1,5 +1,5 @@
-//! Looks through the queues that nobody reads: for expired messages, and for jobs that another member of their share
-//! group can do.
+//! Looks through the queues that nobody reads: for expired messages, and for the jobs of offline members that another
+//! member of their share group can do.
 //!
 //! A *pass* visits each such queue once, in rounds of one slice. It reads a delivery of a long queue again only if
 //! the notes of an earlier pass say that there is work. No pass begins
@@ -7,7 +7,7 @@
 
 use super::{
     heirs::{Heirs, ORDINARY_PASS_BYTES},
-    reassign::{Fitness, Job, Member, Step, reassign},
+    reassign::{Fitness, HUNG_MS, Job, Member, Step, reassign},
 };
 use crate::{
     access::members::MemberRules,
@@ -18,9 +18,10 @@ use crate::{
     },
     node::stored::publication_in,
 };
+use raftmq_mqtt::publication::Publication;
 use raftmq_store::{
     Slice,
-    queues::{Claim, Queue, Queues, Record, Records, SessionId},
+    queues::{Claim, Delivery, Queue, Queues, Record, Records, SessionId},
     table::Table,
 };
 use rustc_hash::FxHashMap;
@@ -190,6 +191,11 @@ fn places_after((jobs, bytes): (usize, usize), rules: Rules) -> usize {
     }
 }
 
+/// A QoS 2 job that its member may have seen never moves [MQTT-4.8.2-5].
+fn movable_begun_jobs(queue: &Queue) -> impl Iterator<Item = &Delivery> {
+    queue.begun_jobs().filter(|job| job.options().qos == 1)
+}
+
 struct Round<'s, 'r> {
     queues: &'s Queues,
     table: &'s Table,
@@ -209,7 +215,7 @@ impl<'s> Round<'s, '_> {
         self.deadline_ms = self.deadline_ms.min(deadline_ms);
     }
 
-    /// Ends the grace times on the walk's next page, and lists its queues that have waiting messages.
+    /// Ends the grace times on the walk's next page, and lists its queues that have waiting messages, or jobs in flight to nobody.
     fn read_page(&mut self, walk: &mut Walk, pending: &mut Vec<SessionId>) {
         let at_ms = self.now_ms;
         walk.advance(self.queues, &mut self.slice, |session, queue| {
@@ -219,7 +225,9 @@ impl<'s> Round<'s, '_> {
             if lapse_ms <= at_ms {
                 self.records.push(&Record::Lapsed { session, at_ms });
             }
-            if queue.epoch() != 0 && queue.counts().waiting > 0 {
+            let has_begun_jobs =
+                || !queue.is_connected() && movable_begun_jobs(queue).next().is_some();
+            if queue.epoch() != 0 && (queue.counts().waiting > 0 || has_begun_jobs()) {
                 pending.push(session);
             }
         });
@@ -265,19 +273,21 @@ impl<'s> Round<'s, '_> {
                 ..Notes::default()
             };
         }
-        let member = match queue.is_connected() {
-            true => Member::Silent {
-                for_ms: self.silence_ms(queue, notes),
-            },
-            false => Member::Offline {
-                for_ms: self.now_ms.abs_diff(notes.seen_ms),
-            },
+        let offline = Member::Offline {
+            for_ms: self.now_ms.abs_diff(notes.seen_ms),
         };
         let job = Job {
             is_pinned: self.rules.pins,
-            hops_and_others: None,
+            ..Job::default()
         };
-        let step = reassign(member, job);
+        // The shard of a connected member moves its jobs, and drops the expired messages that the client reaches.
+        let step = if !queue.is_connected() {
+            reassign(offline, job)
+        } else if self.silence_ms(queue, notes) < HUNG_MS {
+            Step::Wait
+        } else {
+            Step::Keep
+        };
         // An ended session keeps its jobs, so that they keep their order as orphans.
         let known = self.table.session(queue.client_id());
         if step == Step::Wait || known.is_none_or(|known| known.id != session) {
@@ -289,15 +299,18 @@ impl<'s> Round<'s, '_> {
             (notes.read_upto, notes.expiry_ms, notes.started_ms) = (0, None, self.now_ms);
             notes.groups.clear();
         }
-        self.read(
-            Claim {
-                session,
-                epoch: queue.epoch(),
-            },
-            queue,
-            notes,
-            worst,
-        );
+        let claim = Claim {
+            session,
+            epoch: queue.epoch(),
+        };
+        if !queue.is_connected() && !notes.is_unfinished {
+            let begun = Job {
+                is_begun: true,
+                ..job
+            };
+            self.move_begun_jobs(claim, queue, reassign(offline, begun));
+        }
+        self.read(claim, queue, notes, worst);
         // The places of the other members change with each pass, so a waiting job needs the next one.
         self.end_by(match notes.groups.is_empty() {
             true => notes.expiry_ms.unwrap_or(u64::MAX),
@@ -306,8 +319,59 @@ impl<'s> Round<'s, '_> {
         !notes.is_unfinished
     }
 
-    /// The time since the largest window of the client has moved. Only its own shard knows which jobs within that window
-    /// are unsent, and hands them on.
+    /// Executes the `step` for the QoS 1 jobs that were in flight when their member disconnected.
+    fn move_begun_jobs(&mut self, claim: Claim, queue: &'s Queue, step: Step) {
+        // The nodes of protocol version 18 would ignore the record.
+        if step == Step::Keep || self.queues.spill_limits().is_none() {
+            return;
+        }
+        let mut moves = Vec::new();
+        // Any further ones count as unsent.
+        for job in movable_begun_jobs(queue).take(queue.limits().window.into()) {
+            self.end_by(self.now_ms);
+            let Some(worst) = step.heir() else {
+                return;
+            };
+            self.slice.spend(1);
+            if let Some(publication) = publication_in(self.queues.message(job)) {
+                self.append_move(claim, (job, &publication), worst, &mut moves);
+            }
+        }
+        if !moves.is_empty() {
+            self.records.push(&Record::HandedOn {
+                claim,
+                at_ms: self.now_ms,
+                moves: &moves,
+            });
+        }
+    }
+
+    /// Appends the move of a job, if a member is at least as fit as `worst`.
+    fn append_move(
+        &mut self,
+        claim: Claim,
+        (job, publication): (&Delivery, &Publication<'_>),
+        worst: Fitness,
+        moves: &mut Vec<u8>,
+    ) {
+        let group = job.options().group;
+        let Some(heir) = self.heirs.take(group, publication.topic, worst, job.number) else {
+            return;
+        };
+        let session = heir.recipient.session;
+        debug_assert_ne!(session, claim.session);
+        moves.extend(job.number.to_le_bytes());
+        heir.append_target(group, publication, moves);
+        if !heir.is_queued() {
+            let given = self.given.entry(session).or_default();
+            *given = (given.0 + 1, given.1 + self.queues.message(job).frame.len());
+            self.heirs
+                .places
+                .insert(session, places_after(*given, self.rules));
+        }
+    }
+
+    /// The time since the largest window of the client has moved.
     fn silence_ms(&self, queue: &Queue, notes: &mut Notes) -> u64 {
         let last = usize::from(queue.limits().window).saturating_sub(1);
         let number = queue
@@ -358,22 +422,7 @@ impl<'s> Round<'s, '_> {
             if !notes.groups.contains_key(group) {
                 notes.groups.insert(group.into(), publication.topic.into());
             }
-            let Some(heir) = self
-                .heirs
-                .take(group, publication.topic, worst, delivery.number)
-            else {
-                continue;
-            };
-            debug_assert_ne!(heir.recipient.session, claim.session);
-            moves.extend(delivery.number.to_le_bytes());
-            heir.append_target(group, &publication, &mut moves);
-            if !heir.is_queued() {
-                let given = self.given.entry(heir.recipient.session).or_default();
-                *given = (given.0 + 1, given.1 + message.frame.len());
-                self.heirs
-                    .places
-                    .insert(heir.recipient.session, places_after(*given, self.rules));
-            }
+            self.append_move(claim, (delivery, &publication), worst, &mut moves);
         }
         notes.is_unfinished = unsent.peek().is_some();
         if !expired.is_empty() {

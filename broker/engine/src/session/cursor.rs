@@ -41,6 +41,10 @@ pub(crate) struct Cursor {
     pub(crate) qos_0_upto: u64,
     /// The position of the proposal that rule 2 waits for.
     stalled_until: u64,
+    /// The deliveries before this number do not wait for `stalled_until`.
+    stalled_from: u64,
+    /// Whether jobs that wait for their repetition may have moved to other members.
+    pub(crate) has_moved_begun: bool,
     /// The position of the proposal with the last `Withheld`.
     withheld_in: u64,
     has_completed_any: Cell<bool>,
@@ -61,6 +65,8 @@ impl Cursor {
             unread: 0,
             qos_0_upto: 0,
             stalled_until: 0,
+            stalled_from: 0,
+            has_moved_begun: false,
             withheld_in: 0,
             has_completed_any: Cell::new(false),
             done_urgency: Urgency::Lazy,
@@ -98,6 +104,11 @@ impl Cursor {
 
     pub(crate) fn is_stalled(&self, records: &RecordBuffer) -> bool {
         self.stalled_until > records.applied()
+    }
+
+    /// Whether the delivery with this number must wait for a record.
+    pub(crate) fn is_stalled_at(&self, number: u64, records: &RecordBuffer) -> bool {
+        self.is_stalled(records) && number >= self.stalled_from
     }
 
     /// Records PUBACK or PUBCOMP.
@@ -169,20 +180,27 @@ impl Cursor {
         self.stall(key, records);
     }
 
-    /// Gives unread jobs to other members. The connection reads on only afterwards, so no job is sent to both.
+    /// Gives unsent jobs to other members. Until that is applied, the connection stops before the one with the number
+    /// `first`, so no job is sent to both.
     pub(crate) fn hand_on(
         &mut self,
         key: SessionKey,
+        (first, moves): (u64, &[u8]),
         at_ms: u64,
-        moves: &[u8],
         records: &mut RecordBuffer,
     ) {
+        debug_assert!(
+            !self.is_stalled(records),
+            "an earlier stall may reach further"
+        );
         records.push(&Record::HandedOn {
             claim: self.claim,
             at_ms,
             moves,
         });
         self.stall(key, records);
+        self.stalled_from = first;
+        self.has_moved_begun |= first <= self.read_upto;
     }
 
     /// Records a QoS 2 delivery that is never resent, and reserves its identifier. Applies rule 2.
@@ -201,6 +219,7 @@ impl Cursor {
     }
 
     fn stall(&mut self, key: SessionKey, records: &mut RecordBuffer) {
+        self.stalled_from = 0;
         if self.stalled_until < records.position() {
             self.stalled_until = records.position();
             records.wait(Wait::Serve(key));
@@ -224,6 +243,15 @@ impl Cursor {
                 self.forgo(key, packet_id, delivery.number(), records)
             }
         }
+    }
+}
+
+impl SessionEntry {
+    /// The number of the last delivery of its replicated queue that the connection has sent.
+    pub(crate) fn sent_upto(&self) -> Option<u64> {
+        let read_upto = self.cursor.as_ref()?.read_upto;
+        let unrepeated = self.session.outbound.first_unrepeated();
+        Some(unrepeated.map_or(read_upto, |number| number - 1))
     }
 }
 

@@ -100,6 +100,28 @@ fn expect_jobs(member: &Client, numbers: std::ops::Range<u8>) {
     assert_eq!(got, Vec::from_iter(numbers));
 }
 
+/// Lets time pass until the `other` member has done all jobs that the hung `worker` was not sent.
+fn expect_unsent_jobs(rig: &Rig, worker: &Client, other: &Client) {
+    let mut got = Vec::new();
+    for _ in 0..100 {
+        rig.pass(200);
+        for member in [worker, other] {
+            member.task(|shard| async move {
+                let applied = shard.lock().records.barrier();
+                applied.await.expect("a commit");
+            });
+        }
+        let sent = other.turn(|shard, key| connection(shard, key).messages().1);
+        got.extend((got.len() as u64..sent).map(|_| work(other)));
+        if got.len() == usize::from(JOBS - in_flight(worker)) {
+            break;
+        }
+    }
+    assert!(!got.is_empty());
+    got.sort_unstable();
+    assert_eq!(got, Vec::from_iter(in_flight(worker)..JOBS));
+}
+
 fn add_stream(rig: &Rig, client: &Client) {
     let engine = rig.engine().clone();
     let stream = v1::Stream {
@@ -116,8 +138,7 @@ fn a_hung_member_keeps_exactly_the_jobs_that_it_was_sent() {
     for connect in [MEMBER, PERSISTENT] {
         let (rig, publisher) = start();
         let [worker, other] = members(&rig, &publisher, connect);
-        rig.pass(4_000);
-        expect_jobs(&other, in_flight(&worker)..JOBS);
+        expect_unsent_jobs(&rig, &worker, &other);
     }
 }
 
@@ -131,8 +152,7 @@ fn a_suspended_member_with_a_full_window_keeps_no_unsent_job() {
         .replace(rules(Action::Subscribe, &[(Permission::Deny, "t/2")]));
     let engine = rig.engine().clone();
     worker.task(|_| until(move || engine.store.table().read().suspension_count() == 1));
-    rig.pass(4_000);
-    expect_jobs(&other, in_flight(&worker)..JOBS);
+    expect_unsent_jobs(&rig, &worker, &other);
 }
 
 #[test]

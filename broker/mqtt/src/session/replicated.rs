@@ -115,6 +115,14 @@ impl Outbound {
         first.map(|d| d.number)
     }
 
+    /// Forgets the restored deliveries that this connection has not sent yet, and that have left the queue.
+    pub fn forget_unrepeated(&mut self, has_left: impl Fn(u64) -> bool) {
+        let before = self.inflight.len();
+        self.inflight
+            .retain(|delivery| !(delivery.awaits_repeat && has_left(delivery.number)));
+        self.unrepeated -= before - self.inflight.len();
+    }
+
     /// The numbers of the deliveries in flight that have one, ascending.
     pub fn numbers_in_flight(&self) -> impl Iterator<Item = u64> {
         self.inflight

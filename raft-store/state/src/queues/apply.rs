@@ -365,7 +365,9 @@ impl Queues {
                 self.orphan(delivery, effects);
                 continue;
             }
-            if is_waiting {
+            // No other member may get such a job, and its member may never have seen it.
+            let is_open_job = delivery.is_job() && delivery.stage != Stage::Received;
+            if is_waiting || is_open_job {
                 effects.lost(&queue, self.messages.get(delivery.slot), Loss::SessionEnded);
             }
             self.messages.finish(delivery);

@@ -92,6 +92,11 @@ impl Delivery {
         self.is_fed
     }
 
+    /// Whether it is the job of a share group.
+    pub fn is_job(&self) -> bool {
+        !self.options().group.is_empty()
+    }
+
     /// The options of the delivery.
     pub fn options(&self) -> Options<'_> {
         let (packed_ids, group) = match &self.rare {

@@ -127,6 +127,12 @@ impl Queue {
             .range(self.count_upto(number)..self.held.deliveries.len())
     }
 
+    /// Whether the head has the delivery with this number.
+    pub fn contains(&self, number: u64) -> bool {
+        let deliveries = &self.held.deliveries;
+        deliveries.position_of(number, |d| d.number).is_some()
+    }
+
     /// The number of the last QoS 0 delivery.
     pub fn last_qos_0(&self) -> Option<u64> {
         let mut newest_first = self
@@ -152,6 +158,12 @@ impl Queue {
         self.held
             .deliveries
             .partition_point(|d| d.stage != Stage::Waiting)
+    }
+
+    /// The jobs of share groups that an earlier connection was sent, or may have been sent, and has not confirmed.
+    pub fn begun_jobs(&self) -> impl Iterator<Item = &Delivery> {
+        let begun = self.held.deliveries.range(0..self.begun());
+        begun.filter(|delivery| delivery.is_job() && delivery.stage != Stage::Received)
     }
 
     /// [`Queue::begun`] with those on disk.
@@ -400,6 +412,7 @@ impl Queue {
         if let Some(fed) = &mut held.fed {
             fed.subtract(held.deliveries.range(start..end), messages);
         }
+        held.completed += (end - start) as u64;
         held.deliveries.drain(start..end, |delivery| {
             held.qos_0_count -= usize::from(delivery.qos == 0);
             held.bytes -= messages.finish(delivery);

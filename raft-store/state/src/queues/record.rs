@@ -113,7 +113,10 @@ pub enum Record<'a> {
         moves: &'a [u8],
     },
     /// Like `Moved`, for withheld jobs, and for jobs that the proposer's own connection has not sent. That connection
-    /// reads no further until it has applied this record. The numbers have any order. Protocol version 17.
+    /// sends none of them until it has applied this record. The numbers have any order. Protocol version 17.
+    ///
+    /// From version 19 on, it also moves QoS 1 jobs that an earlier connection has begun, and a connected member gets the
+    /// jobs [into its head](super::Queues::takes_jobs_into_head).
     HandedOn {
         claim: Claim,
         at_ms: u64,

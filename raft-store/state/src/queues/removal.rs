@@ -115,13 +115,14 @@ impl Queues {
             .after(0)
             .enumerate()
             .take_while(|(_, job)| job.number <= last);
+        let moves_begun = self.spill_limits().is_some();
         let waiting: Vec<_> = front
-            .filter(|(_, job)| job.stage == Stage::Waiting)
+            .filter(|(_, job)| job.stage == Stage::Waiting || (moves_begun && job.qos == 1))
             .filter_map(named)
             .collect();
         let [withheld, waiting] = [withheld, waiting].map(|mut jobs| {
             jobs.retain(|(_, slot, target)| {
-                self.give(claim.session, *slot, *target, now_ms, effects)
+                self.give_into_head(claim.session, *slot, *target, now_ms, effects)
             });
             Vec::from_iter(jobs.into_iter().map(|(at, ..)| at))
         });
@@ -144,6 +145,41 @@ impl Queues {
         for job in self.extract_withheld(session, &positions) {
             self.orphan(job, effects);
         }
+    }
+
+    /// Whether [`Record::HandedOn`](super::Record::HandedOn) puts jobs into the head of this queue, ahead of its spill.
+    /// They are in memory already.
+    pub fn takes_jobs_into_head(&self, queue: &Queue) -> bool {
+        self.spill_limits().is_some()
+            && queue.is_connected()
+            && !queue.has_own_spill()
+            && !queue.has_begun_on_disk()
+    }
+
+    /// Like [`Queues::give`], but a member that [takes jobs into its head](Queues::takes_jobs_into_head) may have a spill.
+    fn give_into_head(
+        &mut self,
+        from: SessionId,
+        slot: Slot,
+        target: Target<'_>,
+        now_ms: u64,
+        effects: &mut dyn Effects,
+    ) -> bool {
+        let is_queued = !matches!(target.path, Path::Direct(_));
+        let heir = self.sessions.find(&target.session);
+        let heir =
+            heir.filter(|heir| is_queued && self.takes_jobs_into_head(self.sessions.at(*heir)));
+        let Some(heir) = heir else {
+            return self.give(from, slot, target, now_ms, effects);
+        };
+        let queue = self.sessions.at(heir);
+        let has_room = target.session != from
+            && self.may_take_over(queue, from, slot, now_ms)
+            && self.places_by_length(queue, now_ms) > 0;
+        if has_room {
+            self.append(heir, slot, target, effects);
+        }
+        has_room
     }
 
     /// Gives a copy of a job of the session `from` to another member. Returns `false` if that has ended, is full, or

@@ -6,7 +6,7 @@ use crate::node::{
     stored::publication_of,
 };
 use raftmq_mqtt::publication::Origin;
-use raftmq_store::queues::{Options, Path, Source, Target};
+use raftmq_store::queues::{Options, Path, Source, SpillLimits, SpillRecord, Target};
 
 const MOVES: Rules = Rules {
     pins: false,
@@ -135,26 +135,22 @@ fn jobs_go_to_a_member_that_connects_later_as_far_as_it_has_room_unless_they_are
 }
 
 #[test]
-fn a_member_that_hangs_keeps_only_its_window() {
-    let (mut cluster, mut search) = (Cluster::up().formed(), StaleSearch::default());
-    let (hung, idle) = (
-        member(&mut cluster, "a", 90, None),
-        member(&mut cluster, "b", 0, None),
-    );
-    let window = usize::from(
-        cluster
-            .queues
-            .queue(hung.session)
-            .expect("a queue")
-            .limits()
-            .window,
-    );
-    for (now_ms, kept) in [(2_000, 90), (4_000, 90), (6_000, window), (12_000, window)] {
-        pass(&mut search, &mut cluster, MOVES, now_ms);
-        assert_eq!(
-            (length(&cluster, hung), length(&cluster, idle)),
-            (kept, 90 - kept)
-        );
+fn the_jobs_in_flight_of_an_absent_member_move_after_20_seconds_unless_they_are_pinned() {
+    for (pins, moved) in [(false, 5), (true, 0)] {
+        let mut cluster = Cluster::up().formed();
+        let mut search = StaleSearch::default();
+        cluster.record(Record::Spill(SpillRecord::Limits(SpillLimits::default())));
+        let absent = member(&mut cluster, "a", 5, None);
+        let other = member(&mut cluster, "b", 0, None);
+        cluster.record(Record::Disconnected {
+            claim: absent,
+            sent_upto: Some(5),
+        });
+        for (now_ms, moved) in [(2_000, 0), (4_000, 0), (21_000, 0), (23_000, moved)] {
+            pass(&mut search, &mut cluster, Rules { pins, ..MOVES }, now_ms);
+            assert_eq!(length(&cluster, absent), 5 - moved);
+            assert_eq!(length(&cluster, other), moved);
+        }
     }
 }
 

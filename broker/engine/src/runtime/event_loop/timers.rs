@@ -1,6 +1,7 @@
 //! Periodic work of a shard: enforces keep alive, frees idle buffers, resumes paused connections, and checks the lease.
 
 use crate::{
+    jobs::behind::{Donors, Suspect},
     session::{
         connection::authentication::Authentication,
         entries::{SessionEntry, SessionKey},
@@ -8,6 +9,7 @@ use crate::{
     shard::{
         Shard, ShardRef,
         connection::{back_pressure::is_any_mailbox_full, role_limits},
+        deliver::{Deliverer, borrow_deliverer},
     },
 };
 use raftmq_mqtt::{codec::ReasonCode, session::Flight};
@@ -22,6 +24,7 @@ use tokio::time::MissedTickBehavior;
 pub(crate) const TICK: Duration = Duration::from_millis(200);
 const TICKS_PER_PATROL: u32 = 5;
 const PATROL_INTERVAL: Duration = TICK.saturating_mul(TICKS_PER_PATROL);
+const PATROL_MS: u64 = PATROL_INTERVAL.as_millis() as u64;
 /// The time that one patrol may spend on client certificates after a listener's files have changed.
 const CERTIFICATES_TIME_MAX: Duration = Duration::from_millis(50);
 /// The polling interval for paused connections.
@@ -92,6 +95,7 @@ pub(crate) struct Timers {
     lease_lost_at: Option<Instant>,
     /// Sessions whose keep alive may expire before the next patrol.
     near_timeout: Vec<SessionKey>,
+    donors: Donors,
     pub(super) files: super::files::FileWatch,
 }
 
@@ -146,6 +150,7 @@ impl Shard {
             Due::Patrol => self.patrol(),
             Due::KeepAlive => self.check_keep_alive(),
         }
+        borrow_deliverer!(self).fill_portions(&mut self.timers.donors, PATROL_MS);
         self.disconnector().watch_memory();
         if self.id.index() == 0 {
             self.engine.streaming.readers.interests.tick(self.clock.now);
@@ -193,7 +198,7 @@ impl Shard {
         let wall = self.clock.wall();
         let connect_timeout = self.engine.settings.connect_timeout;
         let authentication_seconds_max = connect_timeout.as_secs() as u32;
-        let mut silent = Vec::new();
+        let mut suspects = Vec::new();
         for key in self.sessions.connected_keys() {
             let Some(entry) = self.sessions.get_mut(key) else {
                 continue;
@@ -205,12 +210,11 @@ impl Shard {
             entry.session.free_idle_memory();
             role_limits::apply(entry, &self.engine, self.clock.now);
             let has_new_window = tick_window(entry, now_ms);
-            let silent_ms = |patrols| u64::from(patrols) * PATROL_INTERVAL.as_millis() as u64;
-            silent.extend(
-                entry
-                    .count_silence()
-                    .map(|patrols| (key, silent_ms(patrols))),
-            );
+            suspects.extend(entry.count_silence().map(|patrols| Suspect {
+                key,
+                silent_ms: u64::from(patrols) * PATROL_MS,
+                waiting: entry.queue_len(),
+            }));
             let has_reserved_ids = entry.has_reserved_ids();
             let is_under_review = entry.reviewed_rights().is_some();
             let Some(connection) = entry.connection.as_deref_mut() else {
@@ -251,7 +255,7 @@ impl Shard {
                 self.subscriptions().review(key);
             }
         }
-        self.deliverer().hand_on_hung_jobs(silent);
+        borrow_deliverer!(self).find_members_behind(&mut self.timers.donors, suspects);
     }
 
     /// Disconnects the clients whose certificates are revoked or no longer trusted.

@@ -18,6 +18,8 @@ pub(super) struct Content {
     pub deliveries: Chunked<Delivery>,
     pub qos_0_count: usize,
     pub bytes: u64,
+    /// See [`Queue::completed`].
+    pub completed: u64,
     /// An identifier has no fingerprint if it is older than protocol version 18, or imported.
     pub unreleased: BTreeMap<u16, Option<Fingerprint>>,
     /// `None` until the first delivery from a stream.
@@ -32,6 +34,7 @@ static NOTHING: Content = Content {
     deliveries: Chunked::new(),
     qos_0_count: 0,
     bytes: 0,
+    completed: 0,
     unreleased: BTreeMap::new(),
     fed: None,
     withheld: None,
@@ -78,6 +81,12 @@ impl Queue {
     /// Frees all memory that the deliveries do not need.
     pub(in crate::queues) fn trim(&mut self) {
         self.held.trim();
+    }
+
+    /// Rises by one with each delivery that the connected client completes. It is in no snapshot or hash, and its
+    /// first value differs between nodes.
+    pub fn completed(&self) -> u64 {
+        self.held.completed
     }
 
     /// `None` until the first delivery from a stream.

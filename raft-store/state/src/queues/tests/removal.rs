@@ -186,3 +186,50 @@ fn withheld_deliveries_end_with_their_grace_time_or_their_session_and_give_way_f
     assert_eq!(replica.seen.lost, expected);
     assert_eq!(replica.queues.message_bytes(), 0);
 }
+
+/// An offline member with a job of each of these QoS levels. Its last connection was sent all of them.
+fn member_with_begun_jobs(levels: &[u8]) -> Replica {
+    let mut replica = Replica::connected(limits(100, 10, Newest));
+    for qos in levels {
+        let mut job = target(FIRST, *qos);
+        job.options.group = "g/t";
+        replica.publish(Source::Unchecked, &[job]);
+    }
+    replica.disconnect(FIRST, Some(levels.len() as u64));
+    replica
+}
+
+/// [MQTT-4.8.2-5]
+#[test]
+fn a_begun_job_moves_only_with_qos_1_and_under_protocol_19() {
+    let gate = Record::Spill(SpillRecord::Limits(SpillLimits::default()));
+    for (gate, left) in [(None, &[1, 2, 3][..]), (Some(gate), &[2])] {
+        let mut replica = member_with_begun_jobs(&[1, 2, 1]);
+        gate.into_iter()
+            .for_each(|record| _ = replica.apply(record));
+        replica.connect(OTHER, ROOMY);
+        let entry =
+            |number: u64| [&number.to_le_bytes()[..], &encoded(&[target(OTHER, 1)])].concat();
+        let moves: Vec<u8> = (1..=3).flat_map(entry).collect();
+        replica.apply(Record::HandedOn {
+            claim: FIRST,
+            at_ms: 0,
+            moves: &moves,
+        });
+        assert_eq!(replica.serials(), left);
+        let heir = replica.queues.queue(OTHER.session).expect("a queue");
+        assert_eq!(heir.after(0).len(), 3 - left.len());
+    }
+}
+
+#[test]
+fn a_qos_2_job_that_ends_with_its_session_is_a_counted_loss_unless_the_member_has_received_it() {
+    let mut replica = member_with_begun_jobs(&[2, 2, 1]);
+    replica.apply(Record::Received {
+        claim: FIRST,
+        number: 1,
+    });
+    replica.apply(Record::Ended(FIRST.session));
+    assert_eq!(replica.seen.lost, [(2, Loss::SessionEnded)]);
+    assert_eq!(replica.queues.orphans().count(), 1);
+}
