@@ -27,6 +27,7 @@ import * as rates from "./rates.js";
 import * as retained from "./retained.js";
 import * as roles from "./roles.js";
 import * as routes from "./routes.js";
+import * as shareGroups from "./share_groups.js";
 import * as streams from "./streams.js";
 import * as subscriptions from "./subscriptions.js";
 import * as timeline from "./timeline.js";
@@ -50,6 +51,7 @@ const VIEWS = new Map([
   ["bans", { title: "Bans", open: bans.open }],
   ["topics", { title: "Topics", open: topics.open }],
   ["subscriptions", { title: "Subscriptions", open: subscriptions.open }],
+  ["shares", { title: "Share groups", open: shareGroups.open }],
   ["routes", { title: "Routes", open: routes.open }],
   ["publish", { title: "Publish", open: publish.open }],
   ["retained", { title: "Retained", open: retained.open }],

@@ -107,6 +107,7 @@ const FILES: &[File] = &files![
     "stream_forms.js": JAVASCRIPT,
     "stream_messages.js": JAVASCRIPT,
     "stream_readers.js": JAVASCRIPT,
+    "share_groups.js": JAVASCRIPT,
     "streams.js": JAVASCRIPT,
     "subscribe.js": JAVASCRIPT,
     "subscriptions.js": JAVASCRIPT,

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use futures::{future::BoxFuture, stream::BoxStream};
 use raftmq_mqtt::consent::UnreadLoss;
+pub use raftmq_proto::v1::{AbsentMember, ShareGroupState};
 pub use raftmq_proto::v1::{
     AclVerdict, Arrivals, Backlog, CertificateState, ClientLoss, DrainProgress, DrainReply,
     ExplainReply, ExplainedGroup, ExplainedStream, ExplainedSubscriber, FlushState, InspectReply,

@@ -45,6 +45,7 @@ mod retains;
 mod rmqtt_series;
 mod routes;
 mod settings;
+mod share_groups;
 mod stall_series;
 mod stats;
 pub(crate) mod streams;
@@ -71,7 +72,7 @@ pub(crate) fn endpoints(endpoints: Endpoints, catalogue: &Arc<Catalogue>) -> End
     let endpoints = health::endpoints(index::endpoints(endpoints, catalogue));
     let endpoints = drain::endpoints(nodes::endpoints(brokers::endpoints(endpoints)));
     let endpoints = client_history::endpoints(clients::endpoints(endpoints));
-    let endpoints = subscriptions::endpoints(endpoints);
+    let endpoints = share_groups::endpoints(subscriptions::endpoints(endpoints));
     let endpoints = banned::endpoints(mqtt::endpoints(routes::endpoints(endpoints)));
     let endpoints = accounts::endpoints(endpoints);
     let endpoints = membership::endpoints(cluster::endpoints(endpoints));

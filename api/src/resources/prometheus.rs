@@ -3,7 +3,7 @@
 //! Scrape each node at `/metrics`, outside `/api/v1`. Names are those of `/stats` and `/metrics` with
 //! `raftmq_` before them and `_` for `.`; where a message comes from is the label `origin`. Labels are
 //! from closed sets: nodes, origins, bridges, streams, connectors and parts of the memory budget. Only a bounded number
-//! of readers of streams have labels that a client chooses.
+//! of readers of streams, and of share groups, have labels that a client chooses.
 //! `rmqtt_series` has RMQTT's names for the same numbers.
 
 use std::sync::Arc;
@@ -27,6 +27,7 @@ use super::latencies::tell_latencies;
 use super::memory_series::{tell_backlog, tell_memory};
 use super::peer_series::{tell_delays, tell_links};
 use super::rmqtt_series::{self, Series};
+use super::share_groups::{self, tell_share_groups};
 use super::stall_series::tell_stalls;
 use super::streams::tell_streams;
 use super::view_series::{tell_verdict, tell_vitals};
@@ -35,7 +36,7 @@ use crate::cluster::{evidence::NodeEvidence, view};
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
 use crate::http::segment::NodeSegment;
-use crate::node::{Machine, Node, NodeError, PluginRow, QueuesState, VitalsReply};
+use crate::node::{Machine, Node, NodeError, PluginRow, QueuesState, ShareGroupState, VitalsReply};
 use crate::openapi::{Header, Operation, Text};
 use crate::reply::{self, Qualifiers};
 
@@ -108,6 +109,8 @@ struct Told {
     metrics: Metrics,
     machine: Machine,
     plugins: Vec<PluginRow>,
+    /// `None`: the node has not answered this query. One of version 0.6.0 does not know it.
+    share_groups: Option<Vec<ShareGroupState>>,
 }
 
 fn question(node: Arc<dyn Node>) -> Asked<Told> {
@@ -125,6 +128,7 @@ fn question(node: Arc<dyn Node>) -> Asked<Told> {
             metrics,
             machine: machine.machine.unwrap_or_default(),
             plugins,
+            share_groups: node.share_groups(share_groups::SERIES_MAX).await.ok(),
         })
     })
 }
@@ -259,6 +263,9 @@ fn tell(exposition: &mut Exposition, id: u64, told: &Told) {
     }
     if let Some(clock) = &told.vitals.clock {
         tell_clock(exposition, &of_node(id), clock);
+    }
+    if let Some(parts) = &told.share_groups {
+        tell_share_groups(exposition, &of_node(id), parts);
     }
     if let Some(stalls) = &told.vitals.stalls {
         tell_stalls(exposition, &of_node(id), stalls);

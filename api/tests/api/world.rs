@@ -701,6 +701,17 @@ impl Node for TestNode {
     fn unchecked_clients(&self, _: u32) -> Answer<'_, raftmq_api::node::UncheckedReply> {
         now(Ok(Default::default()))
     }
+    fn share_groups(&self, _: u32) -> Answer<'_, Vec<raftmq_api::node::ShareGroupState>> {
+        now(Ok(vec![raftmq_api::node::ShareGroupState {
+            share: "workers".into(),
+            filter: "jobs/#".into(),
+            members: 2,
+            connected: 1,
+            jobs: 40,
+            bytes: 4_000,
+            age_ms: 1_500,
+        }]))
+    }
     fn connectors(&self) -> Answer<'_, Vec<ConnectorRun>> {
         now(Ok(vec![crate::connectors::run()]))
     }

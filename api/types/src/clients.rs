@@ -155,6 +155,24 @@ pub struct Route<'a> {
     pub topic: &'a str,
 }
 
+/// A share group with its backlog.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct ShareGroup {
+    pub share: String,
+    /// The topic filter, without `$share/GROUP/`.
+    pub topic: String,
+    pub members: u64,
+    pub connected_members: u64,
+    /// The jobs that no member has acknowledged yet, in memory and on disk.
+    pub waiting_jobs: u64,
+    /// About their size, with topics and properties.
+    pub waiting_bytes: u64,
+    /// About the age of the oldest; 0: no job waits.
+    pub oldest_age_ms: u64,
+}
+
 /// The subject of a ban.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

@@ -16,8 +16,8 @@ use raftmq_api::{
         AdminPublication, Answer, BrokerReply, ClientHistoryReply, ClientPage, ClientQuery,
         ClientRow, ConnectorRun, DrainReply, EventFeed, ExplainQuestion, ExplainReply,
         FeaturesReply, HistoryQuery, InspectReply, LogChange, LogReply, MessageFeed, NodeReply,
-        PluginCommand, PluginRow, Selection, SettingsReply, Timeline, TimelineRecorder,
-        UncheckedReply, VitalsReply,
+        PluginCommand, PluginRow, Selection, SettingsReply, ShareGroupState, Timeline,
+        TimelineRecorder, UncheckedReply, VitalsReply,
     },
 };
 use raftmq_config::Loaded;
@@ -408,6 +408,10 @@ impl Node for LocalNode {
             all.clients.truncate(limit);
             Ok(all)
         })
+    }
+
+    fn share_groups(&self, limit: u32) -> Answer<'_, Vec<ShareGroupState>> {
+        Box::pin(async move { Ok(admin::share_groups(&self.engine, limit as usize).await) })
     }
 
     fn vitals(&self) -> Answer<'_, VitalsReply> {

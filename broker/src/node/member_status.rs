@@ -68,6 +68,7 @@ impl LocalNode {
     pub(super) async fn inspection(&self) -> InspectReply {
         let (engine, posture) = (&self.engine, &self.posture);
         let share_members = longest_queues::of_share_members(engine, &self.progress).await;
+        let absent_members = raftmq_engine::admin::absent_members(engine).await;
         let clients = engine.client_evidence().await;
         let http = posture.http.settings();
         let has_tokens = super::api_tokens::remember(engine, &self.data_dir).await;
@@ -116,6 +117,7 @@ impl LocalNode {
             drain: drain::progress(engine, drain::clients(engine).await),
             http_certificate: certificate(&posture.http),
             share_members,
+            absent_members,
             listener_certificates: listener_certificates(engine),
             rpc_certificate: rpc_certificate(engine),
             tls_usages: certificates::usages(),

@@ -4,6 +4,7 @@
 //! yields one finding, so a rule skips evidence that another rule explains. In an outage, for example, `quorum` reports
 //! all missing nodes and `nodes` reports none. `remedy` words the steps that depend on the platform.
 
+mod absent_members;
 mod access;
 mod backlog;
 mod balance;
@@ -121,7 +122,7 @@ const OF_MEMBERS: [Rule; 18] = [
 ];
 
 /// Rules about single nodes and their clients.
-const OF_NODES: [Rule; 17] = [
+const OF_NODES: [Rule; 18] = [
     opened::findings,
     flushes::findings,
     plugin_notices::findings,
@@ -139,6 +140,7 @@ const OF_NODES: [Rule; 17] = [
     balance::findings,
     certificates::findings,
     share_groups::findings,
+    absent_members::findings,
 ];
 
 /// The findings of all rules, by descending severity and then in the order of the rules.

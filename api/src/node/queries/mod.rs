@@ -139,6 +139,10 @@ expand::queries! {
         /// order of their identifiers.
         fn unchecked_clients(limit: u32) -> UncheckedReply = unchecked_clients(UncheckedRequest) -> UncheckedReply;
 
+        /// This node's part of the members and backlogs of at most `limit` share groups, those with most jobs first.
+        fn share_groups(limit: u32) -> Vec<ShareGroupState>
+            = share_groups(ShareGroupsRequest) -> ShareGroupsReply { groups }, server: apart;
+
         /// The connectors that this node runs or has run.
         fn connectors() -> Vec<ConnectorRun> = connectors(QueryOrigin) -> ConnectorsReply { runs };
 

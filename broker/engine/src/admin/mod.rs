@@ -6,6 +6,7 @@
 //! | `live_sessions` | live state of sessions; subscribes and unsubscribes for a client |
 //! | `consumers` | the traffic, the denials and the progress of clients |
 //! | `history`, `troubles` | the history of clients, and its summary for the doctor |
+//! | `share_groups` | the members and the backlogs of share groups |
 //! | `explain` | dry run of a publication |
 //! | `forecast` | dry run of a change of the accounts |
 //! | `trace` | traces of a client or a topic, and watches of a filter |
@@ -21,6 +22,7 @@ mod forecast;
 mod history;
 pub(super) mod live_sessions;
 pub(crate) mod requests;
+mod share_groups;
 pub(crate) mod trace;
 mod troubles;
 
@@ -33,6 +35,7 @@ use raftmq_plugin_api::Extensions;
 pub use requests::{
     PublishError, disconnect, publish, publish_in_order, submit, subscribe, unsubscribe,
 };
+pub use share_groups::{absent_members, share_groups};
 
 /// Answers queries. It cannot change a session.
 pub struct Inspector<'s> {

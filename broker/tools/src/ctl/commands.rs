@@ -3,7 +3,7 @@
 use super::{
     Detail, Failure, accounts, apply, backup, backup_import, bans, can_run, cleanup, clients,
     cluster, connectors, doctor, drain, explain, kick, log, membership, nodes, plan, plugins,
-    publish, rebalance, request::Server, routes, streams, sub, tail, top,
+    publish, rebalance, request::Server, routes, share_groups, streams, sub, tail, top,
 };
 
 #[expect(missing_docs, reason = "a comment would become the help text")]
@@ -21,6 +21,9 @@ pub enum Command {
     Clients(clients::Clients),
     /// List subscriptions
     Subs(routes::Subs),
+    /// List the share groups with the number, size and age of their waiting jobs
+    #[command(alias = "share-groups")]
+    Shares(share_groups::Shares),
     /// List topic filters and the nodes with their subscribers
     Routes(routes::Routes),
     /// Show which subscribers would get a message, and why others would not
@@ -133,6 +136,7 @@ pub async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
         Command::Nodes => nodes::nodes(server).await,
         Command::Clients(wish) => clients::list(server, wish).await,
         Command::Subs(wish) => routes::subscriptions(server, wish).await,
+        Command::Shares(wish) => share_groups::list(server, wish).await,
         Command::Routes(wish) => routes::list(server, wish).await,
         Command::Explain(wish) => explain::explain(server, wish).await,
         Command::Tail(wish) => tail::tail(server, wish).await,

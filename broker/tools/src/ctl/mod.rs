@@ -46,6 +46,7 @@ mod rebalance;
 mod request;
 mod routes;
 mod service;
+mod share_groups;
 mod streams;
 mod sub;
 mod tail;

@@ -43,6 +43,7 @@ mod files;
 mod formats;
 mod frame;
 mod import;
+mod job_sums;
 mod largest;
 mod limits;
 mod loans;
@@ -85,6 +86,7 @@ pub use self::fields::Malformed;
 pub use self::files::{KnownIds, SegmentList};
 pub use self::formats::QUEUES_FORMAT;
 pub use self::frame::Frame;
+pub use self::job_sums::JobSum;
 pub use self::limits::{DropPolicy, Growth, QueueLimits};
 use self::messages::Messages;
 pub use self::messages::{Delivery, Message, Stage};
@@ -149,7 +151,7 @@ pub struct Queues {
 pub enum Loss {
     /// The queue was at its limit, or its user at the [`Quota`].
     QueueFull,
-    /// The session ended before the message was sent.
+    /// The session ended before the message was sent, or before PUBREC for a job of a share group.
     SessionEnded,
     /// An operator emptied the queue, or changed the access rules.
     Purged,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::sorted::Sorted;
 use super::subscribers::Granted;
-use super::{Direction, NodeId};
+use super::{Direction, NodeId, Table};
 
 #[derive(Clone)]
 pub(super) struct Member {
@@ -78,5 +78,27 @@ impl Groups {
         if members.is_empty() {
             self.0.remove(at);
         }
+    }
+}
+
+impl Table {
+    /// The share groups as filter and share name, in this order, from behind the filter `after` on. The consumer groups of
+    /// streams are left out.
+    pub fn share_groups_after<'t>(
+        &'t self,
+        after: &'t str,
+    ) -> impl Iterator<Item = (&'t Arc<str>, &'t Arc<str>)> {
+        let is_reached = move |filter: &Arc<str>| **filter > *after;
+        let filters = self
+            .subscribers
+            .shared
+            .iter_from(Direction::Ascending, is_reached);
+        let routed = filters.filter(|filter| self.stream_read_by(filter).is_none());
+        let entries = routed.filter_map(|filter| self.subscribers.entry(filter));
+        entries.flat_map(|entry| {
+            entry
+                .groups()
+                .map(move |group| (entry.filter, &group.share))
+        })
     }
 }

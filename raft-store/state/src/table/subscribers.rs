@@ -7,6 +7,7 @@ use rustc_hash::FxHashMap;
 
 use super::clients::{Clients, Ordinary};
 use super::share_groups::{Group, Groups, Member};
+use super::sorted::Sorted;
 use super::{Direction, NodeId, bytes, limits::Limits};
 
 /// Bits of the subscription options, MQTT 5 §3.8.3.1.
@@ -334,6 +335,8 @@ pub(super) struct Subscribers {
     tree: FilterTree<Arc<str>, FilterSubscribers>,
     numbers: FxHashMap<NodeId, NodeNumbers>,
     pub limits: Limits,
+    /// The filters that have a share group.
+    pub shared: Sorted<Arc<str>>,
     bytes: u64,
 }
 
@@ -357,6 +360,11 @@ impl Subscribers {
         self.bytes -= subscribers.bytes(route.filter);
         numbers.routes += usize::from(subscribers.add(route, existed));
         self.bytes += subscribers.bytes(route.filter);
+        if route.share.is_some()
+            && let Err(at) = self.shared.find(|known| known.cmp(filter))
+        {
+            self.shared.insert(at, filter.clone());
+        }
         if route.is_limited {
             self.limits.add(filter, route.client_id);
         } else if existed && route.share.is_none() {
@@ -380,6 +388,13 @@ impl Subscribers {
         self.bytes += subscribers.bytes(route.filter);
         if matches!(subscribers, FilterSubscribers::Nobody) {
             self.tree.remove(route.filter);
+        }
+        let has_no_group = |entry: Entry<'_>| entry.groups().next().is_none();
+        if route.share.is_some()
+            && self.entry(route.filter).is_none_or(has_no_group)
+            && let Ok(at) = self.shared.find(|known| (**known).cmp(route.filter))
+        {
+            self.shared.remove(at);
         }
         if route.is_limited {
             self.limits.remove(route.filter, route.client_id);

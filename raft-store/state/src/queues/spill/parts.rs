@@ -182,6 +182,11 @@ impl Spill {
         self.stored.jobs + self.in_tail.jobs > 0
     }
 
+    /// The number of its jobs. The doomed deliveries can make it too high, if it also has other messages.
+    pub(in crate::queues) fn job_count(&self) -> u64 {
+        (self.stored.jobs + self.in_tail.jobs).min(self.count())
+    }
+
     pub(super) fn has_qos_0(&self) -> bool {
         self.count_of(Class::AtMostOnce) > 0
     }
