@@ -6,6 +6,7 @@ mod limping;
 mod mistakes;
 mod report;
 mod sessions;
+mod share_group;
 mod waits;
 
 use self::report::Report;
@@ -62,6 +63,8 @@ const FIRST_SEED_OF_FLUSHES: u64 = 3_000_000_000;
 const FIRST_SEED_OF_FAR_NODES: u64 = 3_500_000_000;
 /// The seeds from this one on are about the expiry of [`sessions`].
 const FIRST_SEED_OF_EXPIRY: u64 = 4_000_000_000;
+/// The seeds from this one on change the members of a [`share_group`].
+const FIRST_SEED_OF_JOBS: u64 = 5_000_000_000;
 
 fn has_crowd(seed: u64) -> bool {
     seed.is_multiple_of(3) && seed < FIRST_SEED_OF_MISTAKES
@@ -71,7 +74,11 @@ pub fn run(seed: u64) -> Report {
     let mut dice = StdRng::seed_from_u64(!seed);
     let mut setup = Setup::new(&mut dice);
     let has_mistakes = (FIRST_SEED_OF_MISTAKES..FIRST_SEED_OF_LIMPING).contains(&seed);
-    let ends_sessions = seed >= FIRST_SEED_OF_EXPIRY;
+    let has_workers = seed >= FIRST_SEED_OF_JOBS;
+    if has_workers {
+        share_group::adjust(&mut setup);
+    }
+    let ends_sessions = (FIRST_SEED_OF_EXPIRY..FIRST_SEED_OF_JOBS).contains(&seed);
     if ends_sessions {
         sessions::adjust(&mut setup, seed);
     }
@@ -146,6 +153,7 @@ pub fn run(seed: u64) -> Report {
     };
     let ended = match has_mistakes {
         true => run.phases_with_mistakes(),
+        false if has_workers => return run.work_off_jobs(),
         false if ends_sessions => return run.let_sessions_end(),
         false if counts_flushes => return run.count_flushes(),
         false if has_far_nodes => return run.write_from_afar(),

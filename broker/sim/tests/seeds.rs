@@ -89,6 +89,11 @@ fn a_change_loses_nothing_that_the_most_lenient_settings_keep() {
     simulated(&["4300000000..4300000005"]);
 }
 
+#[test]
+fn no_job_is_lost_or_waits_beside_an_idle_member_while_workers_come_and_go() {
+    simulated(&["5000000000..5000000002"]);
+}
+
 mod long {
     #[test]
     #[ignore = "long: scripts/test --long runs it"]
@@ -97,5 +102,6 @@ mod long {
         super::simulated(&["1000000006..1000000100"]);
         super::simulated(&["2000000009..2000000200"]);
         super::simulated(&["4300000005..4300000200"]);
+        super::simulated(&["5000000002..5000000100"]);
     }
 }

@@ -11,6 +11,7 @@ mod connectors;
 mod node;
 mod non_member;
 mod outage;
+mod share_groups;
 mod stalls;
 mod streams;
 mod topics;
@@ -36,6 +37,7 @@ const VIEWS: &[&str] = &[
     "bans",
     "topics",
     "subscriptions",
+    "shares",
     "routes",
     "publish",
     "retained",

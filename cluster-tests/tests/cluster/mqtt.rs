@@ -5,6 +5,7 @@ mod before_suback;
 mod conformance;
 mod delayed;
 mod fence;
+pub(crate) mod jobs;
 mod limited_subscriptions;
 mod protocol_rules;
 mod publish;

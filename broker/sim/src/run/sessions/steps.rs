@@ -103,7 +103,7 @@ impl Run {
         Err(Stuck)
     }
 
-    pub(super) fn require(&mut self, holds: bool, violation: &str) -> Result<(), Stuck> {
+    pub(in crate::run) fn require(&mut self, holds: bool, violation: &str) -> Result<(), Stuck> {
         if holds {
             return Ok(());
         }
