@@ -152,9 +152,11 @@ async fn every_node_is_exported_and_an_unreachable_one_is_down() {
 #[tokio::test]
 async fn all_gauges_and_counters_are_there_with_labels_of_closed_sets() {
     let mut families = read(&world().await.get("/api/v1/metrics/prometheus/1").await);
-    // `stream_reading` tests the bound on those of streams. Connectors have a test of their own.
+    // `stream_reading` tests the bound on those of streams. Connectors and share groups have tests of their own.
     families.retain(|name, _| {
-        !name.starts_with("raftmq_stream") && !name.starts_with("raftmq_connector_")
+        !name.starts_with("raftmq_stream")
+            && !name.starts_with("raftmq_connector_")
+            && !name.starts_with("raftmq_share_group_")
     });
     for stat in Stat::ALL {
         assert_eq!(families[&format!("raftmq_{}", stat.name())].kind, "gauge");

@@ -121,7 +121,10 @@ fn an_ended_member_leaves_its_messages_to_the_group_except_sent_qos_2() {
     replica.disconnect(FIRST, Some(2));
     replica.apply(Record::Ended(FIRST.session));
     assert_eq!(orphans(&replica.queues), [1, 3]);
-    assert_eq!(replica.seen.lost, [(4, Loss::SessionEnded)]);
+    assert_eq!(
+        replica.seen.lost,
+        [2, 4].map(|serial| (serial, Loss::SessionEnded))
+    );
 }
 
 #[test]
