@@ -107,7 +107,7 @@ const NOT_NAMED: [(&str, &[&str]); 9] = [
     ),
 ];
 
-/// These crates may use only the modules `topic`, `stream_filter`, `share`, `budget`, `text` and `client_id` of the core.
+/// These crates may use only the modules `topic`, `stream_filter`, `share`, `budget`, `text`, `client_id` and `consent` of the core.
 const TOPIC_RULES_ONLY: [&str; 3] = ["raft-store/src", "raft-store/state/src", "api/src"];
 
 /// Maximum number of lines in a source file, without its tests.
@@ -235,6 +235,7 @@ fn the_store_and_the_api_use_only_topics_shares_and_the_budget_of_the_core() {
                     "budget",
                     "text",
                     "client_id",
+                    "consent",
                 ];
                 if !decodes && !allowed.iter().any(|name| used.starts_with(name)) {
                     faults.push(format!("{}:{number}: {}", file.display(), line.trim()));
@@ -243,7 +244,7 @@ fn the_store_and_the_api_use_only_topics_shares_and_the_budget_of_the_core() {
         }
     }
     report(
-        "a use of the core beyond `topic`, `stream_filter`, `share`, `budget`, `text` and `client_id`",
+        "a use of the core beyond `topic`, `stream_filter`, `share`, `budget`, `text`, `client_id` and `consent`",
         &faults,
     );
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use raftmq_api_types::ReaderKind;
-use raftmq_mqtt::{consent::Consent, stream_filter::Start};
+use raftmq_mqtt::consent::Consent;
+use raftmq_mqtt::stream_filter::Start;
 use raftmq_plugin_api::LoginError;
 use raftmq_proto::v1;
 use raftmq_store::StreamError;

@@ -10,7 +10,7 @@ const ENGINE: &str = "broker/engine/src";
 /// From the bottom. A file belongs to the longest path that it begins with.
 const ORDER: &str = "node node/ids node/clock node/fatal node/stored node/strikes node/visit_budget node/control_topics \
     node/disk_watch node/moves node/entrance node/account_news node/draining node/metrics node/events node/proposer \
-    node/router node/link node/queue_news node/mailbox node/engine node/agreement \
+    node/router node/link node/queue_news node/mailbox node/engine node/agreement node/common_settings \
     access session observe \
     shard shard/policy shard/proposals shard/deliver shard/disconnect shard/publish shard/subscribe shard/connection \
     streams revoke durable jobs connect admin \
@@ -25,7 +25,7 @@ const EXCEPTIONS_MAX: usize = 15;
 
 /// The fields of `Engine` that a feature uses. `shard`, `connect` and `runtime` serve whole requests, and may use all.
 const ENGINE_PARTS: [(&str, &str); 8] = [
-    ("access", "extensions listeners store"),
+    ("access", "extensions settings_report store"),
     ("session", "budget entrance events mailboxes node_id store"),
     ("observe", "node_id store"),
     (

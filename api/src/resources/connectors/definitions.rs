@@ -4,7 +4,8 @@ use axum::response::Response;
 use raftmq_api_types::{Code, ConnectorList, ConnectorRow};
 use raftmq_connector_api::ConnectorChange;
 use raftmq_connector_api::{Definition, Direction};
-use raftmq_mqtt::{consent::Consent, stream_filter::Start};
+use raftmq_mqtt::consent::Consent;
+use raftmq_mqtt::stream_filter::Start;
 use serde_json::Value;
 
 use super::edit::{Edit, differences};

@@ -392,6 +392,10 @@ pub const CASES: &[Case] = &[
         "PUT /api/v1/streams/telemetry",
         r#"{"max_age_seconds": 60, "when_full": "refuse"}"#,
     ),
+    ask(
+        "forecast_stream",
+        "GET /api/v1/streams/telemetry/forecast?max_bytes=1048576",
+    ),
     ask("delete_stream", "DELETE /api/v1/streams/telemetry"),
     send(
         "limit_stream_deliveries",

@@ -332,7 +332,9 @@ async fn a_file_drops_unsent_messages_only_with_consent() {
     let servers = nodes.cluster.address().port(NATS_PORT).to_string();
     let file = bridge(&servers, &["local.topic_filter = 't'\nremote.topic = 't'"]);
     nodes.write(&[1], EGRESS, &file);
-    let name = nodes.start(1).await.remove(0);
+    nodes.cluster.start_all();
+    nodes.cluster.all_ready().await;
+    let name = name_of(&nodes.connectors(1).await[0]);
     let publisher = nodes.cluster.connect(1, "sensor").open().await;
     for _ in 0..10 {
         assert_eq!(publisher.publish("t", 1, vec![0; 20_000]).await, Ok(0));

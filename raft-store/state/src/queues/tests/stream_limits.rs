@@ -207,7 +207,10 @@ proptest! {
             if let Some(oldest) = stream.segments().front() {
                 let last = rig.listed_from(oldest.end() - 1)[0];
                 let is_read_just_now = matches!(step, Step::Read { .. } | Step::Reload);
-                prop_assert!(is_read_just_now || !rig.is_due(last, limits, 0), "{} is due", last.sequence);
+                // The state knows no single message, and takes the last one for at most a sixteenth.
+                let max_bytes = limits.max_bytes + last.bytes.saturating_sub(sixteenth);
+                let is_due = rig.is_due(last, Limits { max_bytes, ..limits }, 0);
+                prop_assert!(is_read_just_now || !is_due, "{} is due", last.sequence);
             }
             if let Some(foreseen) = foreseen {
                 let kept = rig.listed_from(stream.first()).iter();
