@@ -164,9 +164,9 @@ groups:
         # increase() misses a loss before a node's first scrape, so the second line finds a counter that appears above 0,
         # and the third one a counter of a process that has just started. One client can be the cause, so nobody is woken.
         expr: |
-          increase(raftmq:messages_dropped:total{reason!~"expired|offline|purged|session_ended"}[15m]) > 0
-          or (raftmq:messages_dropped:total{reason!~"expired|offline|purged|session_ended"} > 0 unless last_over_time(raftmq:messages_dropped:total[1h] offset 15m))
-          or (raftmq:messages_dropped:total{reason!~"expired|offline|purged|session_ended"} > 0 and ignoring (reason) time() - raftmq_process_start_time_seconds < 900)
+          increase(raftmq:messages_dropped:total{reason!~"expired|offline|purged|refused|session_ended"}[15m]) > 0
+          or (raftmq:messages_dropped:total{reason!~"expired|offline|purged|refused|session_ended"} > 0 unless last_over_time(raftmq:messages_dropped:total[1h] offset 15m))
+          or (raftmq:messages_dropped:total{reason!~"expired|offline|purged|refused|session_ended"} > 0 and ignoring (reason) time() - raftmq_process_start_time_seconds < 900)
         labels:
           severity: ticket
         annotations:

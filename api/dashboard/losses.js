@@ -32,6 +32,7 @@ const LOSSES = {
   no_session: "the session has ended",
   not_stored: "the cluster could not store the retained or delayed message",
   purged: "an operator emptied the queue",
+  refused: "the member of a consumer group refused the job",
   session_ended: "the session ended while the messages were queued",
   session_expired: "the session expired while the messages were queued",
   set_aside: "the client's connection has ended three times on the message, which has a control character",

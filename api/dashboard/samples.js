@@ -27,7 +27,7 @@ export const UNWANTED = [
 ];
 
 /** The reasons for a discard that a client or an operator has asked for. */
-export const INTENDED = ["expired", "offline", "purged", "session_ended"];
+export const INTENDED = ["expired", "offline", "purged", "refused", "session_ended"];
 
 /** @type {Series[]} */
 export const SERIES = [

@@ -1,20 +1,21 @@
 // @ts-check
 // The persistent sessions and the groups that read a stream.
 
-import { badge, h } from "./dom.js";
+import { adminButton, badge, button, h } from "./dom.js";
 import { ask } from "./api.js";
 import { named } from "./accounts.js";
 import { count, inOneLine } from "./format.js";
 import { List } from "./list.js";
 import { live, streamOf } from "./live.js";
 import { pathOf } from "./stream_forms.js";
+import { editGroup, showRefused } from "./stream_groups.js";
 import { table } from "./table.js";
 import { span, time } from "./time.js";
 
 /**
  * @typedef {{ kind: "session" | "group", name: string, filter: string, position: number, lag: number,
  *   lag_seconds: number, missed: number, in_flight: number, connected: boolean, at_risk: boolean, dead_letters: number,
- *   suspended_until_ms?: number }} Reader
+ *   suspended_until_ms?: number, refused: number, max_deliveries: number, order?: string, deadline_seconds?: number }} Reader
  */
 
 const PAGE_ROWS = 20;
@@ -31,10 +32,16 @@ function stateOf({ kind, name, connected, at_risk: isAtRisk, suspended_until_ms:
   return connected ? badge("ok", "Connected") : badge("idle", "Offline");
 }
 
-/** @type {(stream: string) => import("./table.js").Column<Reader>[]} */
-const columnsOf = (stream) => [
+/** @param {Reader} reader */
+function kindOf({ kind, order }) {
+  if (kind !== "group") return "Session";
+  return order === "none" ? "Group" : "Ordered group";
+}
+
+/** @type {(stream: string, list: List) => import("./table.js").Column<Reader>[]} */
+const columnsOf = (stream, list) => [
   { title: "Reader", phone: "lead", cell: (row) => [h("strong", {}, named(inOneLine(row.name))), h("span", { class: "about" }, inOneLine(row.filter))] },
-  { title: "Kind", kind: "fixed", phone: "bare", cell: (row) => (row.kind === "group" ? "Group" : "Session") },
+  { title: "Kind", kind: "fixed", phone: "bare", cell: kindOf },
   { title: "State", kind: "fixed", phone: "side", cell: (row) => stateOf(row, stream) },
   { title: "Position", kind: "number", phone: "hidden", cell: (row) => String(row.position) },
   { title: "Lag", kind: "number", cell: (row) => count(row.lag) },
@@ -42,6 +49,8 @@ const columnsOf = (stream) => [
   { title: "In flight", kind: "number", phone: "hidden", cell: (row) => count(row.in_flight) },
   { title: "Missed", kind: "number", cell: (row) => (row.missed ? badge("warn", count(row.missed)) : "0") },
   { title: "Dead letters", kind: "number", phone: "hidden", cell: (row) => (row.dead_letters ? badge("warn", count(row.dead_letters)) : "0") },
+  { title: "Refused", kind: "number", phone: "hidden", cell: (row) => (row.refused ? button(count(row.refused), () => showRefused(stream, row), { class: "link", "data-action": "refused" }) : "0") },
+  { title: "Action", kind: "fixed", phone: "bare", cell: (row, at) => row.order !== undefined && !row.name.startsWith("connector/") && adminButton("Settings…", () => editGroup(stream, row, (text) => list.say(at, text)), { "data-action": "group" }) },
 ];
 
 /**
@@ -49,7 +58,8 @@ const columnsOf = (stream) => [
  * @param {string} name
  */
 export function readerList(name) {
-  return new List({
+  /** @type {List} */
+  const list = new List({
     label: "Readers",
     read: async (_, place) => {
       // The API has no cursor for readers.
@@ -58,10 +68,11 @@ export function readerList(name) {
       const rows = body.items.slice(first);
       return { rows, next: body.has_more && rows.length === PAGE_ROWS ? first + PAGE_ROWS : null, total: body.count, unreachable };
     },
-    draw: ({ rows }) => [
-      table({ label: "Readers", columns: columnsOf(name), rows, attributes: (row) => ({ "data-reader": row.name }) }),
+    draw: ({ rows }, remark) => [
+      table({ label: "Readers", columns: columnsOf(name, list), rows, remark, attributes: (row) => ({ "data-reader": row.name }) }),
       rows.some((row) => row.at_risk) && h("p", { class: "caption" }, "At risk: the reader's unread messages have reached 80 % of a limit of the stream."),
     ],
     empty: () => h("p", {}, "No persistent session and no group reads this stream."),
   });
+  return list;
 }

@@ -43,5 +43,5 @@ pub use replicated::{
     SubscriptionScope, TokenKnowledge,
 };
 pub use replicated::{connectors, streams};
-pub use resources::{check_account, check_stream};
+pub use resources::{check_account, check_stream, check_stream_group};
 pub use router::serve;

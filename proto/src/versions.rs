@@ -43,7 +43,9 @@ pub const VERSIONS: [Version; 2] = [
                   the queues of a backup share their messages; the table remembers all removed users and tokens; \
                   a lowered limit of a stream drops only the excess; a reload can have the consent to a loss; \
                   a connector remembers the former places of its position; \
-                  the table has the nodes' settings for queues and expiry, and offline sessions follow them",
+                  the table has the nodes' settings for queues and expiry, and offline sessions follow them; \
+                  the QoS 1 jobs in flight of an absent member move, and nodes report the backlogs of share groups; \
+                  a consumer group has an order, a deadline and refusals, and its jobs leave an ended connection's queue",
     },
 ];
 

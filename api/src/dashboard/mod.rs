@@ -105,6 +105,7 @@ const FILES: &[File] = &files![
     "service.js": JAVASCRIPT,
     "stream.js": JAVASCRIPT,
     "stream_forms.js": JAVASCRIPT,
+    "stream_groups.js": JAVASCRIPT,
     "stream_messages.js": JAVASCRIPT,
     "stream_readers.js": JAVASCRIPT,
     "share_groups.js": JAVASCRIPT,

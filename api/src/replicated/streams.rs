@@ -4,14 +4,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use raftmq_api_types::ReaderKind;
+use raftmq_api_types::{ReaderKind, StreamGroup, StreamRefusedJobs};
 use raftmq_mqtt::consent::Consent;
 use raftmq_mqtt::stream_filter::Start;
 use raftmq_plugin_api::LoginError;
 use raftmq_proto::v1;
 use raftmq_store::StreamError;
 use raftmq_store::stream_files::DiskSpace;
-use raftmq_store::streams::{Entry, LetterOrder, Limits, Stream, StreamId};
+use raftmq_store::streams::{Entry, GroupRules, KeyOrder, LetterOrder, Limits, Stream, StreamId};
 use raftmq_store::{Batch, ReadLimits, StreamCopyProgress, StreamReadError, StreamRepairs};
 use raftmq_telemetry::clock::on_calendar;
 
@@ -37,6 +37,10 @@ pub trait StreamsView: Send + Sync {
         from: u64,
         count: usize,
     ) -> Option<(u64, Vec<u64>)>;
+    /// The consumer groups, by name and filter.
+    fn groups(&self, stream: StreamId) -> Vec<StreamGroup>;
+    /// The jobs that the members of a group have refused. `None`: there is no such group.
+    fn refused_jobs(&self, stream: StreamId, group: &ReaderChoice) -> Option<StreamRefusedJobs>;
     /// The state of the files.
     fn storage(&self) -> StreamStorage;
     /// Completes when the change is committed, and applied here.
@@ -248,6 +252,10 @@ pub struct KnownReader {
     pub deliveries_max: u32,
     /// The jobs that have reached it.
     pub dead_letters: u64,
+    /// The jobs that members have refused.
+    pub refused: u64,
+    /// `None` for a session.
+    pub rules: Option<GroupRules>,
 }
 
 /// A reader, as an operator names it.
@@ -301,6 +309,29 @@ impl StreamEdit {
     }
 }
 
+/// The settings of a consumer group that a request gives.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct GroupEdit {
+    /// See [`GroupRules`].
+    pub order: Option<KeyOrder>,
+    /// See [`GroupRules`].
+    pub deadline_seconds: Option<u32>,
+    /// The limit on the deliveries of one job; 0: none.
+    pub deliveries_max: Option<u32>,
+    /// The start of a group that does not exist yet. `None`: it must exist.
+    pub start: Option<Start>,
+}
+
+impl GroupEdit {
+    /// The rules with the given fields replaced.
+    pub fn applied_to(&self, rules: GroupRules) -> GroupRules {
+        GroupRules {
+            order: self.order.unwrap_or(rules.order),
+            deadline_seconds: self.deadline_seconds.unwrap_or(rules.deadline_seconds),
+        }
+    }
+}
+
 /// An operator's change of one stream.
 #[derive(Debug, Clone, PartialEq)]
 pub enum StreamChange {
@@ -318,8 +349,8 @@ pub enum StreamChange {
     Seek(ReaderChoice, Start),
     /// Removes a reader.
     Forget(ReaderChoice),
-    /// Sets a group's limit on the deliveries of one job; 0: none.
-    Limit(ReaderChoice, u32),
+    /// Changes the settings of a group.
+    Group(ReaderChoice, GroupEdit),
     /// Sends a group's dead letters again, or discards them.
     Letters(ReaderChoice, LetterOrder),
 }

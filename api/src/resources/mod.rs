@@ -65,7 +65,7 @@ use crate::node::NodeError;
 
 pub use accounts::check_account;
 pub(crate) use index::Catalogue;
-pub use streams::check_stream;
+pub use streams::{check_stream, check_stream_group};
 
 /// All endpoints, in the order in which they are listed.
 pub(crate) fn endpoints(endpoints: Endpoints, catalogue: &Arc<Catalogue>) -> Endpoints {

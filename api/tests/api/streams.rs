@@ -152,6 +152,8 @@ impl StreamsView for Streams {
             user: String::new(),
             deliveries_max: 0,
             dead_letters: 0,
+            refused: 0,
+            rules: Some(Default::default()),
             kind: ReaderKind::Group,
             name: format!("workers-{number}"),
             filter: String::new(),
@@ -171,6 +173,22 @@ impl StreamsView for Streams {
         _: usize,
     ) -> Option<(u64, Vec<u64>)> {
         (group.name == "workers").then(|| (1, Vec::from_iter(from.max(4)..5)))
+    }
+    fn groups(&self, _: StreamId) -> Vec<raftmq_api_types::StreamGroup> {
+        let body = serde_json::json!({"group": "workers", "order": "2"});
+        vec![raftmq_api::check_stream_group(&body).unwrap()]
+    }
+    fn refused_jobs(
+        &self,
+        _: StreamId,
+        group: &raftmq_api::streams::ReaderChoice,
+    ) -> Option<raftmq_api_types::StreamRefusedJobs> {
+        let items = vec![raftmq_api_types::StreamRefusedJob {
+            sequence: 4,
+            reason_code: 0x97,
+            readable: true,
+        }];
+        (group.name == "workers").then_some(raftmq_api_types::StreamRefusedJobs { count: 1, items })
     }
     fn storage(&self) -> StreamStorage {
         StreamStorage {

@@ -136,6 +136,59 @@ pub struct StreamReader {
     pub max_deliveries: u32,
     /// The jobs that have reached it.
     pub dead_letters: u64,
+    /// The jobs that members of a group have answered with an error code.
+    pub refused: u64,
+    /// The key whose jobs a group keeps in order: `topic`, levels of the topic such as `2,3`, or `none`. Absent for a session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub order: Option<String>,
+    /// A member loses its jobs when it has acknowledged none for this time; 0: never. Absent for a session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deadline_seconds: Option<u32>,
+}
+
+/// The settings of a consumer group.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct StreamGroup {
+    pub group: String,
+    /// The part of the subscription behind the stream's name; may be empty.
+    pub filter: String,
+    /// The key whose jobs keep their order: `topic`, levels of the topic such as `2,3`, or `none`.
+    pub order: String,
+    /// A member loses its jobs when it has acknowledged none for this time; 0: never.
+    pub deadline_seconds: u32,
+    /// The limit on the deliveries of one job; 0: none.
+    pub max_deliveries: u32,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct StreamGroupList {
+    pub items: Vec<StreamGroup>,
+}
+
+/// A job that a member has answered with an error code.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct StreamRefusedJob {
+    pub sequence: u64,
+    /// That of the PUBACK, from 128 on.
+    pub reason_code: u8,
+    /// Whether the stream still has the message.
+    pub readable: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct StreamRefusedJobs {
+    /// All that the group's members have refused.
+    pub count: u64,
+    /// The latest 1,024, the oldest first.
+    pub items: Vec<StreamRefusedJob>,
 }
 
 /// Its fields are named as in the body of `POST /mqtt/publish`.

@@ -22,6 +22,8 @@ pub const SEQUENCE_PROPERTY: &str = "stream-sequence";
 pub const TIME_PROPERTY: &str = "stream-time";
 /// The user property of a delivery that counts the messages which the stream dropped just before it.
 pub const GAP_PROPERTY: &str = "stream-gap";
+/// The user property of a group's job that counts its deliveries, from the second one on.
+pub const ATTEMPT_PROPERTY: &str = "stream-attempt";
 /// The user property by which a bridge names a message of its stream: see [`message_id`].
 pub const BRIDGED_ID_PROPERTY: &str = "raftmq-id";
 /// The user property in which a bridge passes on the time of the capture, in RFC 3339.

@@ -12,6 +12,7 @@ use raftmq_engine::{
 };
 use raftmq_mqtt::consent::Consent;
 use raftmq_proto::v1::{self, backup_item::Kind, backup_stream::Part};
+use raftmq_store::streams::{DEFAULT_DEADLINE_SECONDS, GroupRules, KeyOrder};
 use raftmq_store::{
     streams::{ReaderKey, Stream, StreamId, StreamRecord, connector_of},
     table::Restored,
@@ -175,8 +176,16 @@ async fn add_reader(
         return Ok(Restored::Existing);
     }
     let streams = engine.streams();
+    let rules = GroupRules {
+        order: KeyOrder(reader.order_levels),
+        deadline_seconds: reader.deadline_seconds.unwrap_or(DEFAULT_DEADLINE_SECONDS),
+    };
+    streams.check_group_rules(rules)?;
     let restoring = streams.restore_reader(id, key, reader.next, &reader.start);
     let mut restored = restoring.await;
+    if restored.is_ok() && rules != GroupRules::default() {
+        restored = streams.configure(&saved.name, key, |_| rules).await;
+    }
     if restored.is_ok() && (reader.deliveries_max > 0 || !reader.dead_letters.is_empty()) {
         restored = streams
             .limit(

@@ -12,6 +12,7 @@ mod clock_source;
 mod closed_listeners;
 mod connectors;
 mod connectors_view;
+mod consumer_groups;
 mod control;
 mod data_dir;
 mod drain;

@@ -1,15 +1,15 @@
 //! The streams of this node, as the HTTP API reads and changes them.
 
-use super::{retained, suspensions};
+use super::{consumer_groups, retained, suspensions};
 use futures::future::BoxFuture;
 use raftmq_api::{
     node::PublishProperties,
     streams::{
-        Backlog, KnownReader, KnownStream, ReaderChoice, StreamChange, StreamEdit, StreamStorage,
-        StreamsView, UserLogin, UserRights,
+        Backlog, GroupEdit, KnownReader, KnownStream, ReaderChoice, StreamChange, StreamEdit,
+        StreamStorage, StreamsView, UserLogin, UserRights,
     },
 };
-use raftmq_api_types::ReaderKind;
+use raftmq_api_types::{ReaderKind, StreamGroup, StreamRefusedJobs};
 use raftmq_engine::{Engine, StreamLogin, StreamRights, streams::StreamError};
 use raftmq_mqtt::stream_filter::{PREFIX, Start, StreamFilter};
 use raftmq_plugin_api::LoginError;
@@ -17,7 +17,7 @@ use raftmq_proto::v1;
 use raftmq_store::{
     Batch, ReadLimits, StreamReadError,
     queues::{Queues, SessionId},
-    streams::{Reader, ReaderKey, Stream, StreamId},
+    streams::{GroupRules, Reader, ReaderKey, Stream, StreamId},
     table::{Direction, Table},
 };
 use raftmq_telemetry::clock::wall_clock_ms;
@@ -80,11 +80,7 @@ impl NodeStreams {
                     .seek(name, key(&choice, session, &filter), next)
                     .await
             }
-            StreamChange::Limit(group, deliveries_max) => {
-                streams
-                    .limit(name, group_key(&group), deliveries_max, &[])
-                    .await
-            }
+            StreamChange::Group(group, edit) => self.configure(name, &group, &edit).await,
             StreamChange::Letters(choice, order) => {
                 let reader = self.chosen(self.current(name).await?, &choice)?;
                 streams
@@ -96,6 +92,30 @@ impl NodeStreams {
                 streams.forget(name, key(&choice, session, &filter)).await
             }
         }
+    }
+
+    async fn configure(
+        &self,
+        name: &str,
+        group: &ReaderChoice,
+        edit: &GroupEdit,
+    ) -> Result<(), StreamError> {
+        let streams = self.0.streams();
+        let key = group_key(group);
+        streams.check_group_rules(edit.applied_to(GroupRules::default()))?;
+        if let Some(start) = edit.start {
+            let stream = self.current(name).await?;
+            let next = self.resolve(stream, start).await;
+            let next = next.map_err(|error| StreamError::Full(error.to_string()))?;
+            streams.restore_reader(stream, key, next, "").await?;
+        }
+        streams
+            .configure(name, key, |rules| edit.applied_to(rules))
+            .await?;
+        if let Some(most) = edit.deliveries_max {
+            streams.limit(name, key, most, &[]).await?;
+        }
+        Ok(())
     }
 
     /// The stream of this name, once this node has all that was committed before the call.
@@ -227,6 +247,8 @@ fn described(queues: &Queues, state: &Stream, reader: &Reader) -> Option<KnownRe
         suspended_until_ms: None,
         deliveries_max: reader.deliveries_max(),
         dead_letters: reader.dead_letter_count(state),
+        refused: reader.refused_count(),
+        rules: (kind == ReaderKind::Group).then(|| reader.rules()),
     })
 }
 
@@ -309,6 +331,19 @@ impl StreamsView for NodeStreams {
         let reader = state.reader(key(choice, chosen.0, &chosen.1))?;
         let numbers = reader.dead_letters_from(state, from).take(count).collect();
         Some((reader.dead_letter_count(state), numbers))
+    }
+
+    fn groups(&self, stream: StreamId) -> Vec<StreamGroup> {
+        let queues = self.0.store.queues().read();
+        queues
+            .stream(stream)
+            .map(consumer_groups::settings)
+            .unwrap_or_default()
+    }
+
+    fn refused_jobs(&self, stream: StreamId, group: &ReaderChoice) -> Option<StreamRefusedJobs> {
+        let queues = self.0.store.queues().read();
+        consumer_groups::refused_jobs(queues.stream(stream)?, group_key(group))
     }
 
     fn storage(&self) -> StreamStorage {

@@ -190,6 +190,12 @@ impl QueueRules {
         self.is_budgeted
     }
 
+    /// Whether a group counts the attempts of its jobs, and these leave a member's queue when its connection ends. Before,
+    /// the queue kept copies, and later records name them by their numbers.
+    pub fn has_group_rules(self) -> bool {
+        self.has_spill_limits
+    }
+
     /// Whether a segment from before a limit was lowered stays until its last message is due. Before, it went as soon as
     /// the stream exceeded the limit. Its file is gone, so its messages cannot come back.
     pub fn drops_only_excess(self) -> bool {

@@ -7,16 +7,16 @@ use axum::response::Response;
 use raftmq_api_types::{Code, ReaderKind, StreamDeadLetters};
 use raftmq_net::connect_request::STREAM_BRIDGE_PREFIX;
 use raftmq_store::ReadLimits;
-use raftmq_store::streams::{DELIVERIES_MIN, LetterOrder};
+use raftmq_store::streams::LetterOrder;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::value::to_raw_value;
 
-use super::{change, find, freshen, readers::title};
+use super::{change, find, freshen, groups::checked_deliveries, readers::title};
 use crate::api::Api;
 use crate::endpoints::Endpoints;
 use crate::openapi::{Operation, Text, query};
-use crate::replicated::streams::{ReaderChoice, StreamChange};
+use crate::replicated::streams::{GroupEdit, ReaderChoice, StreamChange};
 use crate::resources::streams::message::read_message;
 use crate::{
     error::ApiError,
@@ -31,9 +31,9 @@ use crate::{
 const PAGE_LETTERS_MAX: usize = 100;
 const PAGE_BYTES_MAX: usize = 1 << 20;
 
-const GROUP: &str = "The name of the group.";
+pub(super) const GROUP: &str = "The name of the group.";
 const BRIDGE: &str = "The name of a bridge that sends from the stream.";
-const FILTER: &str = "The group's filter, as in the list of readers; empty if left out.";
+pub(super) const FILTER: &str = "The group's filter, as in the list of readers; empty if left out.";
 const LIMITING: &str = "A delivery fails if its connection ends before the acknowledgement. A job has its last attempt \
     alone, and then becomes a dead letter.";
 
@@ -125,7 +125,7 @@ struct Limit {
     max_deliveries: u32,
 }
 
-fn group(name: String, filter: Option<String>) -> ReaderChoice {
+pub(super) fn group(name: String, filter: Option<String>) -> ReaderChoice {
     let kind = ReaderKind::Group;
     ReaderChoice { kind, name, filter }
 }
@@ -159,7 +159,7 @@ fn reader_in(stream: &str, parameters: &Parameters) -> Result<ReaderChoice, ApiE
     }
 }
 
-fn unknown_group(group: &ReaderChoice) -> ApiError {
+pub(super) fn unknown_group(group: &ReaderChoice) -> ApiError {
     ApiError::new(
         Code::UnknownReader,
         format!("The stream has no {}.", title(group)),
@@ -173,10 +173,10 @@ async fn limit(
     JsonBody(body): JsonBody<Limit>,
 ) -> Result<Response, ApiError> {
     let (group, most) = (group(body.group, body.filter), body.max_deliveries);
-    if (1..DELIVERIES_MIN).contains(&most) {
-        let message = "'max_deliveries' is at least 2, because a job has its first attempt beside others. 0 means no limit.";
-        return Err(ApiError::new(Code::InvalidParameter, message));
-    }
+    let edit = GroupEdit {
+        deliveries_max: Some(checked_deliveries(most)?),
+        ..GroupEdit::default()
+    };
     let action = format!(
         "set the most deliveries of {} of stream {stream:?} to {most}",
         title(&group)
@@ -185,7 +185,7 @@ async fn limit(
         &api,
         caller,
         &stream,
-        StreamChange::Limit(group, most),
+        StreamChange::Group(group, edit),
         action,
     )
     .await?;

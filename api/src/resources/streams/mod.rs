@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `definitions`, `warnings` | listing, adding, changing, emptying and deleting; the warnings about a stream |
 //! | `readers` | the durable readers |
+//! | `groups` | the settings of consumer groups, and the jobs that their members refuse |
 //! | `dead_letters` | a group's limit on deliveries, and the jobs that have reached it |
 //! | `change` | makes a change, and notes it in the audit trail |
 //! | `cursor`, `message` | the selection of messages; one message as JSON |
@@ -15,6 +16,7 @@ mod cursor;
 mod dead_letters;
 mod definitions;
 mod follow;
+mod groups;
 mod message;
 mod pages;
 mod readers;
@@ -22,6 +24,7 @@ mod series;
 mod warnings;
 
 pub use definitions::check_stream;
+pub use groups::check_stream_group;
 pub(super) use message::precise_time;
 pub(super) use message::read_message;
 pub(super) use series::tell_streams;
@@ -36,7 +39,7 @@ use crate::replicated::streams::KnownStream;
 use crate::{api::Consistency, error::ApiError};
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
-    let endpoints = readers::endpoints(definitions::endpoints(endpoints));
+    let endpoints = groups::endpoints(readers::endpoints(definitions::endpoints(endpoints)));
     follow::endpoints(pages::endpoints(dead_letters::endpoints(endpoints)))
 }
 

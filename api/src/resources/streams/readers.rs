@@ -162,6 +162,9 @@ async fn list(
             suspended_until_ms: reader.suspended_until_ms,
             max_deliveries: reader.deliveries_max,
             dead_letters: reader.dead_letters,
+            refused: reader.refused,
+            order: reader.rules.map(|rules| rules.order.to_string()),
+            deadline_seconds: reader.rules.map(|rules| rules.deadline_seconds),
             at_risk: reader.backlog.is_at_risk(stream.limits(), now_ms),
         });
     }
@@ -202,7 +205,7 @@ async fn seek(
 }
 
 /// Refuses a group that no client could join.
-fn check_group(group: &ReaderChoice) -> Result<(), ApiError> {
+pub(super) fn check_group(group: &ReaderChoice) -> Result<(), ApiError> {
     let invalid = |why: String| {
         ApiError::new(
             Code::InvalidTopic,

@@ -397,6 +397,16 @@ pub const CASES: &[Case] = &[
         "GET /api/v1/streams/telemetry/forecast?max_bytes=1048576",
     ),
     ask("delete_stream", "DELETE /api/v1/streams/telemetry"),
+    ask("get_stream_groups", "GET /api/v1/streams/telemetry/groups"),
+    ask(
+        "get_stream_refused_jobs",
+        "GET /api/v1/streams/telemetry/refused-jobs?group=workers",
+    ),
+    send(
+        "change_stream_group",
+        "PUT /api/v1/streams/telemetry/groups",
+        r#"{"group": "workers", "order": "2", "deadline_seconds": 60}"#,
+    ),
     send(
         "limit_stream_deliveries",
         "PUT /api/v1/streams/telemetry/delivery-limit",

@@ -203,6 +203,23 @@ impl Cursor {
         self.has_moved_begun |= first <= self.read_upto;
     }
 
+    /// Removes unread deliveries from the queue. The connection reads on only afterwards, so it sends none of them.
+    pub(crate) fn withdraw(
+        &mut self,
+        key: SessionKey,
+        numbers: &[u64],
+        records: &mut RecordBuffer,
+    ) {
+        for &number in numbers {
+            records.push(&Record::Done {
+                claim: self.claim,
+                first: number,
+                last: number,
+            });
+            self.stall(key, records);
+        }
+    }
+
     /// Records a QoS 2 delivery that is never resent, and reserves its identifier. Applies rule 2.
     pub(crate) fn forgo(
         &mut self,

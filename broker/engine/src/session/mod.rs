@@ -9,7 +9,7 @@
 //! | `connection` | socket, out-buffer and limits of one client, and the output that must wait |
 //! | `cursor`, `reserved`, `output_hold` | a connection's progress in its replicated queue, and its QoS 2 deliveries |
 //! | `replay`, `replay_order` | the retained messages that new subscriptions have yet to get |
-//! | `stream_readers` | the subscriptions that read a stream |
+//! | `stream_readers`, `member_jobs` | the subscriptions that read a stream; the jobs of those in a group |
 //! | `left_members` | the jobs of share group members that have just left |
 //! | `output` | the buffers that are written once in a turn, and the budget of a turn |
 //! | `records` | the records of a turn for the replicated queues |
@@ -25,6 +25,7 @@ pub(crate) mod connection;
 pub(crate) mod cursor;
 pub(crate) mod entries;
 pub(crate) mod left_members;
+pub(crate) mod member_jobs;
 pub(crate) mod memory;
 pub(crate) mod output;
 mod output_hold;

@@ -12,7 +12,7 @@ use raftmq_mqtt::publication::Publication;
 use raftmq_store::{
     Proposer, RecordsLost, RecordsProposal, Urgency,
     queues::{Applied, Record, Records, Source, Target},
-    streams::StreamId,
+    streams::{GroupChange, StreamId, StreamRecord},
 };
 use std::{
     collections::VecDeque,
@@ -74,11 +74,17 @@ impl Default for RecordBuffer {
 }
 
 impl RecordBuffer {
-    /// Stages a record. Nothing waits for `Done` or `Finished`, so those alone are not worth a commit.
+    /// Stages a record. Nothing waits for the end of a delivery, so those records alone are not worth a commit.
     pub fn push(&mut self, record: &Record<'_>) {
         let urgency = match record {
             Record::Done { .. }
-            | Record::Stream(raftmq_store::streams::StreamRecord::Finished { .. }) => Urgency::Lazy,
+            | Record::Stream(
+                StreamRecord::Finished { .. }
+                | StreamRecord::Group {
+                    change: GroupChange::Settled { .. } | GroupChange::Refused { .. },
+                    ..
+                },
+            ) => Urgency::Lazy,
             _ => Urgency::Awaited,
         };
         self.push_as(record, urgency);

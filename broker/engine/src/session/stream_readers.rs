@@ -1,6 +1,6 @@
 //! The readers of one connection, and the jobs that its groups have not acknowledged.
 
-use super::records::RecordBuffer;
+use super::{member_jobs::MemberJobs, records::RecordBuffer};
 use crate::access::{account::Account, identity::ClientIdentity, streams::StreamAccess};
 use raftmq_mqtt::{
     codec::{QoS, SubscriptionIdentifier, SubscriptionOptions},
@@ -10,7 +10,7 @@ use raftmq_mqtt::{
 use raftmq_plugin_api::{AccessRules, Extensions};
 use raftmq_store::{
     queues::{Claim, Record, SessionId},
-    streams::{Likeness, ReaderKey, StreamId, StreamRecord},
+    streams::{GroupChange, Likeness, ReaderKey, StreamId, StreamRecord},
 };
 use rustc_hash::FxBuildHasher;
 use std::{
@@ -89,25 +89,6 @@ pub(crate) struct Granted {
     pub id: Option<SubscriptionIdentifier>,
 }
 
-/// One delivery to a member of a group.
-pub(crate) struct Job {
-    /// Its number in the session; 0: all these messages were skipped.
-    pub number: u64,
-    /// The skipped messages before it, and then its own.
-    pub sequences: Range<u64>,
-}
-
-/// Jobs on their way into the queue of a persistent session. The client may acknowledge them before their task learns
-/// that the record is applied.
-pub(crate) struct StagedJobs {
-    /// The number of the last fed delivery before them.
-    pub after_number: u64,
-    /// The sequence numbers of the jobs, and of the skipped messages around them.
-    pub passed: Range<u64>,
-    /// The sequence number of each job.
-    pub delivered: Vec<u64>,
-}
-
 /// Whether a reader passes the messages that it may not read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Skipping {
@@ -130,15 +111,11 @@ pub(crate) struct RunningReader {
     /// A topic that the reader was last found to be allowed. While it is, the reader has not lost all its topics.
     pub allowed_topic: Option<Box<str>>,
     pub likeness: Option<Box<KnownLikeness>>,
-    /// By ascending number.
-    pub jobs: Vec<Job>,
-    pub staged: Option<StagedJobs>,
-    /// The number of all jobs so far.
-    pub jobs_added: u64,
+    pub jobs: MemberJobs,
     /// For the progress of an ordinary session: the sequence number to send next; 0: it has not read yet.
     pub next: u64,
-    /// The task ends when this is dropped.
-    _running: oneshot::Sender<()>,
+    /// The task ends when this is dropped. `None`: the member has unsubscribed, and still works on keys.
+    running: Option<oneshot::Sender<()>>,
 }
 
 /// The signals that the tasks of one connection share.
@@ -183,6 +160,11 @@ impl StreamReaders {
     /// The result resolves when the reader is removed.
     pub(crate) fn add(&mut self, source: Arc<Source>, granted: Granted) -> oneshot::Receiver<()> {
         let (running, stopped) = oneshot::channel();
+        if let Some(leaving) = self.find(&source) {
+            leaving.granted = granted;
+            leaving.running = Some(running);
+            return stopped;
+        }
         self.all.push(RunningReader {
             source,
             granted,
@@ -191,11 +173,9 @@ impl StreamReaders {
             is_denied: false,
             allowed_topic: None,
             likeness: None,
-            jobs: Vec::new(),
-            staged: None,
-            jobs_added: 0,
+            jobs: MemberJobs::default(),
             next: 0,
-            _running: running,
+            running: Some(running),
         });
         stopped
     }
@@ -206,11 +186,47 @@ impl StreamReaders {
         }
     }
 
+    /// Stops the task of a member that has jobs of an ordered group. It keeps their keys until it has acknowledged them.
+    /// Returns `false` for any other reader.
+    pub(crate) fn let_finish(&mut self, source: &Source) -> bool {
+        let has_keys = |reader: &&mut RunningReader| {
+            let jobs = &reader.jobs;
+            jobs.open().iter().any(|job| job.is_keyed)
+                || (jobs.staged.is_some() && jobs.booked().any(|held| held.is_keyed))
+        };
+        let reader = self.find(source).filter(has_keys);
+        reader.map(|reader| reader.running = None).is_some()
+    }
+
+    /// Removes the members that have unsubscribed, and have finished their jobs.
+    pub(crate) fn remove_finished(&mut self, records: &mut RecordBuffer) {
+        // Staged jobs have their numbers by then, unless their record has not counted.
+        let is_fed = self.fed_in <= records.applied();
+        let has_finished = |reader: &mut RunningReader| {
+            !reader.is_running()
+                && reader.jobs.open().is_empty()
+                && (is_fed || reader.jobs.staged.is_none())
+        };
+        for reader in self.all.extract_if(.., has_finished) {
+            reader.give_back(self.claim, records);
+        }
+    }
+
+    /// The members of groups.
+    pub(crate) fn members(&mut self) -> impl Iterator<Item = &mut RunningReader> {
+        self.all
+            .iter_mut()
+            .filter(|reader| reader.booked_in.is_some())
+    }
+
     /// Removes the reader with the same position. Filters that differ only in their start name the same group.
     pub(crate) fn remove_rival(&mut self, source: &Source, records: &mut RecordBuffer) {
         let session = self.claim.session;
         let is_rival = |it: &mut RunningReader| {
-            it.source.name == source.name && it.source.key(session) == source.key(session)
+            let is_revived = !it.is_running() && *it.source == *source;
+            it.source.name == source.name
+                && it.source.key(session) == source.key(session)
+                && !is_revived
         };
         for reader in self.all.extract_if(.., is_rival) {
             reader.give_back(self.claim, records);
@@ -230,10 +246,7 @@ impl StreamReaders {
 
     /// The share names of the groups for which the client has unfinished jobs.
     pub(crate) fn groups_with_jobs(&self) -> impl Iterator<Item = &str> {
-        let busy = self
-            .all
-            .iter()
-            .filter(|it| !it.jobs.is_empty() || it.staged.is_some());
+        let busy = self.all.iter().filter(|it| it.jobs.has_any());
         busy.filter_map(|it| it.source.group())
     }
 
@@ -246,87 +259,102 @@ impl StreamReaders {
     pub(crate) fn has_jobs(&self) -> bool {
         self.all
             .iter()
-            .any(|reader| !reader.jobs.is_empty() || reader.staged.is_some())
+            .any(|reader| reader.jobs.has_any() || !reader.is_running())
     }
 
     /// Gives staged jobs their numbers, if the queue's last fed delivery shows that it has them.
     pub(crate) fn number_staged_jobs(&mut self, last_fed: u64) {
         for reader in &mut self.all {
-            if let Some(staged) = reader.staged.take_if(|it| it.after_number < last_fed) {
-                let first = (last_fed + 1).saturating_sub(staged.delivered.len() as u64);
-                reader.add_jobs(staged.passed, (first..).zip(staged.delivered));
-            }
+            reader.jobs.number_staged(last_fed);
         }
     }
 
-    /// Records the jobs up to the number `sent_upto` that are not in flight: the client has acknowledged them, or the
-    /// session has dropped them.
+    /// Records the jobs that [have finished](MemberJobs::take_finished).
     pub(crate) fn finish_jobs(
         &mut self,
         outbound: &Outbound,
         sent_upto: u64,
         records: &mut RecordBuffer,
     ) {
-        for reader in &mut self.all {
-            let Some(stream) = reader.booked_in else {
-                continue;
-            };
-            let key = reader.source.key(self.claim.session);
-            let mut record = |sequences: Range<u64>| {
-                records.push(&Record::Stream(StreamRecord::Finished {
-                    stream,
-                    reader: key,
-                    first: sequences.start,
-                    last: sequences.end - 1,
-                }));
-            };
-            let mut in_flight = outbound.numbers_in_flight().peekable();
-            let is_finished = |job: &mut Job| {
-                while in_flight.next_if(|number| *number < job.number).is_some() {}
-                job.number <= sent_upto && in_flight.peek() != Some(&job.number)
-            };
-            let mut run: Option<Range<u64>> = None;
-            for Job { sequences, .. } in reader.jobs.extract_if(.., is_finished) {
-                match &mut run {
-                    Some(run) if run.end == sequences.start => run.end = sequences.end,
-                    _ => run.replace(sequences).into_iter().for_each(&mut record),
-                }
-            }
-            run.into_iter().for_each(record);
+        let claim = self.claim;
+        for reader in self.members() {
+            reader.finish_jobs(claim, outbound, sent_upto, records);
         }
+        self.remove_finished(records);
     }
 
     /// The memory of the readers and their tasks.
     pub(crate) fn heap_bytes(&self) -> usize {
-        let of = |it: &RunningReader| {
-            it.source.task_bytes() as usize + it.jobs.capacity() * size_of::<Job>()
-        };
+        let of = |it: &RunningReader| it.source.task_bytes() as usize + it.jobs.heap_bytes();
         self.all.iter().map(of).sum()
     }
 }
 
 impl RunningReader {
-    /// Notes that the member has `passed` these messages, with the number and the sequence number of each delivery.
-    pub fn add_jobs(
-        &mut self,
-        mut passed: Range<u64>,
-        deliveries: impl IntoIterator<Item = (u64, u64)>,
-    ) {
-        for (number, sequence) in deliveries {
-            let sequences = passed.start..sequence + 1;
-            passed.start = sequences.end;
-            self.jobs_added += 1;
-            self.jobs.push(Job { number, sequences });
-        }
-        if !passed.is_empty() {
-            self.jobs.push(Job {
-                number: 0,
-                sequences: passed,
-            });
+    pub fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    /// Stages a change of the member's group.
+    pub fn record(&self, claim: Claim, change: GroupChange<'_>, records: &mut RecordBuffer) {
+        if let Some(stream) = self.booked_in {
+            let reader = self.source.key(claim.session);
+            records.push(&Record::Stream(StreamRecord::Group {
+                stream,
+                reader,
+                change,
+            }));
         }
     }
 
-    fn give_back(&self, claim: Claim, records: &mut RecordBuffer) {
+    fn finish_jobs(
+        &mut self,
+        claim: Claim,
+        outbound: &Outbound,
+        sent_upto: u64,
+        records: &mut RecordBuffer,
+    ) {
+        let Some(stream) = self.booked_in else {
+            return;
+        };
+        let reader = self.source.key(claim.session);
+        let mut record = |sequences: Range<u64>| {
+            records.push(&Record::Stream(StreamRecord::Finished {
+                stream,
+                reader,
+                first: sequences.start,
+                last: sequences.end - 1,
+            }));
+        };
+        let mut run: Option<Range<u64>> = None;
+        let mut keyed = Vec::new();
+        let mut has_acknowledged = false;
+        for job in self.jobs.take_finished(outbound, sent_upto) {
+            has_acknowledged |= job.number != 0;
+            match &mut run {
+                _ if job.is_keyed => keyed.push(job.sequences.start),
+                Some(run) if run.end == job.sequences.start => run.end = job.sequences.end,
+                _ => run.replace(job.sequences).into_iter().for_each(&mut record),
+            }
+        }
+        run.into_iter().for_each(record);
+        if !keyed.is_empty() {
+            keyed.sort_unstable();
+            let numbers = &Vec::from_iter(keyed.into_iter().map(u64::to_le_bytes));
+            self.record(claim, GroupChange::Settled { claim, numbers }, records);
+            if self.jobs.are_keys_awaited {
+                records.hurry();
+            }
+        }
+        if has_acknowledged {
+            self.jobs.silent_seconds = 0;
+            if std::mem::take(&mut self.jobs.is_hung) {
+                self.record(claim, GroupChange::Recovered(claim), records);
+            }
+        }
+    }
+
+    pub fn give_back(&self, claim: Claim, records: &mut RecordBuffer) {
         if let Some(stream) = self.booked_in {
             records.push(&Record::Stream(StreamRecord::Returned {
                 stream,

@@ -9,6 +9,8 @@
 //! | `paced` | sends the messages of a stream as fast as the client takes them |
 //! | `node_readers`, `interests` | the memory of this node's readers, and which of them a message wakes |
 //! | `workers`, `lines`, `joined_groups` | the members of a consumer group: their rights, their turns, their recent joins |
+//! | `failed_jobs` | the jobs that a member refuses, or leaves unanswered |
+//! | `group_settings` | the operations that set the limit, the order and the deadline of a group |
 //! | `storage` | the stream of `rmqtt-message-storage`, its index, and its replay |
 //! | `operations` | the handle [`Streams`]: changes of definitions, messages and positions |
 //! | `forecast` | the unread messages that a change of settings would lose |
@@ -27,7 +29,9 @@ mod access;
 mod capture;
 pub(crate) mod connector_space;
 mod counts;
+mod failed_jobs;
 mod forecast;
+mod group_settings;
 pub(crate) mod interests;
 mod joined_groups;
 pub(crate) mod leavers;

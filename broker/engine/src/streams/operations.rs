@@ -24,7 +24,7 @@ const CHANGE_ATTEMPTS_MAX: usize = 32;
 /// When an operation returns, a changed definition is in force on every serving node. A change of messages or
 /// positions is committed, and this node has applied it; another node shows it once it has caught up.
 #[derive(Clone)]
-pub struct Streams(Arc<Engine>);
+pub struct Streams(pub(super) Arc<Engine>);
 
 impl Engine {
     /// The handle for changes of the streams.
@@ -203,28 +203,6 @@ impl Streams {
             .await
     }
 
-    /// Sets a group's limit on the deliveries of one job; 0: none. Adds the `dead_letters` of a backup.
-    ///
-    /// # Errors
-    /// [`StreamError::NoReader`], and others.
-    pub async fn limit(
-        &self,
-        name: &str,
-        reader: ReaderKey<'_>,
-        deliveries_max: u32,
-        dead_letters: &[u64],
-    ) -> Result<(), StreamError> {
-        let stream = self.with_group(name, reader).await?;
-        let dead_letters = &Vec::from_iter(dead_letters.iter().flat_map(|it| it.to_le_bytes()));
-        self.record(StreamRecord::Limited {
-            stream,
-            reader,
-            deliveries_max,
-            dead_letters,
-        })
-        .await
-    }
-
     /// Sends all dead letters of a group or a bridge again, or discards them.
     ///
     /// # Errors
@@ -259,7 +237,11 @@ impl Streams {
     }
 
     /// The stream, if it has this group.
-    async fn with_group(&self, name: &str, group: ReaderKey<'_>) -> Result<StreamId, StreamError> {
+    pub(super) async fn with_group(
+        &self,
+        name: &str,
+        group: ReaderKey<'_>,
+    ) -> Result<StreamId, StreamError> {
         check_is_of_clients(group)?;
         let stream = self.current(name).await?;
         self.position(stream, group).ok_or(StreamError::NoReader)?;
@@ -455,7 +437,7 @@ impl Streams {
         self.propose(records).await
     }
 
-    async fn record(&self, record: StreamRecord<'_>) -> Result<(), StreamError> {
+    pub(super) async fn record(&self, record: StreamRecord<'_>) -> Result<(), StreamError> {
         let mut records = Records::default();
         records.push(&Record::Stream(record));
         self.propose(records).await

@@ -123,6 +123,15 @@ impl Outbound {
         self.unrepeated -= before - self.inflight.len();
     }
 
+    /// The number of the delivery in flight that has this packet identifier.
+    pub fn number_in_flight(&self, packet_id: u16) -> Option<u64> {
+        let found = self
+            .inflight
+            .iter()
+            .find(|delivery| delivery.packet_id == packet_id);
+        found.map(|delivery| delivery.number)
+    }
+
     /// The numbers of the deliveries in flight that have one, ascending.
     pub fn numbers_in_flight(&self) -> impl Iterator<Item = u64> {
         self.inflight

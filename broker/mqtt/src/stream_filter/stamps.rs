@@ -1,8 +1,8 @@
 //! The user properties that tell a reader the sequence number and the time of a message.
 
 use super::{
-    BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY, GAP_PROPERTY, SEQUENCE_PROPERTY, Salt,
-    TIME_PROPERTY, UPSTREAM_PROPERTIES, message_id, write_rfc3339,
+    ATTEMPT_PROPERTY, BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY, GAP_PROPERTY, SEQUENCE_PROPERTY,
+    Salt, TIME_PROPERTY, UPSTREAM_PROPERTIES, message_id, write_rfc3339,
 };
 use crate::publication::Publication;
 use crate::user_properties::{append_pair, append_without, value_of};
@@ -34,14 +34,29 @@ pub struct Stamps {
 }
 
 impl Stamps {
-    /// The encoded `properties` of a message, followed by those of the stream. A `gap` of 0 is left out. The
+    /// The encoded `properties` of a message, followed by those of the stream. A `gap` of 0 and the first `attempt` are left out. The
     /// publisher's properties with these names are removed, so that it cannot mislead a reader about its position.
-    pub fn add_to(&mut self, properties: &[u8], sequence: u64, at_ms: u64, gap: u64) -> &[u8] {
+    pub fn add_to(
+        &mut self,
+        properties: &[u8],
+        sequence: u64,
+        at_ms: u64,
+        gap: u64,
+        attempt: u32,
+    ) -> &[u8] {
         let out = &mut self.properties;
         out.clear();
-        let own = [SEQUENCE_PROPERTY, TIME_PROPERTY, GAP_PROPERTY];
+        let own = [
+            SEQUENCE_PROPERTY,
+            TIME_PROPERTY,
+            GAP_PROPERTY,
+            ATTEMPT_PROPERTY,
+        ];
         append_without(out, properties, own);
         append_pair(out, SEQUENCE_PROPERTY, decimal(sequence, &mut [0; 20]));
+        if attempt > 1 {
+            append_pair(out, ATTEMPT_PROPERTY, decimal(attempt.into(), &mut [0; 20]));
+        }
         self.finish(TIME_PROPERTY, at_ms, gap)
     }
 
@@ -116,13 +131,14 @@ mod tests {
         append_pair(&mut kept, "stream", b"x");
         let mut published = Vec::new();
         append_pair(&mut published, GAP_PROPERTY, b"9");
+        append_pair(&mut published, ATTEMPT_PROPERTY, b"9");
         published.extend(&kept);
         append_pair(&mut published, SEQUENCE_PROPERTY, b"1");
         append_pair(&mut kept, SEQUENCE_PROPERTY, b"18446744073709551615");
         append_pair(&mut kept, TIME_PROPERTY, b"1970-01-01T00:00:00.007Z");
         let mut stamps = Stamps::default();
-        assert_eq!(stamps.add_to(&published, u64::MAX, 7, 0), kept);
+        assert_eq!(stamps.add_to(&published, u64::MAX, 7, 0, 1), kept);
         append_pair(&mut kept, GAP_PROPERTY, b"30");
-        assert_eq!(stamps.add_to(&published, u64::MAX, 7, 30), kept);
+        assert_eq!(stamps.add_to(&published, u64::MAX, 7, 30, 1), kept);
     }
 }

@@ -96,6 +96,9 @@ reasons! {
         "its queue is full",
         "Find out why the client is offline or slow. Raise mqtt.max_queued_messages if it is a number, otherwise \
          node.max_memory. If nobody needs the session any more, end it: raftmq ctl kick CLIENTID";
+    Refused, MessagesDroppedRefused, Chosen,
+        "it is a member of a consumer group, and answered these jobs with an error code",
+        "raftmq ctl stream refused lists them. A worker that wants a job again must close its connection without PUBACK.";
     SessionEnded, MessagesDroppedSessionEnded, Chosen,
         "its session ended with its connection, by Clean Start or by an operator's order",
         "A client that needs its queued messages must connect with a Session Expiry Interval and without Clean Start.";

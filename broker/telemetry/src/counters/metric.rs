@@ -121,6 +121,8 @@ named_indices! {
         MessagesDroppedPurged = "messages.dropped.purged",
         /// Messages dropped because the session's queue was full.
         MessagesDroppedQueueFull = "messages.dropped.queue_full",
+        /// Jobs of a consumer group that a member answered with an error code.
+        MessagesDroppedRefused = "messages.dropped.refused",
         /// Queued messages of sessions that ended with their connection, by Clean Start or by an operator.
         MessagesDroppedSessionEnded = "messages.dropped.session_ended",
         /// Queued messages of sessions that expired.

@@ -101,6 +101,7 @@ impl Queues {
                         queue.disconnect(sent_upto, &mut self.messages, self.id_space)
                     });
                     let head_bytes = queue.bytes();
+                    self.recall_jobs(claim.session);
                     self.give_back_if_short(claim.session);
                     self.settle(claim.session, effects);
                     self.note_writable(head_bytes);
@@ -265,6 +266,7 @@ impl Queues {
         queue.set_owner(owner);
         queue.presence = Presence::Connected;
         self.sums.add(queue);
+        self.recall_jobs(owner.claim.session);
         Ok(())
     }
 

@@ -150,7 +150,9 @@ impl Queue {
             Stage::Waiting if at < reach => (delivery, Stage::MaybeSent),
             stage => (delivery, stage),
         });
-        all.filter(|(delivery, stage)| delivery.qos > 0 || *stage == Stage::Waiting)
+        all.filter(|(delivery, stage)| {
+            (delivery.qos > 0 || *stage == Stage::Waiting) && !self.is_lent_job(delivery)
+        })
     }
 }
 

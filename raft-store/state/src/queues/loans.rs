@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::streams::StreamId;
-use super::{Queue, Queues, SessionId};
+use super::{Delivery, Queue, Queues, SessionId};
 
 /// Above the number of readers that a session can have at one time.
 const LOANS_MAX: usize = 128;
@@ -72,6 +72,11 @@ impl Loans {
         self.0.drain(..self.0.len().saturating_sub(LOANS_MAX));
     }
 
+    fn runs_of_jobs(&self) -> impl Iterator<Item = &Run> {
+        let of_jobs = self.0.iter().filter(|loan| loan.filter.is_empty());
+        of_jobs.flat_map(|loan| &loan.runs)
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -118,6 +123,10 @@ impl Loans {
 }
 
 impl Run {
+    fn numbers(self) -> Range<u64> {
+        self.number..self.number + self.count
+    }
+
     fn is_followed_by(self, number: u64, position: u64) -> bool {
         let expected = if self.position == 0 {
             0
@@ -168,7 +177,60 @@ impl Loan {
     }
 }
 
+impl Queue {
+    /// Whether a delivery is the copy of a job that a consumer group still has.
+    pub(super) fn is_lent_job(&self, delivery: &Delivery) -> bool {
+        let mut runs = self
+            .fed_part()
+            .into_iter()
+            .flat_map(|part| part.loans.runs_of_jobs());
+        delivery.is_fed() && runs.any(|run| run.numbers().contains(&delivery.number))
+    }
+
+    /// Members finish jobs in any order. Without this, [`Loans::note`] could forget an old job that is still open.
+    pub(super) fn forget_finished_jobs(&mut self) {
+        let Some(part) = self.fed_part_mut() else {
+            return;
+        };
+        let mut loans = std::mem::take(&mut part.loans);
+        let is_open = |run: &Run| {
+            let next = self.after(run.number.saturating_sub(1)).next();
+            next.is_some_and(|delivery| run.numbers().contains(&delivery.number))
+        };
+        for loan in loans.0.iter_mut().filter(|loan| loan.filter.is_empty()) {
+            loan.runs.retain(is_open);
+        }
+        loans.0.retain(|loan| !loan.runs.is_empty());
+        if let Some(part) = self.fed_part_mut() {
+            part.loans = loans;
+        }
+    }
+}
+
 impl Queues {
+    /// Follows the end of a connection, whose jobs return to their consumer groups. MQTT allows that for QoS 1 (§4.8.2).
+    #[inline]
+    pub(super) fn recall_jobs(&mut self, session: SessionId) {
+        if self.messages.fed.weight > 0 && self.has_group_rules() {
+            self.remove_jobs(session);
+        }
+    }
+
+    #[inline(never)]
+    fn remove_jobs(&mut self, session: SessionId) {
+        let Some(queue) = self.sessions.get(&session) else {
+            return;
+        };
+        let mut places = Vec::new();
+        let loans = queue.fed_part().into_iter().flat_map(|part| &part.loans.0);
+        for loan in loans.filter(|loan| loan.filter.is_empty()) {
+            loan.recall_jobs(queue, &mut places);
+        }
+        places.sort_unstable();
+        places.dedup();
+        self.remove(session, &places, None, &mut ());
+    }
+
     /// Follows the end of a connection. While others may need the memory, the session gives back all that it can.
     #[inline]
     pub(super) fn give_back_if_short(&mut self, session: SessionId) {

@@ -7,7 +7,7 @@ use super::snapshot::in_order;
 use super::snapshot_rows::stored_subscriptions;
 use super::{Frozen, Session, Suspension};
 use crate::queues::Queues;
-use crate::streams::{Reader, ReaderKey, Stream};
+use crate::streams::{DEFAULT_DEADLINE_SECONDS, Reader, ReaderKey, Stream};
 
 /// The messages that members of a group have booked count as unread.
 fn position((stream, state): (&v1::Stream, &Stream), client_id: &str, reader: &Reader) -> Kind {
@@ -22,6 +22,9 @@ fn position((stream, state): (&v1::Stream, &Stream), client_id: &str, reader: &R
         next: reader.position(),
         start: reader.start().to_owned(),
         deliveries_max: reader.deliveries_max(),
+        order_levels: reader.rules().order.0,
+        deadline_seconds: Some(reader.rules().deadline_seconds)
+            .filter(|seconds| *seconds != DEFAULT_DEADLINE_SECONDS),
         dead_letters: reader.dead_letters(state).to_vec(),
         bridge_letters: reader
             .bridge_letters()

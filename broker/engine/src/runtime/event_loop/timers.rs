@@ -216,6 +216,7 @@ impl Shard {
                 waiting: entry.queue_len(),
             }));
             let has_reserved_ids = entry.has_reserved_ids();
+            let reads_streams = entry.stream_readers.is_some();
             let is_under_review = entry.reviewed_rights().is_some();
             let Some(connection) = entry.connection.as_deref_mut() else {
                 continue;
@@ -247,6 +248,9 @@ impl Shard {
             }
             if has_reserved_ids {
                 self.deliverer().age_reserved_ids(key);
+            }
+            if reads_streams {
+                self.deliverer().enforce_deadlines(key);
             }
             if has_new_window {
                 self.deliverer().send_pending(key);

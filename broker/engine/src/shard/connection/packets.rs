@@ -145,7 +145,13 @@ impl PacketHandler<'_> {
                     }
                 }
             }
-            Packet::PubAck(ack) => self.puback(key, ack.packet_id.get()),
+            Packet::PubAck(ack) => {
+                if ack.reason_code.is_failure() {
+                    self.deliverer()
+                        .note_refused_job(key, ack.packet_id.get(), ack.reason_code);
+                }
+                self.puback(key, ack.packet_id.get())
+            }
             Packet::PubRec(ack) => self.pubrec(key, ack.packet_id.get(), ack.reason_code),
             Packet::PubRel(ack) => self.pubrel(key, ack.packet_id.get()),
             Packet::PubComp(ack) => self.pubcomp(key, ack.packet_id.get()),

@@ -129,7 +129,7 @@ impl Task {
 impl Feeder<'_> {
     /// Returns whether the client has taken the whole batch.
     fn send(&mut self, task: &Task, batch: &Batch, at: &mut Position) -> Option<bool> {
-        let (key, from) = (task.client.key, at.next);
+        let key = task.client.key;
         let bytes = batch.entries.iter().map(|it| it.frame.len()).sum();
         let Some(mut pace) = self.deliverer.begin_paced(key, bytes) else {
             return Some(false);
@@ -153,7 +153,7 @@ impl Feeder<'_> {
         if is_member {
             let entry = self.deliverer.sessions.get_mut(key)?;
             entry.stream_readers.as_mut()?.last_number = last_number;
-            self.add_jobs(task, from..at.next, jobs)?;
+            self.add_jobs(task, at.next, jobs)?;
         }
         has_sent_all
     }

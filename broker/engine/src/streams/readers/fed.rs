@@ -129,7 +129,7 @@ impl Task {
             messages: RECORD.messages.min(bytes / DELIVERY_BYTES),
             bytes: RECORD.bytes.min(bytes),
         };
-        if self.source.topics.is_empty() {
+        if self.source.topics.is_empty() && !at.is_sparse {
             limits.messages = limits
                 .messages
                 .min(count_max)

@@ -5,11 +5,14 @@
 use super::{
     Feeder,
     select::Position,
-    task::{Stop, Task},
-    turns::{TURN_WAIT, Work},
+    task::{POLL, Stop, Task},
+    turns::{Offer, TURN_WAIT, Work},
 };
 use crate::{
-    session::stream_readers::{Skipping, StagedJobs},
+    session::{
+        member_jobs::{MemberJobs, StagedJobs},
+        stream_readers::Skipping,
+    },
     streams::lines::Line,
 };
 use raftmq_mqtt::codec::ReasonCode;
@@ -17,7 +20,7 @@ use raftmq_store::streams::{StreamId, StreamRecord};
 use std::{convert::Infallible, ops::Range};
 
 /// The most jobs of one member, whatever its window. A slow member keeps no more than these from the others.
-const JOBS_MAX: usize = 256;
+pub(super) const JOBS_MAX: usize = 256;
 /// The most numbers of one booking. A member takes more numbers than jobs if its filter skips messages.
 const BOOKING_MAX: u64 = 4096;
 /// The most numbers of other topics that a booking has beside them.
@@ -29,9 +32,11 @@ const RULES_CHANGED: &str = "its access rules have changed, and not all users of
 
 impl Task {
     pub(super) async fn read_as_member(&self, stream: StreamId) -> Result<Infallible, Stop> {
+        self.finish_earlier_jobs(stream).await?;
         self.turn(|feeder| {
             let reader = feeder.reader_of(self)?;
-            (reader.booked_in, reader.jobs, reader.staged) = (Some(stream), Vec::new(), None);
+            reader.booked_in = Some(stream);
+            reader.jobs = MemberJobs::default();
             Some(())
         })?;
         let group = self.source.key(self.client.claim.session);
@@ -53,6 +58,30 @@ impl Task {
         }
     }
 
+    /// A member that has subscribed again may still work on the keys of its earlier subscription.
+    async fn finish_earlier_jobs(&self, stream: StreamId) -> Result<(), Stop> {
+        if self.turn(|feeder| Some(feeder.reader_of(self)?.booked_in))? != Some(stream) {
+            return Ok(());
+        }
+        self.turn(|feeder| Some(feeder.deliverer.records.barrier()))?
+            .await?;
+        let has_open_jobs = |feeder: &mut Feeder<'_>| {
+            feeder.deliverer.finish_stream_jobs(self.client.key);
+            Some(!feeder.reader_of(self)?.jobs.open().is_empty())
+        };
+        while self.turn(has_open_jobs)? {
+            _ = tokio::time::timeout(POLL, self.signals.room.notified()).await;
+        }
+        let claim = self.client.claim;
+        let reader = self.source.key(claim.session);
+        let returned = StreamRecord::Returned {
+            stream,
+            reader,
+            claim,
+        };
+        Ok(self.turn(|feeder| Some(feeder.stage(returned)))?.await?)
+    }
+
     async fn work(&self, stream: StreamId, line: &Line) -> Result<Infallible, Stop> {
         let (mut at, mut numbers_per_job) = (Position::at(0), 1);
         loop {
@@ -61,8 +90,14 @@ impl Task {
                 // A member that booked jobs without room for them would keep them from the others.
                 self.room_in_queue().await?;
             }
-            let mut turn = line.turn.lock().await;
-            let (offer, share) = match self.wait_for_work(stream, line, &mut turn).await? {
+            let mut turn = None;
+            let work = if self.turn(|feeder| Some(feeder.reader_of(self)?.jobs.is_hung))? {
+                self.wait_as_hung(stream, line).await?
+            } else {
+                let turn = turn.insert(line.turn.lock().await);
+                self.wait_for_work(stream, line, turn).await?
+            };
+            let (offer, share) = match work {
                 Work::Take(offer, share) => (offer, share),
                 other => {
                     drop(turn);
@@ -74,30 +109,37 @@ impl Task {
                             } else {
                                 self.place_anew(stream).await?;
                             }
-                            tokio::time::sleep(super::task::POLL).await;
+                            tokio::time::sleep(POLL).await;
                         }
-                        _ => tokio::time::sleep(TURN_WAIT).await,
+                        _ => {
+                            _ = tokio::time::timeout(TURN_WAIT, self.signals.room.notified()).await
+                        }
                     }
                     continue;
                 }
             };
-            let foreign = offer.foreign.min(FOREIGN_MAX);
-            let count = foreign + share.min(room * numbers_per_job).min(BOOKING_MAX);
+            let count = match offer.keys {
+                Some(_) => share.min(room),
+                None => {
+                    offer.foreign.min(FOREIGN_MAX)
+                        + share.min(room * numbers_per_job).min(BOOKING_MAX)
+                }
+            };
             let staged = line.stage(count);
             drop(turn);
-            let bookings = self.take(stream, count).await?;
+            let bookings = self.take(stream, line, offer, count).await?;
             drop(staged);
-            let (mut numbers, mut jobs) = (0, 0);
+            let mut numbers = 0;
+            let mut jobs = 0;
+            at.is_sparse = offer.keys.is_some();
             for booking in bookings {
                 if booking.start == offer.first {
                     at.gap += offer.dropped;
                 }
-                (at.next, at.end) = (
-                    line.interest.wanted_from(booking.start).min(booking.end),
-                    booking.end,
-                );
+                at.next = line.interest.wanted_from(booking.start).min(booking.end);
+                at.end = booking.end;
                 if at.next > booking.start {
-                    self.turn(|feeder| feeder.add_jobs(self, booking.start..at.next, []))?;
+                    self.turn(|feeder| feeder.add_jobs(self, at.next, []))?;
                 }
                 numbers += at.end - at.next;
                 jobs += self.deliver_booking(stream, &mut at).await?;
@@ -114,7 +156,7 @@ impl Task {
         loop {
             let changed = self.signals.room.notified();
             let room = self.turn(|feeder| {
-                let jobs = feeder.reader_of(self)?.jobs.len();
+                let jobs = feeder.reader_of(self)?.jobs.open().len();
                 let entry = feeder.deliverer.sessions.get(self.client.key)?;
                 let window = usize::from(entry.connection.as_ref()?.window.size());
                 Some(window.min(JOBS_MAX).saturating_sub(jobs))
@@ -126,38 +168,75 @@ impl Task {
         }
     }
 
-    /// Books up to `count` numbers, and returns those that it got.
-    async fn take(&self, stream: StreamId, count: u64) -> Result<Vec<Range<u64>>, Stop> {
+    /// Books up to `count` numbers, and returns the parts of the stream that have them.
+    async fn take(
+        &self,
+        stream: StreamId,
+        line: &Line,
+        offer: Offer,
+        count: u64,
+    ) -> Result<Vec<Range<u64>>, Stop> {
         let claim = self.client.claim;
         let reader = self.source.key(claim.session);
-        let (mut held, applied) = self.turn(|feeder| {
-            let jobs = feeder.reader_of(self)?.jobs.iter();
-            let held = Vec::from_iter(jobs.map(|job| job.sequences.clone()));
-            let taken = StreamRecord::Taken {
+        let taken = match offer.keys {
+            Some(keys) => self.prepare_in_order(stream, line, keys, count).await?,
+            None => StreamRecord::Taken {
                 stream,
                 reader,
                 claim,
                 count,
-            };
-            Some((held, feeder.stage(taken)))
+            },
+        };
+        let (mut had, applied) = self.turn(|feeder| {
+            let jobs = feeder.reader_of(self)?.jobs.open().iter();
+            let had = Vec::from_iter(jobs.map(|job| job.sequences.clone()));
+            Some((had, feeder.stage(taken)))
         })?;
         applied.await?;
-        held.sort_unstable_by_key(|range| range.start);
-        let queues = self.engine.store.queues().read();
-        let group = queues.stream(stream).and_then(|it| it.reader(reader));
-        let bookings = group.into_iter().flat_map(|group| group.bookings());
-        let own = bookings.filter(|booking| booking.claim == claim);
-        Ok(without(
-            own.map(|booking| booking.first..booking.last + 1),
-            &held,
-        ))
+        had.sort_unstable_by_key(|range| range.start);
+        let mut parts = self.turn(|feeder| {
+            let jobs = &mut feeder.reader_of(self)?.jobs;
+            let queues = self.engine.store.queues().read();
+            let group = queues
+                .stream(stream)
+                .and_then(|stream| stream.reader(reader));
+            jobs.book(
+                group.into_iter().flat_map(|group| group.held_by(claim)),
+                &had,
+            );
+            jobs.are_keys_awaited =
+                offer.keys.is_some() && group.is_some_and(|group| group.keyed_waiting() > 0);
+            if jobs.is_hung {
+                jobs.silent_seconds = 0;
+            }
+            Some(Vec::from_iter(
+                jobs.booked().map(|held| held.numbers.clone()),
+            ))
+        })?;
+        // The jobs of an ordered group are scattered, and one pass over the file finds them all.
+        if offer.keys.is_some()
+            && let Some(end) = parts.last().map(|last| last.end)
+        {
+            parts.truncate(1);
+            parts[0].end = end;
+        }
+        Ok(parts)
     }
 
-    /// Delivers the messages from `at.next` to `at.end`. Returns the number of jobs.
+    /// Delivers the booked messages from `at.next` to `at.end`. Returns the number of jobs.
     async fn deliver_booking(&self, stream: StreamId, at: &mut Position) -> Result<u64, Stop> {
-        let added = || self.turn(|feeder| Some(feeder.reader_of(self)?.jobs_added));
-        let (before, mut messages) = (added()?, JOBS_MAX);
-        while at.next < at.end {
+        let added = || self.turn(|feeder| Some(feeder.reader_of(self)?.jobs.added));
+        let next_booked = |feeder: &mut Feeder<'_>| {
+            let next = feeder.reader_of(self)?.jobs.booked().next();
+            Some(next.map_or(u64::MAX, |held| held.numbers.start))
+        };
+        let before = added()?;
+        let mut messages = JOBS_MAX;
+        loop {
+            at.next = at.next.max(self.turn(next_booked)?);
+            if at.next >= at.end {
+                break;
+            }
             match self.client.is_persistent {
                 true => self.feed_jobs(stream, at).await?,
                 false => self.send_some(stream, at, &mut messages).await?,
@@ -170,17 +249,16 @@ impl Task {
     async fn feed_jobs(&self, stream: StreamId, at: &mut Position) -> Result<(), Stop> {
         let (_feeding, from, gap) = (self.signals.feeding.lock().await, at.next, at.gap);
         let feed = self.next_feed(stream, at).await?;
-        let passed = from..at.next;
         if feed.sequences.is_empty() {
-            return self.turn(|feeder| feeder.add_jobs(self, passed, []));
+            return self.turn(|feeder| feeder.add_jobs(self, at.next, []));
         }
         let applied = self.turn(|feeder| {
             let queues = self.engine.store.queues().read();
             let after_number = queues.served(self.client.claim)?.fed().last_number;
             drop(queues);
-            feeder.reader_of(self)?.staged = Some(StagedJobs {
+            feeder.reader_of(self)?.jobs.staged = Some(StagedJobs {
                 after_number,
-                passed,
+                passed_upto: at.next,
                 delivered: feed.sequences.clone(),
             });
             feeder.stage_feed(self, stream, "", 0..0, &feed)
@@ -188,7 +266,7 @@ impl Task {
         applied.await?;
         let uncounted = self.turn(|feeder| {
             feeder.deliverer.finish_stream_jobs(self.client.key);
-            Some(feeder.reader_of(self)?.staged.take())
+            Some(feeder.reader_of(self)?.jobs.staged.take())
         })?;
         // Other readers have taken the room meanwhile, or the session has a later claim.
         if uncounted.is_some() {
@@ -199,40 +277,15 @@ impl Task {
 }
 
 impl Feeder<'_> {
-    /// See [`RunningReader::add_jobs`](crate::session::stream_readers::RunningReader::add_jobs). Finishes those that need no acknowledgement.
+    /// See [`MemberJobs::add`]. Finishes the jobs that need no acknowledgement.
     pub(super) fn add_jobs(
         &mut self,
         task: &Task,
-        passed: Range<u64>,
+        end: u64,
         deliveries: impl IntoIterator<Item = (u64, u64)>,
     ) -> Option<()> {
-        self.reader_of(task)?.add_jobs(passed, deliveries);
+        self.reader_of(task)?.jobs.add(end, deliveries);
         self.deliverer.finish_stream_jobs(task.client.key);
         Some(())
-    }
-}
-
-/// The parts of `ranges` outside `held`. Both ascend.
-fn without(ranges: impl Iterator<Item = Range<u64>>, held: &[Range<u64>]) -> Vec<Range<u64>> {
-    let mut parts = Vec::new();
-    for Range { mut start, end } in ranges {
-        for hole in held.iter().take_while(|hole| hole.start < end) {
-            parts.extend((start < hole.start).then_some(start..hole.start));
-            start = start.max(hole.end);
-        }
-        parts.extend((start < end).then_some(start..end));
-    }
-    parts
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_new_booking_leaves_out_the_jobs_that_the_member_holds() {
-        let bookings = [1..4, 6..12, 20..21].into_iter();
-        let held = [1..2, 2..4, 7..9, 11..14];
-        assert_eq!(without(bookings, &held), [6..7, 9..11, 20..21]);
     }
 }

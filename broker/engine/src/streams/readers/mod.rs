@@ -12,11 +12,13 @@
 //! | `direct` | ordinary sessions: from the files to the socket |
 //! | `fed` | persistent sessions: from the files into the replicated queue |
 //! | `group`, `turns` | members of groups: bookings; which member takes the next job |
+//! | `ordered` | the bookings of a group that keeps the order of each key |
 
 mod denied;
 mod direct;
 mod fed;
 mod group;
+mod ordered;
 pub(super) mod position;
 mod select;
 mod task;
@@ -125,12 +127,15 @@ impl Feeder<'_> {
         let new = || Box::new(StreamReaders::new(client.claim));
         let readers = entry.stream_readers.get_or_insert_with(new);
         let goes_on = wanted.source.group().is_some() || wanted.start.is_empty();
-        if let Some(known) = readers.find(&wanted.source).filter(|_| goes_on) {
+        if let Some(known) = readers
+            .find(&wanted.source)
+            .filter(|known| goes_on && known.is_running())
+        {
             known.granted = wanted.granted;
             return true;
         }
         readers.remove_rival(&wanted.source, self.deliverer.records);
-        if readers.count() >= READERS_MAX {
+        if readers.count() >= READERS_MAX && readers.find(&wanted.source).is_none() {
             return false;
         }
         // The session has this subscription, so a node that is beyond its limit must run the task too.
@@ -189,15 +194,29 @@ impl Feeder<'_> {
 
     /// Stops the reader of a suspended subscription. Its position stays until the leader sees the subscription end.
     pub fn pause(&mut self, key: SessionKey, source: &Source) {
-        let entry = self.deliverer.sessions.get_mut(key);
-        if let Some(readers) = entry.and_then(|entry| entry.stream_readers.as_mut()) {
-            readers.remove(source, self.deliverer.records);
+        let Some(entry) = self.deliverer.sessions.get_mut(key) else {
+            return;
+        };
+        let Some(readers) = &mut entry.stream_readers else {
+            return;
+        };
+        // The jobs return to their group, so their unsent copies leave the queue.
+        if let (Some(cursor), Some(reader)) = (&mut entry.cursor, readers.find(source)) {
+            let unsent = reader
+                .jobs
+                .forget_unsent(std::slice::from_ref(&(0..u64::MAX)), cursor.read_upto);
+            cursor.withdraw(key, &unsent, self.deliverer.records);
         }
+        readers.remove(source, self.deliverer.records);
     }
 
     /// Ends the reader of a subscription that the table has removed. A group keeps its position.
     pub fn stop(&mut self, key: SessionKey, source: &Source) {
-        self.pause(key, source);
+        let entry = self.deliverer.sessions.get_mut(key);
+        let readers = entry.and_then(|entry| entry.stream_readers.as_mut());
+        if !readers.is_some_and(|readers| readers.let_finish(source)) {
+            self.pause(key, source);
+        }
         let Some(entry) = self.deliverer.sessions.get_mut(key) else {
             return;
         };

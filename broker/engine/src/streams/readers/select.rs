@@ -32,6 +32,8 @@ pub(super) struct Position {
     pub end: u64,
     /// The dropped messages that the next delivery must tell of.
     pub gap: u64,
+    /// Whether other members have jobs between this one's.
+    pub is_sparse: bool,
 }
 
 impl Position {
@@ -40,6 +42,7 @@ impl Position {
             next,
             end: u64::MAX,
             gap: 0,
+            is_sparse: false,
         }
     }
 }
@@ -81,6 +84,7 @@ impl Feeder<'_> {
         );
         self.reader_of(task)?.is_denied = false;
         let (booked_in, skipping) = self.reader_of(task).map(|it| (it.booked_in, it.skipping))?;
+        let booked = Vec::from_iter(self.reader_of(task)?.jobs.booked().cloned());
         let (options, deliverer) = (granted.options, &mut self.deliverer);
         let access = source.access(granted);
         let entry = deliverer.sessions.get(key)?;
@@ -95,15 +99,21 @@ impl Feeder<'_> {
         if gap > 0
             && let Some(stream) = booked_in
         {
-            deliverer
-                .records
-                .push(&Record::Stream(StreamRecord::Missed {
-                    stream,
-                    reader: source.key(task.client.claim.session),
-                    first: at.next,
-                    last: at.next + gap - 1,
-                }));
+            let dropped = booked
+                .iter()
+                .map(|jobs| jobs.numbers.start.max(at.next)..jobs.numbers.end.min(at.next + gap));
+            for numbers in dropped.filter(|numbers| !numbers.is_empty()) {
+                deliverer
+                    .records
+                    .push(&Record::Stream(StreamRecord::Missed {
+                        stream,
+                        reader: source.key(task.client.claim.session),
+                        first: numbers.start,
+                        last: numbers.end - 1,
+                    }));
+            }
         }
+        let mut booked = booked.iter().peekable();
         (at.next, at.gap) = (at.next + gap, at.gap + gap);
         let (mut frames, mut stamps) = (FrameSeries::default(), Stamps::default());
         let (now_ms, end, mut last) = (deliverer.clock.steady_ms(), at.end, ("", Topic::Other));
@@ -113,6 +123,15 @@ impl Feeder<'_> {
         let mut denials = Denials::new(task, access);
         for stored in batch.entries.iter().take_while(|it| it.sequence < end) {
             at.next = stored.sequence + 1;
+            while booked
+                .next_if(|jobs| jobs.numbers.end <= stored.sequence)
+                .is_some()
+            {}
+            let attempt = match booked.peek() {
+                Some(jobs) if jobs.numbers.contains(&stored.sequence) => jobs.attempt,
+                _ if booked_in.is_some() => continue,
+                _ => 1,
+            };
             deliverer
                 .output
                 .turn
@@ -179,9 +198,13 @@ impl Feeder<'_> {
                         };
                         stamps.add_for_bridge(&message, stamp)
                     }
-                    None if has_properties => {
-                        stamps.add_to(message.properties, stored.sequence, stored.at_ms, at.gap)
-                    }
+                    None if has_properties => stamps.add_to(
+                        message.properties,
+                        stored.sequence,
+                        stored.at_ms,
+                        at.gap,
+                        attempt,
+                    ),
                     None => &[],
                 },
                 target: None,

@@ -170,10 +170,7 @@ impl Task {
         loop {
             match self.files().read(stream, from, limits).await {
                 Err(StreamReadError::Unavailable(why)) => {
-                    if UNREADABLE.admit(std::time::Instant::now()).is_some() {
-                        let (client_id, stream) = (&*self.client.id, &*self.source.name);
-                        tracing::warn!(client_id, stream, why, "a reader waits for its stream");
-                    }
+                    self.warn_unreadable(&why);
                     tokio::time::sleep(POLL).await;
                     if self.source.group().is_none() {
                         return Ok(Batch {
@@ -189,6 +186,14 @@ impl Task {
                 }
                 read => return Ok(read?),
             }
+        }
+    }
+
+    pub fn warn_unreadable(&self, why: &str) {
+        if UNREADABLE.admit(std::time::Instant::now()).is_some() {
+            let client_id = &*self.client.id;
+            let stream = &*self.source.name;
+            tracing::warn!(client_id, stream, why, "a reader waits for its stream");
         }
     }
 

@@ -5,7 +5,8 @@
 
 use super::{
     Feeder,
-    task::{Stop, Task},
+    ordered::KeyOffer,
+    task::{POLL, Stop, Task},
 };
 use crate::{
     session::stream_readers::{KnownLikeness, Skipping},
@@ -34,6 +35,8 @@ pub(super) struct Offer {
     /// The numbers that the stream has.
     pub first: u64,
     end: u64,
+    /// `None`: the group keeps no order.
+    pub keys: Option<KeyOffer>,
 }
 
 /// The result of a member's turn.
@@ -57,7 +60,14 @@ impl Task {
     ) -> Result<Work, Stop> {
         let mut waiting: Option<(u64, Instant)> = None;
         loop {
-            let offer = match self.turn(|feeder| feeder.offer(self, stream, line))? {
+            let members = self.roster(turn).all;
+            let offer = |feeder: &mut Feeder<'_>| {
+                if feeder.reader_of(self)?.jobs.is_hung {
+                    return Some(Err(Work::Withheld));
+                }
+                feeder.offer(self, stream, line, members)
+            };
+            let offer = match self.turn(offer)? {
                 Ok(offer) => offer,
                 Err(work) => return Ok(work),
             };
@@ -89,6 +99,24 @@ impl Task {
                 turn.overdue_before = end;
             }
         }
+    }
+
+    /// A hung member stays out of the line. Now and then it gets one job that the others have left, because it may only have
+    /// forgotten an acknowledgement.
+    pub(super) async fn wait_as_hung(&self, stream: StreamId, line: &Line) -> Result<Work, Stop> {
+        tokio::time::sleep(POLL).await;
+        let offer = self.turn(|feeder| feeder.offer(self, stream, line, 1))?;
+        let claim = self.client.claim;
+        let queues = self.engine.store.queues().read();
+        let group = queues
+            .stream(stream)
+            .and_then(|stream| stream.reader(self.source.key(claim.session)));
+        let holds_jobs = group.is_some_and(|group| group.held_by(claim).next().is_some());
+        Ok(match offer {
+            Ok(offer) if offer.available > 0 && !holds_jobs => Work::Take(offer, 1),
+            Ok(_) => Work::Withheld,
+            Err(work) => work,
+        })
     }
 
     fn roster(&self, turn: &mut Turn) -> Roster {
@@ -147,7 +175,13 @@ impl Feeder<'_> {
         likeness
     }
 
-    fn offer(&mut self, task: &Task, id: StreamId, line: &Line) -> Option<Result<Offer, Work>> {
+    fn offer(
+        &mut self,
+        task: &Task,
+        id: StreamId,
+        line: &Line,
+        member_count: u64,
+    ) -> Option<Result<Offer, Work>> {
         self.reader_of(task)?;
         let source = &*task.source;
         let likeness = self.likeness(task, id);
@@ -180,13 +214,43 @@ impl Feeder<'_> {
             true => Skipping::Allowed,
             false => Skipping::Forbidden,
         };
-        if group.must_finish_first(task.client.claim) {
+        let claim = task.client.claim;
+        let (first, end) = (stream.first(), stream.next());
+        let dropped = group.missed_in(stream) - group.missed();
+        // A last attempt must come alone, and the state does not know the jobs that a hung member still has.
+        if group.has_last_attempt_for(claim)
+            && group.held_by(claim).next().is_none()
+            && self.reader_of(task)?.jobs.has_any()
+        {
             return Some(Err(Work::Withheld));
         }
-        let (first, end) = (stream.first(), stream.next());
+        if group.is_ordered() {
+            let keys = KeyOffer::new(&queues, (stream, group), claim, member_count);
+            let from = keys.unkeyed.map_or(end, |unkeyed| unkeyed.from);
+            let wanted = line.interest.wanted_from(from).min(end);
+            // Returned numbers hold up the later ones until they have lanes, also if none is a job.
+            let unkeyed = (end - wanted).max((from < group.next()).into());
+            let available = (keys.available + unkeyed).saturating_sub(line.staged());
+            // The members behind it in the line may get the waiting jobs.
+            if available == 0 && keys.waiting > 0 && self.reader_of(task)?.jobs.has_any() {
+                return Some(Err(Work::Withheld));
+            }
+            return Some(Ok(Offer {
+                foreign: wanted - from,
+                available,
+                wanted,
+                dropped,
+                first,
+                end,
+                keys: Some(keys),
+            }));
+        }
+        if group.must_finish_first(claim) {
+            return Some(Err(Work::Withheld));
+        }
         let (next, staged) = (group.next().max(first), line.staged());
         // A booking begins with the returned numbers.
-        let returned = group.unleased(stream) - (end - next);
+        let returned = group.unleased(stream) - (end - next) - group.lost_by(claim, first);
         let from = match group.has_work(&queues, stream) {
             true => end.min(next + staged.saturating_sub(returned)),
             false => end,
@@ -197,9 +261,10 @@ impl Feeder<'_> {
             foreign: if returned > 0 { 0 } else { wanted - from },
             available: returned + (end - wanted),
             wanted,
-            dropped: group.missed_in(stream) - group.missed(),
+            dropped,
             first,
             end,
+            keys: None,
         }))
     }
 }

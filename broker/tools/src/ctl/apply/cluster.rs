@@ -1,7 +1,7 @@
 //! Reads the objects of the cluster for a plan, and makes its steps.
 
 use super::{
-    accounts,
+    accounts, consumer_groups,
     losses::loss_of_change,
     mistakes,
     plan::{self, Action, Present, Step},
@@ -18,6 +18,7 @@ use crate::ctl::{
 use raftmq_api_types::Code;
 use raftmq_mqtt::{consent::Consent, text::shell_word};
 use serde_json::{Value, json as object};
+use std::collections::BTreeSet;
 
 /// The fields of a connector whose change can lose messages.
 const SELECTING_FIELDS: [&str; 4] = ["max_bytes", "when_full", "topics", "mapping"];
@@ -94,7 +95,7 @@ async fn present(server: &Server, wanted: &Wanted) -> Result<Present, Setback> {
             .filter(|(kind, _)| *kind >= Kind::Role)
             .cloned(),
     );
-    if concerns(Kind::Stream) || concerns(Kind::Connector) {
+    if concerns(Kind::Stream) || concerns(Kind::ConsumerGroup) || concerns(Kind::Connector) {
         lists.push((Kind::Stream, all.clone()));
     }
     if concerns(Kind::Connector) || wanted.patterns(Kind::Stream).next().is_some() {
@@ -104,6 +105,18 @@ async fn present(server: &Server, wanted: &Wanted) -> Result<Present, Setback> {
         for row in rows(server, kind, &pattern).await? {
             let name = row["name"].as_str().unwrap_or_default().to_owned();
             present.rows.insert((kind, name), row);
+        }
+    }
+    let streams = wanted
+        .of(Kind::ConsumerGroup)
+        .map(|(name, _)| consumer_groups::stream_of(name));
+    for stream in BTreeSet::from_iter(streams) {
+        if present.get(Kind::Stream, stream).is_none() {
+            continue;
+        }
+        for row in consumer_groups::rows(server, stream).await? {
+            let name = row["name"].as_str().unwrap_or_default().to_owned();
+            present.rows.insert((Kind::ConsumerGroup, name), row);
         }
     }
     Ok(present)
@@ -232,9 +245,14 @@ pub async fn change(
             accounts::change(server, wanted, run, report).await?;
             continue;
         }
-        let path = format!("{}/{}", step.kind.path(), segment(&step.name));
         let made = match wanted.get(step.kind, &step.name) {
-            None => call(server, "DELETE", &path, None).await.map(drop),
+            None => {
+                let path = format!("{}/{}", step.kind.path(), segment(&step.name));
+                call(server, "DELETE", &path, None).await.map(drop)
+            }
+            Some(declared) if step.kind == Kind::ConsumerGroup => {
+                consumer_groups::put(server, &step.name, declared).await
+            }
             Some(declared) => put(server, step, declared, consent, report).await,
         };
         let named =

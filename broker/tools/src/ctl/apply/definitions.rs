@@ -1,7 +1,8 @@
 //! `definitions`: the objects of the cluster as a file that `apply` takes without a difference.
 
 use super::{
-    cluster::{call, rows},
+    cluster::{Setback, call, rows},
+    consumer_groups,
     plan::is_of_plugin,
     wanted::{Kind, Pattern},
 };
@@ -49,6 +50,7 @@ fn fields_of(kind: Kind) -> &'static [&'static str] {
             "groups",
         ],
         Kind::Stream => &["topics", "max_age_seconds", "max_bytes", "when_full"],
+        Kind::ConsumerGroup => &["order", "deadline_seconds", "max_deliveries"],
         Kind::Connector => &[
             "direction",
             "url",
@@ -98,8 +100,28 @@ impl Definitions {
                 }
             }
         }
+        let kind = Kind::ConsumerGroup;
+        for row in configured_groups(server, &all[Kind::Stream.section()]).await? {
+            let name = row["name"].as_str().unwrap_or_default();
+            let fields = declared(kind, &row);
+            text += &format!(
+                "\n{}",
+                table(&format!("{}.{}", kind.section(), key(name)), kind, &fields)
+            );
+            all[kind.section()][name] = fields;
+        }
         server.show(&all, |_| text)
     }
+}
+
+/// The consumer groups of these streams that an operator has changed.
+async fn configured_groups(server: &Server, streams: &Value) -> Result<Vec<Value>, Setback> {
+    let mut all = Vec::new();
+    for stream in streams.as_object().into_iter().flat_map(Map::keys) {
+        all.extend(consumer_groups::rows(server, stream).await?);
+    }
+    all.retain(consumer_groups::is_configured);
+    Ok(all)
 }
 
 /// The fields of a row that differ from their defaults.

@@ -1,7 +1,7 @@
 //! Turns one object of a file into the body that the HTTP API takes, and checks it with the API's own types.
 
 use super::{
-    CheckConnector,
+    CheckConnector, consumer_groups,
     wanted::{Kind, Passwords},
 };
 use crate::ctl::{
@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 use std::path::Path;
 
 /// These fields of the API may be written without `_seconds`.
-const TIMES: [&str; 3] = ["max_age", "timeout", "keep_old_password"];
+const TIMES: [&str; 4] = ["deadline", "max_age", "timeout", "keep_old_password"];
 const KEEP_OLD: &str = "keep_old_password_seconds";
 
 /// A field, or none for the whole object, and its mistake.
@@ -50,13 +50,14 @@ impl FieldParser<'_> {
         let base = match kind {
             Kind::Policy => json!({}),
             Kind::Stream => json!({"name": "a", "topics": ["a"]}),
+            Kind::ConsumerGroup => json!({"name": "a/a"}),
             _ => json!({"name": "a"}),
         };
         for (field, value) in given {
             let added = self
                 .field(kind, name, field, value)
                 .and_then(|(key, value)| {
-                    if key == "start" && kind == Kind::Connector {
+                    if key == "start" && matches!(kind, Kind::Connector | Kind::ConsumerGroup) {
                         start = value.as_str().map(str::to_owned);
                         return Ok(());
                     }
@@ -74,7 +75,7 @@ impl FieldParser<'_> {
         if !mistakes.is_empty() {
             return Err(mistakes);
         }
-        if start.is_some() && body["stream"].is_null() {
+        if kind == Kind::Connector && start.is_some() && body["stream"].is_null() {
             return Err(at("start", "a start needs a named stream"));
         }
         if kind != Kind::Policy {
@@ -105,7 +106,8 @@ impl FieldParser<'_> {
             (Kind::User, "password_file" | "password_variable") => {
                 ("password", self.password(field, text()?)?.into())
             }
-            (Kind::Connector, "start") => {
+            (Kind::ConsumerGroup, "order") => (field, levels_as_text(value)),
+            (Kind::Connector | Kind::ConsumerGroup, "start") => {
                 let place = value.as_u64().map(|number| number.to_string());
                 (
                     field,
@@ -201,6 +203,7 @@ impl FieldParser<'_> {
                     "when_full": if stream.refuses { "refuse" } else { "drop_oldest" },
                 }));
             }
+            Kind::ConsumerGroup => return consumer_groups::completed(body),
             Kind::Connector => return self.connector(body),
             Kind::Policy => {
                 let defaults = [
@@ -262,6 +265,7 @@ fn definition(body: &Value) -> Result<Definition, String> {
 fn check_alone(kind: Kind, body: &Value) -> Result<(), String> {
     match kind {
         Kind::Stream => raftmq_api::check_stream(body).map(drop),
+        Kind::ConsumerGroup => consumer_groups::completed(body.clone()).map(drop),
         Kind::Connector => definition(body).map(drop),
         _ => raftmq_api::check_account(kind.word(), body),
     }
@@ -299,6 +303,17 @@ fn measured(key: &str, value: &Value) -> Result<Value, String> {
     number
         .map(Value::from)
         .map_err(|why| format!("{key}: {why}"))
+}
+
+/// A file can also have the levels of an order as a number, or as a list.
+fn levels_as_text(order: &Value) -> Value {
+    match with_integers(order) {
+        Value::Number(level) => level.to_string().into(),
+        Value::Array(levels) => Vec::from_iter(levels.iter().map(Value::to_string))
+            .join(",")
+            .into(),
+        other => other,
+    }
 }
 
 /// Helm writes each number as a float.

@@ -12,6 +12,7 @@
 
 mod accounts;
 mod cluster;
+mod consumer_groups;
 mod definitions;
 mod document;
 mod fields;

@@ -1,6 +1,7 @@
 //! The steps from the present objects to the wanted ones. It does no I/O.
 
 use super::{
+    consumer_groups::stream_of,
     losses::loss_of_removal,
     wanted::{Declared, Kind, Wanted},
 };
@@ -75,7 +76,7 @@ pub fn plan(
     of_accounts: Vec<Step>,
 ) -> Result<Vec<Step>, Vec<String>> {
     let (mut steps, mut mistakes) = (Vec::new(), Vec::new());
-    for kind in [Kind::Stream, Kind::Connector] {
+    for kind in [Kind::Stream, Kind::ConsumerGroup, Kind::Connector] {
         for (name, declared) in wanted.of(kind) {
             match step_to(kind, name, declared, present) {
                 Ok(step) => steps.extend(step),
@@ -116,7 +117,8 @@ pub fn plan(
         }
     }
     for ((kind, object), declared) in &wanted.objects {
-        for (to, link) in links(&declared.fields) {
+        let stream = (*kind == Kind::ConsumerGroup).then(|| (Kind::Stream, stream_of(object)));
+        for (to, link) in links(&declared.fields).chain(stream) {
             let is_absent = present.get(to, link).is_none() && wanted.get(to, link).is_none();
             let why = match to {
                 _ if is_removed(to, link) => "is not declared, so [owns] would remove it",

@@ -17,6 +17,7 @@ const OWNS: &str = "owns";
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
     Stream,
+    ConsumerGroup,
     Connector,
     Role,
     Group,
@@ -25,7 +26,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The kinds whose objects have names.
+    /// The kinds that `[owns]` can name.
     pub const NAMED: [Kind; 5] = [
         Kind::Stream,
         Kind::Connector,
@@ -41,6 +42,7 @@ impl Kind {
     pub fn section(self) -> &'static str {
         [
             "streams",
+            "consumer_groups",
             "connectors",
             "roles",
             "groups",
@@ -55,6 +57,7 @@ impl Kind {
             Kind::Stream | Kind::Connector => format!("/{}", self.section()),
             Kind::Role | Kind::Group | Kind::User => format!("/accounts/{}", self.section()),
             Kind::Policy => "/accounts".to_owned(),
+            Kind::ConsumerGroup => unreachable!("each stream has its own list of groups"),
         }
     }
 
@@ -62,7 +65,7 @@ impl Kind {
     pub fn with(self, object: &str) -> String {
         match self {
             Kind::Policy => self.word().to_owned(),
-            _ => format!("{} {}", self.word(), name(object)),
+            _ => format!("{} {}", self.word().replace('_', " "), name(object)),
         }
     }
 }
@@ -80,7 +83,7 @@ pub struct Declared {
     pub place: String,
     /// The body of the HTTP API. A stream, a connector and the policy have all their fields.
     pub fields: Value,
-    /// The first message of a new connector.
+    /// The first message of a new connector or consumer group.
     pub start: Option<String>,
 }
 
@@ -180,7 +183,11 @@ impl Wanted {
         if document.sections.is_empty() {
             mistakes.push((0, "the file declares nothing".to_owned()));
         }
-        let known = || Kind::NAMED.into_iter().chain([Kind::Policy]);
+        let known = || {
+            Kind::NAMED
+                .into_iter()
+                .chain([Kind::ConsumerGroup, Kind::Policy])
+        };
         for (section, content) in &document.sections {
             let (line, none) = (document.line(&[section]), Map::new());
             let entries = content.as_object().or(content.is_null().then_some(&none));

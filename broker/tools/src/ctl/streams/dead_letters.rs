@@ -18,13 +18,13 @@ use serde_json::json as object;
 pub struct Group {
     /// Name of the stream
     #[arg(value_name = "NAME")]
-    stream: String,
+    pub(super) stream: String,
     /// The share group with this name
     #[arg(long, value_name = "GROUP")]
-    group: String,
+    pub(super) group: String,
     /// The group's filter as 'stream readers' prints it, if it has one
     #[arg(long, value_name = "FILTER")]
-    filter: Option<String>,
+    pub(super) filter: Option<String>,
 }
 
 /// A group or a bridge, which can have dead letters.

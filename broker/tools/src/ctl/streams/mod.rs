@@ -3,6 +3,7 @@
 mod copying;
 mod dead_letters;
 mod definition;
+mod groups;
 pub(super) mod measures;
 mod read;
 mod readers;
@@ -66,6 +67,13 @@ pub enum StreamCommand {
     /// Remove the position of a reader
     #[command(after_help = "Example:\n  raftmq ctl stream forget telemetry --group workers")]
     Forget(readers::Forget),
+    /// Show or change the order, the deadline and the limit on deliveries of a consumer group
+    #[command(after_help = "Examples:\n  \
+        raftmq ctl stream group telemetry --group billing --order 2 --start earliest\n  \
+        raftmq ctl stream group telemetry --group billing --deadline 5m")]
+    Group(groups::Settings),
+    /// List the latest jobs that the members of a group have answered with an error code
+    Refused(dead_letters::Group),
     /// Limit how often a group gets one job, so that no job blocks it
     #[command(
         after_help = "Example:\n  raftmq ctl stream limit telemetry --group workers --max-deliveries 5"
@@ -109,6 +117,8 @@ pub(super) async fn perform(server: &Server, command: StreamCommand) -> Result<(
         StreamCommand::Readers(one) => readers::list(server, &one.name).await,
         StreamCommand::Seek(seek) => seek.run(server).await,
         StreamCommand::Forget(forget) => forget.run(server).await,
+        StreamCommand::Group(settings) => settings.run(server).await,
+        StreamCommand::Refused(group) => groups::print_refused(server, group).await,
         StreamCommand::Limit(limit) => limit.run(server).await,
         StreamCommand::DeadLetters(group) => group.print(server).await,
         StreamCommand::Skip(skip) => skip.run(server).await,

@@ -1,6 +1,11 @@
 //! `stream readers`, `seek` and `forget`: the readers whose positions the cluster keeps.
 
-use super::{FRESH, measures::shown_age, path, place};
+use super::{
+    FRESH,
+    groups::{deadline_clause, order_clause},
+    measures::shown_age,
+    path, place,
+};
 use crate::ctl::{
     Failure,
     confirmation::{self, Forecast, Yes},
@@ -10,6 +15,7 @@ use crate::ctl::{
 };
 use clap::Args;
 use raftmq_api_types::{StreamReader, StreamReaderList};
+use raftmq_store::streams::DEFAULT_DEADLINE_SECONDS;
 use serde_json::{Value, json as object};
 
 fn state(reader: &StreamReader) -> String {
@@ -117,7 +123,32 @@ pub fn table(readers: &[StreamReader]) -> String {
         let deadline = until(reader.suspended_until_ms);
         format!("Access rules deny the subscription of {owner}. It is kept{deadline}.\n")
     });
-    table.render() + &String::from_iter(limits.chain(left).chain(suspended))
+    table.render()
+        + &String::from_iter(
+            limits
+                .chain(readers.iter().flat_map(remarks_on_group))
+                .chain(left)
+                .chain(suspended),
+        )
+}
+
+/// A sentence for each setting of a group that is not the default, and for its refusals.
+fn remarks_on_group(reader: &StreamReader) -> impl Iterator<Item = String> {
+    let order = reader.order.as_deref().filter(|order| *order != "none");
+    let deadline = reader
+        .deadline_seconds
+        .filter(|seconds| *seconds != DEFAULT_DEADLINE_SECONDS);
+    let refused = (reader.refused > 0)
+        .then(|| format!("has refused {}", count(reader.refused, "job", "jobs")));
+    let clauses = [
+        order.map(order_clause),
+        deadline.map(deadline_clause),
+        refused,
+    ];
+    clauses
+        .into_iter()
+        .flatten()
+        .map(|clause| format!("Group {} {clause}.\n", name(&reader.name)))
 }
 
 /// A group or a persistent session.

@@ -7,8 +7,8 @@ use super::super::fields::{Fields, Malformed};
 use super::super::messages::Slot;
 use super::super::{Claim, Effects, Frame, Message, Queues, SessionId};
 use super::{
-    Applicant, BridgeLetters, Entry, Limits, Members, Reader, ReaderKey, SEQUENCE_MAX, Stream,
-    StreamId, StreamRecord, Streams, When,
+    Applicant, BridgeLetters, Entry, GroupChange, Limits, Members, Reader, ReaderKey, SEQUENCE_MAX,
+    Stream, StreamId, StreamRecord, Streams, When,
 };
 use crate::rules;
 
@@ -296,8 +296,12 @@ impl Queues {
                     effects,
                 )?;
             }
-            StreamRecord::Taken { claim, .. } | StreamRecord::GapPassed { claim, .. }
-                if self.is_replaced(claim) => {}
+            StreamRecord::Taken { claim, .. }
+            | StreamRecord::GapPassed { claim, .. }
+            | StreamRecord::Group {
+                change: GroupChange::TakenInOrder { claim, .. },
+                ..
+            } if self.is_replaced(claim) => {}
             StreamRecord::GapPassed {
                 claim: Claim { session, .. },
                 stream,
@@ -341,13 +345,30 @@ impl Queues {
                 stream,
                 reader,
                 claim,
-            } => self.change_group((stream, reader), effects, |group, _, _| {
-                group.give_back(claim)
-            }),
+            } => {
+                let counts_attempts = self.has_group_rules();
+                self.change_group((stream, reader), effects, |group, _, _| {
+                    if counts_attempts {
+                        group.note_return(claim);
+                    }
+                    group.give_back(claim)
+                });
+            }
             StreamRecord::Limited {
                 reader: ReaderKey::Session { .. },
                 ..
+            }
+            | StreamRecord::Group {
+                reader: ReaderKey::Session { .. },
+                ..
             } => {}
+            StreamRecord::Group {
+                stream,
+                reader,
+                change,
+            } => self.change_group((stream, reader), effects, |group, available, most| {
+                group.change(change, available, most)
+            }),
             StreamRecord::Limited {
                 stream,
                 reader,

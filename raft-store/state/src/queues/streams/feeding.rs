@@ -75,6 +75,9 @@ impl Queues {
                 .change(queue, |queue| queue.push(delivery, &self.messages));
             effects.queued(queue, self.messages.get(slot), options);
         }
+        if self.streams.rules.has_group_rules() && queue.fed().count > 0 {
+            queue.forget_finished_jobs();
+        }
         if self.streams.rules.lends_fed()
             && queue.fed().count > 0
             && let Some(part) = queue.fed_part_mut()
@@ -93,9 +96,11 @@ impl Queues {
             (part.loans).note((id, filter), numbers.clone(), lent, part.counts.count);
         }
         queue.assign_ids(self.id_space);
-        match queue.is_connected() {
-            true => effects.sendable(session, queue),
-            false => self.give_back_if_short(session),
+        if queue.is_connected() {
+            effects.sendable(session, queue);
+        } else {
+            self.recall_jobs(session);
+            self.give_back_if_short(session);
         }
         self.evict_for_fed(session, effects);
         Ok(())

@@ -10,6 +10,7 @@
 //! | `excess` | the oldest messages that a limit does not allow |
 //! | `reader`, `readers` | one position with its bookings; all positions of a stream |
 //! | `members`, `feeding` | the clients that get a position or join a group; messages for the queue of a reader |
+//! | `group_rules`, `group_change` | the order and the deadline of a group; the records for these and for refusals |
 //! | `outlook` | the time until the limits reach a position |
 //! | `connectors` | the progress of the connectors |
 //! | `bridge_letters`, `salts` | the messages that a bridge has skipped; the random part of the ids |
@@ -24,6 +25,8 @@ mod definition;
 mod entry;
 mod excess;
 mod feeding;
+mod group_change;
+mod group_rules;
 mod members;
 mod outlook;
 mod reader;
@@ -45,9 +48,14 @@ pub use self::definition::{
 };
 pub use self::entry::Entry;
 pub use self::excess::Excess;
+pub use self::group_change::{GroupChange, encode_keyed};
+pub use self::group_rules::{DEFAULT_DEADLINE_SECONDS, GroupRules, KeyOrder, Lane};
 pub use self::members::{Applicant, Likeness, Members, ReaderRefusal};
 pub use self::outlook::Outlook;
-pub use self::reader::{Booking, DEAD_LETTERS_MAX, DELIVERIES_MIN, Reader, ReaderKey};
+pub use self::reader::{
+    Booking, DEAD_LETTERS_MAX, DELIVERIES_MIN, HeldJobs, REFUSALS_LISTED_MAX, Reader, ReaderKey,
+    RefusedJob, Unkeyed,
+};
 pub use self::readers::{GROUPS_MAX, READERS_BYTES_MAX};
 pub use self::record::{LetterOrder, StreamRecord, When};
 pub use self::salts::Salts;
@@ -153,6 +161,11 @@ impl Queues {
     /// Whether a [`StreamRecord::Salted`] is applied.
     pub fn are_streams_salted(&self) -> bool {
         self.streams.salt != 0
+    }
+
+    /// Whether all nodes know [`StreamRecord::Group`].
+    pub fn has_group_rules(&self) -> bool {
+        self.streams.rules.has_group_rules()
     }
 
     /// The version of the table's definitions that the state has; 0: none.

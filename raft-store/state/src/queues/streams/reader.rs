@@ -3,13 +3,18 @@
 //! Dropping a segment visits no reader. So a position can lie below [`Stream::first`] until the reader moves on.
 
 mod dead_letters;
+mod lanes;
+mod notes;
 
 use std::ops::Range;
 
 pub use self::dead_letters::{DEAD_LETTERS_MAX, DELIVERIES_MIN};
+pub use self::lanes::Unkeyed;
+pub use self::notes::{HeldJobs, REFUSALS_LISTED_MAX, RefusedJob};
+use self::notes::{Notes, Refusals};
 use super::super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::super::{Claim, Queues, SessionId};
-use super::{BridgeLetters, Members, Standing, Stream};
+use super::{BridgeLetters, GroupRules, Members, Standing, Stream};
 
 /// The memory of a reader beside its texts: itself, its allocations, and its entries in the indexes.
 const READER_BYTES: u64 = 224;
@@ -95,6 +100,19 @@ struct Span {
     end: u64,
     /// The bookings that have ended without a result. Only a group with a limit counts them.
     failures: u32,
+    notes: Notes,
+}
+
+impl Span {
+    fn new(holder: Option<Claim>, numbers: Range<u64>) -> Span {
+        Span {
+            holder,
+            first: numbers.start,
+            end: numbers.end,
+            failures: 0,
+            notes: Notes::default(),
+        }
+    }
 }
 
 /// The position of a persistent session or of a group.
@@ -115,6 +133,8 @@ pub struct Reader {
     deliveries_max: u32,
     /// Ascending, below `next`, and in no span.
     dead_letters: Box<[u64]>,
+    rules: GroupRules,
+    refusals: Option<Box<Refusals>>,
     /// `None` for a session, and for a group that no member has joined under protocol version 15.
     pub(super) members: Option<Box<Members>>,
     /// Only the session of a bridge has them.
@@ -139,6 +159,8 @@ impl Reader {
             spans: Vec::new(),
             deliveries_max: 0,
             dead_letters: Box::default(),
+            rules: GroupRules::default(),
+            refusals: None,
             members: None,
             bridge_letters: None,
         }
@@ -236,12 +258,13 @@ impl Reader {
         READER_BYTES
             + (texts + size_of_val(&*self.dead_letters)) as u64
             + SPAN_BYTES * self.spans.len() as u64
+            + self.refusals.as_deref().map_or(0, Refusals::bytes)
             + self.members().map_or(0, Members::bytes)
             + self.bridge_letters().map_or(0, BridgeLetters::bytes)
     }
 
     /// Whether the invariants of `spans` and `dead_letters` hold.
-    fn is_ordered(&self) -> bool {
+    fn has_sorted_numbers(&self) -> bool {
         self.spans
             .is_sorted_by(|lower, higher| lower.end <= higher.first)
             && self.spans.last().is_none_or(|span| span.end <= self.next)
@@ -308,6 +331,10 @@ impl Reader {
         available: Range<u64>,
         spans_max: usize,
     ) -> bool {
+        // The member has not seen the new order yet.
+        if self.is_ordered() {
+            return false;
+        }
         self.skip_to(available.start);
         if self.has_last_attempt_for(claim) {
             return self.take_last_attempt(claim);
@@ -316,7 +343,7 @@ impl Reader {
         while wanted > 0
             && let Some(&span) = self.spans.get(at)
         {
-            if span.holder.is_none() {
+            if span.holder.is_none() && !span.is_lost_by(claim) {
                 let end = match self.spans.len() < 2 * spans_max {
                     true => span.end.min(span.first.saturating_add(wanted)),
                     false => span.end,
@@ -339,15 +366,10 @@ impl Reader {
         );
         let takes_new = first < end && self.spans.len() < spans_max;
         if takes_new {
-            self.spans.push(Span {
-                holder,
-                first,
-                end,
-                failures: 0,
-            });
+            self.spans.push(Span::new(holder, first..end));
             self.next = end;
         }
-        debug_assert!(self.is_ordered());
+        debug_assert!(self.has_sorted_numbers());
         takes_new || wanted < count
     }
 
@@ -383,11 +405,15 @@ impl Reader {
             return true;
         }
         self.spans.splice(from..to, below.into_iter().chain(above));
+        self.free_spare_spans();
+        debug_assert!(self.has_sorted_numbers());
+        self.is_ordered() || (count >= spans_max && self.spans.len() < count)
+    }
+
+    fn free_spare_spans(&mut self) {
         if self.spans.capacity() > 2 * self.spans.len() + 4 {
             self.spans.shrink_to_fit();
         }
-        debug_assert!(self.is_ordered());
-        count >= spans_max && self.spans.len() < count
     }
 
     /// Ends the bookings of a connection. Returns whether it had any.
@@ -426,12 +452,7 @@ impl Reader {
             if first < lowest || first >= end || end > reader.next {
                 return Err(Malformed);
             }
-            reader.spans.push(Span {
-                holder,
-                first,
-                end,
-                failures: 0,
-            });
+            reader.spans.push(Span::new(holder, first..end));
         }
         Ok(reader)
     }

@@ -3,7 +3,7 @@
 mod encoding;
 
 use super::super::Claim;
-use super::{Applicant, Progress, ReaderKey, Standing, StreamId};
+use super::{Applicant, GroupChange, Progress, ReaderKey, Standing, StreamId};
 
 /// Whether a [`StreamRecord::ReaderSet`] moves a reader that exists. It always creates a missing one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,6 +138,12 @@ pub enum StreamRecord<'a> {
         reader: ReaderKey<'a>,
         deliveries_max: u32,
         dead_letters: &'a [u8],
+    },
+    /// Ignored for the reader of a session. Protocol version 19.
+    Group {
+        stream: StreamId,
+        reader: ReaderKey<'a>,
+        change: GroupChange<'a>,
     },
     /// From here on, the messages of all streams get this [salt](super::Salts). Protocol version 16.
     Salted { salt: u64 },

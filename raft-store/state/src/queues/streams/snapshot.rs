@@ -31,6 +31,8 @@ const PENDING_GAP: u8 = 13;
 const SUSPENDED: u8 = 14;
 /// Follows a stream that may exceed its limit.
 const EXTENSION: u8 = 15;
+/// Follows a group that has rules, refusals, or notes on its jobs.
+const GROUP_NOTES: u8 = 16;
 /// Follows a stream and its salts.
 const FOLDED_IDS: u8 = 50;
 /// Follows an inbound connector.
@@ -85,6 +87,12 @@ impl Streams {
                     item(DELIVERY_LIMIT, &|out| {
                         reader.key().append_to(out);
                         reader.append_limit_to(out);
+                    })?;
+                }
+                if reader.has_notes() {
+                    item(GROUP_NOTES, &|out| {
+                        reader.key().append_to(out);
+                        reader.append_notes_to(out);
                     })?;
                 }
                 if let Some(letters) = reader.bridge_letters() {
@@ -157,6 +165,14 @@ impl Streams {
                 let read = stream.readers.change(key, |group| group.read_limit(from));
                 read.ok_or(Malformed)??;
                 self.readers_bytes = self.readers_bytes - before + stream.readers_bytes();
+            }
+            GROUP_NOTES => {
+                let id = *self.all.keys().next_back().ok_or(Malformed)?;
+                let key = ReaderKey::read(from)?;
+                let read = self.change(id, |stream| {
+                    stream.readers.change(key, |group| group.read_notes(from))
+                });
+                read.ok_or(Malformed)??;
             }
             PENDING_GAP => {
                 let stream = self.all.values_mut().next_back().ok_or(Malformed)?;

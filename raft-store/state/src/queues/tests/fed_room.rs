@@ -353,3 +353,57 @@ fn only_the_messages_after_the_upgrade_get_folded_ids() {
     let restored = Queues::read_from(&mut &bytes[..]).unwrap();
     assert_eq!(salts(&restored), ["Absent", "Folded(5)"]);
 }
+
+/// Gives a member one job of a consumer group. Its frame has this number.
+fn feed_job(replica: &mut Replica, number: u32) {
+    let mut deliveries = Vec::new();
+    let job = ImportedDelivery {
+        stage: Stage::Waiting,
+        packet_id: 0,
+        options: target(FIRST, 1).options,
+        at_ms: 0,
+        frame: &number.to_le_bytes(),
+    };
+    job.append_to(&mut deliveries);
+    let fed = StreamRecord::Fed {
+        claim: FIRST,
+        stream: ID,
+        filter: "",
+        from: 0,
+        next: 0,
+        deliveries: &deliveries,
+        positions: &u64::from(number).to_le_bytes(),
+    };
+    run(replica, fed);
+}
+
+#[test]
+fn the_jobs_of_a_group_leave_the_queue_with_their_connection_also_an_old_one_behind_many_finished_ones()
+ {
+    let ends: [fn(&mut Replica); 2] = [
+        |replica| replica.disconnect(FIRST, None),
+        |replica| _ = replica.connect(SECOND, ROOMY),
+    ];
+    for end in ends {
+        let mut replica = budgeted();
+        replica.apply(Record::Spill(SpillRecord::Limits(SpillLimits::default())));
+        replica.connect(FIRST, ROOMY);
+        feed_job(&mut replica, 100);
+        for number in 2..9 {
+            feed_job(&mut replica, 100 * number);
+            replica.done(FIRST, number.into());
+        }
+        replica.fill(&[1]);
+        assert_eq!(
+            replica.queue().as_if_offline().count(),
+            1,
+            "a backup has no job"
+        );
+        end(&mut replica);
+        assert_eq!(
+            (replica.queue().fed().count, replica.serials().len()),
+            (0, 1)
+        );
+        assert!(replica.seen.lost.is_empty());
+    }
+}

@@ -63,13 +63,16 @@ impl Reader {
         self.deliveries_max != 0 || !self.dead_letters.is_empty()
     }
 
-    fn is_last_attempt(&self, span: &Span) -> bool {
+    pub(super) fn is_last_attempt(&self, span: &Span) -> bool {
         self.deliveries_max != 0 && span.failures >= self.deliveries_max - 1
     }
 
     /// Whether a last attempt waits for any member, or is under way at this one.
-    pub(super) fn has_last_attempt_for(&self, claim: Claim) -> bool {
-        let concerns = |it: &&Span| it.holder.is_none_or(|holder| holder == claim);
+    pub fn has_last_attempt_for(&self, claim: Claim) -> bool {
+        let concerns = |span: &&Span| {
+            span.holder
+                .map_or(!span.is_lost_by(claim), |holder| holder == claim)
+        };
         self.deliveries_max != 0
             && self
                 .spans
@@ -80,7 +83,9 @@ impl Reader {
 
     /// Books one number, unless the member holds any. Returns whether it did.
     pub(super) fn take_last_attempt(&mut self, claim: Claim) -> bool {
-        let waits = |it: &Span| it.holder.is_none() && self.is_last_attempt(it);
+        let waits = |span: &Span| {
+            span.holder.is_none() && !span.is_lost_by(claim) && self.is_last_attempt(span)
+        };
         let found = self.spans.iter().position(waits);
         let Some(at) = found.filter(|_| !self.must_finish_first(claim)) else {
             return false;
@@ -148,12 +153,7 @@ impl Reader {
     }
 
     pub(in super::super) fn resend_dead_letters(&mut self) {
-        let returned = |number: u64| Span {
-            holder: None,
-            first: number,
-            end: number + 1,
-            failures: 0,
-        };
+        let returned = |number: u64| Span::new(None, number..number + 1);
         let letters = std::mem::take(&mut self.dead_letters);
         self.spans.extend(letters.into_iter().map(returned));
         self.spans.sort_unstable_by_key(|span| span.first);

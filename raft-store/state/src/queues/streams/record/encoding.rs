@@ -1,7 +1,8 @@
 //! The records of streams as bytes in the log.
 
 use super::{
-    Applicant, Claim, LetterOrder, Progress, ReaderKey, Standing, StreamId, StreamRecord, When,
+    Applicant, Claim, GroupChange, LetterOrder, Progress, ReaderKey, Standing, StreamId,
+    StreamRecord, When,
 };
 use crate::queues::fields::{Fields, Malformed, put_bytes, put_u64};
 
@@ -31,6 +32,7 @@ const BRIDGE_LETTERS: u8 = 23;
 const GAP_PASSED: u8 = 24;
 const STANDING_SET: u8 = 25;
 const EXTENDED: u8 = 26;
+const GROUP: u8 = 27;
 const CONNECTOR_BOOKMARKED: u8 = 60;
 
 /// Each record begins with its tag, and with its stream, connector, version or time.
@@ -53,6 +55,15 @@ impl<'a> StreamRecord<'a> {
             Self::Extended { stream, bytes } => {
                 begin(out, EXTENDED, stream.0);
                 put_u64(out, bytes);
+            }
+            Self::Group {
+                stream,
+                reader,
+                change,
+            } => {
+                begin(out, GROUP, stream.0);
+                reader.append_to(out);
+                change.append_to(out);
             }
             Self::Emptied { stream } => begin(out, EMPTIED, stream.0),
             Self::Retimed { at_ms } => begin(out, RETIMED, at_ms),
@@ -265,6 +276,11 @@ impl<'a> StreamRecord<'a> {
             EXTENDED => Self::Extended {
                 stream,
                 bytes: from.u64()?,
+            },
+            GROUP => Self::Group {
+                stream,
+                reader: ReaderKey::read(from)?,
+                change: GroupChange::read(from)?,
             },
             EMPTIED => Self::Emptied { stream },
             RETIMED => Self::Retimed { at_ms: stream.0 },
