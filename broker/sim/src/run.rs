@@ -1,7 +1,9 @@
 //! One run: the cluster forms, suffers faults, recovers, survives an outage, recovers, and is checked.
 
+mod consumer_group;
 mod far_nodes;
 mod flushes;
+mod job_burst;
 mod limping;
 mod mistakes;
 mod report;
@@ -65,6 +67,8 @@ const FIRST_SEED_OF_FAR_NODES: u64 = 3_500_000_000;
 const FIRST_SEED_OF_EXPIRY: u64 = 4_000_000_000;
 /// The seeds from this one on change the members of a [`share_group`].
 const FIRST_SEED_OF_JOBS: u64 = 5_000_000_000;
+/// The seeds from this one on have bad jobs in a [`consumer_group`].
+const FIRST_SEED_OF_BAD_JOBS: u64 = 5_100_000_000;
 
 fn has_crowd(seed: u64) -> bool {
     seed.is_multiple_of(3) && seed < FIRST_SEED_OF_MISTAKES
@@ -153,6 +157,7 @@ pub fn run(seed: u64) -> Report {
     };
     let ended = match has_mistakes {
         true => run.phases_with_mistakes(),
+        false if seed >= FIRST_SEED_OF_BAD_JOBS => return run.consume_jobs(),
         false if has_workers => return run.work_off_jobs(),
         false if ends_sessions => return run.let_sessions_end(),
         false if counts_flushes => return run.count_flushes(),

@@ -94,6 +94,11 @@ fn no_job_is_lost_or_waits_beside_an_idle_member_while_workers_come_and_go() {
     simulated(&["5000000000..5000000002"]);
 }
 
+#[test]
+fn a_consumer_group_survives_bad_jobs_and_keeps_the_order_of_its_keys() {
+    simulated(&["5100000000..5100000004"]);
+}
+
 mod long {
     #[test]
     #[ignore = "long: scripts/test --long runs it"]
@@ -103,5 +108,6 @@ mod long {
         super::simulated(&["2000000009..2000000200"]);
         super::simulated(&["4300000005..4300000200"]);
         super::simulated(&["5000000002..5000000100"]);
+        super::simulated(&["5100000004..5100000100"]);
     }
 }

@@ -2,6 +2,7 @@
 
 mod access;
 mod backup;
+mod bad_jobs;
 mod capture;
 mod changes;
 mod consent;
@@ -12,6 +13,7 @@ mod durability;
 mod files;
 mod http;
 mod message_storage;
+mod ordered;
 mod presence;
 mod raw_reader;
 mod reading;

@@ -64,6 +64,13 @@ async fn a_stream_is_added_read_changed_emptied_and_deleted() {
     page.click("[data-stream=house] a", SOON).await;
     page.wait_for_text("[data-reader=workers] [data-label=Lag]", "60", SOON)
         .await;
+    page.click("[data-reader=workers] [data-action=group]", SOON)
+        .await;
+    page.fill("dialog [name=order]", "2", SOON).await;
+    fits_phone_and_desktop(&page, "stream-group").await;
+    page.click(CONFIRM, SOON).await;
+    page.wait_for_text("[data-reader=workers]", "Ordered group", SOON)
+        .await;
     shows_messages(&page, 1, 50).await;
     page.click(".pager button:last-child", SOON).await;
     shows_messages(&page, 51, 10).await;

@@ -303,7 +303,7 @@ impl Run {
     }
 
     /// Runs an operation on any node, and waits for its result.
-    fn operate<F>(
+    pub(in crate::run) fn operate<F>(
         &mut self,
         operation: impl FnOnce(raftmq_engine::streams::Streams) -> F,
     ) -> Result<Result<(), StreamError>, Stuck>

@@ -5,15 +5,12 @@
 
 mod worker;
 
-use super::{RECOVERY_MS, Report, Run, Stuck};
+use super::{RECOVERY_MS, Report, Run, Stuck, job_burst::Burst};
 use crate::{cluster::Ending, inspection, machine::now_ms, node::Setup};
 use rand::{RngExt, seq::IndexedRandom};
-use rumqttc::v5::mqttbytes::{
-    QoS,
-    v5::{Packet, PubRel, Publish},
-};
+use rumqttc::v5::mqttbytes::QoS;
 use std::collections::{BTreeMap, BTreeSet};
-use worker::{Event, TOPIC, Worker};
+use worker::{Event, Worker};
 
 const ROUNDS: usize = 14;
 const WORKERS_MAX: usize = 6;
@@ -21,7 +18,6 @@ const WORKERS_MAX: usize = 6;
 const IDLE_MS_MAX: u64 = 9_000;
 /// The QoS 1 jobs in flight of an absent member move within this time.
 const ABSENCE_MS_MAX: u64 = 30_000;
-const PUBLISHES_IN_FLIGHT: usize = 16;
 
 pub(super) fn adjust(setup: &mut Setup) {
     setup.nodes = 3;
@@ -190,47 +186,21 @@ impl Run {
         while !self.cluster.is_healthy() && now_ms() < give_up_ms {
             self.work_for_a_millisecond(group)?;
         }
-        tracing::info!("{count} jobs are published");
-        let mut wire = worker::connect(&mut self.cluster, "publisher", None);
-        let mut numbers = group.published..group.published + count;
-        group.published += count;
-        let mut in_flight = BTreeMap::new();
-        let mut heard_at_ms = now_ms();
-        while !numbers.is_empty() || !in_flight.is_empty() {
-            while in_flight.len() < PUBLISHES_IN_FLIGHT
-                && let Some(number) = numbers.next()
-            {
-                let pkid = number as u16 + 1;
-                in_flight.insert(pkid, number);
-                wire.send(&Packet::Publish(Publish {
-                    pkid,
-                    ..Publish::new(TOPIC, group.qos, number.to_be_bytes().to_vec(), None)
-                }));
-            }
-            wire.flush();
-            while let Ok(Some(packet)) = wire.receive() {
-                heard_at_ms = now_ms();
-                let pkid = match packet {
-                    Packet::PubAck(ack) => ack.pkid,
-                    Packet::PubComp(ack) => ack.pkid,
-                    Packet::PubRec(ack) => {
-                        wire.send(&Packet::PubRel(PubRel::new(ack.pkid, None)));
-                        continue;
-                    }
-                    _ => continue,
-                };
-                let number = in_flight.remove(&pkid).expect("a job in flight");
+        let numbers = group.published..group.published + count;
+        group.published = numbers.end;
+        let mut burst = Burst::new(&mut self.cluster, numbers, group.qos, 1);
+        while !burst.is_over() {
+            for number in burst.step() {
                 if !group.receivers.contains_key(&number) {
                     group.unsent.insert(number, now_ms());
                 }
             }
             self.require(
-                now_ms() < heard_at_ms + RECOVERY_MS,
+                now_ms() < burst.heard_at_ms + RECOVERY_MS,
                 "liveness: a job gets no acknowledgement",
             )?;
             self.work_for_a_millisecond(group)?;
         }
-        wire.say_goodbye();
         Ok(())
     }
 

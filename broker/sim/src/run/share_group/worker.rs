@@ -1,17 +1,16 @@
 //! A persistent member of a share group that does one job after the other.
 
-use crate::{client::Wire, cluster::Cluster, machine::now_ms, network::CLIENTS, node::MQTT_PORT};
-use rand::RngExt;
+use crate::run::job_burst::{connect, number_of};
+use crate::{client::Wire, cluster::Cluster, machine::now_ms};
 use rumqttc::v5::mqttbytes::{
     QoS,
     v5::{
-        Connect, ConnectProperties, ConnectReturnCode, Filter, Packet, PubAck, PubComp, PubRec,
-        Publish, Subscribe,
+        ConnectProperties, ConnectReturnCode, Filter, Packet, PubAck, PubComp, PubRec, Publish,
+        Subscribe,
     },
 };
 use std::collections::{BTreeSet, VecDeque};
 
-pub(super) const TOPIC: &str = "jobs";
 /// The shortest time between two attempts to connect.
 const RETRY_MS: u64 = 200;
 const CONNACK_MS_MAX: u64 = 5_000;
@@ -40,27 +39,6 @@ pub(super) struct Worker {
     began_at_ms: u64,
     /// The packet identifiers between PUBREC and PUBREL. They outlast a restart.
     unreleased: BTreeSet<u16>,
-}
-
-pub(super) fn connect(
-    cluster: &mut Cluster,
-    client_id: &str,
-    properties: Option<ConnectProperties>,
-) -> Wire {
-    let node = cluster.dice.random_range(cluster.ids());
-    let mut wire = Wire::new(cluster.network.open(CLIENTS, node, MQTT_PORT));
-    let connect = Connect {
-        keep_alive: 0,
-        client_id: client_id.to_owned(),
-        clean_start: properties.is_none(),
-        properties,
-    };
-    wire.send(&Packet::Connect(connect, None, None));
-    wire
-}
-
-fn number_of(job: &Publish) -> u32 {
-    u32::from_be_bytes(*job.payload.first_chunk().expect("a numbered job"))
 }
 
 impl Worker {
@@ -116,7 +94,7 @@ impl Worker {
                 receive_maximum: Some(self.receive_maximum),
                 ..ConnectProperties::new()
             };
-            self.wire = Some(connect(cluster, &self.name, Some(properties)));
+            self.wire = Some(connect(cluster, &self.name, properties));
             self.opened_at_ms = now_ms();
         }
         while let Some(wire) = &mut self.wire {
@@ -146,7 +124,7 @@ impl Worker {
             Packet::ConnAck(_) => {
                 self.is_accepted = true;
                 if !self.is_subscribed {
-                    let filter = Filter::new(format!("$share/workers/{TOPIC}"), self.qos);
+                    let filter = Filter::new("$share/workers/jobs/+", self.qos);
                     self.send(&Packet::Subscribe(Subscribe {
                         pkid: 1,
                         ..Subscribe::new(filter, None)
