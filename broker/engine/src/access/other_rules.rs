@@ -43,6 +43,8 @@ pub(crate) struct OtherRules {
     alike: usize,
     /// See [`OtherRules::outvoting`].
     is_outvoted: bool,
+    /// Those of `differing` that are down.
+    down: Vec<NodeId>,
 }
 
 fn report_of(table: &Table, node: NodeId) -> Option<&v1::Fingerprint> {
@@ -79,6 +81,9 @@ impl Engine {
                 has_text: text.is_some(),
             };
             others.differing.push(self.parsed(report, text));
+            if !table.is_node_up(node) {
+                others.down.push(node);
+            }
         }
         others
     }
@@ -127,9 +132,12 @@ impl OtherRules {
         self.is_agreed() || self.is_majority_with(self.each().filter(|rules| denies(rules)).count())
     }
 
-    /// Whether every node would repeat a denial of this node.
+    /// Whether a denial of this node is confirmed, and every node that is up would repeat it.
     pub fn all_confirm(&self, denies: impl Fn(&Extensions) -> bool) -> bool {
-        self.each().all(|rules| denies(rules))
+        let objects = |rules: &NodeRules| {
+            !self.down.contains(&rules.report.node) && !denies(&rules.extensions)
+        };
+        !self.differing.iter().any(objects) && self.confirm(denies)
     }
 
     /// The same nodes for a client whose mount point here is not the majority's. They confirm nothing: this node cannot

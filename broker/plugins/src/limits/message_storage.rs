@@ -211,7 +211,10 @@ impl Prepared for PreparedStorage {
 
     fn trouble(&self) -> Option<String> {
         let error = self.shared.state.lock().clone().err()?;
-        Some(format!("it cannot use its stream: {error}"))
+        Some(format!(
+            "it cannot use its stream: {error}. New limits that drop unread messages need \
+             raftmq ctl plugin reload rmqtt-message-storage --allow-loss"
+        ))
     }
 
     fn extend(&self, extensions: &mut Extensions) {

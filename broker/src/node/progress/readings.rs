@@ -21,7 +21,7 @@ const PIECE_SESSIONS: usize = 256;
 const UNACKNOWLEDGED: &str = "the client does not acknowledge its messages";
 const BRIDGE_BOUNDS: &str =
     "; its rate is at most limits.max_rate, and v5.receive_maximum messages for each round trip";
-const DENIED: &str = "access rules deny the client all its topics, or only a minority of the nodes denies it this one";
+const DENIED: &str = "access rules deny the client all its topics, or the nodes differ on this one";
 const UNREAD: &str = "the client does not read from its connection";
 
 /// `interval` is the time since the last round.

@@ -1,5 +1,5 @@
 //! Decides whether a reader waits at a message that it may not read. It waits if it has lost all its topics, or if any
-//! node would send the message: a skipped message never comes back.
+//! running node would send the message: a skipped message never comes back.
 
 use super::task::Task;
 use crate::{
