@@ -45,6 +45,7 @@ pub const VERSIONS: [Version; 2] = [
                   a connector remembers the former places of its position; \
                   the table has the nodes' settings for queues and expiry, and offline sessions follow them; \
                   the QoS 1 jobs in flight of an absent member move, and nodes report the backlogs of share groups; \
+                  members with clean sessions offer each other jobs; \
                   a consumer group has an order, a deadline and refusals, and its jobs leave an ended connection's queue",
     },
 ];
@@ -67,6 +68,8 @@ pub const WITH_ALL_REMOVED_NAMES: u32 = 19;
 pub const WITH_MOVING_POSITIONS: u32 = 19;
 /// The version from which the table has the nodes' settings for queues and expiry.
 pub const WITH_NODE_SETTINGS: u32 = 19;
+/// The version from which the members of a share group with clean sessions offer each other jobs.
+pub const WITH_JOB_OFFERS: u32 = 19;
 
 /// The version that a node must speak to understand the command; 0 if the command is never held back.
 ///

@@ -13,7 +13,7 @@ const NAMED_MAX: usize = 10;
 
 const FIX: &str = "Start a worker with this client identifier and a persistent session: it gets these jobs. \
     Ending the session deletes them, by raftmq ctl kick, by a clean start or by its expiry. They then count as lost \
-    (session_ended). With QoS 1, the jobs of an absent member go to the others.";
+    (session_ended). With QoS 1, the jobs of an absent member go to the others, unless the strategy pins them.";
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let reports = answered(&evidence.nodes);

@@ -5,6 +5,7 @@
 //! [portions](super::pace) to members with room. While all members keep up, no job waits long enough for that.
 
 use super::{
+    behind_ordinary::OrdinaryDonors,
     heirs::{Heirs, ordinary_places},
     left_members::is_member,
     pace::Paces,
@@ -15,12 +16,13 @@ use crate::{
     session::entries::{SessionEntry, SessionKey},
     shard::deliver::Deliverer,
 };
+use raftmq_proto::versions::WITH_JOB_OFFERS;
 use raftmq_store::{
     queues::{Claim, Delivery, Queue, Queues, Stage},
     table::Table,
 };
 use rustc_hash::FxHashSet;
-use std::{collections::VecDeque, time::Instant};
+use std::{cmp::Reverse, collections::VecDeque, time::Instant};
 
 /// The most deliveries that one tick reads. That takes about a millisecond.
 const TICK_STEPS: usize = 65_536;
@@ -33,8 +35,6 @@ pub(crate) struct Suspect {
     pub key: SessionKey,
     /// The time since its last acknowledgement.
     pub silent_ms: u64,
-    /// The number of these messages.
-    pub waiting: usize,
 }
 
 /// A persistent member for which deliveries wait.
@@ -54,6 +54,7 @@ pub(crate) struct Donors {
     paces: Paces,
     /// The jobs that an ordinary member may get until the next patrol.
     ordinary_places: usize,
+    pub ordinary: OrdinaryDonors,
 }
 
 impl SessionEntry {
@@ -69,6 +70,11 @@ impl SessionEntry {
         Some(std::mem::replace(patrols, patrols.saturating_add(1)))
     }
 
+    /// The deliveries of an ordinary session, sent or not.
+    pub(super) fn held_deliveries(&self) -> usize {
+        self.session.outbound.inflight_len() + self.session.outbound.queue_len()
+    }
+
     fn has_unsent(&self) -> bool {
         self.session.outbound.has_waiting()
             || self.cursor.as_ref().is_some_and(|cursor| cursor.has_more)
@@ -79,6 +85,8 @@ impl Deliverer<'_> {
     /// Called at each patrol. Picks the members of share groups from the `suspects`.
     pub(crate) fn find_members_behind(&mut self, donors: &mut Donors, suspects: Vec<Suspect>) {
         donors.paces.forget_old(self.clock.now);
+        donors.ordinary.paces.forget_old(self.clock.now);
+        donors.ordinary.behind.clear();
         if suspects.is_empty()
             || !self.engine.lease.is_held()
             || self.extensions.share_strategy.pins()
@@ -96,7 +104,9 @@ impl Deliverer<'_> {
                     continue;
                 };
                 let Some(cursor) = &entry.cursor else {
-                    ordinary.push(suspect);
+                    if is_member(&table, &entry.client_id) {
+                        ordinary.push(suspect);
+                    }
                     continue;
                 };
                 let queue = queues.served(cursor.claim);
@@ -115,7 +125,35 @@ impl Deliverer<'_> {
                 }
             }
         }
-        self.send_jobs_round(ordinary);
+        self.find_ordinary_behind(&mut donors.ordinary, ordinary);
+    }
+
+    fn find_ordinary_behind(&mut self, donors: &mut OrdinaryDonors, mut members: Vec<Suspect>) {
+        let has_offers = self.engine.store.uses_protocol(WITH_JOB_OFFERS);
+        let mut hung = Vec::new();
+        members.sort_by_key(|member| Reverse(member.silent_ms));
+        for Suspect { key, silent_ms } in members {
+            let entry = self.sessions.get(key);
+            let Some(oldest) = entry.and_then(|entry| entry.session.outbound.queue().next()) else {
+                continue;
+            };
+            let since_ms = oldest.message().kept_at_ms();
+            let waited_ms = self.clock.steady_ms().saturating_sub(since_ms);
+            let member = Member::Behind {
+                for_ms: waited_ms.max(silent_ms),
+                silent_ms,
+            };
+            let Some(worst) = reassign(member, Job::default()).heir() else {
+                continue;
+            };
+            if has_offers {
+                donors.behind.push_back(key);
+            }
+            if worst > Fitness::Idle {
+                hung.push(key);
+            }
+        }
+        self.send_jobs_round(hung);
     }
 
     /// Called at each tick. `patrol_ms` is the time between two patrols.

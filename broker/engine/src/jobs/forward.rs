@@ -3,7 +3,10 @@
 
 use super::balance::Balancer;
 use crate::{
-    node::{router::Chooser, strikes::Subscriber},
+    node::{
+        router::{Chooser, GroupMember},
+        strikes::Subscriber,
+    },
     shard::{deliver::set_aside::Screened, publish::Publishing},
 };
 use raftmq_mqtt::{codec::QoS, publication::Publication};
@@ -49,19 +52,29 @@ impl<'s> Publishing<'s> {
         let Some(member) = group.and_then(|g| self.balancer(job).next(g, from)) else {
             return self.deliverer.lose(from.client_id, job);
         };
-        let job = Publication {
-            target: None,
-            ..*job
-        };
         let owned_at = self.deliverer.output.begin_relay();
         if member.is_queued() && job.qos != QoS::AtMostOnce {
+            let job = Publication {
+                target: None,
+                ..*job
+            };
             self.publish_to_member(&job, from.group, member, Source::Unchecked, None);
         } else {
-            let mut packed_ids = vec![[0; 4]; hops + 1];
-            packed_ids[0] = member.subscription_id.to_le_bytes();
-            self.send_to_member(&job, (from.group, member), &packed_ids, None);
+            self.send_after_hops(job, (from.group, member), hops);
         }
         self.deliverer.output.owns_clients_at(owned_at);
+    }
+
+    /// Sends a job to the shard of a member, where it arrives with this count of `hops`.
+    pub(super) fn send_after_hops(
+        &mut self,
+        job: &Publication<'_>,
+        (group, member): (&str, &GroupMember),
+        hops: usize,
+    ) {
+        let mut packed_ids = vec![[0; 4]; hops + 1];
+        packed_ids[0] = member.subscription_id.to_le_bytes();
+        self.send_to_member(job, (group, member), &packed_ids, None);
     }
 
     /// Passes a message for a member that has left to another member.

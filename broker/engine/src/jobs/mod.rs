@@ -9,7 +9,8 @@
 //! | `forward` | any shard | sends a job to the chosen member |
 //! | `busy_member` | the member's shard | a new job for a member that is stalled, full or denied |
 //! | `behind`, `pace` | the member's shard | the unsent jobs of a persistent member beyond its portion; that portion |
-//! | `behind_ordinary` | the member's shard | the unsent jobs of a member with a clean session that is behind |
+//! | `behind_ordinary`, `signal` | the member's shard | the same for a member with a clean session; its offers to the others |
+//! | `hung_ordinary` | the member's shard | the unsent jobs of a member with a clean session that acknowledges nothing |
 //! | `left_members` | the member's shard | the jobs of a clean session that has ended |
 //! | `stale` | the leader | the jobs of offline members, and the expired messages in queues that nobody reads |
 //! | `withheld` | the leader | the jobs that their member may not read |
@@ -29,9 +30,11 @@ mod behind_ordinary;
 mod busy_member;
 mod forward;
 pub(crate) mod heirs;
+mod hung_ordinary;
 pub(crate) mod left_members;
 pub(crate) mod orphans;
 mod pace;
 pub(crate) mod reassign;
+mod signal;
 pub(crate) mod stale;
 pub(crate) mod withheld;

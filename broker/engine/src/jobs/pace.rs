@@ -1,15 +1,19 @@
-//! The *portion* of a persistent member: the number of deliveries that it holds before other members get its jobs.
+//! The *portion* of a member: the number of deliveries that it holds before other members get its jobs.
 //!
 //! A portion is about two seconds of the member's work. So a faster member gets more, and all finish a backlog together.
-//! Each shard measures that by itself, from the completions in its node's replica of the queues.
+//! Each shard measures a persistent member by itself, from the completions in its node's replica of the queues. Only its
+//! own shard can measure an ordinary member.
 
 use super::reassign::HUNG_MS;
+use crate::session::entries::{SessionEntry, SessionKey};
 use raftmq_store::queues::{Queue, SessionId};
 use rustc_hash::FxHashMap;
 use std::time::{Duration, Instant};
 
-/// A member without a measured pace gets this many, or its window if that is smaller. It is the first window of a client.
-const PORTION_MIN: usize = 20;
+/// A member without a measured pace gets this many, or its window if that is smaller. Its jobs may take minutes.
+const PORTION_MIN: usize = 2;
+/// The portion that silence doubles. It is the first window of a client.
+const BATCH_MIN: usize = 20;
 /// The work in a portion. It outlasts the pause between two refills, and an election.
 const PORTION_SECONDS: u64 = 2;
 const SECOND: Duration = Duration::from_secs(1);
@@ -19,7 +23,7 @@ const KEPT: Duration = Duration::from_secs(5);
 /// The facts that one look at a queue gives.
 #[derive(Clone, Copy)]
 struct Reading {
-    /// See [`Queue::completed`].
+    /// Only its growth counts.
     completed: u64,
     is_empty: bool,
     window: usize,
@@ -86,13 +90,20 @@ impl Pace {
     /// up to the window.
     pub fn portion_in_silence(self) -> usize {
         let factor = 2_usize.saturating_pow(self.silences());
-        PORTION_MIN.saturating_mul(factor).min(self.last.window)
+        BATCH_MIN.saturating_mul(factor).min(self.last.window)
     }
 }
 
-/// The paces of the members that a shard has recently looked at, by session and epoch.
+/// One connection of a member.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Measured {
+    Persistent { session: SessionId, epoch: u64 },
+    Ordinary { key: SessionKey, connection: u32 },
+}
+
+/// The paces of the members that a shard has recently looked at.
 #[derive(Default)]
-pub(crate) struct Paces(FxHashMap<(SessionId, u64), Pace>);
+pub(crate) struct Paces(FxHashMap<Measured, Pace>);
 
 impl Paces {
     /// Looks at a queue, and returns the pace of its connection.
@@ -102,7 +113,31 @@ impl Paces {
             is_empty: queue.after(0).len() == 0,
             window: queue.limits().window.into(),
         };
-        let entry = self.0.entry((session, queue.epoch()));
+        let epoch = queue.epoch();
+        self.update(Measured::Persistent { session, epoch }, reading, now)
+    }
+
+    /// The same for a session of this shard. `None` unless it is ordinary, and connected.
+    pub(super) fn read_ordinary(
+        &mut self,
+        key: SessionKey,
+        entry: &mut SessionEntry,
+        now: Instant,
+    ) -> Option<Pace> {
+        let is_empty = entry.held_deliveries() == 0;
+        let is_ordinary = entry.cursor.is_none();
+        let connection = entry.connection.as_mut().filter(|_| is_ordinary)?;
+        let reading = Reading {
+            completed: connection.extras().acknowledged.into(),
+            is_empty,
+            window: connection.window.size().into(),
+        };
+        let connection = connection.id.0;
+        Some(self.update(Measured::Ordinary { key, connection }, reading, now))
+    }
+
+    fn update(&mut self, measured: Measured, reading: Reading, now: Instant) -> Pace {
+        let entry = self.0.entry(measured);
         let pace = entry.or_insert_with(|| Pace::new(reading, now));
         pace.update(reading, now);
         *pace
@@ -145,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_new_member_gets_a_small_portion_that_grows_with_its_first_completions() {
-        assert_eq!(pace_after(1_000, []).portion(), 20);
+        assert_eq!(pace_after(1_000, []).portion(), 2);
         assert_eq!(pace_after(1, []).portion(), 1);
         assert_eq!(pace_after(1_000, [20, 40]).portion(), 120);
     }

@@ -117,6 +117,8 @@ pub(crate) struct Extras {
     pub tracer: Option<Box<Tracer>>,
     /// The patrols that have found a backlog since the last PUBACK or PUBREC.
     pub silent_patrols: u8,
+    /// The number of these packets since the extras exist. It wraps.
+    pub acknowledged: u32,
     /// A planned end waits for the answers that are due. Reading stays paused.
     pub is_closing: bool,
     /// The overflow of `messages_in` and `messages_out`.
@@ -155,6 +157,15 @@ impl Connection {
     pub fn end_silence(&mut self) {
         if let Some(extras) = &mut self.extras {
             extras.silent_patrols = 0;
+        }
+    }
+
+    /// Called for each PUBACK and PUBREC.
+    #[inline]
+    pub fn count_acknowledgement(&mut self) {
+        if let Some(extras) = &mut self.extras {
+            extras.silent_patrols = 0;
+            extras.acknowledged = extras.acknowledged.wrapping_add(1);
         }
     }
 

@@ -281,7 +281,7 @@ impl SessionEntry {
         records: &mut RecordBuffer,
     ) -> Option<Acknowledged> {
         if let Some(connection) = &mut self.connection {
-            connection.end_silence();
+            connection.count_acknowledgement();
         }
         let acked = self.session.outbound.puback(packet_id);
         if let (Some(cursor), Some(delivery)) = (&self.cursor, &acked) {
@@ -302,7 +302,7 @@ impl SessionEntry {
             return None;
         }
         let connection = self.connection.as_deref_mut()?;
-        connection.end_silence();
+        connection.count_acknowledgement();
         // PUBREL would free an identifier whose PUBLISH comes again once it is loaded. The client then repeats PUBREC.
         let is_unknown =
             || !(self.session.outbound.packet_ids_in_flight()).any(|id| id == packet_id);

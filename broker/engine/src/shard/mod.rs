@@ -74,6 +74,8 @@ pub struct Shard {
     pub(crate) proposals: proposals::Proposals,
     pub(crate) releases: crate::session::releases::Releases,
     pub(crate) left_members: crate::session::left_members::LeftMembers,
+    /// The offers of jobs, and their answers, that have come since the last tick.
+    pub(crate) job_signals: Vec<raftmq_mqtt::publication::Stored>,
     pub(crate) sweeps: deliver::absent::Sweeps,
     pub(crate) reports: crate::observe::Reports,
     pub(crate) output: crate::session::output::Output,
@@ -141,6 +143,7 @@ impl Shard {
             proposals: proposals::Proposals::default(),
             releases: crate::session::releases::Releases::default(),
             left_members: crate::session::left_members::LeftMembers::default(),
+            job_signals: Vec::new(),
             sweeps: deliver::absent::Sweeps::default(),
             reports: crate::observe::Reports::new(
                 engine.node_id,

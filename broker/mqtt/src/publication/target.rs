@@ -17,6 +17,10 @@ pub struct Target<'a> {
 }
 
 impl Target<'_> {
+    /// Marks a *signal*: a publication for the shard of a share group's member, and not for its client. The identifier is
+    /// beyond the range of MQTT.
+    pub const SIGNAL_IDS: &'static [[u8; 4]] = &[[0xff; 4]];
+
     /// Identifiers of the matching subscriptions.
     pub fn subscription_ids(&self) -> impl Iterator<Item = SubscriptionIdentifier> {
         let numbers = self.packed_ids.iter().map(|id| u32::from_le_bytes(*id));

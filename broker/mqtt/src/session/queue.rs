@@ -248,6 +248,27 @@ impl Queue {
         taken
     }
 
+    /// Like [`Queue::take`], but looks only at the `count` oldest messages.
+    pub fn take_among_oldest(
+        &mut self,
+        count: usize,
+        mut is_wanted: impl FnMut(&Waiting) -> bool,
+    ) -> Vec<Waiting> {
+        let Some(content) = self.content.as_deref_mut() else {
+            return Vec::new();
+        };
+        let oldest = content.messages.drain(..count.min(content.messages.len()));
+        let (taken, kept): (Vec<_>, Vec<_>) = oldest.partition(|message| is_wanted(message));
+        for message in kept.into_iter().rev() {
+            content.messages.push_front(message);
+        }
+        for message in &taken {
+            content.uncount(message);
+        }
+        self.free_if_empty();
+        taken
+    }
+
     /// Whether the limits allow this message behind `count` others.
     #[inline]
     fn has_place(&self, count: usize, message: &Waiting) -> bool {

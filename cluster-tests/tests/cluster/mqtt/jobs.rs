@@ -152,6 +152,26 @@ async fn workers_share_a_backlog_on_disk() {
     expect_parts_by_pace(&cluster, ("kept", Session::Persistent)).await;
 }
 
+/// Such a member loses what it gets, or needs long for it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clean_backlog_goes_neither_to_a_visitor_with_qos_0_nor_in_a_lump_to_a_slow_worker() {
+    let cluster = Cluster::start(3).await;
+    cluster.links_up().await;
+    let first = member(&cluster, "jobs", 0, (Session::Clean, 1)).await;
+    publish_jobs(&cluster, "jobs", 1, 3_000).await;
+    let (sender, _done) = mpsc::unbounded_channel();
+    let mut tasks = tokio::task::JoinSet::new();
+    tasks.spawn(work(first, 0, Duration::from_millis(10), sender));
+    let mut visitor = member(&cluster, "jobs", 1, (Session::Clean, 0)).await;
+    let mut slow = member(&cluster, "jobs", 2, (Session::Clean, 1)).await;
+    for _ in 0..2 {
+        assert!(slow.frame_within(START).await.is_some(), "its portion");
+    }
+    let pause = Duration::from_millis(1_500);
+    let further = tokio::join!(slow.frame_within(pause), visitor.frame_within(pause));
+    assert_eq!(further, (None, None));
+}
+
 /// The rows of all groups, by topic, once the first has so many jobs.
 async fn groups_with(cluster: &Cluster, asked: u64, jobs: u64) -> Value {
     let http = cluster.node(asked).http();

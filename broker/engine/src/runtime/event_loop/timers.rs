@@ -151,6 +151,9 @@ impl Shard {
             Due::KeepAlive => self.check_keep_alive(),
         }
         borrow_deliverer!(self).fill_portions(&mut self.timers.donors, PATROL_MS);
+        let mut ordinary = std::mem::take(&mut self.timers.donors.ordinary);
+        self.publishing().share_ordinary_jobs(&mut ordinary);
+        self.timers.donors.ordinary = ordinary;
         self.disconnector().watch_memory();
         if self.id.index() == 0 {
             self.engine.streaming.readers.interests.tick(self.clock.now);
@@ -213,7 +216,6 @@ impl Shard {
             suspects.extend(entry.count_silence().map(|patrols| Suspect {
                 key,
                 silent_ms: u64::from(patrols) * PATROL_MS,
-                waiting: entry.queue_len(),
             }));
             let has_reserved_ids = entry.has_reserved_ids();
             let reads_streams = entry.stream_readers.is_some();

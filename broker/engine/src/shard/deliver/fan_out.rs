@@ -20,7 +20,7 @@ use crate::{
 use raftmq_mqtt::{
     codec::{QoS, SubscriptionIdentifier},
     fanout::Fanout,
-    publication::{Origin, Publication},
+    publication::{Origin, Publication, Stored, Target},
     session::{Delivery, DropReason, Session, Waiting},
 };
 use raftmq_plugin_api::NoticeKind;
@@ -289,6 +289,10 @@ impl Deliverer<'_> {
         let Some(target) = publication.target else {
             return;
         };
+        if target.packed_ids == Target::SIGNAL_IDS {
+            let signal = Stored::new(publication, self.clock.steady_ms());
+            return self.job_signals.push(signal);
+        }
         if self.intercept_for_left_member(target.client_id, publication) {
             return;
         }

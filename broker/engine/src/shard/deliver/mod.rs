@@ -47,6 +47,7 @@ use raftmq_plugin_api::Extensions;
 /// Delivers messages. It borrows only the parts below it, so it cannot route, answer a publisher or stage a command.
 pub(crate) struct Deliverer<'s> {
     pub(crate) left_members: &'s mut LeftMembers,
+    pub(crate) job_signals: &'s mut Vec<raftmq_mqtt::publication::Stored>,
     pub(crate) sweeps: &'s mut absent::Sweeps,
     pub(crate) reports: &'s mut Reports,
     pub(crate) output: &'s mut Output,
@@ -79,6 +80,7 @@ impl Deliverer<'_> {
     pub(crate) fn reborrow(&mut self) -> Deliverer<'_> {
         Deliverer {
             left_members: self.left_members,
+            job_signals: self.job_signals,
             sweeps: self.sweeps,
             reports: self.reports,
             output: self.output,
@@ -101,6 +103,7 @@ macro_rules! borrow_deliverer {
     ($shard:ident) => {
         Deliverer {
             left_members: &mut $shard.left_members,
+            job_signals: &mut $shard.job_signals,
             sweeps: &mut $shard.sweeps,
             reports: &mut $shard.reports,
             output: &mut $shard.output,
