@@ -41,6 +41,20 @@ async fn a_key_stays_with_its_member_until_that_has_acknowledged_also_after_unsu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_waits_for_a_whole_batch_gets_the_later_jobs_of_its_key() {
+    let cluster = cluster_with_group(3, "--order 2").await;
+    let publisher = cluster.connect(1, "writer").open().await;
+    let mut first = member(&cluster, 1, "first", &[]).await;
+    publish_numbers(&publisher, "t/pump", 1..=1).await;
+    assert_eq!(first.next().await.sequence(), 1);
+    let _second = member(&cluster, 2, "second", &[]).await;
+    for number in 2..=5 {
+        publish_numbers(&publisher, "t/pump", number..=number).await;
+        assert_eq!(first.next().await.sequence(), number);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn order_and_deadline_come_from_a_file_and_survive_a_restart_and_a_backup() {
     let mut cluster = Cluster::start(3).await;
     let folder = tempfile::tempdir().expect("a folder");

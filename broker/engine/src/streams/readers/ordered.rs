@@ -11,9 +11,9 @@ use crate::streams::lines::Line;
 use raftmq_mqtt::{publication::FrameSeries, topic};
 use raftmq_store::{
     Batch, ReadLimits, StreamReadError,
-    queues::{Claim, Queues},
+    queues::Queues,
     streams::{
-        GroupChange, KeyOrder, Reader, Stream, StreamId, StreamRecord, Unkeyed, encode_keyed,
+        GroupChange, KeyOrder, Reader, Stream, StreamId, StreamRecord, Taker, Unkeyed, encode_keyed,
     },
 };
 
@@ -27,7 +27,7 @@ const KEYED: ReadLimits = ReadLimits {
 #[derive(Clone, Copy)]
 pub(super) struct KeyOffer {
     order: KeyOrder,
-    members: u32,
+    taker: Taker,
     /// The jobs that have a lane and no holder.
     pub waiting: u64,
     /// The part of these that this member would get.
@@ -38,23 +38,18 @@ pub(super) struct KeyOffer {
 }
 
 impl KeyOffer {
-    pub fn new(
-        queues: &Queues,
-        (stream, group): (&Stream, &Reader),
-        claim: Claim,
-        members: u64,
-    ) -> KeyOffer {
+    pub fn new(queues: &Queues, (stream, group): (&Stream, &Reader), taker: Taker) -> KeyOffer {
         let waiting = group.keyed_waiting();
         let offered = match waiting {
             0 => 0,
-            _ => group.offer_in_order(claim, JOBS_MAX as u64, members as u32),
+            _ => group.offer_in_order(taker, JOBS_MAX as u64),
         };
         KeyOffer {
             order: group.rules().order,
-            members: members as u32,
+            taker,
             waiting,
             offered,
-            available: waiting.min(offered * members),
+            available: waiting.min(offered * u64::from(taker.members)),
             unkeyed: group.unkeyed(queues, stream),
         }
     }
@@ -90,12 +85,8 @@ impl Task {
                 drop(self.turn(|feeder| Some(feeder.stage(record)))?);
             }
         }
-        let members = keys.members;
-        let change = GroupChange::TakenInOrder {
-            claim,
-            count,
-            members,
-        };
+        let taker = keys.taker;
+        let change = GroupChange::TakenInOrder { taker, count };
         Ok(StreamRecord::Group {
             stream,
             reader,

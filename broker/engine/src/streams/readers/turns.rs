@@ -12,7 +12,7 @@ use crate::{
     session::stream_readers::{KnownLikeness, Skipping},
     streams::lines::{Line, Roster, Turn},
 };
-use raftmq_store::streams::{Likeness, StreamId};
+use raftmq_store::streams::{Likeness, StreamId, Taker};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -20,6 +20,8 @@ use tokio::time::{Instant, timeout_at};
 pub(super) const TURN_WAIT: Duration = Duration::from_millis(25);
 /// Counting visits each member. So the count of a large group is used for this long for each member.
 const ROSTER_TIME_PER_MEMBER: Duration = Duration::from_micros(500);
+/// After so many patrols without an acknowledgement, a member may be waiting for a whole batch. That is 1 to 2 s.
+const BATCH_SILENT_SECONDS: u32 = 2;
 
 /// The state of the group, less the numbers that the members of this node have asked for.
 #[derive(Clone, Copy)]
@@ -225,7 +227,12 @@ impl Feeder<'_> {
             return Some(Err(Work::Withheld));
         }
         if group.is_ordered() {
-            let keys = KeyOffer::new(&queues, (stream, group), claim, member_count);
+            let taker = Taker {
+                claim,
+                members: member_count as u32,
+                is_silent: self.reader_of(task)?.jobs.silent_seconds >= BATCH_SILENT_SECONDS,
+            };
+            let keys = KeyOffer::new(&queues, (stream, group), taker);
             let from = keys.unkeyed.map_or(end, |unkeyed| unkeyed.from);
             let wanted = line.interest.wanted_from(from).min(end);
             // Returned numbers hold up the later ones until they have lanes, also if none is a job.

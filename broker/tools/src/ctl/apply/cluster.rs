@@ -15,6 +15,7 @@ use crate::ctl::{
     request::{Server, error_of, json},
     streams::{FRESH, forecast_path},
 };
+use raftmq_api::client::Reply;
 use raftmq_api_types::Code;
 use raftmq_mqtt::{consent::Consent, text::shell_word};
 use serde_json::{Value, json as object};
@@ -51,17 +52,30 @@ pub async fn call(
 ) -> Result<Value, Setback> {
     let body = body.map(Value::to_string);
     let reply = server.try_patiently(method, path, body.as_deref()).await;
+    answer_in(server, method, &reply.map_err(Setback::Passing)?)
+}
+
+/// Like [`call`] with GET, but `None` if the node has no such object.
+pub async fn find(server: &Server, path: &str) -> Result<Option<Value>, Setback> {
+    let reply = server.try_patiently("GET", path, None).await;
     let reply = reply.map_err(Setback::Passing)?;
-    let answer = json(&reply).unwrap_or_default();
+    if reply.status == 404 {
+        return Ok(None);
+    }
+    answer_in(server, "GET", &reply).map(Some)
+}
+
+fn answer_in(server: &Server, method: &str, reply: &Reply) -> Result<Value, Setback> {
+    let answer = json(reply).unwrap_or_default();
     let code = error_of(&answer).code;
     match reply.status {
         200..=299 => Ok(answer),
         404 if method == "DELETE" => Ok(Value::Null),
-        404 | 429 | 502..=504 => Err(Setback::Passing(server.refusal(&reply))),
+        404 | 429 | 502..=504 => Err(Setback::Passing(server.refusal(reply))),
         _ if code == Code::ChangeRefused.name() || code.ends_with("_exists") => {
-            Err(Setback::Passing(server.refusal(&reply)))
+            Err(Setback::Passing(server.refusal(reply)))
         }
-        _ => Err(server.refusal(&reply).into()),
+        _ => Err(server.refusal(reply).into()),
     }
 }
 

@@ -3,7 +3,7 @@
 //! A run adds and changes them, but removes none, because a group has a position.
 
 use super::{
-    cluster::{Setback, call},
+    cluster::{Setback, call, find},
     wanted::Declared,
 };
 use crate::ctl::{
@@ -61,7 +61,10 @@ pub fn completed(mut object: Value) -> Result<Value, String> {
 
 /// The groups of a stream, each with its `name`.
 pub async fn rows(server: &Server, stream: &str) -> Result<Vec<Value>, Setback> {
-    let list: StreamGroupList = typed(&call(server, "GET", &(path(stream) + FRESH), None).await?)?;
+    let Some(answer) = find(server, &(path(stream) + FRESH)).await? else {
+        return Ok(Vec::new());
+    };
+    let list: StreamGroupList = typed(&answer)?;
     let row = |group: &StreamGroup| {
         let parts = [stream, &group.group, &group.filter];
         let mut row = fields_of(group);

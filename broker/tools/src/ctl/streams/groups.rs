@@ -12,7 +12,7 @@ use crate::ctl::{
     request::{Server, typed},
 };
 use clap::Args;
-use raftmq_api_types::{StreamGroupList, StreamRefusedJobs};
+use raftmq_api_types::{StreamGroup, StreamGroupList, StreamRefusedJobs};
 use raftmq_mqtt::{codec::ReasonCode, text::shell_word};
 use serde_json::json as object;
 
@@ -55,6 +55,23 @@ pub(super) fn deadline_clause(seconds: u32) -> String {
     }
 }
 
+/// A `namesake` has the same name, and another filter.
+fn no_such_group(group: &str, namesake: Option<&StreamGroup>) -> Failure {
+    let group = name(group);
+    Failure::refused(&match namesake {
+        Some(other) if other.filter.is_empty() => {
+            format!("the group {group} has no filter. Leave out --filter")
+        }
+        Some(other) => format!(
+            "the group {group} has a filter. Name it with --filter {}",
+            shell_word(&other.filter)
+        ),
+        None => format!(
+            "the stream has no group {group}. 'stream readers' lists its groups, and --start earliest adds this one"
+        ),
+    })
+}
+
 impl Settings {
     pub(super) async fn run(self, server: &Server) -> Result<(), Failure> {
         let Group {
@@ -67,25 +84,21 @@ impl Settings {
             || self.deadline.is_some()
             || self.max_deliveries.is_some()
             || self.start.is_some();
+        let wanted_filter = filter.as_deref().unwrap_or_default();
         let find = async || {
             let list: StreamGroupList = typed(
                 &server
                     .get(&format!("{address}?_consistency=leader"))
                     .await?,
             )?;
-            let mut all = list.items.into_iter();
-            Ok::<_, Failure>(all.find(|found| {
-                found.group == *group && found.filter == filter.as_deref().unwrap_or_default()
-            }))
-        };
-        let unknown = || {
-            Failure::refused(&format!(
-                "the stream has no group {} with this filter. 'stream readers' lists its groups, and --start earliest adds this one",
-                name(group)
-            ))
+            let (wanted, namesakes): (Vec<_>, Vec<_>) = (list.items.into_iter())
+                .filter(|found| found.group == *group)
+                .partition(|found| found.filter == wanted_filter);
+            let found = wanted.into_iter().next();
+            found.ok_or_else(|| no_such_group(group, namesakes.first()))
         };
         if self.start.is_none() {
-            find().await?.ok_or_else(unknown)?;
+            find().await?;
         }
         if changes {
             let body = object!({
@@ -98,7 +111,7 @@ impl Settings {
             });
             server.put(&address, &body).await?;
         }
-        let found = find().await?.ok_or_else(unknown)?;
+        let found = find().await?;
         let limit = match found.max_deliveries {
             0 => "has no limit on deliveries".to_owned(),
             most => format!("delivers a job at most {most} times"),

@@ -299,7 +299,11 @@ impl Queues {
             StreamRecord::Taken { claim, .. }
             | StreamRecord::GapPassed { claim, .. }
             | StreamRecord::Group {
-                change: GroupChange::TakenInOrder { claim, .. },
+                change:
+                    GroupChange::TakenInOrder {
+                        taker: super::Taker { claim, .. },
+                        ..
+                    },
                 ..
             } if self.is_replaced(claim) => {}
             StreamRecord::GapPassed {

@@ -12,6 +12,17 @@ const REFUSED: u8 = 5;
 const HUNG: u8 = 6;
 const RECOVERED: u8 = 7;
 
+/// The member that books jobs of an ordered group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Taker {
+    /// Its connection.
+    pub claim: Claim,
+    /// The connected members of the group.
+    pub members: u32,
+    /// Whether it has acknowledged nothing for a while. It may wait until it has a whole batch.
+    pub is_silent: bool,
+}
+
 /// The content of [`StreamRecord::Group`](super::StreamRecord::Group).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each variant describes its fields")]
@@ -26,12 +37,8 @@ pub enum GroupChange<'a> {
         upto: u64,
         jobs: &'a [[u8; 10]],
     },
-    /// Like `Taken`, for an ordered group that has so many connected `members`.
-    TakenInOrder {
-        claim: Claim,
-        count: u64,
-        members: u32,
-    },
+    /// Like `Taken`, for an ordered group.
+    TakenInOrder { taker: Taker, count: u64 },
     /// Like `Finished`, for jobs of an ordered group, by ascending numbers in little endian. It leaves a job that another
     /// member holds, because that one still works on the key.
     Settled {
@@ -80,15 +87,12 @@ impl<'a> GroupChange<'a> {
                 put_u64(out, upto);
                 put_bytes(out, jobs.as_flattened());
             }
-            Self::TakenInOrder {
-                claim,
-                count,
-                members,
-            } => {
+            Self::TakenInOrder { taker, count } => {
                 out.push(TAKEN_IN_ORDER);
-                claim.append_to(out);
+                taker.claim.append_to(out);
+                put_u32(out, taker.members);
+                out.push(taker.is_silent.into());
                 put_u64(out, count);
-                put_u32(out, members);
             }
             Self::Settled { claim, numbers } => {
                 out.push(SETTLED);
@@ -124,9 +128,12 @@ impl<'a> GroupChange<'a> {
                 jobs: from.packed()?,
             },
             TAKEN_IN_ORDER => Self::TakenInOrder {
-                claim: Claim::read(from)?,
+                taker: Taker {
+                    claim: Claim::read(from)?,
+                    members: from.u32()?,
+                    is_silent: from.u8()? != 0,
+                },
                 count: from.u64()?,
-                members: from.u32()?,
             },
             SETTLED => Self::Settled {
                 claim: Claim::read(from)?,

@@ -48,7 +48,7 @@ pub use self::definition::{
 };
 pub use self::entry::Entry;
 pub use self::excess::Excess;
-pub use self::group_change::{GroupChange, encode_keyed};
+pub use self::group_change::{GroupChange, Taker, encode_keyed};
 pub use self::group_rules::{DEFAULT_DEADLINE_SECONDS, GroupRules, KeyOrder, Lane};
 pub use self::members::{Applicant, Likeness, Members, ReaderRefusal};
 pub use self::outlook::Outlook;

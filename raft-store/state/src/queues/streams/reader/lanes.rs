@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use super::super::{KeyOrder, Lane, Stream, group_change::decode_keyed};
+use super::super::{KeyOrder, Lane, Stream, Taker, group_change::decode_keyed};
 use super::{Claim, Queues, Reader, Span};
 
 /// The most unfinished jobs with a lane. If all of them wait for busy keys, later jobs wait, too.
@@ -82,13 +82,14 @@ impl Reader {
         waiting.count() as u64
     }
 
-    /// How many of `count` jobs a member would get, if the group has so many `members`.
-    pub fn offer_in_order(&self, claim: Claim, count: u64, members: u32) -> u64 {
-        self.choose(claim, count, members).len() as u64
+    /// How many of `count` jobs a member would get.
+    pub fn offer_in_order(&self, taker: Taker, count: u64) -> u64 {
+        self.choose(taker, count).len() as u64
     }
 
     /// The positions of the spans that a member gets next, ascending.
-    fn choose(&self, claim: Claim, count: u64, members: u32) -> Vec<usize> {
+    fn choose(&self, taker: Taker, count: u64) -> Vec<usize> {
+        let claim = taker.claim;
         let [mut all, mut own, mut closed] = [Lanes::EMPTY; 3];
         for span in self
             .spans
@@ -103,16 +104,23 @@ impl Reader {
                 }
                 own.insert(lane);
             }
-            // A member that could extend its lanes would keep them for ever, however slow it is.
-            if span
-                .holder
-                .is_some_and(|holder| holder != claim || members > 1)
-            {
+            if span.holder.is_some_and(|holder| holder != claim) {
                 closed.insert(lane);
             }
         }
         let holds_jobs = own.count > 0;
-        let lanes_max = all.count.div_ceil(members.max(1) as usize);
+        let lanes_max = all.count.div_ceil(taker.members.max(1) as usize);
+        // A member that could always extend its lanes would keep them for ever, however slow it is.
+        let extended_max = if taker.members <= 1 || taker.is_silent {
+            lanes_max
+        } else {
+            0
+        };
+        if own.count > extended_max {
+            for lane in self.awaited_among(&own).into_iter().skip(extended_max) {
+                closed.insert(Lane(lane));
+            }
+        }
         let mut chosen = Vec::new();
         let keyed = self.spans.iter().take_while(|span| !span.needs_lane());
         for (position, span) in keyed.enumerate() {
@@ -141,11 +149,27 @@ impl Reader {
         chosen
     }
 
+    /// Those of the `lanes` that have a waiting job.
+    fn awaited_among(&self, lanes: &Lanes) -> Vec<u16> {
+        let waiting = self.returned().map(|span| span.notes.lane);
+        let mut seen = Lanes::EMPTY;
+        let mut awaited = Vec::new();
+        for lane in waiting.filter(|lane| lanes.contains(*lane)) {
+            if !seen.contains(lane) {
+                seen.insert(lane);
+                awaited.push(lane.0);
+            }
+        }
+        // So a member extends the same lanes each time, and the others become free.
+        awaited.sort_unstable();
+        awaited
+    }
+
     /// Returns whether the group has changed.
-    pub(super) fn take_in_order(&mut self, claim: Claim, count: u64, members: u32) -> bool {
-        let chosen = self.choose(claim, count, members);
+    pub(super) fn take_in_order(&mut self, taker: Taker, count: u64) -> bool {
+        let chosen = self.choose(taker, count);
         for position in &chosen {
-            self.spans[*position].holder = Some(claim);
+            self.spans[*position].holder = Some(taker.claim);
         }
         !chosen.is_empty()
     }

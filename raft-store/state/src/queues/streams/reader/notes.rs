@@ -124,13 +124,9 @@ impl Reader {
                 self.skip_to(available.start);
                 self.set_lanes(from..upto.min(available.end), jobs, spans_max);
             }
-            GroupChange::TakenInOrder {
-                claim,
-                count,
-                members,
-            } => {
+            GroupChange::TakenInOrder { taker, count } => {
                 self.skip_to(available.start);
-                return self.take_in_order(claim, count, members);
+                return self.take_in_order(taker, count);
             }
             GroupChange::Settled { claim, numbers } => self.settle(claim, numbers),
             GroupChange::Refused {

@@ -56,16 +56,18 @@ fn held(group: &Reader, claim: Claim) -> Vec<u64> {
 }
 
 fn take(group: &mut Reader, claim: Claim, count: u64, members: u32) -> Vec<u64> {
-    let before = held(group, claim);
-    change(
-        group,
-        GroupChange::TakenInOrder {
-            claim,
-            count,
-            members,
-        },
-    );
-    let mut taken = held(group, claim);
+    let taker = Taker {
+        claim,
+        members,
+        is_silent: false,
+    };
+    take_as(group, taker, count)
+}
+
+fn take_as(group: &mut Reader, taker: Taker, count: u64) -> Vec<u64> {
+    let before = held(group, taker.claim);
+    change(group, GroupChange::TakenInOrder { taker, count });
+    let mut taken = held(group, taker.claim);
     taken.retain(|number| !before.contains(number));
     taken
 }
@@ -81,6 +83,20 @@ fn each_member_gets_its_part_of_the_keys() {
     assert_eq!(take(&mut group, claim(1), 5, 2), [1, 2, 5, 6, 9]);
     assert_eq!(take(&mut group, claim(1), 5, 2), [0; 0]);
     assert_eq!(take(&mut group, claim(2), 3, 2), [3, 4, 7]);
+}
+
+#[test]
+fn a_silent_member_gets_further_jobs_of_its_part_of_the_keys_and_gives_up_the_rest() {
+    let mut group = group(4);
+    assert_eq!(take(&mut group, claim(1), 4, 1), [1, 2, 3, 4]);
+    let silent = Taker {
+        claim: claim(1),
+        members: 2,
+        is_silent: true,
+    };
+    assert_eq!(take_as(&mut group, silent, 3), [5, 8, 9]);
+    settle(&mut group, claim(1), 2);
+    assert_eq!(take(&mut group, claim(2), 2, 2), [6, 10]);
 }
 
 #[test]
@@ -134,7 +150,10 @@ proptest! {
                     epochs[member] += 3;
                     inboxes[member].clear();
                 }
-                1..6 => inboxes[member].extend(take(&mut group, own, action, members)),
+                1..6 => {
+                    let taker = Taker { claim: own, members, is_silent: action % 2 == 0 };
+                    inboxes[member].extend(take_as(&mut group, taker, action));
+                }
                 _ => if let Some(number) = inboxes[member].pop_front() {
                     let next = undone.get_mut(&lane_of(number, keys).0).and_then(VecDeque::pop_front);
                     prop_assert_eq!(next, Some(number));
