@@ -38,13 +38,16 @@ pub(crate) struct OrdinaryDonors {
     pub(super) paces: Paces,
     /// Moves the offers round a large group.
     turn: usize,
+    /// The members that have accepted an offer in the last tick. Their jobs are still to come.
+    expecting: FxHashSet<SessionKey>,
 }
 
 /// The work of one tick.
 struct Tick<'t> {
     paces: &'t mut Paces,
     now: Instant,
-    /// A member accepts one offer in a tick.
+    expecting: FxHashSet<SessionKey>,
+    /// A member accepts one offer at a time.
     accepting: FxHashSet<SessionKey>,
     offers_left: usize,
     jobs_left: usize,
@@ -77,12 +80,14 @@ impl Publishing<'_> {
     /// Called at each tick. Answers the signals that have come, and sends new offers.
     pub(crate) fn share_ordinary_jobs(&mut self, donors: &mut OrdinaryDonors) {
         let signals = std::mem::take(self.deliverer.job_signals);
+        let expecting = std::mem::take(&mut donors.expecting);
         if (signals.is_empty() && donors.behind.is_empty()) || !self.engine.lease.is_held() {
             return;
         }
         let mut tick = Tick {
             paces: &mut donors.paces,
             now: self.clock.now,
+            expecting,
             accepting: FxHashSet::default(),
             offers_left: TICK_OFFERS_MAX,
             jobs_left: TICK_JOBS_MAX,
@@ -105,6 +110,7 @@ impl Publishing<'_> {
             self.offer_jobs(key, donors.turn, &mut tick);
             donors.behind.push_back(key);
         }
+        donors.expecting = tick.accepting;
         self.deliverer.output.owns_clients_at(owned_at);
         self.deliverer.output.wake();
     }
@@ -155,6 +161,7 @@ impl Publishing<'_> {
         let jobs = tick.lack_of(key, entry).min(places);
         let connection = entry.connection.as_ref()?;
         let has_room = jobs > 0
+            && !tick.expecting.contains(&key)
             && self.deliverer.memory.has_plenty_for_queues
             && !entry.session.outbound.is_full();
         let room = Room {

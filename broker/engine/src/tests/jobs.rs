@@ -118,8 +118,10 @@ fn expect_unsent_jobs(rig: &Rig, worker: &Client, other: &Client) {
         }
     }
     assert!(!got.is_empty());
+    let sent = (0..in_flight(worker)).map(|_| worker.receive(PUBLISH_QOS_1));
+    got.extend(sent.map(|job| job[job.len() - 1]));
     got.sort_unstable();
-    assert_eq!(got, Vec::from_iter(in_flight(worker)..JOBS));
+    assert_eq!(got, Vec::from_iter(0..JOBS));
 }
 
 fn add_stream(rig: &Rig, client: &Client) {
