@@ -202,7 +202,7 @@ struct DevArgs {
     /// Directory for the data of all nodes
     #[arg(long, value_name = "DIR", default_value = "./data-dev")]
     data_dir: PathBuf,
-    /// MQTT port of the first node. The other nodes have the next ports
+    /// MQTT port of the first node. The other nodes have the next ports. With 0 the system chooses, see DIR/ports.json
     #[arg(long, value_name = "PORT", default_value_t = 1883)]
     mqtt_port: u16,
     /// HTTP port of the first node
@@ -344,17 +344,24 @@ fn serve(run: RunArgs, environment: Environment) -> Result<Job, Refusal> {
 
 /// Validates the nodes' configuration first, so that a mistake is reported once and not by every node.
 fn develop(args: DevArgs, environment: Environment) -> Result<Job, Refusal> {
+    let first_ports = dev::FirstPorts {
+        mqtt: args.mqtt_port,
+        http: args.http_port,
+        rpc: args.rpc_port,
+    };
+    let mut chooser = dev::PortChooser::new(args.nodes, &args.data_dir).map_err(Refusal::Usage)?;
+    first_ports
+        .choose(args.nodes, &mut chooser)
+        .map_err(Refusal::Usage)?;
     let mut plan = dev::Plan {
         nodes: args.nodes,
         data_dir: args.data_dir,
-        mqtt_port: args.mqtt_port,
-        http_port: args.http_port,
-        rpc_port: args.rpc_port,
+        ports: chooser.chosen(),
+        listeners: std::collections::BTreeMap::new(),
         file: args.file,
         set: args.set,
         has_own_log_filter: false,
     };
-    plan.check().map_err(Refusal::Usage)?;
     if args
         .restart
         .is_some_and(|id| !(1..=plan.nodes).contains(&id))
@@ -364,7 +371,7 @@ fn develop(args: DevArgs, environment: Environment) -> Result<Job, Refusal> {
             plan.nodes
         )));
     }
-    admit_anonymous(&mut plan, &environment)?;
+    complete_plan(&mut plan, chooser, &environment)?;
     for member in plan.members() {
         let line = CommandLine::try_parse_from(plan.command_line(&member))?;
         if let Some(Command::Run(mut run)) = line.command {
@@ -379,12 +386,18 @@ fn develop(args: DevArgs, environment: Environment) -> Result<Job, Refusal> {
     Ok(Job::Develop(plan))
 }
 
-/// Lets clients without a login stay welcome beside users, unless the user has chosen otherwise. A flag would overrule
-/// the user's file and variables.
-fn admit_anonymous(plan: &mut dev::Plan, environment: &Environment) -> Result<(), Refusal> {
+/// Adds what depends on the user's settings, whose file and variables a flag would overrule.
+fn complete_plan(
+    plan: &mut dev::Plan,
+    mut chooser: dev::PortChooser,
+    environment: &Environment,
+) -> Result<(), Refusal> {
     let line = CommandLine::try_parse_from(plan.command_line(&plan.members()[0]))?;
     if let Some(Command::Run(run)) = line.command {
         let loaded = config::load(&run.config.sources(environment.clone())?)?;
+        plan.add_listeners(&loaded.config.listeners, &mut chooser)
+            .map_err(Refusal::Usage)?;
+        // Clients without a login stay welcome beside users.
         if loaded.config.mqtt.allow_anonymous.is_none() {
             plan.set.push("mqtt.allow_anonymous=true".to_owned());
         }

@@ -110,8 +110,9 @@ fn dev_plans_three_nodes_and_takes_ports() {
     let Ok(Job::Develop(plan)) = job("dev --mqtt-port 2000") else {
         panic!("dev");
     };
+    let first = &plan.members()[0];
     assert_eq!(
-        (plan.nodes, plan.mqtt_port, plan.http_port),
+        (plan.nodes, first.mqtt_port, first.http_port),
         (3, 2000, 6060)
     );
     assert!(refused("dev --nodes 2").contains("loss of either"));

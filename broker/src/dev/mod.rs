@@ -11,6 +11,7 @@ mod member;
 mod output;
 mod parent;
 mod plan;
+mod ports;
 mod summary;
 
 #[cfg(test)]
@@ -26,7 +27,8 @@ use tokio::task::JoinSet;
 use member::{End, Order};
 use output::Terminal;
 pub use parent::parent_gone;
-pub use plan::{Member, Plan};
+pub use plan::{FirstPorts, Member, Place, Plan};
+pub use ports::{PortChooser, Ports};
 use summary::Board;
 
 use crate::startup::report::Report;
@@ -56,7 +58,7 @@ pub enum Failure {
     Killed(String),
 }
 
-/// Starts the members of a checked plan, shows their output, and stops them when this process gets SIGINT, SIGTERM or
+/// Starts the members of a plan, shows their output, and stops them when this process gets SIGINT, SIGTERM or
 /// SIGHUP. Blocks until all of them have exited.
 ///
 /// # Errors
@@ -81,6 +83,9 @@ async fn supervise(plan: &Plan) -> Result<(), Failure> {
         StopSignals::listen().map_err(|source| failed("listening to signals", source))?;
     let executable = std::env::current_exe()
         .map_err(|source| failed("finding the program of this process", source))?;
+    plan.ports
+        .write(&plan.data_dir)
+        .map_err(|source| failed(format!("writing into {}", plan.data_dir.display()), source))?;
     let terminal = Terminal::detect();
     let (stop, stopping) = watch::channel(Order::Run);
     let (reports, reported) = mpsc::unbounded_channel();

@@ -74,24 +74,30 @@ impl Board {
             1 => "\nThe node is ready.\n\n".to_owned(),
             count => format!("\nAll {count} nodes are ready.\n\n"),
         };
-        let head = ["NODE", "DASHBOARD", "MQTT", "DATA", "PROCESS"].map(str::to_owned);
+        let mut head = Vec::from(["NODE", "DASHBOARD", "MQTT"].map(str::to_owned));
+        let first = self.0.iter().take(1);
+        head.extend(first.flat_map(|row| row.member.listeners.keys().cloned()));
+        head.extend(["DATA", "PROCESS"].map(str::to_owned));
+        let columns = head.len();
         let rows = self.0.iter().map(|row| {
-            [
+            let mut cells = vec![
                 row.member.id.to_string(),
                 row.dashboard.clone(),
                 format!("127.0.0.1:{}", row.member.mqtt_port),
-                row.member.data_dir.display().to_string(),
-                row.process.to_string(),
-            ]
+            ];
+            cells.extend(row.member.listeners.values().map(ToString::to_string));
+            cells.push(row.member.data_dir.display().to_string());
+            cells.push(row.process.to_string());
+            cells
         });
         let rows: Vec<_> = std::iter::once(head).chain(rows).collect();
         let width = |column: usize| {
             let cells = rows.iter().map(|row| row[column].chars().count());
             cells.max().unwrap_or(0)
         };
-        let widths: [usize; 5] = std::array::from_fn(width);
+        let widths = Vec::from_iter((0..columns).map(width));
         for row in &rows {
-            let cells = row.iter().zip(widths);
+            let cells = row.iter().zip(widths.iter().copied());
             let cells = cells.map(|(cell, width)| format!("{cell:<width$}"));
             let line = cells.collect::<Vec<_>>().join("  ");
             writeln!(text, "{}", line.trim_end()).expect("a String takes every write");
@@ -129,11 +135,12 @@ impl Board {
 
 #[cfg(test)]
 mod tests {
-    use super::super::plan::tests::plan;
+    use super::super::tests::plan;
     use super::*;
 
     fn board() -> Board {
-        Board::new(plan(3).members().into_iter().zip(100..))
+        let plan = plan("--data-dir dev").expect("a plan");
+        Board::new(plan.members().into_iter().zip(100..))
     }
 
     #[test]

@@ -1,13 +1,41 @@
 //! Tests of plan validation and of the members' command lines. The cluster tests cover the processes.
 
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+
+use raftmq_config::Config;
+
 use super::Plan;
-use super::plan::tests::plan;
 use crate::cli::{Job, Lifetime, parse};
+
+/// The plan of `raftmq dev` with these options, or the refusal.
+pub(super) fn plan(options: &str) -> Result<Plan, String> {
+    let line = ["raftmq", "dev"].into_iter();
+    let line = line.chain(options.split_whitespace()).map(OsString::from);
+    match parse(Vec::from_iter(line), Vec::new()) {
+        Ok(Job::Develop(plan)) => Ok(plan),
+        Ok(job) => panic!("{job:?}"),
+        Err(refusal) => Err(format!("{refusal:?}")),
+    }
+}
+
+/// The settings that the members get from their command lines.
+fn configs(plan: &Plan) -> Vec<Config> {
+    let config = |member| {
+        let Ok(Job::Serve(serve)) = parse(plan.command_line(member), Vec::new()) else {
+            panic!("the command line of {member:?} is not understood");
+        };
+        assert_eq!(serve.lifetime, Lifetime::Parent);
+        serve.loaded.config
+    };
+    plan.members().iter().map(config).collect()
+}
 
 #[test]
 fn odd_clusters_up_to_five_are_planned_and_others_refused_with_the_reason() {
     for nodes in [1, 3, 5] {
-        assert_eq!(plan(nodes).check(), Ok(()));
+        let plan = plan(&format!("--nodes {nodes}")).expect("a plan");
+        assert_eq!(plan.members().len(), nodes);
     }
     for (nodes, reason) in [
         (2, "loss of either"),
@@ -15,42 +43,29 @@ fn odd_clusters_up_to_five_are_planned_and_others_refused_with_the_reason() {
         (0, "use 1"),
         (7, "slower"),
     ] {
-        let refusal = plan(nodes).check().expect_err("refused");
+        let refusal = plan(&format!("--nodes {nodes}")).expect_err("refused");
         assert!(refusal.contains(reason), "{nodes}: {refusal}");
     }
 }
 
 #[test]
 fn ports_that_overlap_or_do_not_exist_are_refused() {
-    let overlapping = Plan {
-        http_port: 1885,
-        ..plan(3)
-    };
-    assert!(
-        overlapping
-            .check()
-            .expect_err("refused")
-            .contains("--mqtt-port")
-    );
-    for mqtt_port in [0, 65_534] {
-        let beyond = Plan {
-            mqtt_port,
-            ..plan(3)
-        };
-        assert!(beyond.check().expect_err("refused").contains("65535"));
+    for (options, reason) in [
+        ("--http-port 1885", "--mqtt-port"),
+        ("--mqtt-port 65534", "65535"),
+        ("--set listener.a.addr=127.0.0.1:65535", "listener.a"),
+        ("--set listener.a.addr=127.0.0.1:1884", "1884"),
+    ] {
+        let refusal = plan(options).expect_err("refused");
+        assert!(refusal.contains(reason), "{options}: {refusal}");
     }
 }
 
 #[test]
 fn every_member_gets_its_own_ports_and_the_same_list() {
-    for member in plan(3).members() {
-        let line = plan(3).command_line(&member);
-        let Ok(Job::Serve(serve)) = parse(line, Vec::new()) else {
-            panic!("the command line of node {} is not understood", member.id);
-        };
-        let config = &serve.loaded.config;
+    let plan = plan("").expect("a plan");
+    for (config, member) in configs(&plan).iter().zip(plan.members()) {
         let offset = config.node.id as u16 - 1;
-        assert_eq!(serve.lifetime, Lifetime::Parent);
         assert_eq!(config.mqtt.addr.port(), 1883 + offset);
         assert_eq!(config.http.addr.port(), 6060 + offset);
         assert_eq!(config.rpc.addr.port(), 5363 + offset);
@@ -60,10 +75,45 @@ fn every_member_gets_its_own_ports_and_the_same_list() {
 }
 
 #[test]
+fn every_member_gets_its_own_place_for_an_added_listener() {
+    let options = "--set listener.a.addr=127.0.0.1:8083 --set listener.b.addr=127.0.0.1:8084 \
+                   --set listener.c.transport=unix --set listener.c.socket=/run/mqtt.sock";
+    let configs = configs(&plan(options).expect("a plan"));
+    let ports = |name: &str| {
+        let addresses = configs.iter().filter_map(|it| it.listeners[name].addr);
+        Vec::from_iter(addresses.map(|address| address.port()))
+    };
+    assert_eq!(ports("a"), [8083, 8085, 8086]);
+    assert_eq!(ports("b"), [8084, 8087, 8088]);
+    let socket = |node: usize| configs[node].listeners["c"].socket.clone();
+    assert_eq!(socket(0), Some("/run/mqtt.sock".into()));
+    assert_eq!(socket(2), Some("/run/mqtt.sock.3".into()));
+}
+
+#[test]
+fn the_system_chooses_for_port_0_and_a_later_start_keeps_its_choice() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let options = format!(
+        "--data-dir {} --mqtt-port 0 --http-port 0 --rpc-port 0 --set listener.a.addr=127.0.0.1:0",
+        folder.path().display()
+    );
+    let first = plan(&options).expect("a plan");
+    let mut ports = BTreeSet::from([0]);
+    for config in configs(&first) {
+        let added = config.listeners["a"].addr.expect("an address");
+        let addresses = [config.mqtt.addr, config.http.addr, config.rpc.addr, added];
+        ports.extend(addresses.map(|address| address.port()));
+    }
+    assert_eq!(ports.len(), 1 + 3 * 4);
+    first.ports.write(folder.path()).expect("a file");
+    assert_eq!(plan(&options), Ok(first));
+}
+
+#[test]
 fn the_members_admit_anonymous_clients_unless_the_user_says_otherwise() {
     let of_member = |more: &[&str], variables: &[(&str, &str)]| {
         let line = ["raftmq", "dev", "--restart", "1"].iter().chain(more);
-        let line = Vec::from_iter(line.map(std::ffi::OsString::from));
+        let line = Vec::from_iter(line.map(OsString::from));
         let environment = variables
             .iter()
             .map(|(name, value)| (name.into(), value.into()));

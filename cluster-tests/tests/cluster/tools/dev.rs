@@ -1,6 +1,7 @@
 //! `raftmq dev`: three members on this machine with one command.
 
-use std::net::TcpListener;
+use std::collections::BTreeMap;
+use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
 use raftmq_cluster_tests::{Authority, Cluster, Connect, Http, SOON, START, Setup, eventually};
@@ -128,6 +129,33 @@ async fn dev_ends_if_a_port_is_in_use() {
         "{}",
         exit.log
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dev_chooses_free_ports_for_a_test_and_writes_them_into_a_file() {
+    let mut cluster = Setup::nodes(1).build();
+    let folder = cluster.node(1).data_dir().to_owned();
+    let line = format!(
+        "dev --data-dir {} --mqtt-port 0 --http-port 0 --rpc-port 0 --set listener.plant.addr=127.0.0.1:0",
+        folder.display()
+    );
+    cluster
+        .node_mut(1)
+        .start_with(&Vec::from_iter(line.split(' ')));
+    let log = shows(&cluster, "All 3 nodes are ready.").await;
+    let text = std::fs::read_to_string(folder.join("ports.json")).expect("a file");
+    let ports: BTreeMap<String, [u16; 3]> = serde_json::from_str(&text).expect("JSON");
+    let address = |key: &str, node: usize| SocketAddr::from(([127, 0, 0, 1], ports[key][node]));
+    let added = address("listener.plant", 2);
+    assert!(log.contains(&format!("  {added}  ")), "{log}");
+    let mut subscriber = Connect::new(added, "subscriber").open().await;
+    subscriber.subscribed("dev", 1).await;
+    let publisher = Connect::new(address("mqtt", 0), "publisher").open().await;
+    publisher.publish("dev", 1, "x").await.unwrap();
+    assert_eq!(subscriber.next_message(SOON).await.topic, "dev");
+    cluster.node(1).sigint();
+    let exit = cluster.node_mut(1).wait_exit(Duration::from_secs(20)).await;
+    assert_eq!(exit.code, Some(0), "{}", exit.log);
 }
 
 /// `dev` must use TLS if the members' HTTP API is configured for it.
