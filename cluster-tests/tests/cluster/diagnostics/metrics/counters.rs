@@ -55,6 +55,7 @@ const ELSEWHERE: [(&str, &str); 30] = [
     ("messages.dropped.not_stored", "diagnostics/losses.rs"),
     ("messages.dropped.publisher_moved", "sessions/successors.rs"),
     ("messages.dropped.purged", "tools/ctl/cleanup.rs"),
+    ("messages.dropped.refused", "streams/bad_jobs.rs"),
     ("messages.dropped.session_expired", "diagnostics/losses.rs"),
     ("messages.dropped.shard_full", "diagnostics/losses.rs"),
     ("messages.dropped.slow_reader", "mqtt/version_5/queues.rs"),
