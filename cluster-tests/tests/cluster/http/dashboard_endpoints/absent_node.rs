@@ -77,7 +77,7 @@ mod timed {
         let query = match endpoint {
             "/client/history" => "?clientid=holder",
             "/routes/explain" => "?topic=a",
-            "/streams/{name}/dead-letters" => "?group=g",
+            "/streams/{name}/dead-letters" | "/streams/{name}/refused-jobs" => "?group=g",
             _ => "",
         };
         let began = Instant::now();
