@@ -273,6 +273,7 @@ async fn forecast(
         max_bytes: parameters.number("max_bytes")?,
         refuses: parameters.read("when_full", parse_refuses, "drop_oldest or refuse")?,
     };
+    api.require_quorum()?;
     let unread_lost = api.replicated().streams().forecast(&name, edit).await?;
     Ok(reply::json(&StreamForecast { unread_lost }))
 }

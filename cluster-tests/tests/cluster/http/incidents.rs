@@ -17,12 +17,13 @@ const NAME: &str = "sensor-1";
 const TOKEN: &str = "token-of-the-incidents";
 const TOPIC: &str = "sensors/1/temperature";
 /// The answers that need a leader, or a node that serves.
-const NEED_QUORUM: [&str; 7] = [
+const NEED_QUORUM: [&str; 8] = [
     "/ready",
     "/api/v1/backup",
     "/api/v1/cluster/consistency",
     "/api/v1/connectors/{name}/dead-letters",
     "/api/v1/streams/{name}/follow",
+    "/api/v1/streams/{name}/forecast",
     "/api/v1/health/check",
     "/api/v1/health/check/{node}",
 ];

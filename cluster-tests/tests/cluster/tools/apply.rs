@@ -177,13 +177,16 @@ async fn a_run_with_a_loss_or_a_mistake_is_refused_whole() {
     server.answer(503);
     let user = "[users.ann]\npassword_file = 'password'\n";
     let stream = "[streams.s]\ntopics = ['a']\nmax_bytes = '9MiB'\n";
-    let connector = format!("[connectors.c]\nurl = '{url}'\ntopics = ['a']\nmax_bytes = '8MiB'\n");
+    let connector = format!(
+        "[connectors.c]\nurl = '{url}'\ntopics = ['a']\nwhen_full = 'drop_oldest'\nmax_bytes = '8MiB'\n"
+    );
     let file = format!("{OWNS_ALL}{user}{stream}{connector}");
     let first = site.try_apply(&file, "").await;
     assert!(
         first.code == Some(0) && first.stderr.contains("connector c keeps trying"),
         "{first:?}"
     );
+    site.ok("stream group s --group g --start earliest").await;
     let publisher = cluster.connect(1, "writer").open().await;
     for _ in 0..3 {
         publisher
@@ -196,8 +199,8 @@ async fn a_run_with_a_loss_or_a_mistake_is_refused_whole() {
         (user, "", "LOSES its sessions"),
         (stream, "", "LOSES 3 messages"),
         (&connector, "", "LOSES 3 unsent messages"),
-        ("9MiB", "1MiB", "LOSES the oldest"),
-        ("8MiB", "1MiB", "LOSES the oldest"),
+        ("9MiB", "1MiB", "unread message"),
+        ("8MiB", "1MiB", "unread message"),
         (
             user,
             "[users.bob]\n",
