@@ -178,7 +178,7 @@ async fn a_run_with_a_loss_or_a_mistake_is_refused_whole() {
     let user = "[users.ann]\npassword_file = 'password'\n";
     let stream = "[streams.s]\ntopics = ['a']\nmax_bytes = '9MiB'\n";
     let connector = format!(
-        "[connectors.c]\nurl = '{url}'\ntopics = ['a']\nwhen_full = 'drop_oldest'\nmax_bytes = '8MiB'\n"
+        "[connectors.c]\nurl = '{url}'\ntopics = ['a']\nwhen_full = 'drop'\nmax_bytes = '8MiB'\n"
     );
     let file = format!("{OWNS_ALL}{user}{stream}{connector}");
     let first = site.try_apply(&file, "").await;
