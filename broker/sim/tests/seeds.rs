@@ -92,6 +92,8 @@ fn a_change_loses_nothing_that_the_most_lenient_settings_keep() {
 #[test]
 fn no_job_is_lost_or_waits_beside_an_idle_member_while_workers_come_and_go() {
     simulated(&["5000000000..5000000002"]);
+    // A member has a backlog on disk, and a head that is smaller than its window.
+    simulated(&["5000000028"]);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use raftmq_store::{
     RecordsLost, StreamReadError, Urgency,
     queues::{Loads, Portion, Queue, Queues, Record, Records, Rights, SessionId, SpillReader},
-    table::Table,
+    table::{ShareMember, Table},
 };
 use raftmq_telemetry::{clock::steady_ms, log_limit::LogLimit};
 use std::{
@@ -70,6 +70,23 @@ pub(super) fn rights_of(queue: &Queue, table: &Table) -> Rights {
     }
 }
 
+/// Whether a persistent member of one of the client's share groups is connected, and has nothing to do.
+fn has_idle_partner(queue: &Queue, queues: &Queues, table: &Table) -> bool {
+    /// Bounds the work for each queue.
+    const EXAMINED_MAX: usize = 128;
+    let is_idle = |member: ShareMember<'_>| {
+        let session = table.session(member.client_id);
+        let queue = session.and_then(|session| queues.queue(session.id));
+        queue.is_some_and(|queue| queue.is_connected() && queues.counts_of(queue).deliveries() == 0)
+    };
+    table.subscriptions_of(queue.client_id()).any(|held| {
+        held.share().is_some_and(|share| {
+            let members = table.share_members(&held.filter, share);
+            members.take(EXAMINED_MAX).any(is_idle)
+        })
+    })
+}
+
 impl Planner {
     fn plan(
         &mut self,
@@ -88,8 +105,12 @@ impl Planner {
         let readers = queues.spill_readers(self.last.take().unwrap_or_default());
         for (visited, (session, queue)) in readers.enumerate() {
             self.visits += 1;
-            if let Some((reader, mut portion)) = queues.wanted_load(queue, rights_of(queue, table))
-            {
+            let for_idle_members = || {
+                let load = queues.load_beyond_window(queue);
+                load.filter(|_| !is_scarce && has_idle_partner(queue, queues, table))
+            };
+            let wanted = queues.wanted_load(queue, rights_of(queue, table));
+            if let Some((reader, mut portion)) = wanted.or_else(for_idle_members) {
                 if let Portion::Deliveries(bytes) = &mut portion {
                     if is_scarce {
                         // A job that nobody takes must not use up a turn, but those of an ended session must move.

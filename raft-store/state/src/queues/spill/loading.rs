@@ -54,6 +54,20 @@ impl Queues {
         }
     }
 
+    /// A further load for a connected member of a share group whose whole head fits its window. It has been sent all of
+    /// that, so no other member can get a job from it.
+    pub fn load_beyond_window(&self, queue: &Queue) -> Option<(SpillReader, Portion)> {
+        let spill = queue.spill()?;
+        let is_all_sent = queue.delivery_count() <= usize::from(queue.limits().window);
+        let is_wanted = is_all_sent
+            && spill.has_jobs()
+            && spill.begun_count() == 0
+            && queue.is_connected()
+            && !queue.has_own_spill();
+        let portion = Portion::Deliveries((queue.bytes() / 2).max(1));
+        is_wanted.then(|| (self.waiting_reader(spill), portion))
+    }
+
     fn wanted_deliveries(&self, queue: &Queue, spill: &Spill, rights: Rights) -> Option<Portion> {
         if queue.epoch() == 0 || queue.has_own_spill() {
             return None;
