@@ -10,7 +10,7 @@ import { field, select, valuesOf } from "./search.js";
 import { table } from "./table.js";
 
 /** @typedef {{ action: string, topic: string, allow: boolean, priority: number }} Rule */
-/** @typedef {Record<"connections" | "messages_per_second" | "queue_bytes" | "retained_bytes" | "subscriptions" | "offline_sessions" | "delayed_messages" | "stream_groups", number | null> & { topic_prefix: string | null, client_id_prefix?: string | null, adds_no_groups: boolean | null }} Limits */
+/** @typedef {Record<"connections" | "messages_per_second" | "queue_bytes" | "retained_bytes" | "subscriptions" | "offline_sessions" | "delayed_messages" | "stream_groups", number | null> & { topic_prefix: string | null, client_id_prefix?: string | null, adds_no_groups: boolean | null, publishes_over_http?: boolean | null }} Limits */
 /** @typedef {import("./accounts.js").Named & { rules: Rule[], limits: Limits, allow_wildcards: boolean, narrow_subscriptions?: boolean }} Role */
 /** @typedef {import("./accounts.js").Say} Say */
 
@@ -64,6 +64,7 @@ function limitsOf({ limits }) {
     limits.offline_sessions && plural(limits.offline_sessions, "offline session"),
     limits.delayed_messages && plural(limits.delayed_messages, "delayed message"),
     limits.adds_no_groups ? "adds no groups" : limits.stream_groups && plural(limits.stream_groups, "group"),
+    limits.publishes_over_http && "publishes over HTTP",
   ];
   return parts.filter(Boolean).join(", ") || "None";
 }
@@ -144,10 +145,12 @@ function editRole(role, say) {
   const blank = { action: "publish", topic: "", allow: true, priority: 0 };
   const rules = rowsOf({ noun: "rule", items: role?.rules ?? [blank], blank, draw: ruleRow });
   const narrows = role?.narrow_subscriptions ?? true;
+  const publishes = role?.limits.publishes_over_http ?? false;
   const content = [
     rules.element,
     h("p", { class: "caption" }, "The levels %u and %c stand for user name and client identifier, except in literal rules. A higher priority comes first; among equal ones, a new or edited rule comes last."),
     folded("Limits for each user", limitFields(role?.limits)),
+    checkbox("publishes_over_http", publishes, "Users may also publish over HTTP, with their login"),
     folded("More settings", checkbox("allow_wildcards", role?.allow_wildcards ?? true, "Subscriptions may have wildcards"),
       checkbox("narrow_subscriptions", narrows, "A grant to receive narrows the grants to subscribe that it overlaps"), textFields(role)),
   ];
@@ -159,7 +162,8 @@ function editRole(role, say) {
       queue_bytes: sizeOf(values.queue_bytes),
       retained_bytes: sizeOf(values.retained_bytes),
       topic_prefix: values.topic_prefix,
-      // A node of 0.6.0 refuses the fields that it does not know, so this one goes only if it has changed.
+      // A node of 0.6.0 refuses the fields that it does not know, so these two go only if they have changed.
+      ...("publishes_over_http" in values === publishes ? {} : { publishes_over_http: !publishes }),
       ...(values.client_id_prefix === (role?.limits.client_id_prefix ?? "") ? {} : { client_id_prefix: values.client_id_prefix }),
       subscriptions: Number(values.subscriptions),
       offline_sessions: Number(values.offline_sessions),

@@ -61,6 +61,7 @@ pub enum ClientError {
 pub struct Client {
     address: Address,
     authorization: Option<HeaderValue>,
+    idempotency_key: Option<String>,
     /// Set only for `https`.
     trust: Option<Trust>,
 }
@@ -131,6 +132,7 @@ impl Client {
         Ok(Self {
             trust: trust.transpose().map_err(ClientError::Usage)?,
             authorization: token.map(bearer).transpose()?,
+            idempotency_key: None,
             address,
         })
     }
@@ -138,6 +140,15 @@ impl Client {
     /// The server's full URL, without a trailing slash.
     pub fn url(&self) -> &str {
         &self.address.url
+    }
+
+    /// The same client, whose requests carry this `Idempotency-Key`, or none.
+    #[must_use]
+    pub fn with_key(self, idempotency_key: Option<String>) -> Self {
+        Self {
+            idempotency_key,
+            ..self
+        }
     }
 
     /// Whether requests carry a token.
@@ -275,6 +286,9 @@ impl Client {
             .header(header::CONNECTION, "close");
         if let Some(authorization) = &self.authorization {
             request = request.header(header::AUTHORIZATION, authorization);
+        }
+        if let Some(key) = &self.idempotency_key {
+            request = request.header("idempotency-key", key);
         }
         if json.is_some() {
             request = request.header(header::CONTENT_TYPE, "application/json");

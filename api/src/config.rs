@@ -60,6 +60,8 @@ pub struct ApiConfig {
     pub users_require_login: bool,
     /// How long a client may take to send a body. A whole request may take this plus `peer_timeout`. Default 30 s.
     pub request_timeout: Duration,
+    /// How long an `Idempotency-Key` is remembered. Default 1 h.
+    pub idempotency_key_lifetime: Duration,
     /// How long requests in flight may take when the server stops. Default 5 s.
     pub drain_timeout: Duration,
     /// Maximum number of concurrent `/tail` listeners on this node. Default 64.
@@ -117,6 +119,7 @@ impl Default for ApiConfig {
             requires_login: false,
             users_require_login: false,
             request_timeout: Duration::from_secs(30),
+            idempotency_key_lifetime: Duration::from_hours(1),
             drain_timeout: Duration::from_secs(5),
             max_listeners: 64,
             tail_heartbeat: Duration::from_secs(15),

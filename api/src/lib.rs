@@ -42,6 +42,6 @@ pub use replicated::{
     ReplicationError, RetainedPiece, Subscribing, SubscriptionPiece, SubscriptionPlace,
     SubscriptionScope, TokenKnowledge,
 };
-pub use replicated::{connectors, streams};
+pub use replicated::{commands, connectors, streams};
 pub use resources::{check_account, check_stream, check_stream_group};
 pub use router::serve;

@@ -18,9 +18,11 @@ const TOTAL_COUNT: HeaderName = HeaderName::from_static("x-total-count");
 const IGNORED_PARAMETERS: HeaderName = HeaderName::from_static("x-ignored-parameters");
 /// Present if the request carried a token that is not a full one.
 const ACCESS: HeaderName = HeaderName::from_static("x-access");
+/// The effect of the request's `Idempotency-Key`.
+const IDEMPOTENCY: HeaderName = HeaderName::from_static("x-idempotency");
 
 /// The metadata headers of a response. Pages of other origins may read them.
-pub(crate) fn qualifying() -> [HeaderName; 7] {
+pub(crate) fn qualifying() -> [HeaderName; 8] {
     [
         ACCESS,
         UNREACHABLE_NODES,
@@ -28,6 +30,7 @@ pub(crate) fn qualifying() -> [HeaderName; 7] {
         NEXT_CURSOR,
         TOTAL_COUNT,
         IGNORED_PARAMETERS,
+        IDEMPOTENCY,
         header::RETRY_AFTER,
     ]
 }
@@ -35,6 +38,12 @@ pub(crate) fn qualifying() -> [HeaderName; 7] {
 /// Tells the caller the scope of its token, so that a page can hide its actions.
 pub(crate) fn with_access(mut response: Response, scope: &str) -> Response {
     put(response.headers_mut(), ACCESS, scope);
+    response
+}
+
+/// Says whether the key of a request was `new`, `repeated` or `ignored`.
+pub(crate) fn with_idempotency(mut response: Response, effect: &str) -> Response {
+    put(response.headers_mut(), IDEMPOTENCY, effect);
     response
 }
 

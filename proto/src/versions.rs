@@ -46,6 +46,7 @@ pub const VERSIONS: [Version; 2] = [
                   the table has the nodes' settings for queues and expiry, and offline sessions follow them; \
                   the QoS 1 jobs in flight of an absent member move, and nodes report the backlogs of share groups; \
                   members with clean sessions offer each other jobs; \
+                  the queues keep idempotency keys, and a role can let its users publish over HTTP; \
                   a consumer group has an order, a deadline and refusals, and its jobs leave an ended connection's queue",
     },
 ];
@@ -70,6 +71,8 @@ pub const WITH_MOVING_POSITIONS: u32 = 19;
 pub const WITH_NODE_SETTINGS: u32 = 19;
 /// The version from which the members of a share group with clean sessions offer each other jobs.
 pub const WITH_JOB_OFFERS: u32 = 19;
+/// The version from which the queues keep idempotency keys, and a role can let its users publish over HTTP.
+pub const WITH_HTTP_COMMANDS: u32 = 19;
 
 /// The version that a node must speak to understand the command; 0 if the command is never held back.
 ///
@@ -111,6 +114,9 @@ pub fn needed_for_account(change: &v1::AccountChange) -> u32 {
     let limits = role.limits.as_ref();
     if limits.is_some_and(|limits| !limits.client_id_prefix.is_empty()) {
         needed = WITH_OWNED_CLIENT_IDS;
+    }
+    if limits.is_some_and(|limits| limits.publishes_over_http) {
+        needed = needed.max(WITH_HTTP_COMMANDS);
     }
     if role.receiving() != v1::Receiving::Unspecified {
         needed = needed.max(WITH_NARROWING_ROLES);

@@ -3,6 +3,7 @@
 pub(crate) mod bookmarks;
 pub(crate) mod followers;
 mod probes;
+pub(crate) mod waiting;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -71,6 +72,7 @@ struct Inner {
     /// One permit for each `/tail` listener.
     listeners: Arc<Semaphore>,
     followers: Arc<Followers>,
+    waiting: waiting::WaitingRequests,
     comparing: Semaphore,
     findings: Mutex<Vec<Finding<'static>>>,
     timeline: Arc<TimelineRecorder>,
@@ -141,6 +143,7 @@ impl Api {
         let inner = Inner {
             listeners: Arc::new(Semaphore::new(parts.config.max_listeners)),
             followers: Arc::default(),
+            waiting: waiting::WaitingRequests::default(),
             rate_limits: RateLimits::new(&parts.config),
             retained_bookmarks: Bookmarks::default(),
             delayed_bookmarks: Bookmarks::default(),

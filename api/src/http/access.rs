@@ -1,5 +1,5 @@
 //! The scopes of tokens. A read-only token changes nothing, and reads nothing that may be a secret. An accounts token
-//! reaches only users, groups and roles. The login of a user reaches only the messages of streams.
+//! reaches only users, groups and roles. The login of a user reaches only the messages of streams, and publishing.
 
 use axum::body::{Body, Bytes, HttpBody, to_bytes};
 use axum::extract::{Request, State};

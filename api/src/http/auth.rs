@@ -1,6 +1,6 @@
 //! Admits requests and their streams. If there is a token, everything but `/live`, `/ready` and the files of the
 //! dashboard needs one. Otherwise, other machines also get the paths for monitoring, but nothing else. For the messages
-//! of streams, the login of a user can take the place of a token.
+//! of streams and for publishing, the login of a user can take the place of a token.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -35,7 +35,7 @@ pub(crate) async fn check(State(api): State<Api>, request: Request, next: Next) 
     if let Err(error) = api.catch_up_on_standby().await {
         return error.into_response();
     }
-    if let Some(credentials) = login::offered(&request) {
+    if let Some(credentials) = login::offered(&request, &api) {
         return login::serve(api, credentials, from, request, next).await;
     }
     let given = request.headers().get(header::AUTHORIZATION);

@@ -32,6 +32,7 @@ pub(crate) fn layer(origins: &[String]) -> Option<CorsLayer> {
                 header::AUTHORIZATION,
                 header::CONTENT_TYPE,
                 HeaderName::from_static("last-event-id"),
+                HeaderName::from_static("idempotency-key"),
             ])
             .expose_headers(qualifying())
             .max_age(REMEMBERED)

@@ -1,4 +1,4 @@
-//! Admits a user of the broker to the messages of streams, by its MQTT user name and password (RFC 7617).
+//! Admits a user of the broker to the messages of streams and to publishing, by its MQTT user name and password (RFC 7617).
 
 use std::net::IpAddr;
 use std::time::Instant;
@@ -11,26 +11,41 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use raftmq_api_types::Code;
 use raftmq_plugin_api::LoginError;
 
-use super::access;
+use super::caller::is_token_needed;
+use super::{access, locality};
 use crate::api::Api;
 use crate::error::ApiError;
 
-/// The only paths below a stream that take a login. Everywhere else, the header is a wrong token.
-const PATHS: [&str; 2] = ["messages", "follow"];
+/// The only paths that take a login: below a stream, and for commands. Everywhere else, the header is a wrong token.
+const STREAM_PATHS: [&str; 2] = ["messages", "follow"];
+const COMMAND_PATHS: [&str; 2] = ["/api/v1/mqtt/publish", "/api/v1/mqtt/request"];
 const SCHEME: &[u8] = b"Basic ";
 
 /// The encoded credentials, if the request has some and may use them.
-pub(super) fn offered(request: &Request) -> Option<Vec<u8>> {
-    let (_name, path) = request
-        .uri()
-        .path()
-        .strip_prefix("/api/v1/streams/")?
-        .split_once('/')?;
+pub(super) fn offered(request: &Request, api: &Api) -> Option<Vec<u8>> {
     let value = request.headers().get(header::AUTHORIZATION)?.as_bytes();
     let (scheme, encoded) = value.split_at_checked(SCHEME.len())?;
-    let is_offered =
-        request.method().is_safe() && PATHS.contains(&path) && scheme.eq_ignore_ascii_case(SCHEME);
+    if !scheme.eq_ignore_ascii_case(SCHEME) {
+        return None;
+    }
+    let path = request.uri().path();
+    let is_offered = if request.method().is_safe() {
+        let (_name, below) = path.strip_prefix("/api/v1/streams/")?.split_once('/')?;
+        STREAM_PATHS.contains(&below)
+    } else {
+        COMMAND_PATHS.contains(&path) && !is_for_a_proxy(request, encoded, api)
+    };
     is_offered.then(|| encoded.to_vec())
+}
+
+/// Whether the sender needs no credentials, and has some that name no user. A proxy before an open API passes those on.
+fn is_for_a_proxy(request: &Request, encoded: &[u8], api: &Api) -> bool {
+    let config = api.config();
+    let is_open = !is_token_needed(api)
+        && (config.allows_without_token || locality::is_local_request(request, &config));
+    is_open
+        && decoded(encoded)
+            .is_none_or(|(name, _)| api.replicated().accounts().login(&name).is_none())
 }
 
 /// Serves a request with the rights of its user. Handlers find the login among its extensions. A wrong password counts
@@ -84,7 +99,7 @@ impl From<LoginError> for ApiError {
                 ApiError::new(Code::Unauthorized, format!("The login was refused: {why}."))
             }
             LoginError::Denied(why) => {
-                ApiError::new(Code::Forbidden, format!("The user may not read: {why}."))
+                ApiError::new(Code::Forbidden, format!("The user is refused: {why}."))
             }
             LoginError::Undecided(why) => ApiError::new(
                 Code::NotReady,

@@ -31,8 +31,9 @@ pub use raftmq_proto::v1::{
     ShareMemberState, TakeoverCount,
 };
 pub use raftmq_proto::v1::{
-    AdminPublication, BrokerReply, ClientFilter, ClientPlace, ClientRow, FeaturesReply, LinkVitals,
-    LogChange, LogReply, Machine, NodeReply, PublishProperties, UserProperty, VitalsReply, WillRow,
+    AdminPublication, BrokerReply, ClientFilter, ClientPlace, ClientRow, FeaturesReply,
+    IdempotencyKey, KeyUse, LinkVitals, LogChange, LogReply, Machine, NodeReply, PublishProperties,
+    UserProperty, VitalsReply, WillRow,
 };
 pub use raftmq_proto::v1::{
     CertificateRole, ClaimConnector, ConnectorRun, ConnectorTestReply, TlsCertificate, TlsUsage,

@@ -27,7 +27,7 @@ const TOKEN: &str = "The setting http.bearer_token, or a token from /accounts/to
     not_local, unless http.allow_without_token is set. Operations that do not list the code forbidden also accept a \
     read-only token, such as the setting http.read_only_token. A token with the scope accounts reaches this document, \
     /api/v1, and /accounts apart from its tokens; everywhere else it gets 403.";
-const USER: &str = "The MQTT user name and password of a reader of a stream. Its access rules apply to each message.";
+const USER: &str = "The MQTT user name and password of a user that reads a stream or publishes. Its access rules apply to each message.";
 
 /// Separate generators, because a field that is optional in a request is always present in a response.
 struct Shapes {
@@ -91,7 +91,9 @@ fn tag(endpoint: &Endpoint) -> &str {
 fn operation(endpoint: &Endpoint, shapes: &mut Shapes) -> Value {
     let operation = &endpoint.operation;
     let in_path = parameter::of_path(endpoint.path);
-    let parameters = in_path.iter().chain(&operation.query);
+    let takes_key = operation.headers.contains(&super::Header::Idempotency);
+    let key = takes_key.then(parameter::idempotency_key);
+    let parameters = in_path.iter().chain(&operation.query).chain(&key);
     let parameters: Vec<_> = parameters.map(|parameter| parameter.to_json()).collect();
     let mut json = json!({
         "operationId": operation.id, "summary": operation.summary, "tags": [tag(endpoint)],

@@ -29,6 +29,8 @@ pub(crate) enum Header {
     Access,
     /// `X-Applied-Index`
     AppliedIndex,
+    /// `X-Idempotency`
+    Idempotency,
     /// `X-Ignored-Parameters`
     IgnoredParameters,
     /// `X-Next-Cursor`
@@ -54,6 +56,14 @@ impl Header {
                 json!({
                     "description": "The log index up to which the node had applied the replicated log.",
                     "required": true, "schema": {"type": "integer", "minimum": 0},
+                }),
+            ),
+            Self::Idempotency => (
+                "X-Idempotency",
+                json!({
+                    "description": "The effect of the Idempotency-Key; absent without one. A key is ignored until all \
+                        nodes have protocol 19.",
+                    "schema": {"type": "string", "enum": ["new", "repeated", "ignored"]},
                 }),
             ),
             Self::IgnoredParameters => (
@@ -213,6 +223,15 @@ impl Operation {
     pub(crate) fn for_users(mut self) -> Self {
         self.admitted.users = true;
         self
+    }
+
+    /// Takes the header `Idempotency-Key`.
+    pub(crate) fn with_key(self) -> Self {
+        self.header(Header::Idempotency).fails([
+            Code::InvalidParameter,
+            Code::KeyReused,
+            Code::TooManyKeys,
+        ])
     }
 
     /// Needs no token.

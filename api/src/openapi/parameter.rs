@@ -58,6 +58,14 @@ impl Parameter {
     }
 }
 
+/// The header with which a request publishes once.
+pub(super) fn idempotency_key() -> Parameter {
+    let description = "A text that the caller has chosen for this request, such as a UUID. A repeat with it publishes \
+        nothing, on any node.";
+    Parameter::new("header", "Idempotency-Key", description)
+        .of(json!({"type": "string", "pattern": "^[!-~]{1,255}$"}))
+}
+
 /// The variable segments of a path. An unknown segment gets no description, which fails a test.
 pub(super) fn of_path(path: &str) -> Vec<Parameter> {
     let names = path

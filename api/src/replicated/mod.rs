@@ -4,6 +4,7 @@
 //! million subscriptions must hold up neither the table's writer nor the runtime.
 
 pub(crate) mod cleanup;
+pub mod commands;
 pub mod connectors;
 pub mod streams;
 
@@ -191,6 +192,13 @@ pub trait ReplicatedView: Send + Sync + 'static {
         file: BackupFile,
         options: ImportOptions,
     ) -> BoxFuture<'_, Result<ImportReport, ImportError>>;
+    /// Completes when every later message on `topic` reaches the wait, from any node. With `correlation`, only a message
+    /// with these correlation data is the reply. Without, only one that has none.
+    fn await_reply(
+        &self,
+        topic: String,
+        correlation: Option<Bytes>,
+    ) -> BoxFuture<'_, Result<Box<dyn commands::ReplyWait>, commands::WaitError>>;
     /// Whether this node holds its lease, which shows that a quorum works and that its table is current.
     fn has_lease(&self) -> bool;
     /// The leader that this node knows.

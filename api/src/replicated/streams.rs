@@ -88,7 +88,7 @@ pub trait StreamsView: Send + Sync {
 }
 
 /// A user of the broker whose password was right.
-pub trait UserLogin: Send + Sync {
+pub trait UserLogin: super::commands::UserCommands {
     /// Its present rights for the messages of a stream that match `filter`.
     ///
     /// # Errors

@@ -13,6 +13,7 @@ mod client_json;
 mod clients;
 mod clock_series;
 mod cluster;
+mod commands;
 mod connectors;
 mod delayed;
 mod deletion;

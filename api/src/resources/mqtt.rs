@@ -1,4 +1,4 @@
-//! `/mqtt/...`: publish, subscribe and unsubscribe over HTTP.
+//! `/mqtt/...`: subscribe and unsubscribe over HTTP.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use raftmq_api_types::Code;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::publication::{PublishBody, one_topic};
+use super::publication::one_topic;
 use super::topics::{topic_filter, united};
 use crate::api::{Api, Member};
 use crate::endpoints::Endpoints;
@@ -17,13 +17,11 @@ use crate::error::ApiError;
 use crate::http::body::JsonBody;
 use crate::http::integer;
 use crate::node::{Direction, NodeError};
-use crate::openapi::{Operation, TOPIC_FILTER, TOPIC_FILTERS, Text};
+use crate::openapi::{Operation, TOPIC_FILTER, TOPIC_FILTERS};
 use crate::replicated::cleanup::OfflineChange;
 use crate::replicated::{PIECE_ROWS, SubscriptionScope};
 use crate::reply;
 
-const PUBLISH_DETAIL: &str =
-    "`ok`: routed and, with QoS 1 and 2, kept by the nodes of its subscribers.";
 const SUBSCRIBE_DETAIL: &str = "Happens inside the client's session: access rules and limits \
     apply, retained messages are sent. The answer says of each topic filter, without \
     `$share/<group>/`, whether it is subscribed now.";
@@ -32,30 +30,7 @@ const UNSUBSCRIBE_DETAIL: &str = "The answer says whether there was such a subsc
     no subscription outside a group.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
-    endpoints
-        .post(
-            "/mqtt/publish",
-            publish,
-            Operation::text("publish", "Publish an MQTT message", Text::Ok)
-                .detail(PUBLISH_DETAIL)
-                .body::<PublishBody>()
-                .fails([
-                    Code::MissingTopic,
-                    Code::InvalidTopic,
-                    Code::InvalidQos,
-                    Code::UnknownEncoding,
-                    Code::InvalidBase64,
-                    Code::InvalidProperties,
-                ])
-                .fails([
-                    Code::Refused,
-                    Code::MessageTooLarge,
-                    Code::TableFull,
-                    Code::QueuesFull,
-                    Code::NotKept,
-                ])
-                .asks_a_node(),
-        )
+    super::commands::endpoints(endpoints)
         .post(
             "/mqtt/subscribe",
             subscribe,
@@ -86,36 +61,6 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                 ])
                 .asks_a_node(),
         )
-}
-
-async fn publish(
-    State(api): State<Api>,
-    JsonBody(body): JsonBody<PublishBody>,
-) -> Result<Response, ApiError> {
-    let publication = body.check()?;
-    match deputy(&api) {
-        None => api.local().publish(publication).await?,
-        Some(member) => {
-            api.ask(&member, |node| {
-                Box::pin(async move { node.publish(publication).await })
-            })
-            .await?;
-        }
-    }
-    Ok(reply::text("ok"))
-}
-
-/// The node that publishes for one on standby. A new subscriber would not wait for a retained message of the latter.
-fn deputy(api: &Api) -> Option<Member> {
-    let view = api.replicated();
-    if !view.may_be_standby() || !view.has_lease() {
-        return None;
-    }
-    let serving = view
-        .nodes()
-        .into_iter()
-        .find(|node| node.is_up && node.drain.is_none())?;
-    api.known_member(serving.id).ok()
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]

@@ -33,30 +33,30 @@ const DEFAULT_PUBLISHER: &str = "system";
 pub(super) struct PublishBody {
     /// Topic name. Spaces around it do not count.
     #[schemars(regex(pattern = NO_WILDCARD))]
-    topic: Option<String>,
+    pub topic: Option<String>,
     /// Topic names with commas between, beside `topic` or instead of it.
     #[schemars(regex(pattern = NO_WILDCARD))]
-    topics: Option<String>,
-    /// Client identifier shown as the publisher's; `system` if left out.
-    clientid: Option<String>,
-    payload: String,
+    pub topics: Option<String>,
+    /// Client identifier shown as the publisher's; `system` if left out. A user can only name its own.
+    pub clientid: Option<String>,
+    pub payload: String,
     /// Of the payload: `plain` (if left out) or `base64`, in any case.
     #[schemars(regex(pattern = ENCODING))]
-    encoding: Option<String>,
+    pub encoding: Option<String>,
     /// 0 if left out.
     #[schemars(range(max = 2))]
     #[serde(default, deserialize_with = "integer::optional")]
-    qos: Option<u64>,
+    pub qos: Option<u64>,
     /// Whether it is to be retained; it is not if left out.
-    retain: Option<bool>,
+    pub retain: Option<bool>,
     /// For subscribers of MQTT 5.
-    properties: Option<Properties>,
+    pub properties: Option<Properties>,
 }
 
 /// MQTT 5 §3.3.2.3, those that a publisher may set.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[schemars(rename = "PublicationProperties")]
-struct Properties {
+pub(super) struct Properties {
     /// 1: the payload is UTF-8.
     #[schemars(range(max = 1))]
     #[serde(default, deserialize_with = "integer::optional")]
@@ -82,10 +82,10 @@ struct Properties {
 struct UserProperties(Vec<(String, String)>);
 
 /// RFC 4648 §4, with padding and with the unused bits zero.
-const BASE64: &str =
+pub(super) const BASE64: &str =
     "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/][AQgw]==|[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]=)?$";
 
-const ENCODING: &str = "^([Pp][Ll][Aa][Ii][Nn]|[Bb][Aa][Ss][Ee]64)$";
+pub(super) const ENCODING: &str = "^([Pp][Ll][Aa][Ii][Nn]|[Bb][Aa][Ss][Ee]64)$";
 
 /// A string of MQTT [MQTT-1.5.4-2].
 const NO_NULL: &str = r"^[^\u0000]*$";
@@ -103,7 +103,7 @@ pub(super) fn one_topic() -> Value {
     json!({"anyOf": [named("topic", r"\S"), named("topics", r"[^\s,]")]})
 }
 
-fn is_base64() -> Value {
+pub(super) fn is_base64() -> Value {
     json!({"required": ["encoding"], "properties": {"encoding": {"type": "string", "pattern": "64$"}}})
 }
 
@@ -127,8 +127,16 @@ impl JsonSchema for UserProperties {
 }
 
 impl PublishBody {
-    /// The publication, or the first validation error (400).
-    pub(super) fn check(self) -> Result<AdminPublication, ApiError> {
+    /// The publication, or the first validation error. `own_id` is the client identifier of a user that publishes.
+    pub(super) fn check(self, own_id: Option<&str>) -> Result<AdminPublication, ApiError> {
+        let client_id = match (self.clientid, own_id) {
+            (Some(named), Some(own)) if named != own => {
+                let message = format!("The user publishes as '{own}'. Leave out 'clientid'.");
+                return Err(ApiError::new(Code::Forbidden, message));
+            }
+            (Some(named), _) => named,
+            (None, own) => own.unwrap_or(DEFAULT_PUBLISHER).to_owned(),
+        };
         let topics = united(self.topic.as_deref(), self.topics.as_deref())?;
         topics
             .iter()
@@ -137,13 +145,12 @@ impl PublishBody {
         let properties = self.properties.map(|properties| properties.check(&payload));
         Ok(AdminPublication {
             topics,
-            client_id: self
-                .clientid
-                .unwrap_or_else(|| DEFAULT_PUBLISHER.to_owned()),
+            client_id,
             payload,
             qos: qos(self.qos)?.into(),
             retain: self.retain.unwrap_or(false),
             properties: properties.transpose()?,
+            key: None,
         })
     }
 }
@@ -269,7 +276,9 @@ mod tests {
     use super::*;
 
     fn check(json: &str) -> Result<AdminPublication, ApiError> {
-        serde_json::from_str::<PublishBody>(json).unwrap().check()
+        serde_json::from_str::<PublishBody>(json)
+            .unwrap()
+            .check(None)
     }
 
     #[test]

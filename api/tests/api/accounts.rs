@@ -294,7 +294,7 @@ async fn a_patch_changes_only_its_fields_and_the_audit_trail_names_them() {
     let limits = json!({
         "connections": null, "messages_per_second": 5, "queue_bytes": 9, "retained_bytes": null, "topic_prefix": null,
         "subscriptions": null, "offline_sessions": null, "delayed_messages": null, "stream_groups": null,
-        "adds_no_groups": null, "client_id_prefix": null,
+        "adds_no_groups": null, "publishes_over_http": null, "client_id_prefix": null,
     });
     assert_eq!(role["limits"], limits);
     done(

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use raftmq_accounts::{Accounts, Directory};
+use raftmq_api::commands::{self, ReplyWait, WaitError};
 use raftmq_api::node::EventFeed;
 use raftmq_api::node::*;
 use raftmq_api::{
@@ -155,6 +156,22 @@ impl Sessions for View {
         piece
             .get(PIECE_SESSIONS - 1)
             .map(|last| last.row.client_id.clone())
+    }
+}
+
+/// Replies to each command at once.
+struct PromptDevice;
+
+impl ReplyWait for PromptDevice {
+    fn reply(&mut self) -> BoxFuture<'_, Option<commands::Reply>> {
+        let reply = commands::Reply {
+            payload: "done".into(),
+            ..Default::default()
+        };
+        Box::pin(async { Some(reply) })
+    }
+    fn end(self: Box<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async {})
     }
 }
 
@@ -525,6 +542,13 @@ impl ReplicatedView for View {
     fn leader(&self) -> Option<u64> {
         Some(1)
     }
+    fn await_reply(
+        &self,
+        _: String,
+        _: Option<bytes::Bytes>,
+    ) -> BoxFuture<'_, Result<Box<dyn ReplyWait>, WaitError>> {
+        Box::pin(async { Ok(Box::new(PromptDevice) as Box<dyn ReplyWait>) })
+    }
     fn has_lease(&self) -> bool {
         self.not_ready.is_none()
     }
@@ -764,7 +788,7 @@ impl Node for TestNode {
     fn client(&self, client_id: String) -> Answer<'_, Option<ClientRow>> {
         now(Ok(self.row(&client_id)))
     }
-    fn publish(&self, p: AdminPublication) -> Answer<'_, ()> {
+    fn publish(&self, p: AdminPublication) -> Answer<'_, raftmq_api::node::KeyUse> {
         if self.not_serving {
             return now(Err(NodeError::NotServing("no lease".into())));
         }
@@ -773,7 +797,7 @@ impl Node for TestNode {
             "{from} {:?} {:?} qos {qos} retain {retain}",
             p.topics, p.payload
         ));
-        now(Ok(()))
+        now(Ok(raftmq_api::node::KeyUse::Unspecified))
     }
     fn subscribe(&self, client: String, filters: Vec<String>, qos: u8) -> Answer<'_, Vec<bool>> {
         let connected = self.connected(&client);

@@ -77,13 +77,13 @@ codes! {
         Refused = "refused",
     }
     UNAUTHORIZED {
-        /// The bearer token is missing or wrong, or the login of a reader is wrong.
+        /// The bearer token is missing or wrong, or the login of a user is wrong.
         Unauthorized = "unauthorized",
     }
     FORBIDDEN {
         /// The token's scope does not cover the request. Or there is no token, and the request may come from a foreign
-        /// web page, or comes from another machine and concerns accounts or connectors. Or a user may not read the
-        /// stream.
+        /// web page, or comes from another machine and concerns accounts or connectors. Or the rights of a user do not
+        /// cover it.
         Forbidden = "forbidden",
         /// The API has no token, and the request comes from another machine. See http.allow_without_token.
         NotLocal = "not_local",
@@ -161,6 +161,14 @@ codes! {
         TableFull = "table_full",
         /// Nobody has got the message, because the queues of its subscribers are full.
         QueuesFull = "queues_full",
+        /// An earlier request with this Idempotency-Key has published the command. Its reply is not stored.
+        AlreadyPublished = "already_published",
+        /// Another request without correlation data waits on this reply topic. Nothing was published.
+        ReplyTopicBusy = "reply_topic_busy",
+    }
+    UNPROCESSABLE_ENTITY {
+        /// An earlier request had this Idempotency-Key, and another body. Nothing was published.
+        KeyReused = "key_reused",
     }
     REQUEST_TIMEOUT {
         /// The body did not arrive in time.
@@ -184,6 +192,10 @@ codes! {
         /// More requests than are allowed, or too many without the right token; Retry-After says when to
         /// come back.
         TooManyRequests = "too_many_requests",
+        /// The caller has its share of the memory for idempotency keys. Nothing was published.
+        TooManyKeys = "too_many_keys",
+        /// The caller has as many requests that wait for a reply as it may have on this node. Nothing was published.
+        TooManyWaiting = "too_many_waiting",
     }
     INTERNAL_SERVER_ERROR {
         /// An internal error occurred.
@@ -210,6 +222,10 @@ codes! {
         AnswerTimeout = "answer_timeout",
         /// The node stops.
         Stopping = "stopping",
+    }
+    GATEWAY_TIMEOUT {
+        /// The command is published, and no reply has come in time. It may still have been carried out.
+        NoReply = "no_reply",
     }
 }
 

@@ -122,6 +122,19 @@ pub struct RetainedPublish {
     pub properties: MessageProperties,
 }
 
+/// The answer of a device to `POST /mqtt/request`. Its fields are named as in the body of `POST /mqtt/publish`.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+pub struct DeviceReply {
+    /// The `reply_topic` of the request.
+    pub topic: String,
+    pub payload: String,
+    /// `plain`, or `base64` if the payload is not UTF-8.
+    pub encoding: String,
+    pub properties: MessageProperties,
+}
+
 /// Named as in the body of `POST /mqtt/publish`.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]

@@ -83,6 +83,8 @@ pub struct Limits {
     pub stream_groups: Option<u32>,
     /// True: the user only joins the groups that a stream has.
     pub adds_no_groups: Option<bool>,
+    /// True: the login of the user opens /mqtt/publish and /mqtt/request.
+    pub publishes_over_http: Option<bool>,
 }
 
 fn allows() -> bool {

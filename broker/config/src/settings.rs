@@ -305,6 +305,9 @@ settings! {
         header_timeout: Duration = seconds(30), 100 => 300 * SECOND;
         /// Time limit for a client to send the body of a request.
         request_timeout: Duration = seconds(30), 100 => 300 * SECOND;
+        /// How long the cluster remembers the `Idempotency-Key` of a publish or request that this node takes. A key needs
+        /// 100 bytes of `mqtt.max_queued_bytes`.
+        idempotency_key_lifetime: Duration = seconds(3_600), SECOND => 7 * 86_400 * SECOND;
     }
 
     /// The port for traffic between the nodes of a cluster.

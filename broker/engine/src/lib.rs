@@ -62,8 +62,8 @@ pub use admin::{
 };
 pub use cluster_port::{ClusterPort, NODE_NAME, NodeVerifier, endpoint};
 pub use connect::{
+    http_login::{HttpLogin, StreamRights},
     local_client,
-    stream_login::{StreamLogin, StreamRights},
 };
 pub use durable::{
     backlog::{BacklogScan, PIECES_PER_SECOND},

@@ -91,7 +91,7 @@ pub async fn decide(
     decision.unwrap_or(Decision::Deny(Denial::Unavailable))
 }
 
-/// Why a user may not read a stream over HTTP.
+/// Why a user may not read a stream or publish over HTTP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LoginError {
     /// The login is wrong, or no longer holds.

@@ -4,7 +4,8 @@
 //! Never give [`hash`] a password that a person chose.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use raftmq_access::{PasswordMark, sha256};
+use raftmq_access::PasswordMark;
+pub use raftmq_access::sha256;
 use rand::{RngExt, distr::Alphanumeric};
 use subtle::ConstantTimeEq;
 

@@ -90,7 +90,11 @@ pub(crate) async fn use_protocol_for(
 ) -> Result<(), String> {
     let needed = changes.into_iter().map(needed_for_account).max();
     let raised = engine.store.use_protocol(needed.unwrap_or(0)).await;
-    raised.map_err(|why| format!("a role has client_id_prefix or narrow_subscriptions, but {why}"))
+    raised.map_err(|why| {
+        format!(
+            "a role has client_id_prefix, narrow_subscriptions or publishes_over_http, but {why}"
+        )
+    })
 }
 
 impl Directory for TableDirectory {

@@ -182,6 +182,7 @@ fn api_config(config: &Config, http: &HttpSettings) -> ApiConfig {
         max_connections: config.max_connections,
         header_timeout: config.header_timeout,
         request_timeout: config.request_timeout,
+        idempotency_key_lifetime: config.idempotency_key_lifetime,
         max_requests_per_second_per_address: config.max_requests_per_second_per_address,
         max_requests_per_second: config.max_requests_per_second,
         max_wrong_tokens_per_minute: config.max_wrong_tokens_per_minute,

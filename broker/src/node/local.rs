@@ -15,8 +15,8 @@ use raftmq_api::{
     node::{
         AdminPublication, Answer, BrokerReply, ClientHistoryReply, ClientPage, ClientQuery,
         ClientRow, ConnectorRun, DrainReply, EventFeed, ExplainQuestion, ExplainReply,
-        FeaturesReply, HistoryQuery, InspectReply, LogChange, LogReply, MessageFeed, NodeReply,
-        PluginCommand, PluginRow, Selection, SettingsReply, ShareGroupState, Timeline,
+        FeaturesReply, HistoryQuery, InspectReply, KeyUse, LogChange, LogReply, MessageFeed,
+        NodeReply, PluginCommand, PluginRow, Selection, SettingsReply, ShareGroupState, Timeline,
         TimelineRecorder, UncheckedReply, VitalsReply,
     },
 };
@@ -214,7 +214,7 @@ impl Node for LocalNode {
         })
     }
 
-    fn publish(&self, publication: AdminPublication) -> Answer<'_, ()> {
+    fn publish(&self, publication: AdminPublication) -> Answer<'_, KeyUse> {
         Box::pin(async move {
             if !self.engine.lease.is_held() {
                 return Err(NodeError::NotServing(
@@ -223,14 +223,7 @@ impl Node for LocalNode {
             }
             self.catch_up_on_standby().await?;
             let published = admin::publish(&self.engine, publication).await;
-            published.map_err(|error| match error {
-                admin::PublishError::Refused(why) => NodeError::Refused(why),
-                admin::PublishError::NotServing(why) => NodeError::NotServing(why),
-                admin::PublishError::TooLarge(why) => NodeError::TooLarge(why),
-                admin::PublishError::TableFull(why) => NodeError::TableFull(why),
-                admin::PublishError::QueuesFull(why) => NodeError::QueuesFull(why),
-                admin::PublishError::NotKept(why) => NodeError::NotKept(why),
-            })
+            published.map_err(super::user_login::node_error)
         })
     }
 

@@ -44,6 +44,7 @@ mod queue_list;
 mod queue_view;
 mod reload;
 mod replicated;
+mod replies;
 mod retained;
 mod sampling;
 mod sessions;
@@ -55,6 +56,7 @@ mod streams;
 mod suspensions;
 mod unread;
 mod upgrade_step;
+mod user_login;
 mod vitals;
 mod watching;
 

@@ -7,6 +7,7 @@ use super::{
 };
 use futures::future::BoxFuture;
 use raftmq_accounts::{Accounts, Directory};
+use raftmq_api::commands::{ReplyWait, WaitError};
 use raftmq_api::{
     BanRefusal, CleanupError, DrainOrder, DrainRefusal, KnownDelayed, KnownDrain, KnownNode,
     KnownRetained, KnownSession, OfflineChange, QueuePiece, ReplicatedView, ReplicationError,
@@ -30,6 +31,7 @@ pub(super) struct TableView {
     protections: Arc<Protections>,
     sessions: TableSessions,
     streams: NodeStreams,
+    replies: super::replies::Replies,
     connectors: NodeConnectorsView,
 }
 
@@ -46,6 +48,7 @@ impl TableView {
             tokens: TokenWatch::start(&engine, data_dir),
             sessions: TableSessions(engine.clone()),
             streams: NodeStreams(engine.clone()),
+            replies: super::replies::Replies::new(engine.clone()),
             connectors: NodeConnectorsView::new(engine.clone(), connectors),
             engine,
         }
@@ -427,6 +430,14 @@ impl ReplicatedView for TableView {
 
     fn leader(&self) -> Option<u64> {
         self.engine.store.status().leader
+    }
+
+    fn await_reply(
+        &self,
+        topic: String,
+        correlation: Option<bytes::Bytes>,
+    ) -> BoxFuture<'_, Result<Box<dyn ReplyWait>, WaitError>> {
+        Box::pin(self.replies.begin(topic, correlation))
     }
 
     fn has_lease(&self) -> bool {

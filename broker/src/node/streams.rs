@@ -6,11 +6,11 @@ use raftmq_api::{
     node::PublishProperties,
     streams::{
         Backlog, GroupEdit, KnownReader, KnownStream, ReaderChoice, StreamChange, StreamEdit,
-        StreamStorage, StreamsView, UserLogin, UserRights,
+        StreamStorage, StreamsView, UserLogin,
     },
 };
 use raftmq_api_types::{ReaderKind, StreamGroup, StreamRefusedJobs};
-use raftmq_engine::{Engine, StreamLogin, StreamRights, streams::StreamError};
+use raftmq_engine::{Engine, HttpLogin, streams::StreamError};
 use raftmq_mqtt::stream_filter::{PREFIX, Start, StreamFilter};
 use raftmq_plugin_api::LoginError;
 use raftmq_proto::v1;
@@ -431,33 +431,8 @@ impl StreamsView for NodeStreams {
         from: IpAddr,
     ) -> BoxFuture<'_, Result<Arc<dyn UserLogin>, LoginError>> {
         Box::pin(async move {
-            let login = StreamLogin::new(self.0.clone(), user, password, from).await;
-            Ok(Arc::new(Login(login?)) as Arc<dyn UserLogin>)
+            let login = HttpLogin::new(self.0.clone(), user, password, from).await;
+            Ok(Arc::new(super::user_login::Login(login?)) as Arc<dyn UserLogin>)
         })
-    }
-}
-
-struct Login(StreamLogin);
-
-impl UserLogin for Login {
-    fn rights(
-        &self,
-        stream: &str,
-        filter: Option<&str>,
-    ) -> Result<Box<dyn UserRights>, LoginError> {
-        let rights = self.0.rights(stream, filter)?;
-        Ok(Box::new(Rights(rights)))
-    }
-
-    fn user(&self) -> (&str, u32) {
-        self.0.user()
-    }
-}
-
-struct Rights(StreamRights);
-
-impl UserRights for Rights {
-    fn visible<'t>(&self, topic: &'t str) -> Option<&'t str> {
-        self.0.visible(topic)
     }
 }

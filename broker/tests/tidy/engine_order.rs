@@ -44,7 +44,7 @@ const ENGINE_PARTS: [(&str, &str); 8] = [
     ("jobs", "lease mailboxes node_id settings store"),
     (
         "admin",
-        "entrance events extensions mailboxes node_id proposer settings store",
+        "counters entrance events extensions mailboxes node_id proposer settings store",
     ),
 ];
 

@@ -40,11 +40,12 @@ expand::queries! {
 
         /// Publishes on every topic of the publication and counts each as `messages.publish.admin`.
         /// Completes when all are routed and, with QoS 1 and 2, stored by the nodes that own the sessions.
+        /// A known key publishes nothing.
         ///
         /// # Errors
         /// [`NodeError::Refused`] and [`NodeError::TooLarge`] before anything is delivered;
         /// [`NodeError::NotKept`].
-        fn publish(publication: AdminPublication) -> () = publish(AdminPublishRequest) -> AdminPublishReply;
+        fn publish(publication: AdminPublication) -> KeyUse = publish(AdminPublishRequest) -> AdminPublishReply;
 
         /// Subscribes inside the client's session, as if it had sent SUBSCRIBE (access rules, limits and
         /// retained messages apply). One answer per filter, in their order: whether it is subscribed now.

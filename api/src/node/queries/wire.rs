@@ -175,13 +175,16 @@ impl Wire<v1::HistoryReply> for Vec<Sample> {
     }
 }
 
-impl Wire<v1::AdminPublishReply> for () {
+impl Wire<v1::AdminPublishReply> for v1::KeyUse {
     fn encode(self) -> v1::AdminPublishReply {
-        v1::AdminPublishReply {}
+        v1::AdminPublishReply {
+            key_use: self.into(),
+        }
     }
 
-    fn decode(_: v1::AdminPublishReply) -> Result<Self, Status> {
-        Ok(())
+    fn decode(reply: v1::AdminPublishReply) -> Result<Self, Status> {
+        let known = v1::KeyUse::try_from(reply.key_use);
+        known.map_err(|error| Status::internal(error.to_string()))
     }
 }
 

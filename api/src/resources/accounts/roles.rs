@@ -120,6 +120,7 @@ fn limits(limits: RoleLimits) -> Limits {
         delayed_messages: if_set(limits.delayed_messages),
         stream_groups: if_set(limits.stream_groups),
         adds_no_groups: if_set(limits.adds_no_groups),
+        publishes_over_http: if_set(limits.publishes_over_http),
     }
 }
 
@@ -194,6 +195,12 @@ struct LimitsChange {
         skip_serializing_if = "Option::is_none"
     )]
     adds_no_groups: Option<bool>,
+    #[serde(
+        default,
+        deserialize_with = "clearable",
+        skip_serializing_if = "Option::is_none"
+    )]
+    publishes_over_http: Option<bool>,
 }
 
 impl LimitsChange {
@@ -209,6 +216,7 @@ impl LimitsChange {
         assign(&mut limits.delayed_messages, &self.delayed_messages);
         assign(&mut limits.stream_groups, &self.stream_groups);
         assign(&mut limits.adds_no_groups, &self.adds_no_groups);
+        assign(&mut limits.publishes_over_http, &self.publishes_over_http);
     }
 }
 

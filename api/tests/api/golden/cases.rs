@@ -150,6 +150,11 @@ pub const CASES: &[Case] = &[
         r#"{"topic": "foo/#", "payload": "x"}"#,
     ),
     send(
+        "request",
+        "POST /api/v1/mqtt/request",
+        r#"{"topic": "lock/7/open", "reply_topic": "lock/7/reply", "payload": "now"}"#,
+    ),
+    send(
         "subscribe",
         "POST /api/v1/mqtt/subscribe",
         r#"{"topics": "a,$share/g/b,secret/x", "clientid": "sensor-1", "qos": 1}"#,

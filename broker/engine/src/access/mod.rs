@@ -6,6 +6,7 @@
 //! | --- | --- |
 //! | `identity` | a connected client, and the decision on one of its requests |
 //! | `login`, `login_extras`, `shown_names` | the parts of that identity: login and roles, rare fields, names that others see |
+//! | `caller` | a user that publishes over HTTP |
 //! | `account` | the rights that the table's accounts give a client |
 //! | `reading` | the topics that a client may receive |
 //! | `rights` | judges the subscriptions, the will and the messages that a session already has |
@@ -23,6 +24,7 @@
 
 pub(crate) mod account;
 mod answer_cache;
+pub(crate) mod caller;
 pub(crate) mod identity;
 pub(crate) mod login;
 mod login_extras;

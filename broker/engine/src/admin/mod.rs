@@ -2,6 +2,7 @@
 //!
 //! | module | concern |
 //! | --- | --- |
+//! | `publish` | checks and publishes the message of an HTTP request |
 //! | `requests` | runs a publish, subscribe, unsubscribe or disconnect on the responsible shard |
 //! | `live_sessions` | live state of sessions; subscribes and unsubscribes for a client |
 //! | `consumers` | the traffic, the denials and the progress of clients |
@@ -21,6 +22,7 @@ pub(super) mod explain;
 mod forecast;
 mod history;
 pub(super) mod live_sessions;
+mod publish;
 pub(crate) mod requests;
 mod share_groups;
 pub(crate) mod trace;
@@ -31,10 +33,9 @@ use crate::{
     session::entries::{SessionKey, Sessions},
     shard::{Turn, policy::Policy, publish::route::Routes},
 };
+pub use publish::{PublishError, UserError, publish, publish_as_user, reply_topic_of};
 use raftmq_plugin_api::Extensions;
-pub use requests::{
-    PublishError, disconnect, publish, publish_in_order, submit, subscribe, unsubscribe,
-};
+pub use requests::{disconnect, publish_in_order, submit, subscribe, unsubscribe};
 pub use share_groups::{absent_members, share_groups};
 
 /// Answers queries. It cannot change a session.
@@ -53,6 +54,7 @@ impl Inspector<'_> {
     pub(super) fn policy(&self, key: SessionKey) -> Policy<'_> {
         Policy {
             entry: self.sessions.get(key),
+            caller: None,
             engine: self.engine,
             extensions: self.extensions,
             counters: self.counters,

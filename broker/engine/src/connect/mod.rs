@@ -30,7 +30,7 @@
 //! | `install` | attaches the connection to its session |
 //! | `connack` | writes CONNACK |
 //! | `refusal` | sends the CONNACK of a refusal |
-//! | `stream_login` | applies the same logins to a user that reads streams over HTTP |
+//! | `http_login` | applies the same logins to a user that reads streams or publishes over HTTP |
 //!
 //! # Invariants
 //!
@@ -51,6 +51,7 @@ pub(super) mod establish;
 pub(crate) mod hand_over;
 pub(super) mod handshake;
 pub(super) mod hear_out;
+pub(crate) mod http_login;
 mod identity;
 mod install;
 pub mod local_client;
@@ -62,7 +63,6 @@ mod prelude;
 pub(super) mod queue_claim;
 pub(crate) mod quic;
 mod refusal;
-pub(crate) mod stream_login;
 mod table_login;
 mod unconfirmed_rule;
 mod unfinished_checks;

@@ -5,6 +5,7 @@
 //! | --- | --- |
 //! | `replicate` | into the queues: the records of a client's message |
 //! | `parked` | QoS 2 records that wait for the table |
+//! | `keyed` | the record of an HTTP request with an idempotency key |
 //! | `broadcasts`, `broadcast_acks` | messages for very many queues: the leader names the receivers, and the acknowledgement waits |
 //! | `forwarding` | wills and delayed messages, which have no connection |
 //! | `moved_replay` | the unsent retained messages of a session that has left this node |
@@ -42,6 +43,7 @@ mod from_queue;
 pub(crate) mod gauges;
 pub(crate) mod idle;
 pub mod inherited;
+pub(crate) mod keyed;
 pub(crate) mod limit_review;
 pub(crate) mod limits;
 mod moved_replay;

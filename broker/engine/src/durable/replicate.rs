@@ -11,7 +11,10 @@ use crate::{
         ids::AckId,
         router::{GroupMember, Recipient},
     },
-    session::entries::{SessionEntry, SessionKey},
+    session::{
+        entries::{SessionEntry, SessionKey},
+        records::Draft,
+    },
     shard::publish::{
         Publishing,
         audience::Queued,
@@ -167,7 +170,10 @@ impl Publishing<'_> {
             }
             if let Some(streams) = route.streams().filter(|_| !is_delayed) {
                 is_awaited = true;
-                draft.add_streams(&streams.ids, user_of(self.deliverer.sessions, client));
+                draft.add_streams(
+                    &streams.ids,
+                    user_of(self.deliverer.sessions, client, self.caller),
+                );
             }
             let is_staged = draft.stage_if_addressed(source, self.clock.steady_ms());
             if is_staged && is_awaited {
@@ -209,9 +215,38 @@ impl Publishing<'_> {
         route: &Route,
         ack: AckId,
     ) {
-        let mut is_awaited = publisher.durability == Durability::Disk;
-        let (chooser, balancer) = (self.chooser(publication), self.balancer(publication));
         let broadcast = self.begin_broadcast(route, ack);
+        let now_ms = self.clock.steady_ms();
+        let source = publisher.source();
+        let must_park = publication.retain || self.parked.has_any(publisher.key);
+        let (draft, has_stored_copy) =
+            self.draft_for_everybody(publication, route, broadcast, Some(publisher.key));
+        if must_park {
+            let gate = match publication.retain {
+                true => Gate::Table,
+                false => Gate::Open,
+            };
+            let record = draft.into_record(source, now_ms);
+            return self.park(publisher, record, ack, gate);
+        }
+        draft.stage(source, now_ms);
+        if has_stored_copy || publisher.durability == Durability::Disk {
+            self.defer_to_queues(ack);
+        }
+    }
+
+    /// The record of a message for all its subscribers, and whether any of them keeps it on disk.
+    #[inline(always)]
+    pub(super) fn draft_for_everybody<'d>(
+        &'d mut self,
+        publication: &'d Publication<'d>,
+        route: &Route,
+        broadcast: Option<Target<'_>>,
+        client: Option<SessionKey>,
+    ) -> (Draft<'d>, bool) {
+        let mut has_stored_copy = false;
+        let chooser = self.chooser(publication);
+        let balancer = self.balancer(publication);
         let everybody = route.everybody(self.engine, self.extensions, publication.topic);
         if everybody.withheld > 0 {
             self.counters
@@ -223,39 +258,27 @@ impl Publishing<'_> {
         };
         let mut draft = self.deliverer.records.draft(publication);
         if let Some(subscribers) = broadcast {
-            is_awaited = true;
+            has_stored_copy = true;
             draft.add_target(subscribers);
         }
         if let Some(absent) = absent {
             draft.add_target(absent);
         }
         for subscriber in &everybody.all {
-            is_awaited |= subscriber.is_queued() && !subscriber.recipient.in_memory;
+            has_stored_copy |= subscriber.is_queued() && !subscriber.recipient.in_memory;
             draft.add_subscriber(subscriber);
         }
         for (group, member) in route.chosen_members(chooser) {
             let member = balancer.member(group, member);
-            is_awaited |= member.is_queued() && !member.recipient.in_memory;
+            has_stored_copy |= member.is_queued() && !member.recipient.in_memory;
             draft.add_member(&group.name, member);
         }
         if let Some(streams) = route.streams() {
-            is_awaited = true;
-            let user = user_of(self.deliverer.sessions, Some(publisher.key));
+            has_stored_copy = true;
+            let user = user_of(self.deliverer.sessions, client, self.caller);
             draft.add_streams(&streams.ids, user);
         }
-        let (source, now_ms) = (publisher.source(), self.clock.steady_ms());
-        if publication.retain || self.parked.has_any(publisher.key) {
-            let gate = match publication.retain {
-                true => Gate::Table,
-                false => Gate::Open,
-            };
-            let record = draft.into_record(source, now_ms);
-            return self.park(publisher, record, ack, gate);
-        }
-        draft.stage(source, now_ms);
-        if is_awaited {
-            self.defer_to_queues(ack);
-        }
+        (draft, has_stored_copy)
     }
 
     /// The target that has each shard sweep its offline subscribers, or `None` if counting them here is enough.
@@ -270,7 +293,7 @@ impl Publishing<'_> {
 
     /// Why the queues do not take a message, if they do not.
     #[inline]
-    fn refusal(
+    pub(super) fn refusal(
         &self,
         publication: &Publication<'_>,
         route: &Route,
@@ -326,7 +349,7 @@ impl Publishing<'_> {
             }
     }
 
-    fn log_refusal(&self, why: &str) {
+    pub(super) fn log_refusal(&self, why: &str) {
         if !self.engine.store.queues().lacks_disk_space() {
             self.engine.budget.of(Part::Queues).count_limited();
         }

@@ -204,6 +204,22 @@ impl Reporter<'_> {
         }
     }
 
+    /// The same for the message of a user over HTTP.
+    pub(crate) fn notify_publish_by(
+        &mut self,
+        caller: &crate::access::caller::Caller,
+        publication: &Publication<'_>,
+    ) {
+        if self.offer_publish(publication) {
+            let client = EventClient {
+                client_id: caller.client_id.clone(),
+                username: caller.identity.user_name.clone(),
+                peer: Some(caller.identity.peer),
+            };
+            self.notify_published(Some(client), publication, false, 0);
+        }
+    }
+
     fn notify_published(
         &mut self,
         client: Option<EventClient>,

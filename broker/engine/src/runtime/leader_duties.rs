@@ -356,6 +356,11 @@ pub fn start(engine: &Arc<Engine>) {
         &engine.stopping,
         broadcasts::run(engine.clone(), begun),
     ));
+    tokio::spawn(crate::node::fatal::permanent(
+        "the end of idempotency keys",
+        &engine.stopping,
+        crate::durable::keyed::forget_ended_keys(engine.clone()),
+    ));
     let duties = run(engine.clone());
     tokio::spawn(crate::node::fatal::permanent(
         "the leader's duties",

@@ -41,7 +41,7 @@ impl Publishing<'_> {
         };
         // The record is ignored if a fault holds it up until the client's next connection has published (G6).
         let source = self.ordinary_source(client);
-        let user = user_of(self.deliverer.sessions, client);
+        let user = user_of(self.deliverer.sessions, client, self.caller);
         let mut draft = self.deliverer.records.draft(publication);
         for id in streams.ids.iter().filter(|id| !closed.contains(id)) {
             draft.add_target(Target::stream(*id, user));
@@ -88,7 +88,8 @@ impl Publishing<'_> {
         if !streams.may_refuse {
             return Vec::new();
         }
-        let bytes = publication.frame_len() + user_of(self.deliverer.sessions, client).len();
+        let bytes =
+            publication.frame_len() + user_of(self.deliverer.sessions, client, self.caller).len();
         let queues = log.read();
         let refuses = |id: &StreamId| {
             queues

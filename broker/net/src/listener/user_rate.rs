@@ -98,6 +98,18 @@ impl UserRate {
         tickets.per_second = per_second;
     }
 
+    /// Takes the tickets of a request that cannot wait, if the first one is due. Later messages wait for the others.
+    pub fn take_at_once(&self, messages: usize, now: Instant) -> bool {
+        let mut tickets = self.tickets.lock();
+        tickets.refill(now);
+        let is_due = tickets.spare >= 1.0;
+        if is_due {
+            tickets.drawn += messages as u64;
+            tickets.spare -= messages as f64;
+        }
+        is_due
+    }
+
     /// Whether a message may be processed now. If not, it keeps its place in the order.
     pub(super) fn has_message(&mut self, now: Instant) -> bool {
         let mut tickets = self.tickets.lock();
@@ -173,6 +185,15 @@ mod tests {
         assert_eq!(flood(&mut rates.join(&user, 4.0, later), later), 2);
         rates.forget_idle(later + Duration::from_secs(1));
         assert!(rates.0.lock().is_empty());
+    }
+
+    #[test]
+    fn a_request_with_many_messages_passes_and_the_next_one_pays_for_it() {
+        let start = Instant::now();
+        let rate = UserRates::default().join(&"u".into(), 10.0, start);
+        assert!(rate.take_at_once(30, start));
+        assert!(!rate.take_at_once(1, start + Duration::from_secs(2)));
+        assert!(rate.take_at_once(1, start + Duration::from_millis(2_200)));
     }
 
     #[test]

@@ -13,8 +13,8 @@ use super::queue::Presence;
 use super::session_map::SessionMap;
 use super::source::Fingerprint;
 use super::{
-    Claim, DropPolicy, Effects, Loss, Owner, Queue, QueueLimits, Queues, Record, SessionId, Source,
-    Stage, TABLE_LOG, Target,
+    Claim, DropPolicy, Effects, KeyOutcome, Loss, Owner, Queue, QueueLimits, Queues, Record,
+    SessionId, Source, Stage, TABLE_LOG, Target,
 };
 
 /// The results of some records for their proposer.
@@ -27,6 +27,8 @@ pub struct Applied {
     pub dropped: Vec<usize>,
     /// The messages that nobody has taken before their slices, each as that offset and the number of its broadcast.
     pub undecided: Vec<(usize, u64)>,
+    /// The fate of the last [`Record::Requested`].
+    pub request: Option<KeyOutcome>,
 }
 
 impl Applied {
@@ -38,13 +40,15 @@ impl Applied {
 }
 
 /// Why a record has not had its effect.
-enum Refusal {
+pub(super) enum Refusal {
     /// The session has ended, or has a later claim.
     Stale(Claim),
     /// See [`Reception::Full`].
     Full,
     /// The slices of the broadcast with this number decide whether anybody gets the message.
     Undecided(u64),
+    /// The record has a key, whose fate its proposer needs in any case.
+    Keyed(KeyOutcome),
     Malformed,
 }
 
@@ -78,12 +82,25 @@ impl Queues {
                     let end = records.len() - from.0.len();
                     applied.undecided.push((end, number));
                 }
+                Err(Refusal::Keyed(outcome)) => applied.request = Some(outcome),
                 _ => {}
             }
         }
         Ok(applied)
     }
 
+    /// Applies a record that is part of another one. Its own copy of `apply_one` keeps that of `apply` inlined.
+    #[inline(never)]
+    pub(super) fn apply_nested(
+        &mut self,
+        record: Record<'_>,
+        proposal: &mut Proposal<'_>,
+        effects: &mut dyn Effects,
+    ) -> Result<(), Refusal> {
+        self.apply_one(record, proposal, effects)
+    }
+
+    #[inline(always)]
     fn apply_one(
         &mut self,
         record: Record<'_>,
@@ -212,6 +229,12 @@ impl Queues {
             Record::LiveFirst => self.streams.put_live_first(),
             Record::Quota { session, quota } => self.set_quota(session, quota, effects),
             Record::Limited { claim, limits } => self.set_limits(claim, limits),
+            Record::Requested(request) => {
+                return Err(Refusal::Keyed(
+                    self.publish_once(request, proposal, effects)?,
+                ));
+            }
+            Record::KeysEnded { at_ms } => self.request_keys.forget_ended(at_ms),
             Record::Stream(record) => self.apply_to_streams(record, effects)?,
             Record::OwnSpill(record) => self.apply_to_own_spills(record, effects)?,
             Record::Spill(record) => self.apply_to_spills(record, effects)?,

@@ -25,7 +25,7 @@ impl Queues {
             queue.limits().growth == Growth::CoversWindow
                 || queue.fingerprints().any(|(_, it)| it.is_some())
         };
-        if self.spill_limits().is_some() {
+        if self.spill_limits().is_some() || self.key_count() > 0 {
             QUEUES_FORMAT
         } else if !self.is_live_first()
             || self.own_spills.is_used()

@@ -21,6 +21,7 @@
 //! | `queue`, `limits` | one session: its claim, its limit, and the deliveries that its client may have seen |
 //! | [`streams`], `fed` | sequence numbers, segments and readers; the deliveries that a queue has from streams |
 //! | `fed_room`, `fed_frames`, `loans` | the memory for those deliveries; sharing their messages; giving them back |
+//! | `request_keys` | the idempotency keys of HTTP requests |
 //! | `recent` | the bounded map of publishers |
 //! | `packet_ids`, `unreleased` | packet identifiers, equal on all nodes; the memory of those of publishers |
 //! | `messages`, `frame` | message bodies, stored once for all their deliveries |
@@ -56,6 +57,7 @@ mod recent;
 mod record;
 mod records;
 mod removal;
+mod request_keys;
 mod room;
 mod session_map;
 mod snapshot;
@@ -98,6 +100,8 @@ pub use self::quota::Quota;
 pub use self::recent::Recent;
 pub use self::record::{Claim, ImportedDelivery, Owner, Record};
 pub use self::records::Records;
+use self::request_keys::RequestKeys;
+pub use self::request_keys::{KEY_BYTES, KeyOutcome, Reach, Request, RequestKey};
 use self::room::Pressure;
 pub use self::room::{Room, WAITING_MAX_BEFORE_AUTO};
 use self::session_map::SessionMap;
@@ -144,6 +148,7 @@ pub struct Queues {
     broadcasts: Broadcasts,
     spills: Spills,
     own_spills: OwnSpills,
+    request_keys: RequestKeys,
 }
 
 /// Why a queue lost a message.

@@ -3,8 +3,8 @@
 mod encoding;
 
 use super::{
-    Options, OwnSpillRecord, QueueLimits, Quota, Room, SessionId, Source, SpillRecord, Stage,
-    StreamRecord,
+    Options, OwnSpillRecord, QueueLimits, Quota, Request, Room, SessionId, Source, SpillRecord,
+    Stage, StreamRecord,
 };
 
 /// One connection's right to a session. A later claim invalidates it.
@@ -130,6 +130,10 @@ pub enum Record<'a> {
     /// The queue follows changed settings, unless a later claim has brought its own limits. It drops nothing that is
     /// stored. Protocol version 19.
     Limited { claim: Claim, limits: QueueLimits },
+    /// An HTTP request with an idempotency key. Its messages count unless the key is known. Protocol version 19.
+    Requested(Request<'a>),
+    /// The idempotency keys whose lifetime is over at `at_ms` are forgotten. Protocol version 19.
+    KeysEnded { at_ms: u64 },
     /// A change of the streams. Protocol version 10.
     Stream(StreamRecord<'a>),
     /// A change of the own spills. Protocol version 18.

@@ -177,6 +177,7 @@ impl Queues {
             + self.broadcasts.bytes()
             + self.bytes_of_spills()
             + self.unreleased_bytes()
+            + super::KEY_BYTES * self.key_count()
             + most.min(QUEUE_BYTES * self.sessions.len() as u64 + self.streams.readers_bytes)
     }
 

@@ -1,7 +1,7 @@
 //! The queues as a stream of items, each a 32-bit length, a tag byte and fields.
 //!
 //! Equal states give equal bytes, so a hash of the stream compares replicas. A message stands once, before its first
-//! delivery. The order is: publishers, streams, spills, broadcasts, orphans, queues, copies of spilled deliveries.
+//! delivery. The order is: publishers, streams, spills, keys, broadcasts, orphans, queues, copies of spilled deliveries.
 
 mod loader;
 
@@ -58,6 +58,7 @@ const SPILL: u8 = 23;
 const TAIL_DELIVERY: u8 = 24;
 /// The offset of the latest message in the open file of the spills.
 const WRITTEN: u8 = 25;
+const REQUEST_KEYS: u8 = 26;
 
 impl Queues {
     /// Whether this program reads the format that the first item names.
@@ -121,6 +122,8 @@ impl Queues {
         if self.spill_limits().is_some() {
             writer.item(SPILLS, |out| self.spills.append_to(out))?;
         }
+        self.request_keys
+            .write_items(|item| writer.item(REQUEST_KEYS, |out| out.extend_from_slice(item)))?;
         writer.broadcasts(self)?;
         self.orphans()
             .try_for_each(|orphan| writer.delivery(self, orphan))?;

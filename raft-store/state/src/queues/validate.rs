@@ -31,6 +31,7 @@ impl Queues {
             recounted.unreleased.add(queue);
             recounted.withheld.add(session, queue);
         }
+        self.request_keys.validate()?;
         let (sums, expected) = (&self.sums, &recounted.sums);
         require(sums.users == expected.users, "the bytes of each user")?;
         require(sums.spills == expected.spills, "the sums of the spills")?;

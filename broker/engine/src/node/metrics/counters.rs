@@ -85,6 +85,16 @@ impl Counters {
         self.others.metrics[metric as usize].fetch_add(n, Relaxed);
     }
 
+    /// Adds the counters that a thread without its own has used for a while.
+    pub(crate) fn absorb(&self, borrowed: &ShardCounters) {
+        for (sum, part) in self.others.metrics.iter().zip(&borrowed.metrics) {
+            let part = part.load(Relaxed);
+            if part > 0 {
+                sum.fetch_add(part, Relaxed);
+            }
+        }
+    }
+
     /// Like [`ShardCounters::add_dropped`], for a thread without counters of its own.
     pub fn add_dropped(&self, reason: LossReason, n: u64) {
         self.add(MessagesDropped, n);

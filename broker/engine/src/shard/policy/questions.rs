@@ -58,12 +58,10 @@ impl SessionEntry {
 impl<'s> Policy<'s> {
     #[inline]
     pub(crate) fn questioner(&self) -> Option<Questioner<'s>> {
-        let entry = self.entry?;
-        entry
-            .connection
-            .as_ref()?
+        let subject = self.subject()?;
+        subject
             .identity
-            .questioner(&entry.client_id, self.extensions)
+            .questioner(subject.client_id, self.extensions)
     }
 
     /// The questions without a fresh answer for the filters of a SUBSCRIBE, as the client writes them.

@@ -35,9 +35,8 @@ pub(crate) enum PublishDecision {
 impl Policy<'_> {
     /// The client identifier and the identity of a connected client.
     fn identity(&self) -> Option<(&str, &ClientIdentity)> {
-        let entry = self.entry?;
-        let connection = entry.connection.as_deref()?;
-        Some((&entry.client_id, &connection.identity))
+        let subject = self.subject()?;
+        Some((subject.client_id, subject.identity))
     }
 
     /// A topic name or filter with the client's mount point. An empty topic stays invalid.
@@ -46,8 +45,8 @@ impl Policy<'_> {
         if !self.listeners_differ || topic.is_empty() {
             return Cow::Borrowed(topic);
         }
-        let connection = self.entry.and_then(|entry| entry.connection.as_deref());
-        match connection.map_or("", |it| it.identity.mount_point(&it.listener)) {
+        let subject = self.subject();
+        match subject.map_or("", |subject| subject.identity.mount_point(subject.listener)) {
             "" => Cow::Borrowed(topic),
             mount_point => Cow::Owned([mount_point, topic].concat()),
         }

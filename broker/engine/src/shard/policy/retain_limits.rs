@@ -169,7 +169,7 @@ fn check(
 impl<'s> Policy<'s> {
     /// The user of the table for which the client's retained messages count.
     pub(crate) fn retained_owner(&self) -> Option<&'s str> {
-        let identity = &self.entry?.connection.as_deref()?.identity;
+        let identity = self.subject()?.identity;
         identity
             .user_name
             .as_deref()
@@ -179,8 +179,7 @@ impl<'s> Policy<'s> {
     /// Whether the client's user has room for a retained message. The table checks again, because it also knows the
     /// messages that are now in flight.
     fn has_room_to_retain(&self, topic: &str, content_bytes: usize) -> bool {
-        let connection = self.entry.and_then(|entry| entry.connection.as_deref());
-        let limits = connection.and_then(|connection| connection.identity.limits());
+        let limits = self.subject().and_then(|subject| subject.identity.limits());
         let is_limited = limits.is_some_and(|limits| limits.retained_bytes > 0);
         self.retained_owner()
             .filter(|_| is_limited)
@@ -196,7 +195,7 @@ impl<'s> Policy<'s> {
 
     /// Whether the message of a client's PUBLISH may be retained.
     pub(crate) fn may_client_retain(&self, publish: &Publish<'_>) -> Result<(), NotRetained> {
-        let publisher = self.entry.map_or(0, |entry| entry.client_id.len());
+        let publisher = self.subject().map_or(0, |subject| subject.client_id.len());
         let properties = publish.properties.properties().as_bytes();
         let message = Candidate {
             topic: publish.topic,
@@ -209,7 +208,7 @@ impl<'s> Policy<'s> {
     /// Like [`may_retain`], and within the limit of the client's user.
     pub(crate) fn may_retain(&self, message: &Candidate<'_>) -> Result<(), NotRetained> {
         may_retain(self.engine, self.extensions.retain.as_ref(), message)?;
-        let publisher = self.entry.map_or(0, |entry| entry.client_id.len());
+        let publisher = self.subject().map_or(0, |subject| subject.client_id.len());
         if message.payload_bytes == 0
             || self.has_room_to_retain(message.topic, message.bytes - publisher)
         {

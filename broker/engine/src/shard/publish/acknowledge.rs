@@ -85,7 +85,8 @@ impl Acknowledger<'_> {
     #[inline(always)]
     pub fn defer(&mut self, reply_to: ReplyTo) -> OpenAck {
         let reply_to = match reply_to {
-            ReplyTo::Admin(answer) | ReplyTo::Delayed(answer) => ReservedReply::Admin(answer),
+            ReplyTo::Admin(answer) => ReservedReply::Admin(answer),
+            ReplyTo::Delayed(answer) => ReservedReply::Delayed(answer),
             ReplyTo::Client {
                 key,
                 qos,
@@ -111,7 +112,7 @@ impl Acknowledger<'_> {
     fn resolve(&mut self, ack: AckId, outcome: Condition) -> Option<MustResend> {
         let due = self.pending_acks.resolve(ack, outcome)?;
         match due.reply_to {
-            ReservedReply::Admin(answer) => {
+            ReservedReply::Admin(answer) | ReservedReply::Delayed(answer) => {
                 let _ = answer.send(match due.outcome {
                     Condition::Met if due.reception == Reception::Full => PublishOutcome::Dropped,
                     Condition::Met => PublishOutcome::Kept,

@@ -49,6 +49,9 @@ impl Publishing<'_> {
                 provenance.client_id = Some(&shown_id);
             }
         }
+        if let Some(caller) = self.caller {
+            provenance = caller.identity.provenance(&caller.client_id);
+        }
         provenance.arrived_at_ms = Some(self.clock.calendar_ms());
         let added = provenance.added_to(properties);
         // The additions must not take a message beyond the largest retained message, or the largest packet.
@@ -77,7 +80,7 @@ impl Publishing<'_> {
 
     /// Gives the message a certificate, if it is a birth and `raftmq-sparkplug` is loaded.
     #[inline(always)]
-    pub(super) fn keep_birth(&mut self, message: &Publication<'_>, client: Option<SessionKey>) {
+    pub(crate) fn keep_birth(&mut self, message: &Publication<'_>, client: Option<SessionKey>) {
         if self.extensions.keeps_births {
             self.certify(message, client);
         }
@@ -90,7 +93,11 @@ impl Publishing<'_> {
     fn certify(&mut self, birth: &Publication<'_>, client: Option<SessionKey>) {
         let entry = client.and_then(|key| self.deliverer.sessions.get(key));
         let connection = entry.and_then(|entry| entry.connection.as_deref());
-        let mount_point = connection.map_or("", |it| it.identity.mount_point(&it.listener));
+        let mount_point = match (connection, self.caller) {
+            (Some(connection), _) => connection.identity.mount_point(&connection.listener),
+            (None, Some(caller)) => caller.identity.mount_point(&caller.listener),
+            (None, None) => "",
+        };
         let name = sparkplug::certificate_of(birth.topic, mount_point);
         let Some(name) = name.filter(|it| topic::validate_name(it).is_ok()) else {
             return;

@@ -96,7 +96,11 @@ impl Publishing<'_> {
             .persistent_publisher(&reply_to)
             .filter(|_| publication.qos == QoS::ExactlyOnce);
         let client = reply_to.client();
-        let owner = self.owner_of(client.filter(|_| publication.retain));
+        let owner = if publication.retain {
+            self.owner_of(client)
+        } else {
+            String::new()
+        };
         let ack = match reply_to {
             ReplyTo::Client {
                 qos: QoS::AtMostOnce,
@@ -105,7 +109,7 @@ impl Publishing<'_> {
             reply_to => Some(self.acknowledger().defer(reply_to).into_condition()),
         };
         let has_streams = self.engine.store.table().read().has_streams();
-        let user = user_of(self.deliverer.sessions, client).to_owned();
+        let user = user_of(self.deliverer.sessions, client, self.caller).to_owned();
         // A stream takes each message that is due, so this is the last time at which it can refuse.
         let is_refused = has_streams && publication.qos != QoS::AtMostOnce && {
             let route = self.route(publication.topic);

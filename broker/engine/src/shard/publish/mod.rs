@@ -3,6 +3,7 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `packet` | checks a client's PUBLISH |
+//! | `of_api` | the same for a message of the HTTP API, of a connector or of the broker itself |
 //! | `packet_id` | tells a new packet identifier from one in flight, and a reused one from a resend; PUBREL |
 //! | `amend` | properties that name the publisher; certificates of Sparkplug's births |
 //! | `routing` | passes a publication to local subscribers, other shards and links |
@@ -23,7 +24,8 @@ pub(crate) mod audience;
 mod control;
 mod delay;
 mod forwarded;
-mod p2p;
+mod of_api;
+pub(crate) mod p2p;
 pub(crate) mod packet;
 mod packet_id;
 pub(crate) mod pending_acks;
@@ -40,6 +42,7 @@ use super::{
     proposals::{Continuation, Proposals},
 };
 use crate::{
+    access::caller::Caller,
     durable::{broadcast_acks::OpenBroadcasts, parked::Parked},
     node::{clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters},
     session::{
@@ -72,6 +75,8 @@ pub(crate) struct Publishing<'s> {
     pub(super) listeners_differ: bool,
     /// Set while a due delayed message is published: the user for which it counts if it is retained.
     pub(super) owner_of_delayed: Option<Box<str>>,
+    /// Set while the message of a user comes over HTTP.
+    pub(crate) caller: Option<&'s Caller>,
     /// That of the latest PUBLISH with QoS 2, if its session is persistent.
     pub(crate) fingerprint: Option<Fingerprint>,
 }
@@ -87,6 +92,7 @@ impl Publishing<'_> {
     pub(crate) fn policy(&self, key: SessionKey) -> Policy<'_> {
         Policy {
             entry: self.deliverer.sessions.get(key),
+            caller: None,
             engine: self.engine,
             extensions: self.extensions,
             counters: self.counters,
@@ -132,6 +138,7 @@ macro_rules! borrow_publishing {
             limits_levels: $shard.limits_levels,
             listeners_differ: $shard.listeners_differ,
             owner_of_delayed: None,
+            caller: None,
             fingerprint: None,
         }
     };

@@ -25,7 +25,7 @@ use raftmq_mqtt::{
 use std::sync::Arc;
 
 /// Marks a publication for one client.
-pub(super) fn target_of(receiver: &str) -> Target<'_> {
+pub(crate) fn target_of(receiver: &str) -> Target<'_> {
     Target {
         client_id: receiver,
         group: "",

@@ -298,8 +298,15 @@ impl Publishing<'_> {
     }
 }
 
-/// The user name that streams keep with the messages of a client; empty: none.
-pub(crate) fn user_of(sessions: &Sessions, client: Option<SessionKey>) -> &str {
+/// The user name that streams keep with the messages of a client or of a caller; empty: none.
+pub(crate) fn user_of<'s>(
+    sessions: &'s Sessions,
+    client: Option<SessionKey>,
+    caller: Option<&'s crate::access::caller::Caller>,
+) -> &'s str {
+    if let Some(caller) = caller {
+        return caller.user_name();
+    }
     let entry = client.and_then(|key| sessions.get(key));
     let connection = entry.and_then(|entry| entry.connection.as_deref());
     let user = connection.and_then(|connection| connection.identity.user_name.as_deref());

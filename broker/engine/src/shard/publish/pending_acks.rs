@@ -62,6 +62,7 @@ impl ReplyTo {
 pub(super) enum ReservedReply {
     Client { key: SessionKey, ticket: AckTicket },
     Admin(oneshot::Sender<PublishOutcome>),
+    Delayed(oneshot::Sender<PublishOutcome>),
 }
 
 /// The outcome of one condition of a pending acknowledgement. The greatest of them decides the answer.
@@ -144,8 +145,17 @@ impl PendingAcks {
     pub fn client_of(&self, ack: AckId) -> Option<SessionKey> {
         match self.acks.get(ack.0)?.reply_to {
             ReservedReply::Client { key, .. } => Some(key),
-            ReservedReply::Admin(_) => None,
+            ReservedReply::Admin(_) | ReservedReply::Delayed(_) => None,
         }
+    }
+
+    /// Whether the message was delayed, so that its publisher has its answer already.
+    pub fn is_of_delayed(&self, ack: AckId) -> bool {
+        let reply_to = self
+            .acks
+            .get(ack.0)
+            .map(|pending_ack| &pending_ack.reply_to);
+        matches!(reply_to, Some(ReservedReply::Delayed(_)))
     }
 
     /// The result of the other conditions, once only one is open.

@@ -2,6 +2,7 @@
 
 use super::{Publishing, pending_acks::Condition};
 use crate::{
+    access::caller::Caller,
     node::ids::AckId,
     session::entries::SessionKey,
     shard::proposals::{Continuation, Decision},
@@ -89,7 +90,7 @@ impl Publishing<'_> {
     pub(super) fn owner_of(&self, client: Option<SessionKey>) -> String {
         let owner = match client {
             Some(key) => self.policy(key).retained_owner(),
-            None => self.owner_of_delayed.as_deref(),
+            None => (self.owner_of_delayed.as_deref()).or(self.caller.map(Caller::user_name)),
         };
         owner.unwrap_or_default().to_owned()
     }
@@ -102,7 +103,7 @@ impl Publishing<'_> {
         }
         let is_beyond_limit =
             matches!(decision, Some(Ok(Outcome::Refused(Refusal::RetainedQuota))));
-        if is_beyond_limit && ack.is_none_or(|ack| self.pending_acks.client_of(ack).is_none()) {
+        if is_beyond_limit && ack.is_none_or(|ack| self.pending_acks.is_of_delayed(ack)) {
             self.deliverer
                 .count_loss("", None, LossReason::NotStored, 1);
             // A delayed message that failed would be published again and again.

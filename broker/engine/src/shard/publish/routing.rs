@@ -8,7 +8,7 @@
 use super::{
     Publishing,
     audience::Lanes,
-    pending_acks::{OpenAck, PublishOutcome, Reception, ReplyTo},
+    pending_acks::{OpenAck, Reception, ReplyTo},
     pledged_route::PledgedRoute,
     route::Route,
 };
@@ -19,15 +19,12 @@ use crate::{
         router::GroupMember,
     },
     session::{entries::SessionKey, output::Full},
-    shard::policy::retain_limits::{Candidate, NotRetained, may_retain},
 };
 use raftmq_mqtt::{
     codec::{QoS, ReasonCode},
     publication::{Origin, Publication, Target},
-    topic::sparkplug,
 };
 use raftmq_store::queues::Source;
-use tokio::sync::oneshot;
 
 /// Whether the answer waits until the table has the retained message, even with QoS 0. It does for an HTTP request and a
 /// connector, whose further messages would otherwise pile up.
@@ -189,61 +186,6 @@ impl Publishing<'_> {
             let link = self.deliverer.output.link_to(node, &self.engine.links);
             self.stage_for_link(link, &directed, ack);
         }
-    }
-
-    /// Publishes an encoded message from the HTTP API, after `delay_seconds`.
-    pub(crate) fn publish_for_admin(
-        &mut self,
-        frame: &[u8],
-        delay_seconds: u32,
-        answer: oneshot::Sender<PublishOutcome>,
-    ) {
-        // The broker never encodes an invalid frame. Dropping `answer` reports the failure.
-        let Ok((mut publication, _)) = Publication::parse(frame) else {
-            return;
-        };
-        let properties = self.with_provenance(
-            publication.properties,
-            publication.topic.len() + publication.payload.len(),
-            None,
-        );
-        publication.properties = properties.as_deref().unwrap_or(publication.properties);
-        // The guard of `raftmq-sparkplug` sees only clients. An operator may delete a certificate.
-        if self.extensions.keeps_births
-            && !publication.payload.is_empty()
-            && sparkplug::birth_of(publication.topic).is_some()
-        {
-            let _ = answer.send(PublishOutcome::NotRetained(NotRetained::Certificate));
-            return;
-        }
-        if let Some((receiver, topic)) = self.p2p_address(publication.topic)
-            && delay_seconds == 0
-        {
-            (publication.topic, publication.retain) = (topic, false);
-            publication.target = Some(super::p2p::target_of(receiver));
-            self.deliverer.reporter().notify_publish_of(&publication);
-            return self.publish_p2p(&publication, receiver, ReplyTo::Admin(answer));
-        }
-        let limits = self.extensions.retain.as_ref();
-        if publication.retain
-            && let Err(why) = may_retain(self.engine, limits, &Candidate::from(&publication))
-        {
-            // With a full disk or table, system messages are still published, without RETAIN: monitoring needs them then.
-            let is_full = matches!(why, NotRetained::DiskFull | NotRetained::TableFull);
-            if publication.origin != Origin::System || !is_full {
-                let _ = answer.send(PublishOutcome::NotRetained(why));
-                return;
-            }
-            publication.retain = false;
-        }
-        if delay_seconds > 0 {
-            self.delay(&publication, delay_seconds, ReplyTo::Admin(answer));
-            return;
-        }
-        let route = self.pledged_route(&publication);
-        self.deliverer.reporter().notify_publish_of(&publication);
-        self.publish(&publication, route, None, ReplyTo::Admin(answer));
-        self.keep_birth(&publication, None);
     }
 
     #[inline]

@@ -78,6 +78,7 @@ impl<'s> Subscriptions<'s> {
     pub(crate) fn policy(&self, key: SessionKey) -> Policy<'_> {
         Policy {
             entry: self.deliverer.sessions.get(key),
+            caller: None,
             engine: self.engine,
             extensions: self.extensions,
             counters: self.counters,

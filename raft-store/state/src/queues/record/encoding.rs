@@ -2,8 +2,8 @@
 
 use super::super::fields::{Fields, Malformed, put_bytes, put_u16, put_u64};
 use super::super::{
-    Options, OwnSpillRecord, QueueLimits, Quota, Room, SessionId, Source, SpillRecord, Stage,
-    StreamRecord,
+    Options, OwnSpillRecord, QueueLimits, Quota, Request, RequestKey, Room, SessionId, Source,
+    SpillRecord, Stage, StreamRecord,
 };
 use super::{Claim, ImportedDelivery, Owner, Record};
 
@@ -33,6 +33,8 @@ const LIVE_FIRST: u8 = 23;
 const OWN_SPILL: u8 = 24;
 const SPILL: u8 = 25;
 const LIMITED: u8 = 26;
+const REQUESTED: u8 = 27;
+const KEYS_ENDED: u8 = 28;
 const HANDED_ON: u8 = 40;
 
 /// The encoding of an unknown `sent_upto`.
@@ -170,6 +172,17 @@ impl<'a> Record<'a> {
                 claim.append_to(out);
                 limits.append_to(out);
             }
+            Record::Requested(request) => {
+                out.push(REQUESTED);
+                request.key.append_to(out);
+                put_u64(out, request.at_ms);
+                out.push(request.is_retained.into());
+                put_bytes(out, request.messages);
+            }
+            Record::KeysEnded { at_ms } => {
+                out.push(KEYS_ENDED);
+                put_u64(out, at_ms);
+            }
             Record::Stream(record) => {
                 out.push(STREAM);
                 record.append_to(out);
@@ -289,6 +302,13 @@ impl<'a> Record<'a> {
                 claim: Claim::read(from)?,
                 limits: QueueLimits::read(from)?,
             },
+            REQUESTED => Record::Requested(Request {
+                key: RequestKey::read(from)?,
+                at_ms: from.u64()?,
+                is_retained: from.u8()? != 0,
+                messages: from.bytes()?,
+            }),
+            KEYS_ENDED => Record::KeysEnded { at_ms: from.u64()? },
             STREAM => Record::Stream(StreamRecord::read(from)?),
             SPILL => Record::Spill(SpillRecord::read(from)?),
             OWN_SPILL => Record::OwnSpill(OwnSpillRecord::read(from)?),

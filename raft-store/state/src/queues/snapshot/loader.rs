@@ -37,6 +37,7 @@ impl Loader {
             HEADER if !self.has_header => self.header(from)?,
             _ if !self.has_header => return Err(Malformed),
             PUBLISHERS => self.publishers(from)?,
+            REQUEST_KEYS => self.state.request_keys.read_item(from)?,
             PRESSURE => self.state.pressure = Some(Pressure::read(from)?),
             LIVE_FIRST => self.state.streams.rules.is_live_first = true,
             QUEUE => self.queue(from)?,

@@ -14,6 +14,7 @@ mod packet_ids;
 mod publishers;
 mod quotas;
 mod removal;
+mod request_keys;
 mod room;
 mod sessions;
 mod space;

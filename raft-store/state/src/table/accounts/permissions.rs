@@ -312,6 +312,7 @@ impl Permissions {
             fill(&mut limits.delayed_messages, &next.delayed_messages);
             fill(&mut limits.stream_groups, &next.stream_groups);
             fill(&mut limits.adds_no_groups, &next.adds_no_groups);
+            fill(&mut limits.publishes_over_http, &next.publishes_over_http);
         }
         limits
     }

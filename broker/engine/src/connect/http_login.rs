@@ -1,4 +1,4 @@
-//! The login of a user that reads streams without an MQTT connection. It gets the rights of a client of the listener
+//! The login of a user that reads streams or publishes without an MQTT connection. It gets the rights of a client of the listener
 //! `mqtt` whose identifier is the user name, or the identifier that the user is bound to.
 //!
 //! Unlike CONNECT, it needs a verified password. Otherwise a broker without logins would admit any name over HTTP.
@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     access::{
+        caller::Caller,
         identity::ClientIdentity,
         login::gate_of,
         streams::{StreamAccess, TopicCheck},
@@ -21,10 +22,11 @@ use raftmq_mqtt::{
     topic::sparkplug,
 };
 use raftmq_net::{
-    connect_request::{ConnectRequest, Password},
+    connect_request::{ConnectRequest, Password, is_reserved},
     listener::Listener,
 };
 use raftmq_plugin_api::{Denial, Extensions, Gate, LoginError, LoginKind, ReadFilter, decide};
+use raftmq_store::table::accounts::{Claimer, ClientIdRefusal};
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,
@@ -44,8 +46,8 @@ impl From<Refusal> for LoginError {
 }
 
 /// A user whose password was right.
-pub struct StreamLogin {
-    engine: Arc<Engine>,
+pub struct HttpLogin {
+    pub(crate) engine: Arc<Engine>,
     listener: Arc<Listener>,
     /// Without the password.
     request: ConnectRequest,
@@ -62,7 +64,7 @@ pub struct StreamRights {
     check: TopicCheck,
 }
 
-impl StreamLogin {
+impl HttpLogin {
     /// Asks the table's users, then the login plugins, then the rules for CONNECT that name a password.
     ///
     /// # Errors
@@ -101,7 +103,7 @@ impl StreamLogin {
             }
         };
         request.password = None;
-        Ok(StreamLogin {
+        Ok(HttpLogin {
             engine,
             listener,
             request,
@@ -115,11 +117,45 @@ impl StreamLogin {
         (name, self.identity.limits().map_or(0, |it| it.connections))
     }
 
-    /// The present rights for the messages of a stream that match `filter`, as the user writes it.
-    ///
-    /// # Errors
-    /// [`LoginError`] if the login has ended meanwhile, or if the user may not subscribe to the stream.
-    pub fn rights(&self, stream: &str, filter: Option<&str>) -> Result<StreamRights, LoginError> {
+    /// The client identifier under which the user publishes.
+    pub fn client_id(&self) -> &str {
+        &self.request.client_id
+    }
+
+    /// The present rights of a user whose roles let it publish over HTTP.
+    pub(crate) fn caller(&self) -> Result<Caller, LoginError> {
+        let (identity, _) = self.present_identity()?;
+        let limits = identity.limits().filter(|_| identity.is_table_user());
+        if !limits.is_some_and(|limits| limits.publishes_over_http) {
+            let why = "none of its roles has publishes_over_http";
+            return Err(LoginError::Denied(why.to_owned()));
+        }
+        let claimer = Claimer {
+            client_id: self.client_id(),
+            user_name: self.user().0,
+            is_table_user: true,
+        };
+        // Rules with %c would give it the topics of the identifier's owner.
+        let checked = self
+            .engine
+            .store
+            .table()
+            .read()
+            .accounts()
+            .check_client_id(claimer);
+        if checked == Err(ClientIdRefusal::Reserved) || is_reserved(self.client_id()) {
+            let why = "its name is a reserved client identifier. Bind the user to another one";
+            return Err(LoginError::Denied(why.to_owned()));
+        }
+        Ok(Caller {
+            client_id: self.client_id().into(),
+            identity,
+            listener: self.listener.clone(),
+        })
+    }
+
+    /// The identity under the present accounts and plugins. Fails if the login has ended meanwhile.
+    fn present_identity(&self) -> Result<(ClientIdentity, Arc<Extensions>), LoginError> {
         let (engine, client_id) = (&self.engine, &self.request.client_id);
         check_serves(engine)?;
         bans::check_in(engine, &self.request, self.identity.peer)?;
@@ -135,7 +171,6 @@ impl StreamLogin {
                 "it has expired, or was revoked".to_owned(),
             ));
         }
-        // The server has allowed this login nothing, so only roles and the rules of the login can.
         identity.follow_server(
             client_id,
             &self.listener,
@@ -143,6 +178,17 @@ impl StreamLogin {
             Default::default,
             Instant::now(),
         );
+        Ok((identity, extensions))
+    }
+
+    /// The present rights for the messages of a stream that match `filter`, as the user writes it.
+    ///
+    /// # Errors
+    /// [`LoginError`] if the login has ended meanwhile, or if the user may not subscribe to the stream.
+    pub fn rights(&self, stream: &str, filter: Option<&str>) -> Result<StreamRights, LoginError> {
+        let client_id = &self.request.client_id;
+        // The access server has allowed this login nothing, so only roles and the rules of the login can.
+        let (identity, extensions) = self.present_identity()?;
         let mount_point = identity.mount_point(&self.listener).to_owned();
         let topics = match filter {
             None if mount_point.is_empty() => String::new(),
