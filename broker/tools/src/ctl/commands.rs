@@ -48,6 +48,8 @@ pub enum Command {
     Sub(sub::Sub),
     /// Publish a message
     Publish(publish::Publication),
+    /// Publish a command, and print the reply of the device
+    Request(publish::Request),
     /// Disconnect a client and keep its session
     #[command(
         after_help = "As after a lost connection, its will is published, and a session that is not persistent ends."
@@ -144,6 +146,7 @@ pub async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
         Command::Top(wish) => top::watch(server, wish).await,
         Command::Sub(wish) => Box::pin(wish.run(server)).await,
         Command::Publish(publication) => publish::publish(server, publication).await,
+        Command::Request(request) => publish::request(server, request).await,
         Command::Disconnect(wish) => kick::disconnect(server, wish).await,
         Command::Kick(wish) => kick::kick(server, wish).await,
         Command::Queue(wish) => cleanup::queue(server, wish).await,

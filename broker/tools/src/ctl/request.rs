@@ -50,6 +50,14 @@ impl Server {
         Server::choose(self.candidates.clone(), self.format).await
     }
 
+    /// The same node, whose requests carry this `Idempotency-Key`, or none.
+    pub fn with_key(&self, key: Option<String>) -> Server {
+        Server {
+            client: self.client.clone().with_key(key),
+            ..self.clone()
+        }
+    }
+
     pub fn format(&self) -> Format {
         self.format
     }

@@ -104,6 +104,9 @@ pub struct Role {
     /// Whether users only join the groups that a stream has [at first: false]
     #[arg(long, value_name = "BOOL")]
     adds_no_groups: Option<bool>,
+    /// Whether the login of a user opens /mqtt/publish and /mqtt/request of the HTTP API [at first: false]
+    #[arg(long, value_name = "BOOL")]
+    publishes_over_http: Option<bool>,
     /// Free text
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
@@ -189,6 +192,7 @@ impl Role {
                 "delayed_messages": self.delayed_messages,
                 "stream_groups": self.stream_groups,
                 "adds_no_groups": self.adds_no_groups,
+                "publishes_over_http": self.publishes_over_http,
             })),
         })
     }
@@ -285,8 +289,14 @@ fn limits(role: &RoleRow) -> String {
     let set = all
         .into_iter()
         .filter_map(|(name, value)| Some(format!("{name} {}", value?)));
-    let adds_none = (limits.adds_no_groups == Some(true)).then(|| "adds-no-groups".to_owned());
-    Vec::from_iter(set.chain(adds_none)).join(", ")
+    let flags = [
+        ("adds-no-groups", limits.adds_no_groups),
+        ("publishes-over-http", limits.publishes_over_http),
+    ];
+    let flags = flags
+        .into_iter()
+        .filter(|(_, is_set)| *is_set == Some(true));
+    Vec::from_iter(set.chain(flags.map(|(name, _)| name.to_owned()))).join(", ")
 }
 
 fn table(roles: &[RoleRow]) -> String {
