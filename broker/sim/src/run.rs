@@ -4,6 +4,7 @@ mod consumer_group;
 mod far_nodes;
 mod flushes;
 mod job_burst;
+mod keyed_requests;
 mod limping;
 mod mistakes;
 mod report;
@@ -69,6 +70,8 @@ const FIRST_SEED_OF_EXPIRY: u64 = 4_000_000_000;
 const FIRST_SEED_OF_JOBS: u64 = 5_000_000_000;
 /// The seeds from this one on have bad jobs in a [`consumer_group`].
 const FIRST_SEED_OF_BAD_JOBS: u64 = 5_100_000_000;
+/// The seeds from this one on repeat [`keyed_requests`] through faults.
+const FIRST_SEED_OF_KEYS: u64 = 5_200_000_000;
 
 fn has_crowd(seed: u64) -> bool {
     seed.is_multiple_of(3) && seed < FIRST_SEED_OF_MISTAKES
@@ -157,6 +160,7 @@ pub fn run(seed: u64) -> Report {
     };
     let ended = match has_mistakes {
         true => run.phases_with_mistakes(),
+        false if seed >= FIRST_SEED_OF_KEYS => return run.repeat_requests(),
         false if seed >= FIRST_SEED_OF_BAD_JOBS => return run.consume_jobs(),
         false if has_workers => return run.work_off_jobs(),
         false if ends_sessions => return run.let_sessions_end(),
@@ -343,6 +347,11 @@ impl Run {
     }
 
     fn recover(&mut self) -> Result<(), Stuck> {
+        self.end_faults()?;
+        self.await_acknowledgement("service after the faults", RECOVERY_MS, None)
+    }
+
+    fn end_faults(&mut self) -> Result<(), Stuck> {
         tracing::info!("all faults end");
         let cluster = &mut self.cluster;
         cluster.is_operator_away = false;
@@ -359,7 +368,7 @@ impl Run {
             self.cluster.wipe(id);
             self.await_health()?;
         }
-        self.await_acknowledgement("service after the faults", RECOVERY_MS, None)
+        Ok(())
     }
 
     pub fn pass(&mut self, time_ms: u64) -> Result<(), Stuck> {

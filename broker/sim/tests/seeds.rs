@@ -101,6 +101,11 @@ fn a_consumer_group_survives_bad_jobs_and_keeps_the_order_of_its_keys() {
     simulated(&["5100000000..5100000004"]);
 }
 
+#[test]
+fn a_request_with_a_key_is_published_once_through_all_faults() {
+    simulated(&["5200000000..5200000003"]);
+}
+
 mod long {
     #[test]
     #[ignore = "long: scripts/test --long runs it"]
@@ -111,5 +116,6 @@ mod long {
         super::simulated(&["4300000005..4300000200"]);
         super::simulated(&["5000000002..5000000100"]);
         super::simulated(&["5100000004..5100000100"]);
+        super::simulated(&["5200000003..5200000100"]);
     }
 }

@@ -3,7 +3,7 @@
 //! Each acknowledged job must be done. One with QoS 2 must reach one member, and be done once. No job may wait for long
 //! while a member is idle. The even seeds have QoS 2.
 
-mod worker;
+pub(super) mod worker;
 
 use super::{RECOVERY_MS, Report, Run, Stuck, job_burst::Burst};
 use crate::{cluster::Ending, inspection, machine::now_ms, node::Setup};

@@ -16,13 +16,14 @@ const RETRY_MS: u64 = 200;
 const CONNACK_MS_MAX: u64 = 5_000;
 
 /// What a worker has done with the job of this number.
-pub(super) enum Event {
+pub(in crate::run) enum Event {
     Received(u32),
     Done(u32),
 }
 
-pub(super) struct Worker {
+pub(in crate::run) struct Worker {
     pub name: String,
+    pub filter: &'static str,
     pub receive_maximum: u16,
     /// The time for one job; `None`: it hangs.
     pub job_ms: Option<u64>,
@@ -45,6 +46,7 @@ impl Worker {
     pub fn new(name: String, qos: QoS, receive_maximum: u16, job_ms: u64) -> Worker {
         Worker {
             name,
+            filter: "$share/workers/jobs/+",
             receive_maximum,
             job_ms: Some(job_ms),
             left_at_ms: None,
@@ -124,7 +126,7 @@ impl Worker {
             Packet::ConnAck(_) => {
                 self.is_accepted = true;
                 if !self.is_subscribed {
-                    let filter = Filter::new("$share/workers/jobs/+", self.qos);
+                    let filter = Filter::new(self.filter, self.qos);
                     self.send(&Packet::Subscribe(Subscribe {
                         pkid: 1,
                         ..Subscribe::new(filter, None)
