@@ -21,6 +21,8 @@ pub struct Http {
     base: String,
     client: Client,
     token: Option<String>,
+    login: Option<(String, String)>,
+    key: Option<String>,
     is_from_afar: bool,
 }
 
@@ -83,6 +85,8 @@ impl Http {
             base: format!("http://{address}"),
             client: client.build().expect("an HTTP client"),
             token: None,
+            login: None,
+            key: None,
             is_from_afar: false,
         }
     }
@@ -92,6 +96,24 @@ impl Http {
     pub fn with_token(mut self, token: &str) -> Self {
         self.token = Some(token.into());
         self
+    }
+
+    /// Sends the name and password of a user instead of a token.
+    #[must_use]
+    pub fn with_login(&self, user: &str, password: &str) -> Self {
+        Self {
+            login: Some((user.into(), password.into())),
+            ..self.clone()
+        }
+    }
+
+    /// Sends this `Idempotency-Key` with every request.
+    #[must_use]
+    pub fn with_key(&self, key: &str) -> Self {
+        Self {
+            key: Some(key.into()),
+            ..self.clone()
+        }
     }
 
     /// Names a client on another machine in every request, as a proxy does.
@@ -106,6 +128,12 @@ impl Http {
     fn authorized(&self, mut request: RequestBuilder) -> RequestBuilder {
         if self.is_from_afar {
             request = request.header("x-forwarded-for", "192.0.2.1");
+        }
+        if let Some(key) = &self.key {
+            request = request.header("idempotency-key", key);
+        }
+        if let Some((user, password)) = &self.login {
+            return request.basic_auth(user, Some(password));
         }
         match &self.token {
             Some(token) => request.bearer_auth(token),

@@ -1,6 +1,7 @@
 //! The endpoints of the HTTP API, asked on every node.
 
 mod clients;
+mod commands;
 mod dashboard_endpoints;
 mod dry_runs;
 mod errors;
