@@ -36,6 +36,8 @@ readonly left_out=(
     --exclude-operation-id start_rebalance
     # Their events never end either, or only after minutes.
     --exclude-operation-id follow_stream --exclude-operation-id watch_messages --exclude-operation-id trace
+    # It waits for seconds, and no device replies.
+    --exclude-operation-id request
     # A generated filter could switch off the log, which this script searches for panics.
     --exclude-operation-id set_log --exclude-operation-id set_node_log
     # Required logins would disconnect the clients of this script.
