@@ -25,8 +25,7 @@ const OTHER_BODY: &str = "An earlier request had this Idempotency-Key, and anoth
     key for each command.";
 const NO_ROOM: &str = "The caller has its share of the memory for idempotency keys. Nothing was published. Wait until \
     older keys end, lower http.idempotency_key_lifetime, or raise mqtt.max_queued_bytes.";
-const THROTTLED: &str =
-    "The user has reached messages_per_second of its role. Nothing was published.";
+const THROTTLED: &str = "The user has reached this node's part of messages_per_second of its role. Nothing was published.";
 
 pub(super) struct Publisher {
     /// `None` for a token.

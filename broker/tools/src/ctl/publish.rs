@@ -74,9 +74,12 @@ pub async fn publish(server: &Server, publication: Publication) -> Result<(), Fa
     if let Some(client_id) = publication.client {
         body["clientid"] = client_id.into();
     }
+    let has_key = publication.key.is_some();
     let keyed = server.with_key(publication.key);
     let reply = keyed.post("/mqtt/publish", &body).await?;
-    warn_of_ignored_key(&reply);
+    if has_key {
+        warn_of_ignored_key(&reply);
+    }
     if reply.header(IDEMPOTENCY) == Some("repeated") {
         return server.show_text(
             &reply,
@@ -96,11 +99,14 @@ pub async fn request(server: &Server, request: Request) -> Result<(), Failure> {
         "correlate": request.correlate,
         "properties": {"response_topic": request.response_topic},
     });
+    let has_key = request.key.is_some();
     let reply = server
         .with_key(request.key)
         .post("/mqtt/request", &body)
         .await?;
-    warn_of_ignored_key(&reply);
+    if has_key {
+        warn_of_ignored_key(&reply);
+    }
     let answer = json_of(&reply)?;
     let device: DeviceReply = typed(&answer)?;
     if device.encoding != "plain" {
@@ -112,7 +118,7 @@ pub async fn request(server: &Server, request: Request) -> Result<(), Failure> {
 }
 
 fn warn_of_ignored_key(reply: &Reply) {
-    if reply.header(IDEMPOTENCY) == Some("ignored") {
+    if matches!(reply.header(IDEMPOTENCY), None | Some("ignored")) {
         warn("the key has no effect until all nodes have protocol 19");
     }
 }

@@ -118,10 +118,16 @@ pub(super) fn not_retained(publication: &Publication<'_>, why: NotRetained) -> P
     }
 }
 
-pub(super) fn dropped(topic: &str) -> PublishError {
-    PublishError::QueuesFull(format!(
-        "nobody has got the message for {topic:?}, because the queues of its subscribers are full"
-    ))
+/// The answer to a request with `topic_count` topics, of which full queues have dropped these.
+pub(super) fn dropped(topics: &[&str], topic_count: usize) -> PublishError {
+    let named = Vec::from_iter(topics.iter().map(|topic| format!("{topic:?}"))).join(", ");
+    let mut why = format!(
+        "nobody has got the message for {named}, because the queues of its subscribers are full"
+    );
+    if topics.len() < topic_count {
+        why += ". The other topics are published, so do not repeat them";
+    }
+    PublishError::QueuesFull(why)
 }
 
 pub(super) fn not_kept() -> PublishError {

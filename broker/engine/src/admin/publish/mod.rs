@@ -109,6 +109,7 @@ impl Checked<'_> {
 
     async fn publish_each(&self) -> Result<(), PublishError> {
         let mut outcome = Ok(());
+        let mut dropped_topics = Vec::new();
         for batch in self.destinations.chunks(self.batch_topics()) {
             // All messages of a batch are on their way before the first is awaited, so they share commits.
             let mut answers = Vec::with_capacity(batch.len());
@@ -127,10 +128,7 @@ impl Checked<'_> {
             for (publication, answer) in answers {
                 match answer.await.map_err(|_| stopped())? {
                     PublishOutcome::Kept => {}
-                    // Any other failure says more: it leaves open who has the message.
-                    PublishOutcome::Dropped => {
-                        outcome = outcome.and(Err(dropped(publication.topic)))
-                    }
+                    PublishOutcome::Dropped => dropped_topics.push(publication.topic),
                     PublishOutcome::Failed => outcome = Err(not_kept()),
                     PublishOutcome::NotRetained(why) => {
                         outcome = Err(not_retained(&publication, why))
@@ -138,7 +136,12 @@ impl Checked<'_> {
                 }
             }
         }
-        outcome
+        // Any other failure says more: it leaves open who has the message.
+        outcome?;
+        if dropped_topics.is_empty() {
+            return Ok(());
+        }
+        Err(dropped(&dropped_topics, self.destinations.len()))
     }
 }
 

@@ -175,7 +175,7 @@ fn answer(outcome: KeyOutcome) -> Result<KeyUse, PublishError> {
         KeyOutcome::New(Reach::Whole) => Ok(KeyUse::New),
         KeyOutcome::New(Reach::Partial) => full(
             "nobody has got the message for some topics, because the queues of their subscribers are full. The \
-                 other topics have used the key",
+                 other topics are published, and have used the key",
         ),
         KeyOutcome::Unused => full(
             "nobody has got the message, because the queues of its subscribers are full. Its key is still free",
