@@ -4,6 +4,8 @@
 pub const ASSIGNED_PREFIX: &str = "raftmq-";
 /// Prefix of the client identifiers of the broker's own bridges.
 pub const RESERVED_PREFIX: &str = "$bridge:";
+/// Prefix of the reserved identifiers that listen for the replies to HTTP requests.
+pub const REPLY_LISTENER_PREFIX: &str = "$bridge:http-";
 const UUID_DIGITS: usize = 32;
 
 /// Whether a client identifier has the form of one that the broker assigns by default.

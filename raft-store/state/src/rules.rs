@@ -121,6 +121,12 @@ impl TableRules {
         self.protocol >= 19
     }
 
+    /// Whether a node's listener for replies has no presence events. Before, every connection had them, and fewer events
+    /// would shift the places in the outbox.
+    pub fn hides_reply_listeners(self) -> bool {
+        self.protocol >= 19
+    }
+
     /// Whether a claim marks a session that may end early. Before, none did, and older nodes keep such a session.
     pub fn marks_sessions_to_end_early(self) -> bool {
         self.protocol >= 19

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use raftmq_api::commands::{Reply, ReplyWait, WaitError};
 use raftmq_engine::Engine;
-use raftmq_mqtt::client_id::RESERVED_PREFIX;
+use raftmq_mqtt::client_id::REPLY_LISTENER_PREFIX;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::{mpsc, oneshot};
 use topics::Waiter;
@@ -34,7 +34,7 @@ impl Matching {
             Matching::ByCorrelation => "replies",
             Matching::ByTopic => "sole-replies",
         };
-        format!("{RESERVED_PREFIX}http-{kind}-{node}")
+        format!("{REPLY_LISTENER_PREFIX}{kind}-{node}")
     }
 }
 

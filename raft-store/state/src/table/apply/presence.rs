@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use raftmq_mqtt::client_id::REPLY_LISTENER_PREFIX;
+
 use super::super::presence::{self, Change};
 use super::super::{Epoch, OutgoingKind, Table};
 use super::Run;
@@ -76,6 +78,12 @@ impl Run<'_> {
         change: Change<'_>,
         now_ms: u64,
     ) {
+        // It is no device, and it comes and goes with the requests.
+        if client_id.starts_with(REPLY_LISTENER_PREFIX)
+            && self.table.rules().hides_reply_listeners()
+        {
+            return;
+        }
         let Some(session) = streams
             .first()
             .and_then(|_| self.table.sessions.get(client_id))

@@ -78,6 +78,18 @@ fn each_way_to_end_a_connection_makes_one_event_and_later_ends_make_none() {
 }
 
 #[test]
+fn a_listener_for_replies_has_no_events_from_protocol_19_on() {
+    for (version, events) in [(18, 2), (19, 0)] {
+        let mut world = World::with_presence_protocol();
+        world.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
+        world.run(1, set("s", &[ALL], true));
+        world.claim(2, "$bridge:http-replies-2", true, 0);
+        world.down(1, 2);
+        assert_eq!(world.take_presence().len(), events, "{version}");
+    }
+}
+
+#[test]
 fn a_new_stream_gets_each_older_connection_once_and_no_faster_than_the_outbox_empties() {
     let mut world = World::with_presence_protocol();
     for number in 0..5000 {
