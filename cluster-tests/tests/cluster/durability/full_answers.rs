@@ -32,6 +32,11 @@ async fn mqtt_5_and_http_are_told_unless_somebody_else_gets_the_message() {
     let http = cluster.node(1).http();
     let answer = http.post("/api/v1/mqtt/publish", &body).await;
     assert_eq!(answer.status, 409, "{answer:?}");
+    let several = json!({"topics": "a,m,z", "payload": "x", "qos": 1});
+    let answer = http.post("/api/v1/mqtt/publish", &several).await;
+    for words in [r#"for \"m\", because"#, "The other topics are published"] {
+        assert!(answer.body.contains(words), "{answer:?}");
+    }
     // An identifier that the queues still held would count once its session is offline.
     lasting.disconnect().await;
     is_offline(&cluster, 1, "lasting").await;
