@@ -82,7 +82,7 @@ class Node:
         listeners = {
             "TLS": {"TRANSPORT": "tls", "ADDR": self._at("tls"), **server},
             "MTLS": {"TRANSPORT": "tls", "ADDR": self._at("mtls"), **server, **asking},
-            "WS": {"TRANSPORT": "ws", "ADDR": self._at("ws")},
+            "WS": {"TRANSPORT": "ws", "ADDR": self._at("ws"), "FULL_TOPIC_ALIASES": "true"},
             "WSS": {"TRANSPORT": "wss", "ADDR": self._at("wss"), **server},
             "UNIX": {"TRANSPORT": "unix", "SOCKET": self.socket},
         }

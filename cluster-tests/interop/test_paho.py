@@ -184,7 +184,8 @@ def test_a_share_group_gets_each_message_once(connect, name):
 
 def test_topic_aliases_work_in_both_directions(connect, name):
     takes = properties("CONNECT", TopicAliasMaximum=5)
-    subscriber = connect(1, f"{name}-sub", connect_properties=takes)
+    # Only this listener has full_topic_aliases.
+    subscriber = connect(1, f"{name}-sub", way="ws", connect_properties=takes)
     subscriber.subscribe(f"{name}/#", 1)
     publisher = connect(2, f"{name}-pub")
     assert publisher.connack_properties.TopicAliasMaximum > 0

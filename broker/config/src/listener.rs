@@ -166,6 +166,8 @@ listener_settings! {
     max_qos: Option<u8> = None, 0 => 2;
     /// Replaces `mqtt.topic_alias_max` for this listener.
     topic_alias_max: Option<u16> = None, 0 => 65_535;
+    /// Replaces `mqtt.full_topic_aliases` for this listener.
+    full_topic_aliases: Option<bool> = None;
     /// Replaces `mqtt.max_queued_messages` for the sessions whose latest CONNECT came through this listener.
     max_queued_messages: Option<QueueLength> = None, 0 => 10_000_000;
     /// Replaces `mqtt.queue_drop` for the sessions whose latest CONNECT came through this listener.

@@ -193,10 +193,12 @@ settings! {
         /// Whether subscriptions may have identifiers. MQTT 5 clients are told. If `false`, such subscriptions are
         /// rejected with 0xA1 (Subscription Identifiers not supported).
         subscription_identifier_available: bool = true;
-        /// Topic aliases per connection, in each direction. A client may set this many (Topic Alias Maximum), and the
-        /// node sets this many if the client accepts them. `0` turns them off. Aliases take memory only when they are
-        /// used.
+        /// Topic aliases that a client may set on one connection. They are offered (Topic Alias Maximum) only to a
+        /// client with Clean Start and without a session expiry. `0` refuses all aliases.
         topic_alias_max: u16 = 32, 0 => 65_535;
+        /// Whether every client is offered topic aliases, and the node sets as many towards a client that accepts them.
+        /// That saves bytes on narrow links, but Paho for Java then loses messages, and MQTT.js 4 fails.
+        full_topic_aliases: bool = false;
         /// Response Information for MQTT 5 clients that ask for it: the beginning of their response topics. The node
         /// fills in `${clientid}` and `${username}`. A client gets no Response Information if the result is not a
         /// valid topic name.

@@ -8,7 +8,7 @@ use super::listener::{LISTENER_SETTINGS, ListenerConfig};
 use super::settings::{Config, Setting};
 
 /// Excludes secrets and machine-specific settings (addresses, directories, buffer sizes).
-const KEYS: [&str; 49] = [
+const KEYS: [&str; 50] = [
     "node.compatibility",
     "mqtt.max_packet_size",
     "mqtt.max_payload_size",
@@ -38,6 +38,7 @@ const KEYS: [&str; 49] = [
     "mqtt.limited_subscriptions",
     "mqtt.subscription_identifier_available",
     "mqtt.topic_alias_max",
+    "mqtt.full_topic_aliases",
     "mqtt.response_information",
     "mqtt.check_payload_format",
     "mqtt.refuse_control_characters",

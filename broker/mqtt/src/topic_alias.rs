@@ -14,7 +14,7 @@ use std::{
     sync::Arc,
 };
 
-/// The aliases that a client has set, at most the announced Topic Alias Maximum. Holds no heap memory while empty.
+/// The aliases that a client has set. Holds no heap memory while empty.
 #[derive(Debug, Default)]
 pub struct InboundAliases {
     /// Indexed by alias - 1.
@@ -24,7 +24,7 @@ pub struct InboundAliases {
 
 impl InboundAliases {
     /// Returns the topic name of a PUBLISH with an alias. A non-empty `topic` becomes the new mapping of the alias
-    /// [MQTT-3.3.2-12]. `maximum` is the Topic Alias Maximum of CONNACK.
+    /// [MQTT-3.3.2-12]. `maximum` is the highest valid alias.
     ///
     /// # Errors
     ///

@@ -60,6 +60,7 @@ pub struct EngineSettings {
     pub subscription_identifier_available: bool,
     /// See `mqtt.topic_alias_max`.
     pub topic_alias_max: u16,
+    full_topic_aliases: bool,
     /// See `mqtt.response_information`.
     pub response_information: Option<String>,
     /// See `mqtt.check_payload_format`.
@@ -138,6 +139,7 @@ impl EngineSettings {
             shared_subscription_available: mqtt.shared_subscription_available,
             subscription_identifier_available: mqtt.subscription_identifier_available,
             topic_alias_max: mqtt.topic_alias_max,
+            full_topic_aliases: mqtt.full_topic_aliases,
             response_information: mqtt.response_information.clone(),
             check_payload_format: mqtt.check_payload_format,
             refuses_control_characters: mqtt.refuse_control_characters,
@@ -178,6 +180,9 @@ impl EngineSettings {
             .and_then(QoS::from_number)
             .unwrap_or(self.max_qos);
         self.topic_alias_max = listener.topic_alias_max.unwrap_or(self.topic_alias_max);
+        self.full_topic_aliases = listener
+            .full_topic_aliases
+            .unwrap_or(self.full_topic_aliases);
         self.allow_anonymous = listener.allow_anonymous.or(self.allow_anonymous);
         self.mount_point = listener.mount_point.clone().unwrap_or_default();
         if let Some(length) = listener.max_queued_messages {
@@ -219,6 +224,26 @@ impl EngineSettings {
         self.max_queue_time = Duration::ZERO;
         self.proxy_protocol = ProxyProtocol::Off;
         self
+    }
+
+    /// The Topic Alias Maximum of CONNACK. A client that can resume its session may resend a message with only the alias
+    /// of its previous connection, and that message would be lost.
+    pub fn offered_aliases(&self, request: &ConnectRequest) -> u16 {
+        let may_resend = !request.clean_start || request.session_expiry_seconds != Some(0);
+        if may_resend && !self.full_topic_aliases {
+            0
+        } else {
+            self.topic_alias_max
+        }
+    }
+
+    /// The number of topic aliases that the node may set towards a client.
+    pub fn sent_aliases(&self, request: &ConnectRequest) -> u16 {
+        if self.full_topic_aliases {
+            request.topic_alias_maximum.min(self.topic_alias_max)
+        } else {
+            0
+        }
     }
 
     /// The bounds of a client's window.

@@ -18,10 +18,11 @@ conformance`; the same test without it fails when a statement that binds the ser
 where the broker checks it all the same, or keeps to it itself. *does not arise*: it binds servers that do what this one
 never does. An id means one thing in 5.0 and another in 3.1.1. No statement concerns the reader of a standard only.
 
-RaftMQ deviates in four cases, so that a [client library](../tasks/client-libraries.md) can resume its session:
+RaftMQ deviates in five cases, so that a [client library](../tasks/client-libraries.md) can resume its session:
 
 | case | the standard | RaftMQ |
 | --- | --- | --- |
+| A client sets a topic alias that it was not offered | DISCONNECT 0x94 (§3.3.2.3.4) | accepts it, up to `mqtt.topic_alias_max` |
 | Without Clean Start, a PUBLISH with DUP has no topic and an unknown alias | DISCONNECT 0x82 or 0x94 (§3.3.4) | refuses only that message, with 0x80. A QoS 2 message that it has already succeeds |
 | On a later connection, a QoS 2 PUBLISH has an unreleased identifier, but another topic or payload | PUBREC, and no delivery (4.3.3-10; 4.3.3-2 of MQTT 3.1.1) | delivers it as a [new message](../reference/guarantees.md#a-publisher-reuses-a-qos-2-identifier) |
 | A resumed session sends PUBREL for an unknown identifier | PUBCOMP 0x92 (§3.7.2.1) | Success |

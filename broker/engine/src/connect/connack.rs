@@ -62,7 +62,8 @@ impl ConnAckInputs<'_> {
             retain_available: unless(self.retain_available),
             maximum_packet_size: NonZeroU32::new(settings.max_packet_size),
             assigned_client_identifier: request.is_assigned.then_some(&*request.client_id),
-            topic_alias_maximum: Some(settings.topic_alias_max).filter(|max| *max > 0),
+            // Without the property, Paho for Java would keep the maximum of its previous connection.
+            topic_alias_maximum: Some(settings.offered_aliases(request)),
             wildcard_subscription_available: unless(settings.wildcard_subscription_available),
             subscription_identifier_available: unless(settings.subscription_identifier_available),
             shared_subscription_available: unless(settings.shared_subscription_available),
@@ -197,10 +198,33 @@ mod tests {
         config.mqtt.subscription_identifier_available = false;
         let bytes = written(&config, &request("me", None));
         let told = properties(&bytes);
-        assert_eq!(told.topic_alias_maximum, None);
+        assert_eq!(told.topic_alias_maximum, Some(0));
         assert_eq!(told.wildcard_subscription_available, Some(false));
         assert_eq!(told.shared_subscription_available, Some(false));
         assert_eq!(told.subscription_identifier_available, Some(false));
+    }
+
+    #[test]
+    fn a_client_that_can_resume_is_offered_no_aliases_by_default() {
+        for (clean_start, expiry_seconds, is_full, offered) in [
+            (true, 0, false, 32),
+            (true, 60, false, 0),
+            (false, 0, false, 0),
+            (false, 60, false, 0),
+            (false, 60, true, 32),
+        ] {
+            let mut config = Config::default();
+            config.mqtt.full_topic_aliases = is_full;
+            let mut request = request("me", None);
+            request.clean_start = clean_start;
+            request.session_expiry_seconds = Some(expiry_seconds);
+            let bytes = written(&config, &request);
+            assert_eq!(
+                properties(&bytes).topic_alias_maximum,
+                Some(offered),
+                "{request:?}"
+            );
+        }
     }
 
     #[test]

@@ -206,10 +206,7 @@ impl Installer<'_> {
             },
             congested_bytes: settings.out_buffer_bytes as u32,
             inbound_aliases: None,
-            outbound_aliases: OutboundAliases::new(
-                request.topic_alias_maximum.min(settings.topic_alias_max),
-            )
-            .map(Box::new),
+            outbound_aliases: OutboundAliases::new(settings.sent_aliases(request)).map(Box::new),
             extras: None,
             messages_in: 0,
             messages_out: 0,

@@ -124,7 +124,7 @@ reasons! {
         "raftmq ctl doctor names the server. With QoS 1, the client keeps its messages until the server answers.";
     UnknownAlias, MessagesDroppedUnknownAlias, Grave,
         "it resent them with only a topic alias of its previous connection, so they were refused",
-        "Set mqtt.topic_alias_max = 0, or topic_alias_max = 0 for the listener of this client.";
+        "Turn full_topic_aliases off for the listener of this client, or let the client use no topic aliases.";
 }
 
 impl LossReason {

@@ -155,7 +155,8 @@ async fn explain_and_trace_name_only_those_that_get_the_message() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_trace_resolves_topic_aliases_in_both_directions() {
-    let cluster = Cluster::start(1).await;
+    let setup = raftmq_cluster_tests::Setup::nodes(1).set("RAFTMQ_MQTT_FULL_TOPIC_ALIASES", "true");
+    let cluster = setup.start().await;
     let mut client = RawClient::open(cluster.node(1).mqtt()).await;
     // A Topic Alias Maximum of 5.
     let connect = [

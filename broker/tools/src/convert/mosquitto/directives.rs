@@ -160,7 +160,7 @@ const TABLE: &[(&str, Owner, Kind, Effect)] = &[
         Stop("the node does not check that the proxy has used TLS. With --force, only the proxy can enforce it")),
     ("websockets_origin", Listener, Text, Converted),
     ("disable_client_cert_date_checks", Listener, Flag, Look("clients with expired certificates are refused")),
-    ("max_topic_alias_broker", Listener, Number(65_535), Note("topic_alias_max limits both directions")),
+    ("max_topic_alias_broker", Listener, Number(65_535), Note("the node sends aliases only with full_topic_aliases")),
     ("socket_domain", Listener, Choice("ipv4 ipv6"), Converted),
     ("tls_version", Listener, Choice("tlsv1 tlsv1.1 tlsv1.2 tlsv1.3"), Converted),
     ("max_connections", Listener, Number(100_000_000), Converted),

@@ -6,6 +6,8 @@ use super::wire::{
     Property, Published, asked, disconnected, find, id, of_connack, open, publish, subscribed,
 };
 
+const FULL_ALIASES: &str = "RAFTMQ_MQTT_FULL_TOPIC_ALIASES";
+
 fn alias(number: u16) -> Property {
     (id::ALIAS, number.to_be_bytes().to_vec())
 }
@@ -93,10 +95,14 @@ async fn an_invalid_alias_ends_the_connection() {
 async fn without_a_maximum_there_are_no_aliases() {
     let cluster = Setup::nodes(1)
         .set("RAFTMQ_MQTT_TOPIC_ALIAS_MAX", "0")
+        .set(FULL_ALIASES, "true")
         .start()
         .await;
     let (mut client, connack) = open(&cluster, 1, "client", &[maximum(10)]).await;
-    assert_eq!(find(&of_connack(&connack), id::ALIAS_MAXIMUM), None);
+    assert_eq!(
+        find(&of_connack(&connack), id::ALIAS_MAXIMUM),
+        Some(&[0, 0][..])
+    );
     subscribed(&mut client, "a/topic/of/its/own", 0).await;
     for _ in 0..4 {
         client
@@ -142,7 +148,7 @@ impl Reader {
 /// [MQTT-3.1.2-26], [MQTT-3.3.2-11]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_subscriber_that_accepts_aliases_gets_every_message_with_its_topic() {
-    let cluster = SharedCluster::borrow(3).await;
+    let cluster = Setup::nodes(3).set(FULL_ALIASES, "true").start().await;
     let mut readers = Vec::new();
     for (node, maximum_of) in [(2, 2), (3, 65_535)] {
         let (mut client, _) = open(
@@ -187,7 +193,7 @@ async fn a_subscriber_that_accepts_aliases_gets_every_message_with_its_topic() {
 /// [MQTT-3.3.2-7], [MQTT-4.4.0-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_resent_on_a_new_connection_has_its_topic_name() {
-    let cluster = SharedCluster::borrow(3).await;
+    let cluster = Setup::nodes(3).set(FULL_ALIASES, "true").start().await;
     let expiry: Property = (0x11, 3_600_u32.to_be_bytes().to_vec());
     let (mut client, _) = open(&cluster, 2, "client", &[maximum(5), expiry.clone()]).await;
     subscribed(&mut client, "some/long/topic", 1).await;
