@@ -6,7 +6,8 @@
 //!
 //! The node measures both in *rounds*. A round begins when over half of the window is in use, and ends after as many
 //! completions as there were deliveries in flight. A client that waits for a larger batch never ends its round, so
-//! silence widens a full window. An unused window narrows again, but not below the size that silence gave it.
+//! silence widens a full window. An unused window narrows again, but not below the size that silence gave it. It then
+//! forgets the [`Manner`] of the client.
 
 #[cfg(test)]
 mod tests;
@@ -332,8 +333,12 @@ impl Window {
         } else if self.round.left == 0 {
             if flight.deliveries > usize::from(self.size / 8) {
                 self.quiet_ticks = 0;
-            } else if quiet_ms >= IDLE_MS {
+            } else if quiet_ms >= IDLE_MS && self.size > self.floor {
                 self.size = self.floor.max(self.size / 2);
+                // The window must measure the client anew, and one slow batch of the past must not hinder that.
+                if self.manner == Manner::Gradual {
+                    self.manner = Manner::Prompt;
+                }
             }
         } else if flight.deliveries >= self.size.into() && self.size < self.max {
             if quiet_ms >= self.patience_ms() {

@@ -312,16 +312,106 @@ fn one_pause_of_a_serial_worker_opens_nothing_for_good() {
     }
 }
 
+/// The promise to a kind of client.
+enum Need {
+    /// Within these seconds, it gets as much as with a fixed window.
+    Rate(u32),
+    /// It reads in order, so no delivery may be in flight for most of its keep alive.
+    PingResp,
+}
+
+/// Each known habit of a client is a row. A new one belongs here.
 #[test]
-fn a_client_that_flushes_by_a_timer_has_its_window_back_at_the_first_flush_after_a_quiet_time() {
-    for per_second in [50, 1_000] {
-        for mut line in Line::both(60) {
-            line.run(30, per_second, flushing(10_000));
-            line.run(90, 0, flushing(10_000));
-            line.run(10, per_second, flushing(10_000));
-            assert_eq!(line.window.size(), 1_000);
+fn each_habit_is_served_after_each_past() {
+    type Habit = Box<dyn Fn(&mut Line)>;
+    let holds_pubcomp = |line: &mut Line| {
+        line.receive_all();
+        flushing(10_000)(line);
+    };
+    let awaits_batch = |line: &mut Line| {
+        if line.in_flight.len() >= 100 {
+            pool(100, 2_000)(line);
+        }
+    };
+    let habits: [(&str, Habit, u32, Need); 10] = [
+        (
+            "Telegraf, busy",
+            Box::new(flushing(10_000)),
+            1_000,
+            Need::Rate(30),
+        ),
+        (
+            "Telegraf, calm",
+            Box::new(flushing(10_000)),
+            50,
+            Need::Rate(20),
+        ),
+        ("holds PUBCOMP", Box::new(holds_pubcomp), 50, Need::Rate(60)),
+        (
+            "awaits a batch",
+            Box::new(awaits_batch),
+            40,
+            Need::Rate(300),
+        ),
+        (
+            "prompt",
+            Box::new(flushing(STEP_MS)),
+            10_000,
+            Need::Rate(10),
+        ),
+        (
+            "parallel",
+            Box::new(parallel(2_000, 6_000, Order::Any)),
+            100,
+            Need::Rate(90),
+        ),
+        (
+            "parallel, in order",
+            Box::new(parallel(2_000, 6_000, Order::Kept)),
+            100,
+            Need::Rate(90),
+        ),
+        ("serial, quick", Box::new(serial(10)), 1_000, Need::PingResp),
+        ("serial, slow", Box::new(serial(250)), 1_000, Need::PingResp),
+        ("a pool", Box::new(pool(8, 4_000)), 20, Need::PingResp),
+    ];
+    let mut faults = Vec::new();
+    for (name, client, per_second, need) in &habits {
+        for has_slow_batch in [false, true] {
+            for mut line in Line::both(60) {
+                line.run(30, *per_second, client);
+                if has_slow_batch {
+                    line.run(1, *per_second, silent);
+                    let step = line.in_flight.len().div_ceil(200);
+                    line.run(1, *per_second, |line| line.complete_oldest(step));
+                } else {
+                    line.run(2, *per_second, client);
+                }
+                line.run(8, *per_second, client);
+                line.published_thousandths = u64::from(line.sent) * 1_000;
+                // The slowest client needs most of this quiet time to finish its messages.
+                line.run(500, 0, client);
+                line.longest_flight_ms = 0;
+                let is_served = match *need {
+                    Need::Rate(seconds) => {
+                        let fixed = with_fixed_window(seconds, *per_second, client);
+                        line.run(seconds, *per_second, client) * 100 >= fixed * 95
+                    }
+                    Need::PingResp => {
+                        line.run(300, *per_second, client);
+                        line.longest_flight_ms <= 40_000
+                    }
+                };
+                if !is_served {
+                    faults.push(format!(
+                        "{name}, slow batch {has_slow_batch}: {:?}",
+                        line.window
+                    ));
+                }
+            }
         }
     }
+    assert!(faults.is_empty(), "{faults:#?}");
 }
 
 #[test]
