@@ -11,6 +11,7 @@ use crate::{
         entries::{SessionEntry, SessionKey},
         ownership::ClaimInFlight,
     },
+    shard::deliver::Discard,
 };
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_net::engine_settings::EngineSettings;
@@ -158,6 +159,7 @@ impl Claimant<'_> {
         let limits = self.engine.settings.outbound_limits;
         let old = entry.session.begin_anew(limits);
         let client = client_of(entry);
-        self.deliverer.count_discarded(client, &old);
+        self.deliverer
+            .count_discarded(client, &old, Discard::Chosen);
     }
 }

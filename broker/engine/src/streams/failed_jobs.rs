@@ -3,19 +3,23 @@
 use crate::{session::entries::SessionKey, shard::deliver::Deliverer};
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_store::{queues::Claim, streams::GroupChange};
-use raftmq_telemetry::{counters::LossReason, log_limit::LogLimit};
+use raftmq_telemetry::log_limit::LogLimit;
 
 static HUNG: LogLimit = LogLimit::new(10);
 
 impl Deliverer<'_> {
-    /// Precedes a PUBACK with an error code. If it is for a job, no other member may get that [MQTT-4.8.2-6].
-    #[cold]
-    pub(crate) fn note_refused_job(&mut self, key: SessionKey, packet_id: u16, reason: ReasonCode) {
+    /// Returns whether a refused delivery is a job. No other member may then get it [MQTT-4.8.2-6].
+    pub(crate) fn record_refused_job(
+        &mut self,
+        key: SessionKey,
+        packet_id: u16,
+        reason: ReasonCode,
+    ) -> bool {
         // The job may still lack its number.
         self.finish_stream_jobs(key);
         let has_group_rules = self.engine.store.queues().read().has_group_rules();
         let Some(entry) = self.sessions.get_mut(key) else {
-            return;
+            return false;
         };
         let claim = Claim {
             session: entry.id(),
@@ -23,14 +27,14 @@ impl Deliverer<'_> {
         };
         let number = entry.session.outbound.number_in_flight(packet_id);
         let (Some(readers), Some(number @ 1..)) = (&mut entry.stream_readers, number) else {
-            return;
+            return false;
         };
         let found = readers.members().find_map(|member| {
             let job = member.jobs.open().iter().find(|job| job.number == number)?;
             Some((job.sequences.end - 1, member))
         });
         let Some((sequence, member)) = found else {
-            return;
+            return false;
         };
         if has_group_rules {
             let reason_code = reason as u8;
@@ -43,8 +47,7 @@ impl Deliverer<'_> {
                 self.records,
             );
         }
-        let client_id = entry.client_id.clone();
-        self.count_loss(&client_id, None, LossReason::Refused, 1);
+        true
     }
 
     /// Called once a second for a connection that reads streams. Takes the jobs from its members that hang.

@@ -7,7 +7,7 @@ use super::{
     trimmed::append_trimmed,
 };
 use crate::{
-    codec::{QoS, ReasonCode},
+    codec::{AckType, QoS, ReasonCode},
     fanout::{Fanout, Scratch},
     publication::Publication,
 };
@@ -69,6 +69,24 @@ impl Inflight {
 }
 
 impl Outbound {
+    /// The number of deliveries in flight before the one that this PUBACK or PUBREC refuses. `None`: no delivery waits for it.
+    pub fn open_before_refused(&self, answer: AckType, packet_id: u16) -> Option<usize> {
+        let at = self.find(packet_id)?;
+        let awaited = match self.inflight[at].state.unacknowledged_qos()? {
+            QoS::ExactlyOnce => AckType::PubRec,
+            _ => AckType::PubAck,
+        };
+        (answer == awaited).then_some(at)
+    }
+
+    /// The unacknowledged deliveries that neither a replicated queue nor a stream has.
+    pub fn unacknowledged_only_here(&self) -> usize {
+        let unnumbered = self.inflight.iter().filter(|delivery| delivery.number == 0);
+        unnumbered
+            .filter(|delivery| delivery.state.unacknowledged_qos().is_some())
+            .count()
+    }
+
     /// The number of deliveries directly before this one that wait for the same kind of acknowledgement.
     pub fn overtaken_by(&self, packet_id: u16) -> usize {
         let Some(at) = self.find(packet_id) else {

@@ -196,6 +196,13 @@ impl Window {
         self.max
     }
 
+    /// Fixes the size, because the client has refused a delivery with 0x97 while it had `open` others.
+    pub fn note_quota(&mut self, open: usize) {
+        let size = open.clamp(1, self.max.into()) as u16;
+        (self.size, self.min, self.max, self.floor) = (size, size, size, size);
+        self.round = Round::default();
+    }
+
     /// Notes the number of deliveries in flight.
     #[inline(always)]
     pub fn sent(&mut self, in_flight: usize, now_ms: u32) {

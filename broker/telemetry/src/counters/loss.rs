@@ -73,7 +73,7 @@ reasons! {
         "its session had ended or moved when they arrived",
         "If the client is in a share group: keep at least two clients in the group.";
     NodeDown, MessagesDroppedNodeDown, Passing,
-        "they were on their way to a node that went down",
+        "they were on their way to a node that went down, or waited there",
         "Subscribers that must survive the loss of their node need a persistent session and QoS 1 or 2.";
     NotBridged, MessagesDroppedNotBridged, Grave,
         "it is a bridge, and the other broker refused them, or their size or their mapped topic was not valid there",
@@ -99,6 +99,9 @@ reasons! {
     Refused, MessagesDroppedRefused, Chosen,
         "it is a member of a consumer group, and answered these jobs with an error code",
         "raftmq ctl stream refused lists them. A worker that wants a job again must close its connection without PUBACK.";
+    Rejected, MessagesDroppedRejected, Grave,
+        "it answered them with an error code",
+        "raftmq ctl trace --client CLIENTID shows the code. With 0x97, let the client state a Receive Maximum.";
     SessionEnded, MessagesDroppedSessionEnded, Chosen,
         "its session ended with its connection, by Clean Start or by an operator's order",
         "A client that needs its queued messages must connect with a Session Expiry Interval and without Clean Start.";

@@ -107,7 +107,7 @@ named_indices! {
         MessagesDroppedNoRoom = "messages.dropped.no_room",
         /// Messages dropped because their session had ended or moved when they arrived.
         MessagesDroppedNoSession = "messages.dropped.no_session",
-        /// Messages dropped on their way to a node that went down.
+        /// Messages dropped on their way to a node that went down, or in its memory.
         MessagesDroppedNodeDown = "messages.dropped.node_down",
         /// Messages that a bridge took, and could not pass on.
         MessagesDroppedNotBridged = "messages.dropped.not_bridged",
@@ -123,6 +123,8 @@ named_indices! {
         MessagesDroppedQueueFull = "messages.dropped.queue_full",
         /// Jobs of a consumer group that a member answered with an error code.
         MessagesDroppedRefused = "messages.dropped.refused",
+        /// Other messages that a subscriber answered with an error code.
+        MessagesDroppedRejected = "messages.dropped.rejected",
         /// Queued messages of sessions that ended with their connection, by Clean Start or by an operator.
         MessagesDroppedSessionEnded = "messages.dropped.session_ended",
         /// Queued messages of sessions that expired.

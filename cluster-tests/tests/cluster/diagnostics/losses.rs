@@ -285,3 +285,63 @@ async fn qos_0_messages_that_an_overloaded_node_drops_are_reported() {
         _ = join_all((0..8).map(flood)) => panic!("the node reads no more"),
     }
 }
+
+/// Vert.x states no Receive Maximum, and refuses each message with QoS 2 beyond ten open ones.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refused_deliveries_are_losses_and_a_quota_narrows_the_window() {
+    const OPEN_MAX: usize = 10;
+    const MESSAGES: usize = 200;
+    let cluster = Cluster::start(1).await;
+    let client = RawClient::open(cluster.node(1).mqtt()).await;
+    let mut client = client.connected(5, "vertx").await;
+    client.send(&packet::subscribe(5, 1, "t", 2)).await;
+    client.next_frame(START).await.expect("a SUBACK");
+    let publisher = cluster.connect(1, "publisher").open().await;
+    for _ in 0..MESSAGES {
+        assert_eq!(publisher.publish("t", 2, "x").await, Ok(0));
+    }
+    let (mut open, mut taken, mut refused) = (0, 0, 0);
+    while taken + refused < MESSAGES {
+        let frame = client.next_frame(START).await.expect("a packet");
+        let answer = if frame.kind() == kind::PUBREL {
+            (open, taken) = (open - 1, taken + 1);
+            packet::framed(0x70, &frame.body[..2])
+        } else if open < OPEN_MAX {
+            open += 1;
+            packet::framed(0x50, &frame.body[3..5])
+        } else {
+            refused += 1;
+            packet::framed(0x50, &[frame.body[3], frame.body[4], 0x97])
+        };
+        client.send(&answer).await;
+    }
+    let found = finding(&cluster, "messages_lost", Some("vertx")).await;
+    assert_eq!(found["severity"], "warning");
+    let counter = r#"raftmq_messages_dropped_rejected_total{node="1"}"#;
+    exports(&cluster, &format!("{counter} {refused}")).await;
+    // Only those of the first window, which silence may have doubled on a busy machine.
+    assert!((10..=70).contains(&refused), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_messages_that_a_frozen_node_discards_are_a_warning() {
+    let cluster = Cluster::start(3).await;
+    let _clean = subscriber(&cluster, "clean", "t").await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    for _ in 0..50 {
+        assert_eq!(publisher.publish("t", 1, "x").await, Ok(0));
+    }
+    cluster.node(1).sigstop().await;
+    eventually("the end of the session", START, async || {
+        let routes = cluster.node(2).http().try_json("/api/v1/routes").await?;
+        (routes == serde_json::json!([]))
+            .then_some(())
+            .ok_or(routes.to_string())
+    })
+    .await;
+    cluster.node(1).sigcont();
+    let found = finding(&cluster, "messages_lost", Some("clean")).await;
+    assert_eq!(found["severity"], "warning");
+    assert_eq!(found["evidence"]["reason"], "node_down");
+    assert_eq!(found["evidence"]["messages"], 50);
+}

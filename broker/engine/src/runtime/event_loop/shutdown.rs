@@ -4,6 +4,7 @@ use crate::{
     connect::hear_out::output_arrived,
     node::{engine::Engine, mailbox::Mail},
     scheduler,
+    shard::deliver::Discard,
     shard::{
         Shard, ShardRef,
         disconnect::planned::{self, Plan},
@@ -77,7 +78,7 @@ impl Shard {
                 continue;
             };
             if !entry.ownership.is_claiming() {
-                self.disconnector().discard(key);
+                self.disconnector().discard_for(key, Discard::NodeFailed);
             }
         }
         self.life = self.engine.life();

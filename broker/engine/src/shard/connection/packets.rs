@@ -13,7 +13,9 @@ use crate::{
     },
     shard::publish::packet::NotPublished,
 };
-use raftmq_mqtt::codec::{self, Ack, DecodeError, Disconnect, Packet, PacketType, QoS, ReasonCode};
+use raftmq_mqtt::codec::{
+    self, Ack, AckType, DecodeError, Disconnect, Packet, PacketType, QoS, ReasonCode,
+};
 use raftmq_telemetry::counters::Metric;
 use std::sync::Arc;
 
@@ -147,12 +149,16 @@ impl PacketHandler<'_> {
             }
             Packet::PubAck(ack) => {
                 if ack.reason_code.is_failure() {
-                    self.deliverer()
-                        .note_refused_job(key, ack.packet_id.get(), ack.reason_code);
+                    self.deliverer().note_refusal(key, AckType::PubAck, ack);
                 }
                 self.puback(key, ack.packet_id.get())
             }
-            Packet::PubRec(ack) => self.pubrec(key, ack.packet_id.get(), ack.reason_code),
+            Packet::PubRec(ack) => {
+                if ack.reason_code.is_failure() {
+                    self.deliverer().note_refusal(key, AckType::PubRec, ack);
+                }
+                self.pubrec(key, ack.packet_id.get(), ack.reason_code)
+            }
             Packet::PubRel(ack) => self.pubrel(key, ack.packet_id.get()),
             Packet::PubComp(ack) => self.pubcomp(key, ack.packet_id.get()),
             Packet::Subscribe(_) | Packet::Unsubscribe(_) if self.is_at_request_limit(key) => {

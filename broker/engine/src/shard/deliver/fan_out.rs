@@ -21,13 +21,10 @@ use raftmq_mqtt::{
     codec::{QoS, SubscriptionIdentifier},
     fanout::Fanout,
     publication::{Origin, Publication, Stored, Target},
-    session::{Delivery, DropReason, Session, Waiting},
+    session::{Delivery, DropReason, Waiting},
 };
 use raftmq_plugin_api::NoticeKind;
-use raftmq_telemetry::{
-    counters::{LossReason, Metric},
-    event::EventClient,
-};
+use raftmq_telemetry::counters::{LossReason, Metric};
 
 /// An estimate of the memory that a delivery needs besides its topic, properties and payload.
 const DELIVERY_BYTES: usize = 128;
@@ -465,15 +462,6 @@ impl Deliverer<'_> {
     ) {
         self.counters.add_dropped(reason, count);
         self.reporter().report_loss(client_id, topic, reason, count);
-    }
-
-    /// Counts the queued messages of an ended session as dropped. Messages in flight count as delivered.
-    pub(crate) fn count_discarded(&mut self, client: EventClient, session: &Session) {
-        let waiting = session.outbound.queue_len() as u64;
-        if waiting > 0 {
-            self.count_loss(&client.client_id, None, LossReason::SessionEnded, waiting);
-        }
-        self.reporter().notify_discarded(client, session);
     }
 }
 

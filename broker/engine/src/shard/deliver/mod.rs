@@ -13,6 +13,7 @@
 //! | `scarce` | holds messages back and shrinks queues when memory is scarce |
 //! | `set_aside` | messages on which a subscriber closes its connection |
 //! | `lose` | counts and reports the messages that reach no session |
+//! | `unreceived` | counts the deliveries that a client refuses, or that end with its session |
 
 pub(crate) mod absent;
 mod acknowledged;
@@ -25,6 +26,9 @@ pub(crate) mod scarce;
 pub(crate) mod send_queued;
 pub(crate) mod set_aside;
 pub(crate) mod subscriber;
+mod unreceived;
+
+pub(crate) use unreceived::Discard;
 
 use super::Shard;
 use crate::{

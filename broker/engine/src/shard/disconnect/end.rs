@@ -9,7 +9,7 @@ use crate::{
         connection::{Connection, Written},
         entries::SessionKey,
     },
-    shard::proposals,
+    shard::{deliver::Discard, proposals},
 };
 use raftmq_mqtt::codec::{Diagnostics, Disconnect, ReasonCode, Version};
 use raftmq_net::transport::Transport;
@@ -334,9 +334,19 @@ impl Disconnector<'_> {
 
     /// Removes the session's entry, and drops the messages in this shard's memory.
     pub(crate) fn discard(&mut self, key: SessionKey) {
+        // A node that thaws may first find that its clients have given up.
+        let why = if self.engine.lease.is_held() {
+            Discard::Chosen
+        } else {
+            Discard::NodeFailed
+        };
+        self.discard_for(key, why);
+    }
+
+    pub(crate) fn discard_for(&mut self, key: SessionKey, why: Discard) {
         if let Some(entry) = self.deliverer.sessions.remove(key) {
             self.deliverer
-                .count_discarded(client_of(&entry), &entry.session);
+                .count_discarded(client_of(&entry), &entry.session, why);
         }
     }
 

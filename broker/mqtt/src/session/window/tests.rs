@@ -514,3 +514,18 @@ fn a_receive_maximum_or_equal_bounds_fix_the_window() {
         }
     }
 }
+
+#[test]
+fn a_quota_of_the_client_fixes_the_window() {
+    for (open, size) in [(10, 10), (0, 1)] {
+        for mut line in Line::both(60) {
+            line.run(1, BACKLOG, silent);
+            line.window.note_quota(open);
+            line.window.note_quota(open + 5);
+            line.run(100, BACKLOG, silent);
+            line.run(30, BACKLOG, flushing(STEP_MS));
+            line.run(30, 0, flushing(STEP_MS));
+            assert_eq!(line.window.size(), size);
+        }
+    }
+}

@@ -12,7 +12,8 @@ use super::deltas::{Book, values};
 use super::traffic::{asked, connect_v5, published, raw, refused, subscribed, took};
 
 /// Counters that need special settings or faults, each with the file whose test asserts it.
-const ELSEWHERE: [(&str, &str); 31] = [
+const ELSEWHERE: [(&str, &str); 32] = [
+    ("messages.dropped.rejected", "diagnostics/losses.rs"),
     ("messages.dropped.no_disk", "durability/backlogs.rs"),
     ("messages.dropped.damaged", "durability/backlogs.rs"),
     ("messages.dropped.unchecked", "security/access_server.rs"),
