@@ -24,8 +24,10 @@ pub struct ApiConfig {
     pub max_row_limit: u32,
     /// How long a node may take to answer. Default 5 s.
     pub peer_timeout: Duration,
-    /// Maximum size of a request body. Default 2 MiB: a 1 MiB payload in base64 fits.
+    /// Maximum size of a request body. Default 2 MiB.
     pub max_body_bytes: usize,
+    /// The largest payload of a message, if that is more than `max_body_bytes`. Default 0.
+    pub max_payload_bytes: usize,
     /// Connections served at a time, 1 to 1,000,000. A further one replaces another. Default 1,024.
     pub max_connections: usize,
     /// How long a client may take for the header of a request, and how long a connection may be idle
@@ -104,6 +106,7 @@ impl Default for ApiConfig {
             max_row_limit: 10_000,
             peer_timeout: Duration::from_secs(5),
             max_body_bytes: 2 * 1024 * 1024,
+            max_payload_bytes: 0,
             max_connections: 1_024,
             header_timeout: Duration::from_secs(30),
             handshake_timeout: Duration::from_secs(10),

@@ -53,10 +53,10 @@ def freeze(plant: Folder, fleet: Fleet, docker: str) -> None:
 def add_a_port(plant: Folder, fleet: Fleet, port: int) -> None:
     with fleet.surviving("new port and setting"):
         plant.run(plant.commands("Change a setting").splitlines()[1])
-        assert "Changes RAFTMQ_MQTT_MAX_PACKET_SIZE: not set -> 8MiB" in plant.follow("Add a port")
+        assert "Changes RAFTMQ_MQTT_MAX_PACKET_SIZE: not set -> 16MiB" in plant.follow("Add a port")
     assert connack(port, plant.ca) == 0
     assert "Changes" not in plant.run("./cluster.sh check")
-    assert 'max_packet_size = "8MiB"' in plant.run(f"./cluster.sh compose 3 exec -T {service(plant, 3)} raftmq config --id 3")
+    assert 'max_packet_size = "16MiB"' in plant.run(f"./cluster.sh compose 3 exec -T {service(plant, 3)} raftmq config --id 3")
 
 
 def revive(plant: Folder, fleet: Fleet) -> None:

@@ -93,6 +93,22 @@ impl<T: DeserializeOwned> FromRequest<Api> for LargeJsonBody<T> {
     }
 }
 
+/// Like [`JsonBody`], with room for the largest payload in Base64.
+#[derive(Debug)]
+pub(crate) struct MessageBody<T>(pub(crate) T);
+
+impl<T: DeserializeOwned> FromRequest<Api> for MessageBody<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
+        // Base64 adds a third, and the rest is for the other fields.
+        let for_payload = api.config().max_payload_bytes / 2 * 3;
+        let limit = for_payload.max(api.config().max_body_bytes);
+        let (body, text) = Arriving::whole(request, limit, api).await?;
+        body.parse(&text).await.map(MessageBody)
+    }
+}
+
 /// A body on its way from the client. If it is dropped early, its rest is discarded while the answer is sent.
 pub(crate) struct Arriving {
     /// `None` after the end, and if the client waits for permission to send.

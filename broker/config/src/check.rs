@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use raftmq_proto::versions::Spoken;
 
 use super::load::Layers;
+use super::memory::MemoryLimit;
 use super::types::{ByteCount, Peer};
 
 /// Heartbeats that must fit into the shortest election timeout. One lost and one late heartbeat must not start an
@@ -64,11 +65,18 @@ fn lease(layers: &mut Layers) {
     }
 }
 
-/// Raises the default buffer sizes so that they hold the largest packet of any listener.
+/// Raises the default buffer sizes so that they hold the largest packet that the operator has chosen. `auto` raises
+/// nothing, because each slow subscriber would then hold more.
 fn buffers(layers: &mut Layers) {
     let listeners = layers.config.listeners.values();
     let own = listeners.filter_map(|listener| listener.max_packet_size);
-    let largest = own.fold(layers.config.mqtt.max_packet_size, ByteCount::max);
+    let common = match layers.config.mqtt.max_packet_size {
+        MemoryLimit::Auto => None,
+        MemoryLimit::Fixed(size) => Some(size),
+    };
+    let Some(largest) = own.chain(common).max() else {
+        return;
+    };
     if !layers.given(OUT_BUFFER) {
         let buffer = &mut layers.config.mqtt.out_buffer;
         *buffer = largest.max(*buffer);
@@ -233,10 +241,9 @@ pub(super) fn given_buffers(layers: &Layers) -> Vec<(&'static str, ByteCount)> {
 
 /// Reports a buffer that is smaller than the packet size, if the operator has set both.
 fn sizes(layers: &mut Layers) {
-    let packet = layers.config.mqtt.max_packet_size;
-    if !layers.given("mqtt.max_packet_size") {
+    let MemoryLimit::Fixed(packet) = layers.config.mqtt.max_packet_size else {
         return;
-    }
+    };
     for (key, buffer) in given_buffers(layers) {
         if buffer < packet {
             let message = format!(

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use raftmq_mqtt::budget::{ASSUMED_BYTES, Budget, Part};
+use raftmq_mqtt::codec::USUAL_PACKET_SIZE_MAX;
 
 use super::origin::Problem;
 use super::settings::{Config, Range};
@@ -11,6 +12,11 @@ use super::value::{Input, Raw, Value};
 
 /// A node counts on this part of the memory outside its budget. Three nodes on one machine then still leave some.
 const SPARE_PARTS: u64 = 4;
+
+/// The largest `mqtt.max_packet_size` that `auto` chooses.
+const AUTO_PACKET_BYTES_MAX: u64 = 8 << 20;
+/// Sessions and buffers each need room for four packets, and their shares are about a thirteenth of the budget.
+const PACKETS_IN_BUDGET: u64 = 64;
 
 /// A size, or `"auto"`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +38,16 @@ impl MemoryLimit {
 }
 
 impl Config {
+    /// The effective `mqtt.max_packet_size`. With `auto` it is a power of two, so that similar machines agree.
+    pub fn max_packet_size(&self) -> ByteCount {
+        if let MemoryLimit::Fixed(size) = self.mqtt.max_packet_size {
+            return size;
+        }
+        let fitting = self.budget().total_bytes() / PACKETS_IN_BUDGET;
+        let bytes = fitting.clamp(USUAL_PACKET_SIZE_MAX.into(), AUTO_PACKET_BYTES_MAX);
+        ByteCount(1 << bytes.ilog2())
+    }
+
     /// A new, unused budget for this machine.
     pub fn budget(&self) -> Budget {
         let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();

@@ -82,8 +82,9 @@ settings! {
         /// Number of shards that share the connections. Each can use one core. `0` means one per core.
         shards: usize = 0, 0 => 1_024;
         /// Largest packet that a client may send, header included. MQTT 5 clients are told the limit (Maximum Packet
-        /// Size). A client that exceeds it is disconnected.
-        max_packet_size: ByteCount = ByteCount(MIB as usize), 20 => MAX_PACKET_SIZE;
+        /// Size). A client that exceeds it is disconnected. `auto` is 8 MiB, and 4, 2 or 1 MiB with less than 512 MiB
+        /// of `node.max_memory`. A packet before the login has at most 1 MiB.
+        max_packet_size: MemoryLimit = MemoryLimit::Auto, 20 => MAX_PACKET_SIZE;
         /// Largest payload of a client's message or will. A larger message is dropped, and its client stays connected.
         /// `0` means that only `max_packet_size` applies.
         max_payload_size: ByteCount = ByteCount(0), 0 => MAX_PACKET_SIZE;
@@ -228,7 +229,7 @@ settings! {
         proxy_trusted: Vec<IpNet> = loopback_networks();
         /// Bytes that can wait for one connection whose client reads slowly. When the buffer is full, QoS 0 messages
         /// for this client are dropped, and QoS 1 and 2 messages wait in its queue. If the setting is not given, the
-        /// buffer has at least the size of the largest `max_packet_size`.
+        /// buffer has at least the size of the largest `max_packet_size` that is not `auto`.
         out_buffer: ByteCount = ByteCount(MIB as usize), 16 * KIB => GIB;
         /// Address at which MQTT clients reach this node, as `host:port`. A draining node sends its MQTT 5 clients to
         /// the addresses of the other nodes (Server Reference). Without these addresses it only disconnects them.
@@ -386,7 +387,7 @@ settings! {
         partition_grace: Duration = seconds(10), 0 => HOUR;
         /// Bytes that can be on the way to another node without its acknowledgement. When the window is full, QoS 0
         /// messages are dropped, and publishers of QoS 1 and 2 messages have to wait. If the setting is not given,
-        /// the window has at least the size of the largest `mqtt.max_packet_size`.
+        /// the window has at least the size of the largest `mqtt.max_packet_size` that is not `auto`.
         /// A node with little memory uses less: all its windows together take at most 1.5 % of `node.max_memory`.
         link_window: ByteCount = ByteCount(8 * MIB as usize), 64 * KIB => GIB;
         /// Changes to the replicated state (connects, subscribes and others) that can wait on this node for the

@@ -120,6 +120,7 @@ impl Config {
     pub fn shared_settings(&self) -> BTreeMap<String, String> {
         let mut config = self.clone();
         config.cluster.auto_drain = Some(self.drains_automatically());
+        config.mqtt.max_packet_size = crate::MemoryLimit::Fixed(self.max_packet_size());
         let shown = |key: &str| {
             let setting = Setting::find(key)?;
             let value = (setting.slot)(&mut config).show();

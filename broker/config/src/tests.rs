@@ -134,7 +134,7 @@ fn every_kind_of_value_can_be_given_in_the_file_and_as_untyped_text() {
     ];
     let config = accepted(file, &[], &[]).config;
     assert_eq!(config, accepted("", &words, &[]).config);
-    assert_eq!(config.mqtt.max_packet_size, ByteCount(65_536));
+    assert_eq!(config.max_packet_size(), ByteCount(65_536));
     assert_eq!(config.mqtt.connect_timeout, Duration::from_millis(1_500));
     assert_eq!(
         config.http.bearer_token.map(|t| t.expose().to_owned()),
@@ -158,12 +158,28 @@ fn words_and_units_are_read_in_any_case() {
     "#;
     let variables = [("RAFTMQ_MQTT_ALLOW_ANONYMOUS", "False")];
     let config = accepted(file, &variables, &[]).config;
-    assert_eq!(config.mqtt.max_packet_size, ByteCount(512_000));
+    assert_eq!(config.max_packet_size(), ByteCount(512_000));
     assert_eq!(config.mqtt.out_buffer, ByteCount(3 << 20));
     assert_eq!(config.mqtt.connect_timeout, Duration::from_secs(10));
     assert_eq!(config.mqtt.proxy_protocol, ProxyProtocol::V2);
     assert_eq!(config.listeners["a"].transport, TransportKind::Tls);
     assert_eq!(config.mqtt.allow_anonymous, Some(false));
+}
+
+#[test]
+fn the_default_packet_size_follows_the_budget_and_raises_no_buffer() {
+    for (budget, mib) in [
+        ("64MiB", 1),
+        ("200MiB", 2),
+        ("256MiB", 4),
+        ("512MiB", 8),
+        ("64GiB", 8),
+    ] {
+        let file = format!("[node]\nmax_memory = \"{budget}\"");
+        let config = accepted(&file, &[], &[]).config;
+        assert_eq!(config.max_packet_size(), ByteCount(mib << 20), "{budget}");
+        assert_eq!(config.mqtt.out_buffer, ByteCount(1 << 20));
+    }
 }
 
 #[test]

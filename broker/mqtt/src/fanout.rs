@@ -164,10 +164,12 @@ impl<'p, 's> Fanout<'p, 's> {
         };
         let is_own = !delivery.subscription_ids.is_empty() || wire.aliases.is_some();
         if (form.version == Version::V5 && is_own) || wire.recipient.mount_bytes > 0 {
+            wire.note_payload(self.publication.payload);
             append_own(self.packet(delivery), packet_id, wire);
             return at;
         }
         if !self.uses_templates {
+            wire.note_payload(self.publication.payload);
             self.uses_templates = self.publication.frame_len() <= TEMPLATE_BYTES_MAX;
             let mut packet = self.packet(delivery);
             packet.packet_id = PacketId::new(packet_id);
@@ -189,6 +191,7 @@ impl<'p, 's> Fanout<'p, 's> {
 
     /// Appends a PUBLISH with QoS 0, which [`Fanout::fits`], up to its payload.
     pub(crate) fn append_head_to(&self, wire: &mut Wire<'_>, delivery: Delivery<'_>) {
+        wire.note_payload(self.publication.payload);
         let packet = own_packet(self.packet(delivery), 0, wire);
         let written = packet.encode_head(wire.version, u32::MAX, wire.out);
         debug_assert!(written.is_ok(), "{written:?}");

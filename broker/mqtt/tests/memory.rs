@@ -31,7 +31,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn wire(out: &mut Vec<u8>) -> Wire<'_> {
+fn wire<'a>(out: &'a mut Vec<u8>, large_bytes: &'a mut u32) -> Wire<'a> {
     out.clear();
     Wire {
         version: Version::V5,
@@ -43,6 +43,7 @@ fn wire(out: &mut Vec<u8>) -> Wire<'_> {
             kind: raftmq_mqtt::user_properties::ClientKind::Ordinary,
         },
         congested_bytes: usize::MAX,
+        large_bytes,
         aliases: None,
     }
 }
@@ -94,14 +95,14 @@ fn run(step: &Step, all: &mut [Session], scratch: &mut Scratch, out: &mut Vec<u8
             let mut message = Fanout::new(publication, 0, scratch);
             for session in &mut all[..sessions] {
                 let outbound = &mut session.outbound;
-                outbound.offer(Some(&mut wire(out)), &mut message, delivery);
+                outbound.offer(Some(&mut wire(out, &mut 0)), &mut message, delivery);
             }
         }
         Step::Acknowledge(index) => {
             let outbound = &mut all[index].outbound;
             let oldest = outbound.last_packet_id() + 1 - outbound.inflight_len() as u16;
             outbound.puback(oldest);
-            outbound.pump(&mut wire(out), 0, scratch, |_| {});
+            outbound.pump(&mut wire(out, &mut 0), 0, scratch, |_| {});
         }
         Step::Halve(index) => all[index].outbound.halve_queue(|_| {}),
     }

@@ -4,6 +4,7 @@
 use crate::listener::Listener;
 use raftmq_config::TransportKind;
 use raftmq_mqtt::budget::{Account, Budget, Holding, Part};
+use raftmq_mqtt::codec::USUAL_PACKET_SIZE_MAX;
 use std::{sync::Arc, time::Duration};
 
 /// A packet before CONNACK of up to this size needs no reservation, so a usual client can always connect.
@@ -56,7 +57,8 @@ impl ConnectionMemory {
 
     fn for_packets(budget: &Budget, packet_bytes_max: u64) -> ConnectionMemory {
         let account = budget.of(Part::Connections).clone();
-        let arriving = (account.share_bytes() / 4).max(2 * COPIES * packet_bytes_max);
+        let login_bytes_max = packet_bytes_max.min(USUAL_PACKET_SIZE_MAX.into());
+        let arriving = (account.share_bytes() / 4).max(2 * COPIES * login_bytes_max);
         ConnectionMemory {
             fixed: budget.fixed_of_connections().clone(),
             arriving: Arc::new(Account::new(arriving)),

@@ -114,7 +114,7 @@ impl EngineSettings {
         let mqtt = &config.mqtt;
         EngineSettings {
             compatibility: config.node.compatibility,
-            max_packet_size: u32::try_from(mqtt.max_packet_size.get()).unwrap_or(u32::MAX),
+            max_packet_size: u32::try_from(config.max_packet_size().get()).unwrap_or(u32::MAX),
             connect_timeout: mqtt.connect_timeout,
             payload_bytes_max: match mqtt.max_payload_size.get() {
                 0 => usize::MAX,
@@ -224,6 +224,12 @@ impl EngineSettings {
         self.max_queue_time = Duration::ZERO;
         self.proxy_protocol = ProxyProtocol::Off;
         self
+    }
+
+    /// The largest packet before CONNACK.
+    pub fn login_packet_size(&self) -> u32 {
+        self.max_packet_size
+            .min(raftmq_mqtt::codec::USUAL_PACKET_SIZE_MAX)
     }
 
     /// The Topic Alias Maximum of CONNACK. A client that can resume its session may resend a message with only the alias

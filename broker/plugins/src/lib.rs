@@ -38,6 +38,8 @@ pub struct Setup {
     pub compatibility: Compatibility,
     /// Whether `mqtt.allow_anonymous` is `true`.
     pub allows_anonymous: bool,
+    /// See `mqtt.max_packet_size`.
+    pub packet_bytes_max: usize,
     /// The configured members of the cluster, as `id@address`.
     pub members: Vec<String>,
 }

@@ -25,6 +25,9 @@ use tokio::{
     sync::{mpsc, watch},
 };
 
+/// A request is in memory several times, so a higher `mqtt.max_packet_size` does not count for it.
+const PAYLOAD_BYTES_MAX: usize = 16 << 20;
+
 /// How a local client reaches the HTTP API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HttpEndpoint {
@@ -166,10 +169,12 @@ fn api_config(config: &Config, http: &HttpSettings) -> ApiConfig {
         .collect();
     let is_published_on_loopback = config.is_http_published_on_loopback();
     let users_require_login = !config.listeners_by_default().is_empty();
+    let max_payload_bytes = config.max_packet_size().get().min(PAYLOAD_BYTES_MAX);
     let (requires_login, config) = (config.mqtt.require_login, &config.http);
     ApiConfig {
         requires_login,
         users_require_login,
+        max_payload_bytes,
         host_names,
         rmqtt_answers,
         http_bearer_token: http.token.clone(),

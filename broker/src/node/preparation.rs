@@ -176,6 +176,7 @@ fn plugins(
         host: host.clone(),
         compatibility: config.node.compatibility,
         allows_anonymous: config.mqtt.allow_anonymous == Some(true),
+        packet_bytes_max: config.max_packet_size().get(),
         members: members.iter().map(|member| member.to_string()).collect(),
     };
     let (all, bridges) = super::plugins::all(&setup, http.clone());

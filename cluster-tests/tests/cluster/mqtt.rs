@@ -6,6 +6,7 @@ mod conformance;
 mod delayed;
 mod fence;
 pub(crate) mod jobs;
+mod large_messages;
 mod limited_subscriptions;
 mod protocol_rules;
 mod publish;

@@ -12,7 +12,7 @@ use super::publication::PublishBody;
 use crate::api::Api;
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
-use crate::http::body::JsonBody;
+use crate::http::body::MessageBody;
 use crate::node::KeyUse;
 use crate::openapi::{Operation, Text};
 use crate::reply;
@@ -71,7 +71,7 @@ fn that_publishes(operation: Operation) -> Operation {
 async fn publish(
     State(api): State<Api>,
     publisher: Publisher,
-    JsonBody(body): JsonBody<PublishBody>,
+    MessageBody(body): MessageBody<PublishBody>,
 ) -> Result<Response, ApiError> {
     let mut publication = body.check(publisher.own_id())?;
     publication.key = publisher.key_of(&publication, "", &api);

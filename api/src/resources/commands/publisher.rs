@@ -112,6 +112,15 @@ impl Publisher {
         api: &Api,
         publication: AdminPublication,
     ) -> Result<KeyUse, ApiError> {
+        let most = api
+            .config()
+            .max_payload_bytes
+            .max(api.config().max_body_bytes);
+        if publication.payload.len() > most {
+            let message =
+                format!("The payload may have at most {most} bytes. Nothing was published.");
+            return Err(ApiError::new(Code::MessageTooLarge, message));
+        }
         let key_use = match (&self.user, deputy(api)) {
             (None, None) => api.local().publish(publication).await?,
             (None, Some(member)) => {

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use super::publisher::{Publisher, drained};
 use crate::api::{Api, Phase};
 use crate::error::ApiError;
-use crate::http::body::JsonBody;
+use crate::http::body::MessageBody;
 use crate::http::integer;
 use crate::node::{AdminPublication, KeyUse};
 use crate::openapi::TOPIC_NAME;
@@ -127,7 +127,7 @@ impl RequestBody {
 pub(super) async fn request(
     State(api): State<Api>,
     publisher: Publisher,
-    JsonBody(body): JsonBody<RequestBody>,
+    MessageBody(body): MessageBody<RequestBody>,
 ) -> Result<Response, ApiError> {
     let command = body.check(&publisher, &api)?;
     let deadline = Instant::now() + Duration::from_secs(command.seconds.into());

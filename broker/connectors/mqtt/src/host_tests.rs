@@ -22,7 +22,7 @@ fn file(server: &str) -> String {
 }
 
 fn entry(text: &str) -> Arc<settings::Entry> {
-    let settings = BridgeSettings::read(Direction::Egress, Compatibility::Off, text);
+    let settings = BridgeSettings::read(Direction::Egress, Compatibility::Off, 1 << 20, text);
     settings.expect("good settings").entries[0].clone()
 }
 
@@ -48,7 +48,11 @@ async fn a_node_runs_an_entry_only_while_it_serves_and_no_other_node_has_the_cli
     };
     let host = TestHost::new();
     host.set_session(&client_id, on_node_2(true));
-    let [egress, _] = plugins(&(host.clone() as Arc<dyn Host>), Compatibility::Off);
+    let [egress, _] = plugins(
+        &(host.clone() as Arc<dyn Host>),
+        Compatibility::Off,
+        1 << 20,
+    );
     let prepared = egress.prepare(&text).expect("good settings");
     prepared.begin();
     wait_for_role(&*prepared, "standby").await;

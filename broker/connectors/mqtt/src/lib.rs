@@ -97,6 +97,7 @@ use tokio::time::Instant;
 struct Bridge {
     direction: Direction,
     compatibility: Compatibility,
+    packet_bytes_max: usize,
     host: Arc<dyn Host>,
     loop_check: Arc<LoopCheck>,
     handover: Arc<Handover>,
@@ -105,13 +106,19 @@ struct Bridge {
 }
 
 /// Creates the egress plugin and the ingress plugin. Each checks its settings against the other's for loops.
-pub fn plugins(host: &Arc<dyn Host>, compatibility: Compatibility) -> [Box<dyn Plugin>; 2] {
+/// `packet_bytes_max` is `mqtt.max_packet_size`.
+pub fn plugins(
+    host: &Arc<dyn Host>,
+    compatibility: Compatibility,
+    packet_bytes_max: usize,
+) -> [Box<dyn Plugin>; 2] {
     let loop_check = Arc::new(LoopCheck::default());
     let handover = Arc::new(Handover::new(host.clone()));
     [Direction::Egress, Direction::Ingress].map(|direction| -> Box<dyn Plugin> {
         Box::new(Bridge {
             direction,
             compatibility,
+            packet_bytes_max,
             host: host.clone(),
             loop_check: loop_check.clone(),
             handover: handover.clone(),
@@ -142,7 +149,12 @@ impl Plugin for Bridge {
     }
 
     fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
-        let settings = BridgeSettings::read(self.direction, self.compatibility, text)?;
+        let settings = BridgeSettings::read(
+            self.direction,
+            self.compatibility,
+            self.packet_bytes_max,
+            text,
+        )?;
         let loop_settings = self
             .loop_check
             .set_loop_settings(self.direction, &settings)?;

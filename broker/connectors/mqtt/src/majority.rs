@@ -2,11 +2,8 @@
 //!
 //! Servers and credentials are not compared. They may differ between nodes, and a wrong one only delays messages.
 
-use super::{
-    remote::PACKET_BYTES_DEFAULT,
-    settings::{BridgeSettings, Entry},
-};
-use raftmq_mqtt::codec::PACKET_SIZE_MAX;
+use super::settings::{BridgeSettings, Entry};
+use raftmq_mqtt::codec::{PACKET_SIZE_MAX, USUAL_PACKET_SIZE_MAX};
 use raftmq_plugin_api::{Agreement, Fingerprint, Host};
 use serde_json::json;
 
@@ -60,7 +57,9 @@ impl Entry {
             settings.push(json!({"sent": sent_bytes_max}));
         }
         let receives = self.outgoing().is_none() || self.two_way.is_some();
-        if receives && self.remote.packet_bytes_max != PACKET_BYTES_DEFAULT {
+        let is_chosen = self.remote.is_packet_size_given
+            && self.remote.packet_bytes_max != USUAL_PACKET_SIZE_MAX;
+        if receives && is_chosen {
             settings.push(json!({"received": self.remote.packet_bytes_max}));
         }
         Fingerprint::of(&json!(settings).to_string())

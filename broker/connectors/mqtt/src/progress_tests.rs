@@ -75,7 +75,7 @@ struct Run {
 
 fn entry(direction: Direction, keys: &str) -> Arc<Entry> {
     let text = format!("[[bridges]]\nname = 'b'\nserver = 'remote:1883'\n{keys}");
-    let settings = BridgeSettings::read(direction, Compatibility::Off, &text);
+    let settings = BridgeSettings::read(direction, Compatibility::Off, 1 << 20, &text);
     settings.expect("good settings").entries[0].clone()
 }
 

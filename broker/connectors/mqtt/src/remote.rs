@@ -22,10 +22,8 @@ use std::{
 const RECEIVE_MAXIMUM: u16 = 100;
 /// Upper limit for `receive_maximum`.
 const RECEIVE_MAXIMUM_MAX: u16 = 10_000;
-/// Default Maximum Packet Size, in RMQTT's notation.
-const PACKET_SIZE: &str = "1M";
-/// [`PACKET_SIZE`] in bytes.
-pub(super) const PACKET_BYTES_DEFAULT: u32 = 1 << 20;
+/// RMQTT's default for Maximum Packet Size, in its notation. Stored and compared fingerprints treat an omitted size as this.
+pub(super) const RMQTT_PACKET_SIZE: &str = "1M";
 /// Default Session Expiry Interval of an ingress entry at the remote broker.
 const SESSION_EXPIRY: &str = "2h";
 
@@ -50,6 +48,8 @@ pub(super) struct Link<'a> {
     pub mqtt_ver: ProtocolVersion,
     pub v4: &'a V4,
     pub v5: &'a V5,
+    /// Applies if `v5` has no size.
+    pub default_packet_size: &'a str,
 }
 
 /// The version of MQTT, as RMQTT names it.
@@ -74,7 +74,7 @@ pub(super) struct V5 {
     clean_start: bool,
     session_expiry_interval: String,
     receive_maximum: u16,
-    maximum_packet_size: String,
+    maximum_packet_size: Option<String>,
     topic_alias_maximum: u16,
     last_will: Option<LastWill>,
 }
@@ -85,7 +85,7 @@ impl Default for V5 {
             clean_start: false,
             session_expiry_interval: SESSION_EXPIRY.into(),
             receive_maximum: RECEIVE_MAXIMUM,
-            maximum_packet_size: PACKET_SIZE.into(),
+            maximum_packet_size: None,
             topic_alias_maximum: 0,
             last_will: None,
         }
@@ -111,6 +111,8 @@ pub(super) struct Remote {
     pub session_expiry_seconds: u32,
     pub receive_maximum: u16,
     pub packet_bytes_max: u32,
+    /// Whether the file sets that limit.
+    pub is_packet_size_given: bool,
     pub connect_timeout: Duration,
     pub keep_alive_seconds: u16,
     pub reconnect_interval: Duration,
@@ -183,6 +185,7 @@ impl Link<'_> {
             session_expiry_seconds: self.session_expiry_seconds()?,
             receive_maximum: self.receive_maximum()?,
             packet_bytes_max: self.packet_bytes_max()?,
+            is_packet_size_given: self.v5.maximum_packet_size.is_some(),
             connect_timeout: within("connect_timeout", self.connect_timeout, "100ms", "5m")?,
             keep_alive_seconds: self.keep_alive_seconds()?,
             reconnect_interval: within(
@@ -273,8 +276,13 @@ impl Link<'_> {
         }
     }
 
+    fn packet_size(&self) -> &str {
+        let given = self.v5.maximum_packet_size.as_deref();
+        given.unwrap_or(self.default_packet_size)
+    }
+
     fn packet_bytes_max(&self) -> Result<u32, String> {
-        let bytes = file::bytes(&self.v5.maximum_packet_size);
+        let bytes = file::bytes(self.packet_size());
         let bytes = bytes.map_err(|problem| format!("v5.maximum_packet_size: {problem}"))?;
         match u32::try_from(bytes) {
             Ok(bytes @ 1_024..=268_435_460) => Ok(bytes),
@@ -329,7 +337,7 @@ impl Link<'_> {
                 "clean_start": self.v5.clean_start,
                 "session_expiry_interval": self.v5.session_expiry_interval,
                 "receive_maximum": self.v5.receive_maximum,
-                "maximum_packet_size": self.v5.maximum_packet_size,
+                "maximum_packet_size": self.packet_size(),
                 "topic_alias_maximum": self.v5.topic_alias_maximum,
                 "last_will": will(&self.v5.last_will),
             },

@@ -142,23 +142,29 @@ fn one() -> u32 {
 }
 
 impl BridgeSettings {
-    /// Reads the file's text.
+    /// Reads the file's text. `packet_bytes_max` is `mqtt.max_packet_size`.
     ///
     /// # Errors
     /// The file is invalid. The message gives the line.
     pub fn read(
         direction: Direction,
         compatibility: Compatibility,
+        packet_bytes_max: usize,
         text: &str,
     ) -> Result<BridgeSettings, String> {
         match direction {
-            Direction::Ingress => BridgeSettings::read_as::<IngressEntry>(compatibility, text),
-            Direction::Egress => BridgeSettings::read_as::<EgressEntry>(compatibility, text),
+            Direction::Ingress => {
+                BridgeSettings::read_as::<IngressEntry>(compatibility, packet_bytes_max, text)
+            }
+            Direction::Egress => {
+                BridgeSettings::read_as::<EgressEntry>(compatibility, packet_bytes_max, text)
+            }
         }
     }
 
     fn read_as<E: Written>(
         compatibility: Compatibility,
+        packet_bytes_max: usize,
         text: &str,
     ) -> Result<BridgeSettings, String> {
         let file: File<E> = file::parse(text)?;
@@ -166,7 +172,7 @@ impl BridgeSettings {
         let mut bridges = Vec::new();
         let (mut entries, mut shown) = (Vec::new(), Vec::new());
         let (mut disabled, mut findings) = (BTreeSet::new(), Findings::new(compatibility));
-        let defaults = Defaults::new(compatibility);
+        let defaults = Defaults::new(compatibility, packet_bytes_max);
         let has_stream = file.bridges.iter().any(|it| it.get_ref().stream.is_some());
         for written in &file.bridges {
             let line = file::line_of(text, written.span().start);
@@ -226,7 +232,11 @@ impl<E: Written> Bridge<E> {
     }
 
     fn connection(&self, defaults: &Defaults) -> u64 {
-        Fingerprint::of(&self.link(defaults).shown().to_string()).0
+        let link = Link {
+            default_packet_size: super::remote::RMQTT_PACKET_SIZE,
+            ..self.link(defaults)
+        };
+        Fingerprint::of(&link.shown().to_string()).0
     }
 
     /// The recipe of each entry, with its line.
@@ -354,7 +364,7 @@ impl<E: Written> Bridge<E> {
         }
     }
 
-    fn link(&self, defaults: &Defaults) -> Link<'_> {
+    fn link<'a>(&'a self, defaults: &'a Defaults) -> Link<'a> {
         Link {
             queue_qos0: self.queue_qos0,
             client_id: &self.client_id,
@@ -375,6 +385,7 @@ impl<E: Written> Bridge<E> {
             mqtt_ver: self.mqtt_ver.unwrap_or(defaults.mqtt_ver),
             v4: &self.v4,
             v5: &self.v5,
+            default_packet_size: &defaults.packet_size,
         }
     }
 

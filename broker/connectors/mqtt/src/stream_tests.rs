@@ -32,7 +32,7 @@ fn two_way(keys: &str, direction: &str) -> String {
 }
 
 fn read(text: &str) -> Result<BridgeSettings, String> {
-    BridgeSettings::read(Direction::Egress, Compatibility::Off, text)
+    BridgeSettings::read(Direction::Egress, Compatibility::Off, 1 << 20, text)
 }
 
 /// The relay of the file's first entry, connected to a broker that takes packets of this size.
@@ -119,7 +119,7 @@ fn a_file_that_cannot_keep_the_promise_is_refused_or_gets_a_remark() {
         );
     }
     let text = "[[bridges]]\nname = 'b'\nserver = 'far'\nstream = 'up'";
-    let ingress = BridgeSettings::read(Direction::Ingress, Compatibility::Off, text);
+    let ingress = BridgeSettings::read(Direction::Ingress, Compatibility::Off, 1 << 20, text);
     assert!(ingress.err().unwrap().contains("for outgoing messages"));
     for (text, words) in [
         (

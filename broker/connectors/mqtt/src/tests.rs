@@ -22,12 +22,12 @@ const INGRESS: &str = "[[bridges]]\nname = 'b'\nserver = 'remote:1883'\n";
 
 fn ingress(keys: &str, entry: &str) -> Result<BridgeSettings, String> {
     let text = format!("{INGRESS}{keys}\n[[bridges.entries]]\n{entry}\n");
-    BridgeSettings::read(Direction::Ingress, Compatibility::Off, &text)
+    BridgeSettings::read(Direction::Ingress, Compatibility::Off, 1 << 20, &text)
 }
 
 fn egress(keys: &str, entry: &str) -> Result<BridgeSettings, String> {
     let text = format!("{INGRESS}{keys}\n[[bridges.entries]]\n{entry}\n");
-    BridgeSettings::read(Direction::Egress, Compatibility::Off, &text)
+    BridgeSettings::read(Direction::Egress, Compatibility::Off, 1 << 20, &text)
 }
 
 fn in_from(filter: &str, topic: &str) -> String {
@@ -157,7 +157,7 @@ fn an_error_is_reported_with_its_line() {
         assert!(wrong.contains(word), "{wrong}");
     }
     let twice = format!("{INGRESS}{INGRESS}");
-    let wrong = BridgeSettings::read(Direction::Egress, Compatibility::Off, &twice)
+    let wrong = BridgeSettings::read(Direction::Egress, Compatibility::Off, 1 << 20, &twice)
         .err()
         .expect("twice");
     assert!(wrong.starts_with("line 4: "), "{wrong}");
@@ -179,7 +179,7 @@ fn in_rmqtt_mode_omitted_settings_get_rmqtts_defaults() {
     let read = |compatibility, direction, entries: &[String; 2]| {
         let [one, other] = entries;
         let text = format!("{INGRESS}[[bridges.entries]]\n{one}\n[[bridges.entries]]\n{other}");
-        BridgeSettings::read(direction, compatibility, &text).expect("good settings")
+        BridgeSettings::read(direction, compatibility, 1 << 20, &text).expect("good settings")
     };
     let into = [in_from("a", "b"), in_from("c", "d")];
     let out = [out_to("a", "b"), out_to("c", "d")];
@@ -209,7 +209,7 @@ fn in_rmqtt_mode_omitted_settings_get_rmqtts_defaults() {
         assert_eq!(of_rmqtt.shown["bridges"][0]["mqtt_ver"], "v4");
     }
     let text = format!("{INGRESS}enable = true\n[[bridges.entries]]\n{}", into[0]);
-    let settings = BridgeSettings::read(Direction::Ingress, Compatibility::Rmqtt, &text);
+    let settings = BridgeSettings::read(Direction::Ingress, Compatibility::Rmqtt, 1 << 20, &text);
     let entry = entry_of(settings);
     assert_eq!(
         (entry.remote.version, entry.retain),
@@ -771,7 +771,8 @@ fn a_two_way_entry_exchanges_prefixes_in_the_directions_of_its_topics() {
         { filter = '#', direction = 'both', local_prefix = 'l/', remote_prefix = 'r/s/' },\
         { filter = '', direction = 'In', local_prefix = 'time', remote_prefix = 'clock' }]";
     let text = format!("{INGRESS}{table}");
-    let read = |direction, text: &str| BridgeSettings::read(direction, Compatibility::Off, text);
+    let read =
+        |direction, text: &str| BridgeSettings::read(direction, Compatibility::Off, 1 << 20, text);
     let entry = entry_of(read(Direction::Egress, &text));
     let back = &entry.two_way.as_ref().expect("two ways").back;
     assert_eq!(entry.remote_client_id("cluster"), "barn");

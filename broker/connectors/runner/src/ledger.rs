@@ -3,7 +3,10 @@
 //! Each record names the revision that it changes. So a runner that was replaced, rewound or restarted changes nothing,
 //! however late its record arrives.
 
-use crate::{Connector, DeadLetter, LastError};
+use crate::{
+    Connector, DeadLetter, LastError,
+    stored::{DEAD_LETTER_BYTES, limits_of},
+};
 use raftmq_connector_api::{Bookmarks, Position};
 use raftmq_engine::{
     Engine,
@@ -16,6 +19,9 @@ use raftmq_store::{
 use raftmq_telemetry::clock::steady_ms;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+
+/// See [`is_full`].
+const FEW_LETTERS: u64 = 1_000;
 
 /// Why a ledger cannot be used any longer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -61,6 +67,7 @@ pub struct Ledger {
     id: u64,
     start: u64,
     dead_letters: StreamId,
+    max_bytes: u64,
     state: ConnectorState,
 }
 
@@ -89,6 +96,7 @@ impl Ledger {
             id,
             start: connector.start,
             dead_letters,
+            max_bytes: limits_of(&connector.definition).max_bytes,
             state,
         })
     }
@@ -111,8 +119,12 @@ impl Ledger {
     /// Whether a further dead letter may be stored. One letter of any size fits a stream that is not full.
     pub fn has_room(&self) -> bool {
         let log = self.engine.store.queues();
+        let first = self.state.progress.next_dead_letter;
         !log.lacks_disk_space_for_streams()
-            && !log.read().stream(self.dead_letters).is_some_and(is_full)
+            && !log
+                .read()
+                .stream(self.dead_letters)
+                .is_some_and(|letters| is_full(letters, first, self.max_bytes))
     }
 
     /// Stores the progress and appends the letters, in one step. The caller counts the new ones in the progress.
@@ -160,9 +172,12 @@ impl Ledger {
     }
 }
 
-/// Whether the unread messages of a stream that refuses have reached its limit.
-pub(crate) fn is_full(stream: &Stream) -> bool {
-    stream.refuses(0)
+/// Whether the dead letters from `first` on have reached the limit of their stream. A few large messages reach it soon,
+/// so few letters may also take the connector's `max_bytes`.
+pub(crate) fn is_full(letters: &Stream, first: u64, max_bytes: u64) -> bool {
+    let is_few = letters.next().saturating_sub(first) < FEW_LETTERS;
+    let has_room_for_few = max_bytes > DEAD_LETTER_BYTES && letters.bytes_from(first) < max_bytes;
+    letters.refuses(0) && !(is_few && has_room_for_few)
 }
 
 fn resumed(progress: Progress, start: u64, stored: Option<Position>) -> Position {

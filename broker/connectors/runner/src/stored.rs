@@ -6,7 +6,7 @@ use raftmq_store::streams::{DEFAULT_MAX_BYTES, Limits, StreamId};
 use std::collections::BTreeMap;
 
 /// The limit for the dead letters of a connector, unless its `max_bytes` is lower.
-const DEAD_LETTER_BYTES: u64 = 64 << 20;
+pub(crate) const DEAD_LETTER_BYTES: u64 = 64 << 20;
 /// The most places of its position that a connector remembers. A place is done with once a sink has opened.
 const FORMER_SETTINGS_MAX: usize = 8;
 

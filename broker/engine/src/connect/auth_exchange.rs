@@ -76,7 +76,7 @@ async fn exchange(
     connect_stream: ConnectStream<'_>,
     memory: &ConnectionMemory,
 ) -> Result<Proven, Refusal> {
-    let max_packet_size = connect_stream.listener.settings.max_packet_size;
+    let max_packet_size = connect_stream.listener.settings.login_packet_size();
     let mut exchange = method.begin();
     let data = request.authentication_data.as_ref();
     let mut step = exchange.step(data.map(|data| &*data.0));
@@ -113,7 +113,7 @@ async fn exchange(
                 Err(error) => {
                     return Err(Refusal::new(
                         error.reason_code(),
-                        reasons::of_packet(&error),
+                        reasons::of_login_packet(&error),
                     ));
                 }
             }

@@ -223,7 +223,7 @@ impl Ingress<'_> {
             by_tls => by_tls,
         };
         let of_packet = self.await_connect(&transport, &mut bytes, peer).await?;
-        let frame = codec::frame(&bytes, self.listener.settings.max_packet_size).ok()??;
+        let frame = codec::frame(&bytes, self.listener.settings.login_packet_size()).ok()??;
         self.counters.add(Metric::ClientConnect, 1);
         let connect = match read_connect(&frame) {
             Ok(connect) => connect,
@@ -259,7 +259,7 @@ impl Ingress<'_> {
         bytes: &mut Vec<u8>,
         peer: SocketAddr,
     ) -> Option<Option<Reservation>> {
-        let (size_max, mut reserved) = (self.listener.settings.max_packet_size, None);
+        let (size_max, mut reserved) = (self.listener.settings.login_packet_size(), None);
         loop {
             // The first byte gives the packet type, so any other packet is refused without waiting for the rest.
             if bytes
@@ -341,7 +341,7 @@ impl Ingress<'_> {
         peer: SocketAddr,
     ) {
         let mismatch = Protocol::Mqtt.mismatch(&[frame.first_byte]);
-        let why = mismatch.unwrap_or_else(|| reasons::of_packet(&error));
+        let why = mismatch.unwrap_or_else(|| reasons::of_login_packet(&error));
         self.tell_refused(peer, &why, Some(error.reason_code()));
         let version = match codec::Connect::version_of(frame) {
             Ok(version) => Some(version),

@@ -1,7 +1,7 @@
 //! Texts that explain a refusal or a disconnection, for the Reason String, the log and events. A text names the
 //! relevant setting, so that the reader knows what to change.
 
-use raftmq_mqtt::codec::{DecodeError, ReasonCode};
+use raftmq_mqtt::codec::{DecodeError, ReasonCode, USUAL_PACKET_SIZE_MAX};
 
 /// Why a packet ends its connection.
 pub(crate) fn of_packet(error: &DecodeError) -> String {
@@ -10,6 +10,19 @@ pub(crate) fn of_packet(error: &DecodeError) -> String {
             format!("a packet has {size} bytes, and mqtt.max_packet_size is {limit}")
         }
         other => other.to_string(),
+    }
+}
+
+/// Why a packet before CONNACK ends its connection.
+pub(crate) fn of_login_packet(error: &DecodeError) -> String {
+    match error {
+        DecodeError::PacketTooLarge {
+            size,
+            limit: USUAL_PACKET_SIZE_MAX,
+        } => {
+            format!("a packet has {size} bytes, and the limit before a login is 1 MiB")
+        }
+        other => of_packet(other),
     }
 }
 

@@ -11,7 +11,7 @@ use crate::{access::identity::ClientIdentity, node::metrics::gauges::Counted};
 use authentication::Authentication;
 use holds::Holds;
 use raftmq_mqtt::{
-    codec::{ReasonCode, SubscriptionOptions, Version},
+    codec::{ReasonCode, SubscriptionOptions, USUAL_PACKET_SIZE_MAX, Version},
     session::{Recipient, Window, Wire},
     topic::SharedFilter,
     topic_alias::{InboundAliases, OutboundAliases},
@@ -53,6 +53,8 @@ pub(crate) struct Connection {
     /// Its mount point is that of the listener, and the role's topic prefix.
     pub recipient: Recipient,
     pub congested_bytes: u32,
+    /// See [`Wire::large_bytes`].
+    pub large_bytes: u32,
     /// Topic aliases that the client has set. Allocated on first use.
     pub inbound_aliases: Option<Box<InboundAliases>>,
     /// Topic aliases that the broker has set, if the client accepts any.
@@ -143,6 +145,7 @@ impl Connection {
             window: self.window.size(),
             recipient: self.recipient,
             congested_bytes: self.congested_bytes as usize,
+            large_bytes: &mut self.large_bytes,
             out: &mut self.out,
             aliases: self.outbound_aliases.as_deref_mut(),
         }
@@ -223,8 +226,13 @@ impl Connection {
     /// Whether so many answers are unsent that the shard must stop reading. Deliveries alone never cause this, so a
     /// client can still acknowledge them.
     pub fn has_too_many_answers(&self) -> bool {
+        let usual_bytes = self
+            .listener
+            .settings
+            .max_packet_size
+            .min(USUAL_PACKET_SIZE_MAX);
         let of_deliveries =
-            self.congested_bytes as usize + self.listener.settings.max_packet_size as usize;
+            self.congested_bytes as usize + usual_bytes as usize + self.large_bytes as usize;
         self.out.len() - self.sent as usize > of_deliveries + ANSWER_BYTES_MAX
     }
 
@@ -314,6 +322,12 @@ impl Connection {
             tracer.forget(self.sent as usize);
         }
         let sent = std::mem::take(&mut self.sent);
+        if self.large_bytes > 0 {
+            self.large_bytes = self
+                .large_bytes
+                .saturating_sub(sent)
+                .min(self.out.len() as u32);
+        }
         if let Some(holds) = &mut self.holds {
             holds.forget(sent as usize);
         }

@@ -6,6 +6,10 @@ use super::DecodeError;
 /// plus a fixed header of five bytes.
 pub const PACKET_SIZE_MAX: u32 = 268_435_455 + 5;
 
+/// Buffers are sized for packets up to this size, and only such packets are read before a login. Without its user
+/// properties, the largest CONNECT has half of it.
+pub const USUAL_PACKET_SIZE_MAX: u32 = 1 << 20;
+
 /// The type of a packet (§2.1.2), with its number on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]

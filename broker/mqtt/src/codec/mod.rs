@@ -45,7 +45,9 @@ pub use connect::{Connect, ConnectProperties, Will, WillProperties};
 pub use diagnostics::Diagnostics;
 pub use disconnect::Disconnect;
 pub use error::{DecodeError, EncodeError};
-pub use frame::{Frame, PACKET_SIZE_MAX, PacketType, begun, frame, packet_len};
+pub use frame::{
+    Frame, PACKET_SIZE_MAX, PacketType, USUAL_PACKET_SIZE_MAX, begun, frame, packet_len,
+};
 pub use packet::{Packet, decode};
 pub use ping::{pingreq, pingresp};
 pub use property::{

@@ -135,7 +135,8 @@ impl Outbound {
             {
                 return offer;
             }
-            if wire.is_congested() {
+            if wire.is_congested() && !wire.has_room_beside_large(message.publication().frame_len())
+            {
                 return Offer::Dropped(DropReason::SlowReader);
             }
             message.append_to(wire, delivery, 0);

@@ -14,6 +14,7 @@ use crate::{
 struct Peer {
     session: Session,
     out: Vec<u8>,
+    large_bytes: u32,
     window: u16,
     scratch: Scratch,
 }
@@ -47,6 +48,7 @@ impl Peer {
         Peer {
             session: Session::new(limits),
             out: vec![],
+            large_bytes: 0,
             window,
             scratch: Scratch::default(),
         }
@@ -63,6 +65,7 @@ impl Peer {
                 kind: crate::user_properties::ClientKind::Ordinary,
             },
             congested_bytes: 1 << 20,
+            large_bytes: &mut self.large_bytes,
             aliases: None,
         };
         (&mut self.session, wire, &mut self.scratch)
@@ -525,6 +528,7 @@ fn a_message_in_flight_does_not_expire_and_its_exchange_continues() {
                 kind: crate::user_properties::ClientKind::Ordinary,
             },
             congested_bytes: 1 << 20,
+            large_bytes: &mut 0,
             aliases: None,
         };
         session

@@ -19,6 +19,8 @@ pub struct Wire<'a> {
     pub recipient: Recipient,
     /// The client counts as slow when at least this many bytes are unsent.
     pub congested_bytes: usize,
+    /// The bytes of `out` that belong to an unusually large message. The owner lowers it as it sends.
+    pub large_bytes: &'a mut u32,
     /// Topic aliases towards the client; `None`: the client accepts none [MQTT-3.1.2-27].
     pub aliases: Option<&'a mut OutboundAliases>,
 }
@@ -38,6 +40,21 @@ impl Wire<'_> {
     /// Whether the client reads slower than its messages arrive.
     pub fn is_congested(&self) -> bool {
         self.out.len() >= self.congested_bytes
+    }
+
+    /// Whether a further message fits a congested connection, because one large message is the only cause.
+    #[cold]
+    pub(super) fn has_room_beside_large(&self, bytes: usize) -> bool {
+        let others = self.out.len().saturating_sub(*self.large_bytes as usize);
+        *self.large_bytes > 0 && others + bytes < self.congested_bytes
+    }
+
+    /// Notes a payload that is about to be appended.
+    #[inline(always)]
+    pub(crate) fn note_payload(&mut self, payload: &[u8]) {
+        if payload.len() > crate::codec::USUAL_PACKET_SIZE_MAX as usize {
+            *self.large_bytes = payload.len() as u32;
+        }
     }
 
     pub(super) fn puback(&mut self, packet_id: u16, reason: ReasonCode) {

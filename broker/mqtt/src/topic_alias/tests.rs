@@ -90,6 +90,7 @@ impl Reader {
                 kind: crate::user_properties::ClientKind::Ordinary,
             },
             congested_bytes: 1 << 20,
+            large_bytes: &mut 0,
             aliases: Some(&mut self.outbound),
         };
         let delivery = Delivery {

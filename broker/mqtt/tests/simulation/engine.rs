@@ -34,6 +34,7 @@ pub struct Line {
     pub window: u16,
     pub max_packet_size: u32,
     congested_bytes: usize,
+    large_bytes: u32,
     pub out: Vec<u8>,
 }
 
@@ -50,6 +51,7 @@ impl Line {
                 u32::MAX
             },
             congested_bytes: dice.pick(&[1 << 20, 400]),
+            large_bytes: 0,
             out: Vec::new(),
         }
     }
@@ -61,6 +63,7 @@ impl Line {
             window: 20,
             max_packet_size: u32::MAX,
             congested_bytes: 1 << 20,
+            large_bytes: 0,
             out: Vec::new(),
         }
     }
@@ -76,6 +79,7 @@ impl Line {
                 kind: raftmq_mqtt::user_properties::ClientKind::Ordinary,
             },
             congested_bytes: self.congested_bytes,
+            large_bytes: &mut self.large_bytes,
             aliases: None,
         }
     }

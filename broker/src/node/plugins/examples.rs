@@ -16,6 +16,7 @@ pub(super) fn plugins() -> Vec<Box<dyn Plugin>> {
         host: TestHost::new(),
         compatibility: Compatibility::Off,
         allows_anonymous: true,
+        packet_bytes_max: 1 << 20,
         members: Vec::new(),
     };
     all(&setup, control).0

@@ -23,6 +23,7 @@ pub(super) fn all(setup: &Setup, http: Arc<HttpControl>) -> (Vec<Box<dyn Plugin>
     plugins.extend(raftmq_connector_mqtt::plugins(
         &setup.host,
         setup.compatibility,
+        setup.packet_bytes_max,
     ));
     let bridges = RmqttBridges::new(setup.host.clone(), &super::connectors::targets());
     plugins.extend(bridges.plugins());

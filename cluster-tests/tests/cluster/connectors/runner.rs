@@ -213,6 +213,21 @@ async fn the_doctor_names_the_command_that_skips_a_refused_message() {
 }
 
 #[tokio::test]
+async fn a_few_large_dead_letters_do_not_hold_the_connector() {
+    let (cluster, server, publisher) = start(json!({})).await;
+    server.reply_by(|request| match request.body.len() > 1 << 20 {
+        true => HookReply::Status(413),
+        false => HookReply::Status(200),
+    });
+    for _ in 0..10 {
+        publish_all(&publisher, ["x".repeat(8_300_000), "a probe".to_owned()]).await;
+    }
+    shows(&cluster, "dead_letters", json!(10)).await;
+    let row = shows(&cluster, "lag", json!(0)).await;
+    assert_eq!(row["state"], "running");
+}
+
+#[tokio::test]
 async fn full_dead_letters_hold_the_connector_and_drop_nothing() {
     let (cluster, server, publisher) = start(json!({"max_bytes": 65_536})).await;
     server.reject(&["foul-"]);

@@ -11,7 +11,8 @@ use super::reference::{all_still_there, last_release};
 type Way<'a> = (&'a str, &'a [&'a str], &'a [(&'a str, &'a str)]);
 
 /// The unsafe defaults of the last release. The changelog has the line that keeps each.
-const MADE_SAFE: [[&str; 3]; 3] = [
+const MADE_SAFE: [[&str; 3]; 4] = [
+    ["mqtt", "max_packet_size", r#""1MiB""#],
     ["mqtt", "session_expiry_default", r#""2h""#],
     ["mqtt", "allow_anonymous", "true"],
     [

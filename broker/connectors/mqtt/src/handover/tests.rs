@@ -19,7 +19,8 @@ fn two_way(name: &str, filter: &str) -> String {
 }
 
 fn read(text: &str) -> BridgeSettings {
-    BridgeSettings::read(Direction::Egress, Compatibility::Off, text).expect("good settings")
+    BridgeSettings::read(Direction::Egress, Compatibility::Off, 1 << 20, text)
+        .expect("good settings")
 }
 
 /// A node that has run the file `old`, and has restarted.

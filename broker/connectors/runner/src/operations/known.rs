@@ -3,6 +3,7 @@
 use crate::{
     Connector, LastError,
     ledger::{SourceState, is_full},
+    stored::limits_of,
 };
 use raftmq_connector_api::Definition;
 use raftmq_proto::v1;
@@ -90,7 +91,8 @@ impl Known {
             stream_bytes: stream.map_or(0, Stream::bytes),
             stream_max_bytes: stream.map_or(0, |it| it.capacity_bytes()),
             is_full: stream.is_some_and(|it| it.refuses(MESSAGE_BYTES)),
-            dead_letters_are_full: letters.is_some_and(is_full),
+            dead_letters_are_full: letters
+                .is_some_and(|it| is_full(it, first, limits_of(&connector.definition).max_bytes)),
             progress: Progress {
                 // The runner counts a gap only when it passes it, and it passes none while its target is down.
                 missed: progress.missed

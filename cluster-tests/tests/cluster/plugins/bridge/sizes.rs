@@ -2,7 +2,7 @@
 
 use raftmq_cluster_tests::{RawClient, SOON, START, Setup, eventually, kind, packet};
 
-use super::{Bridged, EGRESS, subscribed};
+use super::{Bridged, EGRESS, INGRESS, subscribed};
 
 /// The payload that fills a PUBLISH of 1 KiB with QoS 1 on the topic `up`.
 const FULL_BYTES: usize = 1_014;
@@ -112,4 +112,27 @@ async fn equal_messages_at_the_limit_of_a_bridge_all_arrive_and_none_comes_back(
     // It would follow any copy that came back.
     assert_eq!(far.publish("up", 1, "last").await, Ok(0));
     assert_eq!(near.next_message(SOON).await.payload, &b"last"[..]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bridge_takes_the_largest_message_of_the_default_settings() {
+    const BYTES: usize = 8_300_000;
+    let other = Setup::nodes(1).start().await;
+    let mut bridged = Bridged::build(1, INGRESS);
+    bridged.write(
+        INGRESS,
+        other.node(1).mqtt(),
+        "mqtt_ver = 'v5'",
+        &[("down", "down")],
+    );
+    bridged.run().await;
+    bridged.runner(INGRESS, &[1]).await;
+    let mut near = bridged.client(1, "near", "down").await;
+    let publisher = other.connect(1, "publisher").open().await;
+    for _ in 0..2 {
+        assert_eq!(publisher.publish("down", 1, vec![7; BYTES]).await, Ok(0));
+    }
+    for _ in 0..2 {
+        assert_eq!(near.next_message(START).await.payload.len(), BYTES);
+    }
 }

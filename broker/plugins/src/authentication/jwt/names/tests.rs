@@ -45,6 +45,7 @@ fn start(dir: &Path, startups: &[&str]) -> Result<PluginRegistry, String> {
         host: TestHost::new(),
         compatibility: Compatibility::Off,
         allows_anonymous: true,
+        packet_bytes_max: 1 << 20,
         members: Vec::new(),
     });
     let prepared = PluginRegistry::prepare(deployment, plugins);
