@@ -68,6 +68,14 @@ class Operator:
         self.ids: dict[str, bytes] = {}
         self.settings = {"members": 0, "group_denied": 0, "writes_denied": 0, "throttle_ms": 0, "cluster": 1, "flow": 0}
         """With `flow`, a producer is as fast as the reader: each fetch finds a new record at once."""
+        self.due_at_commit: list[list[Any]] = []
+
+    def run(self, orders: list[list[Any]]) -> list[Any]:
+        return [getattr(self, order)(*arguments) for order, *arguments in orders]
+
+    def before_commit(self, orders: list[list[Any]]) -> None:
+        """A load balancer can switch to another Kafka between two requests. Then a commit is the first to arrive there."""
+        self.due_at_commit = orders
 
     def set(self, name: str, value: int) -> None:
         self.settings[name] = value
@@ -190,6 +198,8 @@ def list_offset(log: Partition, _epoch: int, timestamp: int) -> list[Any]:
 
 
 def commit(topics: list[Any]) -> list[Any]:
+    kafka.run(kafka.due_at_commit)
+    kafka.due_at_commit = []
     denied = GROUP_DENIED * kafka.settings["group_denied"]
     error = denied or UNKNOWN_MEMBER * kafka.settings["members"]
 
@@ -270,7 +280,7 @@ def main() -> None:
     print("listening", flush=True)
     for number, line in enumerate(sys.stdin):
         with lock:
-            results = [getattr(kafka, order)(*arguments) for order, *arguments in json.loads(line)]
+            results = kafka.run(json.loads(line))
         print(f"done {number}:{json.dumps(results[-1])}", flush=True)
 
 

@@ -29,7 +29,7 @@ pub struct Commits {
     pub cluster: Option<String>,
     /// The last commit that the server has confirmed, by partition.
     pub confirmed: BTreeMap<i32, i64>,
-    /// Earlier commits without an answer, the oldest first. They may still arrive.
+    /// Earlier commits without an answer from this cluster, the oldest first. They may still arrive.
     pub unconfirmed: Vec<(i32, i64)>,
     /// The commits for an earlier log of this name. They are no positions in this one.
     pub inherited: BTreeSet<(i32, i64)>,

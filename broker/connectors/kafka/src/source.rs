@@ -191,6 +191,8 @@ impl KafkaSource {
         for answer in answers.map_err(failed)?.into_values() {
             answer.map_err(failed)?;
         }
+        // A load balancer may have switched to another Kafka, and only a later answer rules that out.
+        let cluster = self.cluster_id().await?;
         for (partition, offset) in &offsets {
             let key = self.inbound.bookmark_key(&partition.topic);
             if let Some(own) = self
@@ -198,7 +200,11 @@ impl KafkaSource {
                 .get_mut(&key)
                 .and_then(|log| log.commits.as_mut())
             {
-                commits::confirm(own, partition.partition, *offset);
+                if own.cluster == cluster {
+                    commits::confirm(own, partition.partition, *offset);
+                } else {
+                    commits::doubt(own, partition.partition, *offset);
+                }
             }
         }
         self.committed.extend(offsets);

@@ -47,6 +47,26 @@ pub(super) fn inherit(before: &Bookmark, stored: &BTreeMap<i32, i64>) -> Commits
     }
 }
 
+/// The commits that may have reached another Kafka cluster, which has replaced that of the bookmark. Each confirmed commit
+/// is known to have reached the old one, so the same number here is that of a mirror.
+pub(super) fn stray(before: &Bookmark, stored: &BTreeMap<i32, i64>) -> Commits {
+    let Some(old) = &before.commits else {
+        return Commits::default();
+    };
+    let mut commits = inherit(before, stored);
+    commits.inherited.retain(|(number, offset)| {
+        old.confirmed.get(number) != Some(offset) || old.unconfirmed.contains(&(*number, *offset))
+    });
+    commits
+}
+
+/// Notes a commit that a Kafka cluster with another id may have taken.
+pub(super) fn doubt(commits: &mut Commits, partition: i32, offset: i64) {
+    if !commits.unconfirmed.contains(&(partition, offset)) {
+        commits.unconfirmed.push((partition, offset));
+    }
+}
+
 /// Notes a commit that Kafka has taken. An inherited offset up to this one can skip no record any more.
 pub(super) fn confirm(commits: &mut Commits, partition: i32, offset: i64) {
     commits.confirmed.insert(partition, offset);
@@ -93,6 +113,16 @@ mod tests {
         assert!(is_own(&later, 150));
         let arrived = at(200, confirmed(200, keep(&failed, &[(0, 150)].into())));
         assert!(!is_own(&arrived, 150));
+    }
+
+    #[test]
+    fn in_another_cluster_only_the_commits_behind_the_last_confirmed_one_are_own() {
+        let strays = |before: &Bookmark| Vec::from_iter(stray(before, &BTreeMap::new()).inherited);
+        let mut commits = confirmed(100, Commits::default());
+        assert_eq!(strays(&at(100, commits.clone())), []);
+        assert_eq!(strays(&at(150, commits.clone())), [(0, 150)]);
+        doubt(&mut commits, 0, 100);
+        assert_eq!(strays(&at(100, commits)), [(0, 100)], "committed again");
     }
 
     #[test]

@@ -210,13 +210,14 @@ impl KafkaSource {
         let own = match before {
             Some(before) if is_same != Some(false) => commits::keep(before, &stored),
             Some(before) if has_stayed => commits::inherit(before, &stored),
-            _ => Commits::default(),
+            Some(before) => commits::stray(before, &stored),
+            None => Commits::default(),
         };
         Ok(Commits { cluster, ..own })
     }
 
     /// `None`: the server lacks the request, or refuses it.
-    async fn cluster_id(&self) -> Result<Option<String>, Failure> {
+    pub(super) async fn cluster_id(&self) -> Result<Option<String>, Failure> {
         let options = DescribeClusterOptions::default();
         match self.connection.admin.describe_cluster(options).await {
             Ok(cluster) => Ok(Some(cluster.cluster_id)),

@@ -99,6 +99,23 @@ async fn the_offsets_of_a_mirror_win_also_if_they_equal_the_bookmark() {
     lost_position(&scene.cluster, "which pass over 120 records").await;
 }
 
+#[tokio::test]
+async fn a_commit_that_reaches_another_kafka_first_is_no_position_there() {
+    let Some(mut scene) = Scene::start(json!([["create", "t", 1]])).await else {
+        return;
+    };
+    scene.read(json!({"topic": "t"})).await;
+    let switch = json!([
+        ["set", "cluster", 2],
+        ["create", "t", 1],
+        ["write", "t", 0, 1000, 1100]
+    ]);
+    let orders = json!([["write", "t", 0, 0, 50], ["before_commit", switch]]);
+    scene.kafka.run(orders).await;
+    while number_of(&scene.device.next_message(START).await) != 1000 {}
+    expect_numbers(&mut scene.device, 1001..1100).await;
+}
+
 /// In a steady flow, Kafka has commits that the cluster has not heard of yet.
 #[tokio::test]
 async fn the_last_commit_of_a_killed_node_is_no_position_in_a_new_topic() {
