@@ -18,6 +18,9 @@ pub struct Bookmark {
     /// Only for a server whose positions can outlive their log. The bookmarks of version 0.5.0 lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commits: Option<Commits>,
+    /// Whether the connector has read an earlier log of this name, whose numbers this one repeats.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_successor: bool,
 }
 
 /// The numbers that a connector has committed beside its places. They tell its own positions from those of an operator.
@@ -178,7 +181,7 @@ mod tests {
         let bookmark = Bookmark {
             identity: Some("old".into()),
             places: [(0, place)].into(),
-            commits: None,
+            ..Bookmark::default()
         };
         let own = Some(&bookmark);
         for (bookmark, identity, partition, stored, expected) in [

@@ -122,8 +122,18 @@ impl Inbound {
         }
     }
 
-    pub fn message(&self, record: &ConsumerRecord) -> Incoming {
-        let id = format!("{}:{}:{}", record.topic, record.partition, record.offset);
+    /// Whether this is the key of the topic's bookmark with any start.
+    pub fn is_key_of(&self, key: &str, topic: &str) -> bool {
+        let mut words = key.splitn(3, ' ');
+        words.next() == Some(topic) && words.nth(1) == Some(&self.group)
+    }
+
+    /// `successor_id` is the id of the record's topic, if that was made anew.
+    pub fn message(&self, record: &ConsumerRecord, successor_id: Option<&str>) -> Incoming {
+        let mut id = format!("{}:{}:{}", record.topic, record.partition, record.offset);
+        if let Some(topic_id) = successor_id {
+            id = format!("{id}:{topic_id}");
+        }
         let mut user_properties = Vec::new();
         if self.headers != Headers::None {
             let headers = record.headers.iter();

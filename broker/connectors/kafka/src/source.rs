@@ -294,6 +294,19 @@ impl KafkaSource {
         Ok(())
     }
 
+    /// The id of each topic that was made anew.
+    fn successor_ids(&self) -> BTreeMap<String, String> {
+        let successors = self.inbound.topics.iter().filter_map(|topic| {
+            let bookmark = self.bookmarks.get(&self.inbound.bookmark_key(topic))?;
+            let id = bookmark
+                .identity
+                .as_ref()
+                .filter(|_| bookmark.is_successor)?;
+            Some((topic.clone(), id.clone()))
+        });
+        successors.collect()
+    }
+
     fn note_move(&mut self, partition: &TopicPartition, wanted: i64, next: i64) {
         if let Some(moved) = Break::of_move("Kafka", &name_of(partition), wanted, next) {
             self.breaks.push(moved);
@@ -316,12 +329,16 @@ impl Source for KafkaSource {
                 }
                 self.poll().await?;
             }
+            let successor_ids = self.successor_ids();
             let (mut messages, mut bytes) = (Vec::new(), 0);
             while messages.len() < messages_max
                 && bytes < FETCH_BYTES as usize
                 && let Some(record) = self.polled.pop_front()
             {
-                let message = self.inbound.message(&record);
+                let message = self.inbound.message(
+                    &record,
+                    successor_ids.get(&*record.topic).map(String::as_str),
+                );
                 bytes += message.payload.len();
                 messages.push(message);
                 let partition = TopicPartition::new(&*record.topic, record.partition);

@@ -189,12 +189,15 @@ fn keys_and_headers_that_mqtt_cannot_carry_are_not_lost() {
     let record =
         |key: Option<&'static [u8]>| ConsumerRecord::new("t", 1, 2, key.map(Into::into), None);
     for key in [None, Some(&b"$SYS/x"[..]), Some(&b"\xff"[..])] {
-        assert!(inbound.message(&record(key)).fault.is_some(), "{key:?}");
+        assert!(
+            inbound.message(&record(key), None).fault.is_some(),
+            "{key:?}"
+        );
     }
     let mut good = record(Some(b"a/b"));
     good.headers
         .push(("trace".into(), Some(vec![0_u8, 1].into())));
-    let message = inbound.message(&good);
+    let message = inbound.message(&good, None);
     assert_eq!((message.topic.as_str(), message.fault), ("a/b", None));
     let expected = json!([
         ["trace.base64", "AAE="],

@@ -143,7 +143,7 @@ impl Source for Reader {
         let bookmark = Bookmark {
             identity,
             places,
-            commits: None,
+            ..Bookmark::default()
         };
         [(JOURNAL.to_owned(), bookmark)].into()
     }

@@ -86,6 +86,7 @@ mod tests {
             identity: Some("old".into()),
             places: [(0, Place { next, stamp: None })].into(),
             commits: Some(commits),
+            is_successor: false,
         }
     }
 

@@ -54,7 +54,7 @@ impl KafkaSource {
 
     /// Compares the bookmarks with Kafka, and moves the consumer. `out_of_range` has the partitions that lack their next offset.
     pub(super) async fn locate(&mut self, out_of_range: &[(String, i32)]) -> Result<(), Failure> {
-        let mut before = self.bookmarks();
+        let before = self.bookmarks();
         let topics = self
             .describe_all(Vec::from_iter(&self.inbound.topics))
             .await?;
@@ -74,11 +74,20 @@ impl KafkaSource {
         self.unusable.clear();
         for (name, topic) in topics {
             let key = self.inbound.bookmark_key(&name);
-            let mut bookmark = before.remove(&key);
+            let former = before
+                .iter()
+                .find(|(key, _)| self.inbound.is_key_of(key, &name));
             match topic {
                 Ok(topic) => {
+                    let former = former.map(|(_, bookmark)| bookmark);
                     let (found, skip) = self
-                        .locate_in(&topic, bookmark.as_ref(), &mut stored, out_of_range)
+                        .locate_in(
+                            &topic,
+                            former,
+                            before.contains_key(&key),
+                            &mut stored,
+                            out_of_range,
+                        )
                         .await?;
                     skips.extend(skip);
                     read.extend(
@@ -86,12 +95,14 @@ impl KafkaSource {
                             (TopicPartition::new(&name, *number), place.next)
                         }),
                     );
-                    bookmark = Some(found);
+                    self.bookmarks.insert(key, found);
                 }
-                Err(failure) => _ = self.unusable.insert(name, failure),
+                Err(failure) => {
+                    self.unusable.insert(name, failure);
+                    self.bookmarks
+                        .extend(former.map(|(key, bookmark)| (key.clone(), bookmark.clone())));
+                }
             }
-            self.bookmarks
-                .extend(bookmark.map(|bookmark| (key, bookmark)));
         }
         // The doctor shows only the last break.
         let text = skips.join("; ");
@@ -110,21 +121,28 @@ impl KafkaSource {
 
     /// The places in one topic, and the report if it is a new one in which the group's offsets count.
     /// Removes the connector's commits for an earlier topic from `stored`.
+    ///
+    /// With another start, the places of the `former` bookmark count no more, but its id and commits do.
     async fn locate_in(
         &mut self,
         topic: &TopicInfo,
-        before: Option<&Bookmark>,
+        former: Option<&Bookmark>,
+        has_same_start: bool,
         stored: &mut Offsets,
         out_of_range: &[(String, i32)],
     ) -> Result<(Bookmark, Option<String>), Failure> {
+        let before = former.filter(|_| has_same_start);
+        let identity = identity_of(topic);
         let mut found = Bookmark {
-            identity: identity_of(topic),
+            is_successor: former
+                .is_some_and(|it| it.is_successor || it.is_of(identity.as_deref()) == Some(false)),
+            identity,
             ..Bookmark::default()
         };
         let same = before.filter(|before| before.is_of(found.identity.as_deref()) != Some(false));
         let is_new = same.is_none() && before.is_some();
         if found.identity.is_some() {
-            let own = Box::pin(self.commits_in(topic, before, stored)).await?;
+            let own = Box::pin(self.commits_in(topic, former, stored)).await?;
             stored.retain(|key, offset| {
                 key.topic != topic.name || !own.inherited.contains(&(key.partition, *offset))
             });

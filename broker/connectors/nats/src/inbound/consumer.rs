@@ -299,7 +299,7 @@ impl Source for ConsumerSource {
         let bookmark = Bookmark {
             identity: self.identity.clone(),
             places: [(0, self.place)].into(),
-            commits: None,
+            ..Bookmark::default()
         };
         [(self.consumer.key.clone(), bookmark)].into()
     }

@@ -1,10 +1,11 @@
 //! An inbound connector finds its place after each change of Kafka's history, and reports it.
 
-use raftmq_cluster_tests::{START, number_of};
+use raftmq_cluster_tests::{Message, START, number_of};
 use serde_json::json;
 
-use super::modelled::Scene;
-use crate::connectors::{connector_when, error_with, expect_numbers, lost_position};
+use super::{command, modelled::Scene};
+use crate::connectors::{connector_when, error_with, expect_numbers, lost_position, pause};
+use crate::diagnostics::printed;
 
 #[tokio::test]
 async fn a_new_topic_is_read_from_its_first_record_unless_the_group_has_offsets_in_it() {
@@ -73,6 +74,35 @@ async fn the_commits_for_an_earlier_topic_are_no_position() {
     let orders = json!([["reset", "t", 150], ["write", "t", 0, 310, 500]]);
     scene.while_paused(orders).await;
     expect_numbers(&mut scene.device, 310..500).await;
+}
+
+#[tokio::test]
+async fn another_start_keeps_the_commits_and_a_new_topic_has_new_ids() {
+    let Some(mut scene) = Scene::start(json!([["create", "t", 1]])).await else {
+        return;
+    };
+    let id_of = |message: &Message| message.user_properties.last().expect("kafka-id").1.clone();
+    scene.read(json!({"topic": "t"})).await;
+    scene.kafka.run(json!([["write", "t", 0, 0, 100]])).await;
+    assert_eq!(id_of(&scene.device.next_message(START).await), "t:0:0");
+    expect_numbers(&mut scene.device, 1..100).await;
+    scene.committed(&[100]).await;
+    pause(&scene.cluster, "in").await;
+    let orders = json!([["recreate", "t", 1], ["write", "t", 0, 100, 250]]);
+    scene.kafka.run(orders).await;
+    printed(&scene.cluster, "connector set in --set start=earliest").await;
+    command(&scene.cluster, "in", "resume").await;
+    let first = scene.device.next_message(START).await;
+    assert_eq!(number_of(&first), 100);
+    let topic_id = id_of(&first)
+        .strip_prefix("t:0:0:")
+        .expect("the topic's id")
+        .to_owned();
+    expect_numbers(&mut scene.device, 101..250).await;
+    scene.committed(&[150]).await;
+    scene.while_down(json!([["write", "t", 0, 250, 251]])).await;
+    let later = scene.device.next_message(START).await;
+    assert_eq!(id_of(&later), format!("t:0:150:{topic_id}"));
 }
 
 #[tokio::test]
