@@ -8,10 +8,12 @@
 //! | --- | --- |
 //! | `commits` | the connector's own offsets, which are no positions in a new topic |
 //! | `locating` | the partitions, and the offset at which each goes on |
+//! | `standing` | names a partition that does not move |
 //! | `turns` | no partition's backlog starves the others |
 
 mod commits;
 mod locating;
+mod standing;
 mod turns;
 
 use crate::{
@@ -27,6 +29,7 @@ use krafka::{
     consumer::{AutoOffsetReset, Consumer, TopicPartition},
 };
 use raftmq_connector_api::{Bookmarks, Break, Failure, Incoming, Setup, Source};
+use standing::Standing;
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     sync::Arc,
@@ -49,9 +52,6 @@ const POLL_WAIT: Duration = Duration::from_secs(1);
 
 /// The library hides the errors of fetches. This often, the source asks Kafka for its state, and commits all offsets.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-
-/// A partition with new records that has not moved for this many checks is stuck.
-const STUCK_CHECKS: u32 = 3;
 
 /// How long a partition is asked for its bounds, and the pause between two requests. A new one needs about a second.
 const BOUNDS_WAIT: Duration = Duration::from_secs(5);
@@ -82,8 +82,8 @@ pub(crate) struct KafkaSource {
     checked_at: Instant,
     /// The ends of the partitions, as the latest checks have asked them from Kafka.
     ends: Offsets,
-    /// The partitions in which records wait: their offset, and the checks in a row that have found it.
-    standing: HashMap<TopicPartition, (i64, u32)>,
+    /// The partitions in which records wait.
+    standing: HashMap<TopicPartition, Standing>,
     throttle: Throttle,
     /// Whether a record has come since the latest check.
     has_read: bool,
@@ -222,14 +222,7 @@ impl KafkaSource {
         let has_read = std::mem::take(&mut self.has_read);
         match self.obstacle().filter(|_| !has_read) {
             // A new connection may help. While other partitions flow, it would only disturb them.
-            Some(why)
-                if self
-                    .standing
-                    .values()
-                    .any(|(_, checks)| *checks > 2 * STUCK_CHECKS) =>
-            {
-                Err(why)
-            }
+            Some(why) if self.standing.values().any(Standing::needs_new_connection) => Err(why),
             _ => Ok(()),
         }
     }
@@ -250,10 +243,13 @@ impl KafkaSource {
             if end.as_ref().ok().is_none_or(|end| offset < *end) {
                 let same = before
                     .get(&partition)
-                    .filter(|(earlier, _)| *earlier == offset);
+                    .filter(|earlier| earlier.offset == offset);
+                let mut standing = same
+                    .copied()
+                    .unwrap_or(Standing::new(offset, Instant::now()));
                 let is_excused = is_throttled && end.is_ok();
-                let checks = same.map_or(0, |(_, checks)| *checks) + u32::from(!is_excused);
-                self.standing.insert(partition.clone(), (offset, checks));
+                standing.checks += u32::from(!is_excused);
+                self.standing.insert(partition.clone(), standing);
             }
             self.ends.extend(end.ok().map(|end| (partition, end)));
         }
@@ -371,14 +367,11 @@ impl Source for KafkaSource {
         if let Some(failure) = self.unusable.values().next() {
             return Some(failure.clone());
         }
-        let stuck = self
-            .standing
-            .iter()
-            .filter(|(_, (_, checks))| *checks >= STUCK_CHECKS);
-        let name = stuck.map(|(partition, _)| name_of(partition)).min()?;
-        Some(Failure::Unavailable(format!(
-            "Kafka delivers none of the new records of {name}"
-        )))
+        // The latest check decides, because a partition can also wait long for the cluster to take a batch.
+        let obstacles = self.standing.iter().filter_map(|(partition, standing)| {
+            standing.obstacle(|| name_of(partition), self.checked_at)
+        });
+        obstacles.min_by_key(Failure::to_string)
     }
 
     fn bookmarks(&self) -> Bookmarks {

@@ -170,6 +170,32 @@ mod long {
     use super::*;
     use std::time::Duration;
 
+    /// Kafka never delivers a batch that is too large for the quota.
+    #[tokio::test]
+    #[ignore = "long: scripts/test --long runs it"]
+    async fn a_partition_that_the_quota_starves_is_named_after_a_minute() {
+        let orders = json!([
+            ["create", "t", 1],
+            ["write", "t", 0, 0, 50],
+            ["set", "throttle_ms", 500]
+        ]);
+        let Some(mut scene) = Scene::start(orders).await else {
+            return;
+        };
+        scene.read(json!({"topic": "t", "start": "earliest"})).await;
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        let row = error_with(
+            &scene.cluster,
+            1,
+            "in",
+            "quota has let no record of partition 0",
+        )
+        .await;
+        assert_eq!(row["state"], "retrying");
+        scene.kafka.run(json!([["set", "throttle_ms", 0]])).await;
+        expect_numbers(&mut scene.device, 0..50).await;
+    }
+
     /// A partition counts as stuck after three checks, 5 s apart.
     #[tokio::test]
     #[ignore = "long: scripts/test --long runs it"]
