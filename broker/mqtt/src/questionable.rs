@@ -11,9 +11,13 @@ pub fn is_questionable(text: &str) -> bool {
 
 #[cold]
 fn has_questionable_char(text: &str) -> bool {
-    let is_non_character = |code: u32| (0xFDD0..=0xFDEF).contains(&code) || code & 0xFFFE == 0xFFFE;
-    text.chars()
-        .any(|it| it.is_control() || is_non_character(it.into()))
+    text.contains(is_questionable_char)
+}
+
+/// Whether this is such a character.
+pub fn is_questionable_char(character: char) -> bool {
+    let code = u32::from(character);
+    character.is_control() || (0xFDD0..=0xFDEF).contains(&code) || code & 0xFFFE == 0xFFFE
 }
 
 /// The first questionable text of a message: its topic, or a string among its encoded properties.

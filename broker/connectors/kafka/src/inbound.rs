@@ -4,7 +4,11 @@ use crate::settings;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use krafka::{ConsumerRecord, consumer::IsolationLevel};
 use raftmq_connector_api::{Definition, Incoming, Template, rmqtt};
-use raftmq_mqtt::{codec::QoS, topic};
+use raftmq_mqtt::{
+    codec::QoS,
+    questionable::{is_questionable, is_questionable_char},
+    topic,
+};
 use std::{borrow::Cow, ops::RangeInclusive};
 
 const PLACEHOLDERS: [&str; 3] = ["topic", "key", "partition"];
@@ -190,11 +194,12 @@ impl Inbound {
     }
 }
 
-/// A user property is text without U+0000 [MQTT-1.5.4-2]. Other values travel as Base64, under a name that says so.
+/// A receiver may refuse a user property with a control character or a non-character (MQTT 5 §1.5.4). Such values, and
+/// those that are no text, travel as Base64, under a name that says so.
 fn property(name: &str, value: &[u8]) -> (String, String) {
-    let name = name.replace('\0', "\u{FFFD}");
+    let name = name.replace(is_questionable_char, "\u{FFFD}");
     match std::str::from_utf8(value) {
-        Ok(text) if !text.contains('\0') => (name, text.to_owned()),
+        Ok(text) if !is_questionable(text) => (name, text.to_owned()),
         _ => (format!("{name}.base64"), STANDARD.encode(value)),
     }
 }

@@ -205,4 +205,18 @@ fn keys_and_headers_that_mqtt_cannot_carry_are_not_lost() {
         ["kafka-id", "t:1:2"]
     ]);
     assert_eq!(json!(message.user_properties), expected);
+
+    let mut of_protobuf = record(Some(b"\n\x03abc"));
+    of_protobuf
+        .headers
+        .push(("a\u{7f}".into(), Some("\u{FFFE}".into())));
+    let expected = json!([
+        ["a\u{FFFD}.base64", "77++"],
+        ["kafka-key.base64", "CgNhYmM="],
+        ["kafka-id", "t:1:2"]
+    ]);
+    assert_eq!(
+        json!(inbound.message(&of_protobuf, None).user_properties),
+        expected
+    );
 }
