@@ -68,6 +68,8 @@ class Operator:
         self.ids: dict[str, bytes] = {}
         self.settings = {"members": 0, "group_denied": 0, "writes_denied": 0, "throttle_ms": 0, "cluster": 1, "flow": 0}
         """With `flow`, a producer is as fast as the reader: each fetch finds a new record at once."""
+        self.hidden: dict[str, int] = {}
+        """For a topic, the further requests for it whose answers lack it."""
         self.due_at_commit: list[list[Any]] = []
 
     def run(self, orders: list[list[Any]]) -> list[Any]:
@@ -120,6 +122,10 @@ class Operator:
         """The metadata names the leader of a new partition before that broker serves it. Kafka 4.4.0 has answered NOT_LEADER."""
         self.topics[topic][partition].refusals = [NOT_LEADER, UNKNOWN_TOPIC, NOT_LEADER]
 
+    def delay_metadata(self, topic: str, requests: int) -> None:
+        """Kafka 4.4.0 has answered CreateTopics before its broker knew the topic."""
+        self.hidden[topic] = requests
+
     def reset(self, topic: str, offset: int) -> None:
         """-1 deletes the group's offsets."""
         for log in self.topics[topic]:
@@ -154,6 +160,9 @@ def metadata(asked: list[Any]) -> list[Any]:
     topics = []
     for name in [name.decode() for _, name in asked] or kafka.topics:
         logs = [[0, number, 1, log.epoch, [1], [1], []] for number, log in enumerate(kafka.topics.get(name, []))]
+        if kafka.hidden.get(name):
+            kafka.hidden[name] -= bool(asked)
+            logs = []
         topics.append([0 if logs else UNKNOWN_TOPIC, name.encode(), kafka.ids[name] if logs else b"", 0, logs, 0])
     name, controller, brokers = cluster()
     return [0, brokers, name, controller, topics]

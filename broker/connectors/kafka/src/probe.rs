@@ -20,11 +20,15 @@ use krafka::{
 };
 use raftmq_connector_api::{Direction, Failure, Setup};
 use std::time::Duration;
-use tokio::net::TcpStream;
+use tokio::{net::TcpStream, time::Instant};
 
 /// Bits in the authorized operations of a topic, by Kafka's codes for the operations of ACLs.
 const READ: i32 = 1 << 3;
 const WRITE: i32 = 1 << 4;
+
+/// How long a missing topic is asked for, and the pause between two requests.
+const NEW_TOPIC_WAIT: Duration = Duration::from_secs(2);
+const NEW_TOPIC_PAUSE: Duration = Duration::from_millis(100);
 
 const EXPERIMENTAL: &str =
     "the connector for Kafka is experimental: this version has not run against Apache Kafka";
@@ -88,7 +92,12 @@ async fn outbound(setup: &Setup, connection: &Connection) -> Result<String, Fail
         let remark = "the topics depend on the messages, and are not tested; a missing one makes dead letters";
         return Ok(remark.to_owned());
     };
-    let partitions = match describe(connection, topic).await {
+    let described = if may_create {
+        describe(connection, topic).await
+    } else {
+        describe_when_known(connection, topic).await
+    };
+    let partitions = match described {
         Err(error) if may_create && failure::is_missing_topic(&error) => {
             return Ok(format!(
                 "topic {topic} is missing; Kafka creates it if auto.create.topics.enable is true"
@@ -109,7 +118,7 @@ async fn outbound(setup: &Setup, connection: &Connection) -> Result<String, Fail
 async fn inbound(setup: &Setup, connection: &Connection) -> Result<String, Failure> {
     let inbound = Inbound::read(&setup.definition).map_err(Failure::Misconfigured)?;
     for topic in &inbound.topics {
-        usable(topic, describe(connection, topic).await, READ)?;
+        usable(topic, describe_when_known(connection, topic).await, READ)?;
     }
     check_group(connection, &inbound).await?;
     let (records, partitions) = KafkaSource::open(setup).await?.backlog().await?;
@@ -146,6 +155,22 @@ async fn check_group(connection: &Connection, inbound: &Inbound) -> Result<(), F
             failure::GROUP_IN_USE
         ))),
         _ => Ok(()),
+    }
+}
+
+/// Kafka confirms a new topic before its brokers know it.
+async fn describe_when_known(
+    connection: &Connection,
+    topic: &str,
+) -> krafka::Result<TopicDescription> {
+    let deadline = Instant::now() + NEW_TOPIC_WAIT.min(connection.request_timeout);
+    loop {
+        match describe(connection, topic).await {
+            Err(error) if failure::is_missing_topic(&error) && Instant::now() < deadline => {
+                tokio::time::sleep(NEW_TOPIC_PAUSE).await;
+            }
+            described => return described,
+        }
     }
 }
 

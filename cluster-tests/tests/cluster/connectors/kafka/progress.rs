@@ -57,7 +57,11 @@ async fn a_timeout_of_one_partition_repeats_nothing_in_the_others() {
 
 #[tokio::test]
 async fn a_topic_that_was_just_created_passes_the_test() {
-    let orders = json!([["create", "t", 12], ["delay_leader", "t", 7]]);
+    let orders = json!([
+        ["create", "t", 12],
+        ["delay_leader", "t", 7],
+        ["delay_metadata", "t", 3]
+    ]);
     let Some(scene) = Scene::start(orders).await else {
         return;
     };
