@@ -20,7 +20,7 @@ from kafka_brokers import (
 from kafka_trial import CASES, Trial
 
 # Importing a module registers its cases.
-for subject in ("records", "connections", "topics", "groups", "failures"):
+for subject in ("records", "connections", "topics", "groups", "failures", "switch"):
     importlib.import_module(f"cases_{subject}")
 
 

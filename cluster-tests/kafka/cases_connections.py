@@ -160,3 +160,10 @@ def narrow_quota(t: Trial) -> None:
         t.device.publish(out.name, range(750), 4000)
     out.reaches("sent", 750, 300)
     t.in_kafka(out, range(750))
+
+
+@case("one")
+def batch_above_the_quota(t: Trial) -> None:
+    _, into = with_quota(t, 50_000)
+    t.kafka.produce(into.topic, [0], size=800_000)
+    t.expect(into.reaches("state", "retrying", 120) and "quota" in into["last_error"], f"{into}")

@@ -86,6 +86,21 @@ def recreated_source_without_coordinator(t: Trial) -> None:
 
 
 @case("three")
+def recreated_source_with_another_start(t: Trial) -> None:
+    into = t.add("from", t.topic(1))
+    t.kafka.produce(into.topic, range(100))
+    t.at_device(into, range(100))
+    with into.paused():
+        victim = coordinator(t, into)
+        t.kafka.stop(victim)
+        t.kafka.delete(into.topic)
+        t.kafka.create(into.topic, 1, [[number for number in t.kafka.ids if number != victim]])
+        t.kafka.produce(into.topic, range(100, 250))
+        t.nodes.ctl("connector", "set", into.name, "--set=start=earliest")
+    t.at_device(into, range(250))
+
+
+@case("three")
 def frozen_broker(t: Trial) -> None:
     """It is the first one of the URL. Kafka replaces it after 9 s."""
     out, into = replicated(t)

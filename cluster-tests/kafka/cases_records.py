@@ -65,6 +65,16 @@ def headers_from_kafka(t: Trial) -> None:
     t.expect(got == [("kafka/0/a/b", wanted)], f"retained: {got}")
 
 
+@case("basic")
+def control_characters_from_kafka(t: Trial) -> None:
+    into, producer = t.add("from", t.topic(1)), t.kafka.producer()
+    producer.produce(into.topic, "0", b"\n\x03abc", headers=[("lines", "a\nb")])
+    producer.flush()
+    t.at_device(into, [0])
+    got = user_properties(t.device.messages[0])[:2]
+    t.expect(got == [("lines.base64", "YQpi"), ("kafka-key.base64", "CgNhYmM=")], f"{got}")
+
+
 @case("one")
 def partitioner_of_java(t: Trial) -> None:
     out, into = t.add("to", t.topic(7), key="${level.2}"), t.add("from", t.topic(7))

@@ -4,7 +4,7 @@ import time
 from collections.abc import Sequence
 
 from kafka_brokers import admin, rd, results
-from kafka_devices import KEYS, key
+from kafka_devices import KEYS, key, user_properties
 from kafka_processes import PATIENCE, need, until
 from kafka_trial import Connector, Trial, case, login
 
@@ -122,6 +122,27 @@ def recreated_source_later(t: Trial) -> None:
         t.kafka.delete(into.topic)
         t.kafka.produce(t.kafka.create(into.topic, 1), range(50))
     t.at_device(into, range(50), 15)
+
+
+@case("one")
+def ids_of_a_recreated_source(t: Trial) -> None:
+    into = t.add("from", t.topic(1))
+    t.kafka.produce(into.topic, range(50))
+    t.at_device(into, range(50))
+    with into.paused():
+        t.kafka.delete(into.topic)
+        t.kafka.produce(t.kafka.create(into.topic, 1), range(50, 100))
+    t.at_device(into, range(100))
+    ids = {dict(user_properties(message))["kafka-id"] for message in t.device.messages}
+    t.expect(len(ids) == 100, f"{len(ids)} ids for 100 records")
+
+
+@case("basic")
+def just_created_topics(t: Trial) -> None:
+    for _ in range(30):
+        topic = t.name()
+        results(t.kafka.admin.create_topics([admin.NewTopic(topic, 48)]))
+        t.nodes.ctl("connector", "add", t.id, f"--from=kafka://{t.kafka.servers()}/{topic}", "--dry-run")
 
 
 @case("one")

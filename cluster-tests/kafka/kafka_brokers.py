@@ -39,6 +39,7 @@ class Kafka(Servers):
     def __init__(self, folder: Path, count: int, options: argparse.Namespace) -> None:
         super().__init__(folder, count)
         self.options = options
+        self.relay_host = self.host(1)
         self.jars = sorted(options.jars.resolve().glob("*.jar"), key=lambda jar: "slf4j-simple" not in jar.name)
         self.version = tuple(map(int, re.findall(r"\d+", next(options.jars.glob("kafka-clients-*.jar")).name)))
         self.controller = 1 if count == 1 and not options.zookeeper else 9
@@ -85,7 +86,7 @@ class Kafka(Servers):
             "transaction.state.log.min.isr": 1,
         }
         if listeners:
-            settings["advertised.listeners"] = ",".join(listeners).replace(f":{BEHIND_RELAY}", f":{RELAY}")
+            settings["advertised.listeners"] = ",".join(listeners).replace(f"{host}:{BEHIND_RELAY}", f"{self.relay_host}:{RELAY}")
         if self.options.zookeeper:
             settings |= {"broker.id": number, "zookeeper.connect": f"{self.host(self.controller)}:{ZOOKEEPER}"}
         else:

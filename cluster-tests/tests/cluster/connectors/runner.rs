@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftmq_cluster_tests::{Client, Cluster, HookServer, START, eventually, within};
+use raftmq_cluster_tests::{Client, Cluster, HookReply, HookServer, START, eventually, within};
 use serde_json::{Value, json};
 
 use super::{
