@@ -164,12 +164,12 @@ impl<'p, 's> Fanout<'p, 's> {
         };
         let is_own = !delivery.subscription_ids.is_empty() || wire.aliases.is_some();
         if (form.version == Version::V5 && is_own) || wire.recipient.mount_bytes > 0 {
-            wire.note_payload(self.publication.payload);
+            wire.prepare_for(self.publication.payload);
             append_own(self.packet(delivery), packet_id, wire);
             return at;
         }
         if !self.uses_templates {
-            wire.note_payload(self.publication.payload);
+            wire.prepare_for(self.publication.payload);
             self.uses_templates = self.publication.frame_len() <= TEMPLATE_BYTES_MAX;
             let mut packet = self.packet(delivery);
             packet.packet_id = PacketId::new(packet_id);

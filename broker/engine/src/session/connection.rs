@@ -339,7 +339,11 @@ impl Connection {
         let written = self.stream.write_in_place([&self.out, payload]);
         let of_head = written.min(self.out.len());
         self.out.drain(..of_head);
-        self.out.extend_from_slice(&payload[written - of_head..]);
+        let rest = &payload[written - of_head..];
+        if self.large_bytes > 0 && !rest.is_empty() {
+            raftmq_mqtt::session::reserve_beside_large(&mut self.out, rest.len());
+        }
+        self.out.extend_from_slice(rest);
     }
 
     /// Writes a full out-buffer before the turn ends, so that one turn's burst does not make a fast client count as slow.

@@ -15,6 +15,7 @@ use crate::node::{
     visit_budget::{Budget, PlaceInTurn, VISITING_PAYLOAD_BYTES},
 };
 use answers::Answers;
+use raftmq_mqtt::codec::USUAL_PACKET_SIZE_MAX;
 use raftmq_mqtt::{codec::QoS, publication::Publication};
 use raftmq_telemetry::counters::LossReason;
 use std::{
@@ -259,11 +260,17 @@ impl Output {
         publication: &Publication<'_>,
         routed_at: u64,
     ) -> Result<u64, Full> {
-        if self.peers[link].is_full()
-            && (publication.qos == QoS::AtMostOnce || self.peers[link].is_standby())
+        let peer = &self.peers[link];
+        let is_large = publication.payload.len() > USUAL_PACKET_SIZE_MAX as usize;
+        if peer.is_full()
+            && (publication.qos == QoS::AtMostOnce || peer.is_standby())
+            && (is_large || peer.is_full_without_large())
         {
-            self.peers[link].count_dropped();
+            peer.count_dropped();
             return Err(Full(LossReason::LinkFull));
+        }
+        if is_large {
+            peer.note_large(publication.payload.len());
         }
         self.begin_staging(routed_at);
         let staged = &mut self.links[link];

@@ -29,7 +29,7 @@ pub use outbound::{Delivery, DropReason, Offer, Outbound, Pumped};
 pub use pending_delivery::{Acknowledged, InflightState, Waiting};
 pub use queue::{OutboundLimits, QueueDrop, QueuedQos0};
 pub use window::{Answer, Flight, Progress, Window, WindowLimits};
-pub use wire::{Recipient, Wire};
+pub use wire::{Recipient, Wire, reserve_beside_large};
 
 /// Both halves of a session.
 #[derive(Debug)]

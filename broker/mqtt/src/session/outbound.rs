@@ -135,8 +135,7 @@ impl Outbound {
             {
                 return offer;
             }
-            if wire.is_congested() && !wire.has_room_beside_large(message.publication().frame_len())
-            {
+            if wire.is_too_slow_for(message.publication()) {
                 return Offer::Dropped(DropReason::SlowReader);
             }
             message.append_to(wire, delivery, 0);

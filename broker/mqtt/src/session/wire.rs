@@ -2,7 +2,8 @@
 
 use crate::user_properties::ClientKind;
 use crate::{
-    codec::{Ack, AckType, PacketId, ReasonCode, Version},
+    codec::{Ack, AckType, PacketId, ReasonCode, USUAL_PACKET_SIZE_MAX, Version},
+    publication::Publication,
     topic_alias::OutboundAliases,
 };
 
@@ -36,24 +37,52 @@ pub struct Recipient {
     pub kind: ClientKind,
 }
 
+/// Makes room for `bytes` and some answers in an out-buffer with a large message. A `Vec` would double its size instead.
+#[cold]
+pub fn reserve_beside_large(out: &mut Vec<u8>, bytes: usize) {
+    const SPARE_BYTES: usize = 64 << 10;
+    if out.capacity() - out.len() < bytes + SPARE_BYTES {
+        out.reserve_exact(bytes + 2 * SPARE_BYTES);
+    }
+}
+
 impl Wire<'_> {
     /// Whether the client reads slower than its messages arrive.
     pub fn is_congested(&self) -> bool {
         self.out.len() >= self.congested_bytes
     }
 
-    /// Whether a further message fits a congested connection, because one large message is the only cause.
+    /// Whether a QoS 0 message is dropped. It is not if one large message is the only cause of the congestion.
+    #[inline(always)]
+    pub(super) fn is_too_slow_for(&mut self, message: &Publication<'_>) -> bool {
+        self.is_congested() && !self.make_room_beside_large(message.frame_len())
+    }
+
     #[cold]
-    pub(super) fn has_room_beside_large(&self, bytes: usize) -> bool {
+    fn make_room_beside_large(&mut self, bytes: usize) -> bool {
         let others = self.out.len().saturating_sub(*self.large_bytes as usize);
-        *self.large_bytes > 0 && others + bytes < self.congested_bytes
+        let has_room = *self.large_bytes > 0 && others + bytes < self.congested_bytes;
+        if has_room {
+            reserve_beside_large(self.out, bytes);
+        }
+        has_room
+    }
+
+    /// Notes a payload that is about to be sent. Returns whether it is unusually large.
+    #[inline(always)]
+    pub(crate) fn note_payload(&mut self, payload: &[u8]) -> bool {
+        let is_large = payload.len() > USUAL_PACKET_SIZE_MAX as usize;
+        if is_large {
+            *self.large_bytes = payload.len() as u32;
+        }
+        is_large
     }
 
     /// Notes a payload that is about to be appended.
     #[inline(always)]
-    pub(crate) fn note_payload(&mut self, payload: &[u8]) {
-        if payload.len() > crate::codec::USUAL_PACKET_SIZE_MAX as usize {
-            *self.large_bytes = payload.len() as u32;
+    pub(crate) fn prepare_for(&mut self, payload: &[u8]) {
+        if self.note_payload(payload) {
+            reserve_beside_large(self.out, payload.len());
         }
     }
 

@@ -66,6 +66,35 @@ async fn a_large_message_pushes_out_no_small_one_and_a_slow_reader_holds_only_on
     }
 }
 
+async fn subscribers_on_another_node_get_all(count: usize) {
+    let cluster = small_cluster(3).await;
+    let mut readers = Vec::new();
+    for number in 0..count {
+        let reader = RawClient::open(cluster.node(2).mqtt()).await;
+        let mut reader = reader.connected(5, &format!("reader-{number}")).await;
+        reader.send(&packet::subscribe(5, 1, "+", 0)).await;
+        reader.next_frame(START).await.expect("a SUBACK");
+        readers.push(reader);
+    }
+    let publisher = cluster.connect(1, "publisher").open().await;
+    for (topic, bytes) in [("a", LARGE_BYTES), ("b", 1), ("c", 2)] {
+        let sent = publisher.submit(topic, 0, false, vec![7; bytes]).await;
+        sent.expect("connected");
+    }
+    let reading = readers.iter_mut().map(async |reader| {
+        for bytes in [LARGE_BYTES, 1, 2] {
+            let frame = reader.next_frame(START).await.expect("a message");
+            assert_eq!(frame.body.len(), 4 + bytes);
+        }
+    });
+    futures::future::join_all(reading).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_message_pushes_no_small_one_out_of_a_link() {
+    subscribers_on_another_node_get_all(1).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connect_has_at_most_1_mib() {
     let cluster = small_cluster(1).await;
@@ -74,4 +103,13 @@ async fn a_connect_has_at_most_1_mib() {
     client.send(&packet::framed(0x10, &connect)[..100]).await;
     let answer = client.next_frame(START).await.expect("a CONNACK");
     assert_eq!((answer.kind(), answer.body[1]), (kind::CONNACK, 0x95));
+}
+
+mod long {
+    /// The copies exceed the node's buffers, so the subscribers take turns. None may pause for a second then.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: scripts/test --long runs it"]
+    async fn many_subscribers_get_a_large_message_and_the_small_ones_behind_it() {
+        super::subscribers_on_another_node_get_all(30).await;
+    }
 }

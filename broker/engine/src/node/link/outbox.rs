@@ -86,6 +86,8 @@ pub struct Link {
     queues: Mutex<Queues>,
     /// Bytes waiting or not acknowledged.
     held_bytes: AtomicUsize,
+    /// The part of them that belongs to unusually large messages. Each acknowledged byte lowers it.
+    large_bytes: AtomicUsize,
     /// `None` while the link is down. Locked before `queues`.
     pub(super) transmitter: Mutex<Option<Transmitter>>,
     /// Wakes the link's task.
@@ -114,6 +116,7 @@ impl Link {
             window_bytes,
             queues: Mutex::default(),
             held_bytes: AtomicUsize::new(0),
+            large_bytes: AtomicUsize::new(0),
             transmitter: Mutex::default(),
             wake: Notify::new(),
             vitals: Vitals::default(),
@@ -169,6 +172,30 @@ impl Link {
     /// Whether the window is full. Then QoS 0 messages are dropped, and QoS 1 and 2 messages wait.
     pub fn is_full(&self) -> bool {
         self.held_bytes.load(Ordering::Relaxed) > self.window_bytes
+    }
+
+    /// Whether the window would be full without its large messages. One of them can fill it, and must not cost other
+    /// publishers their QoS 0 messages.
+    pub fn is_full_without_large(&self) -> bool {
+        let large_bytes = self.large_bytes.load(Ordering::Relaxed);
+        self.held_bytes().saturating_sub(large_bytes) > self.window_bytes
+    }
+
+    /// Announces the payload of an unusually large message.
+    pub fn note_large(&self, bytes: usize) {
+        self.large_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    fn release(&self, bytes: usize) {
+        self.held_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.release_large(bytes);
+    }
+
+    fn release_large(&self, bytes: usize) {
+        let lower = |large: usize| (large > 0).then(|| large.saturating_sub(bytes));
+        _ = self
+            .large_bytes
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, lower);
     }
 
     /// Bytes waiting or not acknowledged.
@@ -235,6 +262,7 @@ impl Link {
         self.sent[chunk.shard.index()].store(chunk.upto, Ordering::Release);
         let mut queues = self.queues.lock();
         if chunk.routed_at < queues.down_at {
+            self.release_large(chunk.frames.len());
             self.give_up(&[(chunk.shard, chunk.upto)]);
             return;
         }
@@ -357,8 +385,7 @@ impl Link {
                 let Some(batch) = queues.unacknowledged.pop_front() else {
                     break;
                 };
-                self.held_bytes
-                    .fetch_sub(batch.frames.len(), Ordering::Relaxed);
+                self.release(batch.frames.len());
                 latest = Some(batch.sent_at);
                 moved.extend(batch.parts);
             }
@@ -392,7 +419,7 @@ impl Link {
             bytes += chunk.frames.len();
             dropped.push((chunk.shard, chunk.upto));
         }
-        self.held_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.release(bytes);
         self.give_up(&dropped);
     }
 

@@ -127,14 +127,14 @@ impl Outbound {
     #[inline(never)]
     pub(in crate::session) fn offer_behind_queue(
         &mut self,
-        wire: &Wire<'_>,
+        wire: &mut Wire<'_>,
         message: &mut Fanout<'_, '_>,
         delivery: Delivery<'_>,
     ) -> Option<Offer> {
         // QoS 0 that was queued before the connection began keeps its order among all topics.
         let content = self.queue.content();
         if content.qos_0 > content.behind_topic {
-            return Some(match wire.is_congested() {
+            return Some(match wire.is_too_slow_for(message.publication()) {
                 true => Offer::Dropped(DropReason::SlowReader),
                 false => self.enqueue(message.stored(), delivery),
             });

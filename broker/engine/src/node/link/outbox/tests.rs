@@ -61,6 +61,21 @@ async fn an_acknowledgement_frees_the_window_and_moves_the_shards_position() {
 }
 
 #[tokio::test]
+async fn a_large_message_leaves_the_window_to_small_ones_until_it_is_acknowledged() {
+    let link = link();
+    link.note_large(500);
+    link.send(chunk(500, 1, 7));
+    link.send(chunk(60, 2, 7));
+    assert!(link.is_full() && !link.is_full_without_large());
+    link.send(chunk(60, 3, 7));
+    assert!(link.is_full_without_large());
+    link.next_batch().expect("a batch");
+    link.acknowledge(1);
+    link.send(chunk(120, 4, 7));
+    assert!(link.is_full_without_large());
+}
+
+#[tokio::test]
 async fn an_idle_link_is_probed_once_and_a_busy_one_is_not() {
     let link = link();
     let probe = link.probe().expect("a probe");
