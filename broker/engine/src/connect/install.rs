@@ -206,7 +206,6 @@ impl Installer<'_> {
             },
             congested_bytes: settings.out_buffer_bytes as u32,
             large_bytes: 0,
-            inbound_aliases: None,
             outbound_aliases: OutboundAliases::new(settings.sent_aliases(request)).map(Box::new),
             extras: None,
             messages_in: 0,

@@ -55,8 +55,6 @@ pub(crate) struct Connection {
     pub congested_bytes: u32,
     /// See [`Wire::large_bytes`].
     pub large_bytes: u32,
-    /// Topic aliases that the client has set. Allocated on first use.
-    pub inbound_aliases: Option<Box<InboundAliases>>,
     /// Topic aliases that the broker has set, if the client accepts any.
     pub outbound_aliases: Option<Box<OutboundAliases>>,
     pub extras: Option<Box<Extras>>,
@@ -114,6 +112,8 @@ pub(crate) struct Extras {
     pub authentication: Option<Box<Authentication>>,
     /// The subscriptions that get, or have had, the messages of `rmqtt-message-storage`.
     pub stored: Option<Box<StoredReplay>>,
+    /// Topic aliases that the client has set. Allocated on first use.
+    pub inbound_aliases: Option<Box<InboundAliases>>,
     pub suspect: Option<Suspect>,
     /// Set while an operator traces the client.
     pub tracer: Option<Box<Tracer>>,
@@ -174,6 +174,10 @@ impl Connection {
 
     pub fn authentication(&mut self) -> Option<&mut Authentication> {
         self.extras.as_mut()?.authentication.as_deref_mut()
+    }
+
+    pub fn inbound_aliases(&self) -> Option<&InboundAliases> {
+        self.extras.as_ref()?.inbound_aliases.as_deref()
     }
 
     pub fn stored(&self) -> Option<&StoredReplay> {

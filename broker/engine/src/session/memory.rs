@@ -61,7 +61,7 @@ impl Weight {
 }
 
 fn input_bytes(connection: &Connection) -> usize {
-    let inbound = connection.inbound_aliases.as_ref();
+    let inbound = connection.inbound_aliases();
     let outbound = connection.outbound_aliases.as_ref();
     connection.partial.capacity()
         + connection

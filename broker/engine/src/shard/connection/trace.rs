@@ -25,7 +25,7 @@ impl PacketHandler<'_> {
         };
         let (events, version) = (&self.engine.events, connection.version);
         let policy = self.publishing.policy(key);
-        let aliases = connection.inbound_aliases.as_ref();
+        let aliases = connection.inbound_aliases();
         for packet in unaliased(bytes, used, version, |alias| aliases?.get(alias)) {
             let publish = match &packet {
                 Packet::Publish(it) if !it.topic.is_empty() => Some(it),

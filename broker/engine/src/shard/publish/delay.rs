@@ -64,7 +64,7 @@ impl Publishing<'_> {
             return Some(publish.topic);
         }
         let connection = self.deliverer.sessions.get(key)?.connection.as_deref()?;
-        let aliases = connection.inbound_aliases.as_ref()?;
+        let aliases = connection.inbound_aliases()?;
         aliases.get(publish.properties.topic_alias()?)
     }
 

@@ -161,7 +161,7 @@ impl Publishing<'_> {
         let Some(connection) = entry.and_then(|entry| entry.connection.as_deref_mut()) else {
             return Ok(None);
         };
-        let aliases = connection.inbound_aliases.get_or_insert_default();
+        let aliases = connection.extras().inbound_aliases.get_or_insert_default();
         let name = aliases.resolve(alias, publish.topic, maximum)?;
         self.deliverer.output.turn.charge_staged(name.len());
         Ok(Some(name))
