@@ -317,8 +317,8 @@ async fn refused_deliveries_are_losses_and_a_quota_narrows_the_window() {
     }
     let found = finding(&cluster, "messages_lost", Some("vertx")).await;
     assert_eq!(found["severity"], "warning");
-    let counter = r#"raftmq_messages_dropped_rejected_total{node="1"}"#;
-    exports(&cluster, &format!("{counter} {refused}")).await;
+    let counted = cluster.node(1).http().json("/api/v1/metrics/sum").await;
+    assert_eq!(counted["messages.dropped.rejected"], refused);
     // Only those of the first window, which silence may have doubled on a busy machine.
     assert!((10..=70).contains(&refused), "{refused}");
 }
