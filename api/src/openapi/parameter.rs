@@ -63,7 +63,7 @@ pub(super) fn idempotency_key() -> Parameter {
     let description = "A text that the caller has chosen for this request, such as a UUID. A repeat with it publishes \
         nothing, on any node.";
     Parameter::new("header", "Idempotency-Key", description)
-        .of(json!({"type": "string", "pattern": "^[!-~]{1,255}$"}))
+        .of(json!({"type": "string", "pattern": r"[^ \t]", "maxLength": 255}))
 }
 
 /// The variable segments of a path. An unknown segment gets no description, which fails a test.
