@@ -291,6 +291,8 @@ async fn qos_0_messages_that_an_overloaded_node_drops_are_reported() {
 async fn refused_deliveries_are_losses_and_a_quota_narrows_the_window() {
     const OPEN_MAX: usize = 10;
     const MESSAGES: usize = 200;
+    const PINGREQ: u8 = 0xC0;
+    const PINGRESP: u8 = 0xD0;
     let cluster = Cluster::start(1).await;
     let client = RawClient::open(cluster.node(1).mqtt()).await;
     let mut client = client.connected(5, "vertx").await;
@@ -301,8 +303,15 @@ async fn refused_deliveries_are_losses_and_a_quota_narrows_the_window() {
         assert_eq!(publisher.publish("t", 2, "x").await, Ok(0));
     }
     let (mut open, mut taken, mut refused) = (0, 0, 0);
+    // PINGRESP shows that the node has read the first refusal.
+    let mut knows_quota = false;
     while taken + refused < MESSAGES {
         let frame = client.next_frame(START).await.expect("a packet");
+        if frame.first == PINGRESP {
+            knows_quota = true;
+            continue;
+        }
+        let is_first_refusal = frame.kind() == kind::PUBLISH && open == OPEN_MAX && refused == 0;
         let answer = if frame.kind() == kind::PUBREL {
             (open, taken) = (open - 1, taken + 1);
             packet::framed(0x70, &frame.body[..2])
@@ -310,17 +319,19 @@ async fn refused_deliveries_are_losses_and_a_quota_narrows_the_window() {
             open += 1;
             packet::framed(0x50, &frame.body[3..5])
         } else {
+            assert!(!knows_quota, "a message beyond the quota");
             refused += 1;
             packet::framed(0x50, &[frame.body[3], frame.body[4], 0x97])
         };
         client.send(&answer).await;
+        if is_first_refusal {
+            client.send(&[PINGREQ, 0]).await;
+        }
     }
     let found = finding(&cluster, "messages_lost", Some("vertx")).await;
     assert_eq!(found["severity"], "warning");
     let counted = cluster.node(1).http().json("/api/v1/metrics/sum").await;
     assert_eq!(counted["messages.dropped.rejected"], refused);
-    // Only those of the first window, which silence may have doubled on a busy machine.
-    assert!((10..=70).contains(&refused), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
