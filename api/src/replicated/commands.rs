@@ -1,4 +1,4 @@
-//! What the handlers need to send a command to a device: the rights of a user, and the wait for a reply.
+//! Through these traits, a handler publishes a command with a user's rights, and waits for the device's reply.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;

@@ -96,7 +96,8 @@ pub(super) fn check(
             ))
         })?;
         has_room_to_delay(engine, publication).map_err(|_| {
-            let (topic, why) = (publication.topic, raftmq_store::ProposeError::TableFull);
+            let topic = publication.topic;
+            let why = raftmq_store::ProposeError::TableFull;
             PublishError::TableFull(format!(
                 "the message for {topic:?} may not be delayed: {why}"
             ))
@@ -138,7 +139,10 @@ pub(super) fn not_kept() -> PublishError {
 
 /// Splits a topic name into the actual topic and the requested delay in seconds.
 pub(super) fn undelayed<'n>(engine: &Engine, name: &'n str) -> Result<(&'n str, u32), String> {
-    match DelayedName::parse(name).filter(|_| engine.settings.delayed_publish) {
+    if !engine.settings.delayed_publish {
+        return Ok((name, 0));
+    }
+    match DelayedName::parse(name) {
         None => Ok((name, 0)),
         Some(Ok(delayed)) => Ok((delayed.topic, delayed.seconds)),
         Some(Err(error)) => Err(format!("{name:?}: {error}")),
