@@ -292,15 +292,16 @@ impl KafkaSource {
 
     /// The id of each topic that was made anew.
     fn successor_ids(&self) -> BTreeMap<String, String> {
-        let successors = self.inbound.topics.iter().filter_map(|topic| {
-            let bookmark = self.bookmarks.get(&self.inbound.bookmark_key(topic))?;
-            let id = bookmark
-                .identity
-                .as_ref()
-                .filter(|_| bookmark.is_successor)?;
-            Some((topic.clone(), id.clone()))
-        });
-        successors.collect()
+        let mut ids = BTreeMap::new();
+        for topic in &self.inbound.topics {
+            if let Some(bookmark) = self.bookmarks.get(&self.inbound.bookmark_key(topic))
+                && bookmark.is_successor
+                && let Some(id) = &bookmark.identity
+            {
+                ids.insert(topic.clone(), id.clone());
+            }
+        }
+        ids
     }
 
     fn note_move(&mut self, partition: &TopicPartition, wanted: i64, next: i64) {

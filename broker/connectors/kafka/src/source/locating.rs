@@ -131,11 +131,12 @@ impl KafkaSource {
         stored: &mut Offsets,
         out_of_range: &[(String, i32)],
     ) -> Result<(Bookmark, Option<String>), Failure> {
-        let before = former.filter(|_| has_same_start);
+        let before = if has_same_start { former } else { None };
         let identity = identity_of(topic);
+        let was_successor = former.is_some_and(|former| former.is_successor);
+        let has_former_id = former.and_then(|former| former.is_of(identity.as_deref()));
         let mut found = Bookmark {
-            is_successor: former
-                .is_some_and(|it| it.is_successor || it.is_of(identity.as_deref()) == Some(false)),
+            is_successor: was_successor || has_former_id == Some(false),
             identity,
             ..Bookmark::default()
         };

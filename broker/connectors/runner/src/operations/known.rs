@@ -80,6 +80,7 @@ impl Known {
             true => end.saturating_sub(first) - between(&connector.discarded_letters, end),
             false => between(&connector.chosen_letters, end),
         };
+        let max_bytes = limits_of(&connector.definition).max_bytes;
         // The runner reports bookmarks that it cannot read.
         let source = queues.connector(stored.id).map(SourceState::of);
         Known {
@@ -92,7 +93,7 @@ impl Known {
             stream_max_bytes: stream.map_or(0, |it| it.capacity_bytes()),
             is_full: stream.is_some_and(|it| it.refuses(MESSAGE_BYTES)),
             dead_letters_are_full: letters
-                .is_some_and(|it| is_full(it, first, limits_of(&connector.definition).max_bytes)),
+                .is_some_and(|letters| is_full(letters, first, max_bytes)),
             progress: Progress {
                 // The runner counts a gap only when it passes it, and it passes none while its target is down.
                 missed: progress.missed
