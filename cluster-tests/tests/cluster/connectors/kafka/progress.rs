@@ -187,15 +187,20 @@ mod long {
             return;
         };
         scene.read(json!({"topic": "t", "start": "earliest"})).await;
-        tokio::time::sleep(Duration::from_secs(60)).await;
-        let row = error_with(
-            &scene.cluster,
-            1,
-            "in",
-            "quota has let no record of partition 0",
+        let http = scene.cluster.node(1).http();
+        eventually(
+            "the quota is named",
+            Duration::from_secs(60) + START,
+            async || {
+                let row = http.try_json("/api/v1/connectors/in").await?;
+                let error = row["last_error"].to_string();
+                let is_named = error.contains("quota has let no record of partition 0");
+                (is_named && row["state"] == "retrying")
+                    .then_some(())
+                    .ok_or(row.to_string())
+            },
         )
         .await;
-        assert_eq!(row["state"], "retrying");
         scene.kafka.run(json!([["set", "throttle_ms", 0]])).await;
         expect_numbers(&mut scene.device, 0..50).await;
     }
