@@ -219,10 +219,11 @@ async fn a_few_large_dead_letters_do_not_hold_the_connector() {
         true => HookReply::Status(413),
         false => HookReply::Status(200),
     });
-    for _ in 0..10 {
+    // A build without optimisation needs seconds for each of these messages, so each has its own deadline.
+    for count in 1..=10 {
         publish_all(&publisher, ["x".repeat(8_300_000), "a probe".to_owned()]).await;
+        shows(&cluster, "dead_letters", json!(count)).await;
     }
-    shows(&cluster, "dead_letters", json!(10)).await;
     let row = shows(&cluster, "lag", json!(0)).await;
     assert_eq!(row["state"], "running");
 }
