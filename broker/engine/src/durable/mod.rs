@@ -4,6 +4,7 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `replicate` | into the queues: the records of a client's message |
+//! | `early_acks` | whether a message for sessions in memory is acknowledged before its record is applied |
 //! | `parked` | QoS 2 records that wait for the table |
 //! | `keyed` | the record of an HTTP request with an idempotency key |
 //! | `broadcasts`, `broadcast_acks` | messages for very many queues: the leader names the receivers, and the acknowledgement waits |
@@ -36,6 +37,7 @@ pub(crate) mod broadcast_acks;
 pub(crate) mod broadcasts;
 mod chosen_ends;
 pub(crate) mod duties;
+mod early_acks;
 pub(crate) mod ends;
 pub(crate) mod expiry;
 pub(crate) mod forwarding;

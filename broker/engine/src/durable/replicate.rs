@@ -176,6 +176,13 @@ impl Publishing<'_> {
                 );
             }
             let is_staged = draft.stage_if_addressed(source, self.clock.steady_ms());
+            if is_staged
+                && !is_awaited
+                && let Some(queued) = checked
+            {
+                let receivers = queued.subscribers.iter().map(|one| one.recipient);
+                is_awaited = self.may_all_drop(publication, receivers, ack);
+            }
             if is_staged && is_awaited {
                 self.defer_to_queues(ack);
             }
@@ -231,6 +238,13 @@ impl Publishing<'_> {
         }
         draft.stage(source, now_ms);
         if has_stored_copy || publisher.durability == Durability::Disk {
+            return self.defer_to_queues(ack);
+        }
+        let everybody = route.everybody(self.engine, self.extensions, publication.topic);
+        let subscribers = everybody.all.iter().map(|one| one.recipient);
+        let members = route.groups().iter().flat_map(|group| group.members.iter());
+        let receivers = subscribers.chain(members.map(|member| member.recipient));
+        if self.may_all_drop(publication, receivers, ack) {
             self.defer_to_queues(ack);
         }
     }

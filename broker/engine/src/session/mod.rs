@@ -4,6 +4,7 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `entries` | `SessionEntry`, and all entries of a shard by key and by client identifier |
+//! | `unapplied` | the messages for sessions in memory that no queue has seen yet |
 //! | `users`, `memory` | the connections of a user name; the bytes that sessions and connections hold |
 //! | `ownership`, `releases` | whether this node owns a session; its claims and releases in flight |
 //! | `connection` | socket, out-buffer and limits of one client, and the output that must wait |
@@ -36,4 +37,5 @@ pub(crate) mod replay;
 pub(crate) mod replay_order;
 pub(crate) mod reserved;
 pub(crate) mod stream_readers;
+mod unapplied;
 mod users;

@@ -2,7 +2,7 @@
 //!
 //! The records of a turn are one proposal. Proposals have positions from 1, and are applied in that order.
 
-use super::entries::SessionKey;
+use super::{entries::SessionKey, unapplied::UnappliedMessages};
 use crate::node::{
     engine::Engine,
     ids::AckId,
@@ -11,7 +11,7 @@ use crate::node::{
 use raftmq_mqtt::publication::Publication;
 use raftmq_store::{
     Proposer, RecordsLost, RecordsProposal, Urgency,
-    queues::{Applied, Record, Records, Source, Target},
+    queues::{Applied, Burst, Record, Records, Source, Target},
     streams::{GroupChange, StreamId, StreamRecord},
 };
 use std::{
@@ -52,6 +52,7 @@ pub(crate) struct RecordBuffer {
     held: Vec<SessionKey>,
     /// The last place of the table's outbox that was staged here.
     carried: u64,
+    for_memory: UnappliedMessages,
     /// The encoded targets of the current [`Draft`].
     targets: Vec<u8>,
     frame: Vec<u8>,
@@ -67,6 +68,7 @@ impl Default for RecordBuffer {
             waits: VecDeque::new(),
             held: Vec::new(),
             carried: 0,
+            for_memory: UnappliedMessages::default(),
             targets: Vec::new(),
             frame: Vec::new(),
         }
@@ -129,6 +131,12 @@ impl RecordBuffer {
             buffer: self,
             publication,
         }
+    }
+
+    /// Counts the staged record of a message for sessions in memory. Returns all such messages that are not applied.
+    pub fn count_for_memory(&mut self, frame_bytes: u64) -> Burst {
+        let position = self.position();
+        self.for_memory.add(frame_bytes, position, self.applied)
     }
 
     pub fn staged_bytes(&self) -> usize {

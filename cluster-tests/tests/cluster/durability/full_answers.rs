@@ -50,3 +50,36 @@ async fn mqtt_5_and_http_are_told_unless_somebody_else_gets_the_message() {
     publish_all(&lasting, "m", 2, 9..10).await;
     resumes_with(cluster.connect(1, "away"), 1).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_burst_for_sessions_in_memory_is_acknowledged_only_as_far_as_it_fits() {
+    let setup = Setup::nodes(1)
+        .set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "5")
+        .set("RAFTMQ_MQTT_SESSIONS", "memory");
+    let cluster = setup.start().await;
+    let publisher = cluster.connect(1, "publisher").persistent().open().await;
+    for (topic, qos) in [("once", 1), ("exactly", 2)] {
+        subscribe_and_leave(cluster.connect(1, topic), topic).await;
+        let mut waiting = Vec::new();
+        for number in 0..12 {
+            let sent = publisher.submit(topic, qos, false, numbered(number)).await;
+            waiting.push(sent.expect("connected"));
+        }
+        let mut kept = 0;
+        for sent in waiting {
+            match within("an answer", SOON, sent.wait()).await {
+                Ok(0) => kept += 1,
+                refusal => assert_eq!(refusal, Ok(QUOTA_EXCEEDED)),
+            }
+        }
+        assert_eq!(kept, 5, "QoS {qos}");
+        let body = json!({"topic": topic, "payload": "x", "qos": qos});
+        let answer = cluster
+            .node(1)
+            .http()
+            .post("/api/v1/mqtt/publish", &body)
+            .await;
+        assert_eq!(answer.status, 409, "{answer:?}");
+        resumes_with(cluster.connect(1, topic), kept).await;
+    }
+}

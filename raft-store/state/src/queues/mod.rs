@@ -106,7 +106,7 @@ use self::room::Pressure;
 pub use self::room::{Room, WAITING_MAX_BEFORE_AUTO};
 use self::session_map::SessionMap;
 pub use self::source::Source;
-pub use self::space::{Limit, Space};
+pub use self::space::{Burst, Limit, Space};
 use self::spill::Spills;
 pub use self::spill::{
     Block, Ceiling, Denied, Export, FileEntry, Judge, Load, Loads, Portion, PushBlock, ReadEntry,

@@ -1,5 +1,6 @@
-//! The space that a queue has left before it drops messages or refuses publishers. It serves warnings, and decides nothing.
+//! The space that a queue has left before it drops messages or refuses publishers. Applying a record never depends on it.
 
+use super::quota::weight_of;
 use super::room::STEPS_MAX;
 use super::{Queue, Queues};
 
@@ -25,7 +26,41 @@ pub struct Space {
     pub free: u64,
 }
 
+/// Messages that are on their way to a queue.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Burst {
+    /// Their number.
+    pub messages: u64,
+    /// The size of their frames together.
+    pub frame_bytes: u64,
+}
+
+impl Burst {
+    /// One message.
+    pub fn of(frame_bytes: u64) -> Burst {
+        Burst {
+            messages: 1,
+            frame_bytes,
+        }
+    }
+
+    /// Adds one message.
+    pub fn add(&mut self, frame_bytes: u64) {
+        self.messages += 1;
+        self.frame_bytes += frame_bytes;
+    }
+}
+
 impl Queues {
+    /// Whether a queue of this state can take all these messages at `now_ms`.
+    pub fn has_room_for(&self, queue: &Queue, burst: Burst, now_ms: u64) -> bool {
+        let bytes = burst.frame_bytes + burst.messages * weight_of(0);
+        self.space_of(queue, now_ms).all(|space| match space.limit {
+            Limit::Length => space.free >= burst.messages,
+            Limit::Quota | Limit::Memory | Limit::Disk => space.free >= bytes,
+        })
+    }
+
     /// The space of a queue of this state under each limit that applies to it at `now_ms`.
     pub fn space_of(&self, queue: &Queue, now_ms: u64) -> impl Iterator<Item = Space> + use<> {
         let places = Some(self.places_by_length(queue, now_ms)).filter(|free| *free < usize::MAX);

@@ -5,7 +5,7 @@
 //! | the message | waits until | added in | resolved by |
 //! | --- | --- | --- | --- |
 //! | goes over a link | the other node confirms it | `routing` | [`Publishing::links_acknowledged`] |
-//! | has a record, unless that is only for sessions with `sessions = "memory"` | this node has applied the record | `replicate` | `event_loop/queue_events` |
+//! | has a record, unless that is only for sessions with `sessions = "memory"`, and one has room | this node has applied the record | `replicate` | `event_loop/queue_events` |
 //! | is a broadcast | all queues have it | `broadcast` | its task |
 //! | is retained or delayed | the table has it | `retain`, `delay` | [`Publishing::table_decided`] |
 //!
@@ -231,6 +231,16 @@ impl Publishing<'_> {
                 Duration::from_millis(pause_ms.into())
                     >= Timing::patient_after(self.engine.settings.commit_delay)
             })
+    }
+
+    /// Whether the publisher would be told that full queues have dropped its message.
+    pub(crate) fn can_be_refused(&self, ack: AckId) -> bool {
+        let Some(key) = self.pending_acks.client_of(ack) else {
+            return !self.pending_acks.is_of_delayed(ack);
+        };
+        let entry = self.deliverer.sessions.get(key);
+        let connection = entry.and_then(|entry| entry.connection.as_deref());
+        connection.is_some_and(takes_refusals)
     }
 
     /// Adds the condition that the record that was just staged is applied.

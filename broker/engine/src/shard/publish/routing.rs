@@ -139,16 +139,22 @@ impl Publishing<'_> {
         ack: Option<AckId>,
     ) {
         let is_queued = member.is_queued() && publication.qos != QoS::AtMostOnce;
-        if let Some(ack) = ack.filter(|_| !is_queued || member.recipient.in_memory) {
-            self.pending_acks.note_reception(ack, Reception::Taken);
-        }
         if is_queued {
             let mut draft = self.deliverer.records.draft(publication);
             draft.add_member(group, member);
             draft.stage(source, self.clock.steady_ms());
-            if let Some(ack) = ack.filter(|_| !member.recipient.in_memory) {
+        }
+        if let Some(ack) = ack {
+            let receiver = std::iter::once(member.recipient);
+            let is_awaited = is_queued
+                && (!member.recipient.in_memory || self.may_all_drop(publication, receiver, ack));
+            if is_awaited {
                 self.defer_to_queues(ack);
+            } else {
+                self.pending_acks.note_reception(ack, Reception::Taken);
             }
+        }
+        if is_queued {
             return;
         }
         let packed_ids = [member.subscription_id.to_le_bytes()];
