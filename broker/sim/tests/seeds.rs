@@ -90,6 +90,11 @@ fn a_change_loses_nothing_that_the_most_lenient_settings_keep() {
 }
 
 #[test]
+fn the_unsent_messages_of_a_connector_take_half_of_the_disk_and_evict_no_backlog() {
+    simulated(&["4400000000..4400000002"]);
+}
+
+#[test]
 fn no_job_is_lost_or_waits_beside_an_idle_member_while_workers_come_and_go() {
     simulated(&["5000000000..5000000002"]);
     // A member has a backlog on disk, and a head that is smaller than its window.

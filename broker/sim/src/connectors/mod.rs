@@ -44,7 +44,7 @@ pub struct ConnectorOperator {
     act_at_ms: u64,
 }
 
-fn handle(engine: Arc<Engine>, database: &Database) -> Connectors {
+pub fn handle(engine: Arc<Engine>, database: &Database) -> Connectors {
     Connectors::new(engine, vec![Arc::new(database.clone())])
 }
 

@@ -65,14 +65,26 @@ impl Run {
         numbers: Range<u16>,
         payload_bytes: usize,
     ) -> Result<Vec<u16>, Stuck> {
+        self.publish_each(TOPIC, numbers, |number| {
+            let mut payload = number.to_be_bytes().to_vec();
+            payload.resize(payload_bytes, 0);
+            payload
+        })
+    }
+
+    /// The same for any topic and payload.
+    pub(super) fn publish_each(
+        &mut self,
+        topic: &str,
+        numbers: Range<u16>,
+        payload_of: impl Fn(u16) -> Vec<u8>,
+    ) -> Result<Vec<u16>, Stuck> {
         let (mut wire, _) = self.connect_v5("publisher", MQTT_PORT, None)?;
         let mut stored = Vec::new();
         for number in numbers {
-            let mut payload = number.to_be_bytes().to_vec();
-            payload.resize(payload_bytes, 0);
             wire.send(&Packet::Publish(Publish {
                 pkid: number,
-                ..Publish::new(TOPIC, AtLeastOnce, payload, None)
+                ..Publish::new(topic, AtLeastOnce, payload_of(number), None)
             }));
             match self.next_v5(&mut wire, ANSWER_MS_MAX)? {
                 Some(Packet::PubAck(ack)) if ack.reason == PubAckReason::QuotaExceeded => {}
