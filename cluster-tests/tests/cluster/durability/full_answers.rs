@@ -60,6 +60,7 @@ async fn a_burst_for_sessions_in_memory_is_acknowledged_only_as_far_as_it_fits()
     let publisher = cluster.connect(1, "publisher").persistent().open().await;
     for (topic, qos) in [("once", 1), ("exactly", 2)] {
         subscribe_and_leave(cluster.connect(1, topic), topic).await;
+        is_offline(&cluster, 1, topic).await;
         let mut waiting = Vec::new();
         for number in 0..12 {
             let sent = publisher.submit(topic, qos, false, numbered(number)).await;

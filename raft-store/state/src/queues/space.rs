@@ -55,8 +55,11 @@ impl Queues {
     /// Whether a queue of this state can take all these messages at `now_ms`.
     pub fn has_room_for(&self, queue: &Queue, burst: Burst, now_ms: u64) -> bool {
         let bytes = burst.frame_bytes + burst.messages * weight_of(0);
+        // The places that a connection adds can end before the messages arrive.
+        let waiting_max = u64::from(queue.limits().waiting_max);
+        let places = waiting_max.saturating_sub(self.counts_of(queue).deliveries());
         self.space_of(queue, now_ms).all(|space| match space.limit {
-            Limit::Length => space.free >= burst.messages,
+            Limit::Length => space.free.min(places) >= burst.messages,
             Limit::Quota | Limit::Memory | Limit::Disk => space.free >= bytes,
         })
     }
