@@ -15,7 +15,8 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::places::Place;
-use super::unknown_input::Ignored;
+use super::resemblance::Shapes;
+use super::unknown_input::{self, Ignored};
 use crate::api::Api;
 use crate::error::ApiError;
 
@@ -115,6 +116,7 @@ pub(crate) struct Arriving {
     stream: Option<BodyDataStream>,
     place: Arc<Place>,
     ignored: Ignored,
+    shapes: Option<Shapes>,
     announced: u64,
     received: u64,
     limit: u64,
@@ -131,6 +133,7 @@ impl Arriving {
         let is_withheld = announced > limit && request.headers().contains_key(header::EXPECT);
         let body = Arriving {
             ignored: request.extensions().get().cloned().unwrap_or_default(),
+            shapes: request.extensions().get().copied(),
             stream: (!is_withheld).then(|| request.into_body().into_data_stream()),
             place,
             announced,
@@ -195,13 +198,26 @@ impl Arriving {
     ) -> Result<T, ApiError> {
         self.place.work_with(bytes as u64).await;
         let mut parser = serde_json::Deserializer::from_slice(text);
-        // The path has the step `?` for each `Option`.
+        let mut paths = Vec::new();
         let value = serde_ignored::deserialize(&mut parser, |path| {
-            self.ignored.add(&path.to_string().replace(".?", ""))
+            if paths.len() < unknown_input::NAMES_MAX {
+                // The path has the step `?` for each `Option`.
+                paths.push(path.to_string().replace(".?", ""));
+            }
         });
-        value
+        let value = value
             .and_then(|value| parser.end().map(|()| value))
-            .map_err(|e| ApiError::new(Code::InvalidJson, e.to_string()))
+            .map_err(|e| ApiError::new(Code::InvalidJson, e.to_string()))?;
+        if !paths.is_empty()
+            && let Some(shapes) = self.shapes
+            && let Some((path, known)) = shapes.misnamed(&paths, text)
+        {
+            return Err(unknown_input::misnamed(Code::InvalidJson, path, &known));
+        }
+        for path in &paths {
+            self.ignored.add(path);
+        }
+        Ok(value)
     }
 }
 

@@ -24,6 +24,7 @@ pub(crate) mod places;
 mod priority;
 mod proxy_header;
 pub(crate) mod rate;
+pub(crate) mod resemblance;
 pub(crate) mod rows;
 pub(crate) mod segment;
 pub(crate) mod server;

@@ -1,8 +1,10 @@
 //! Parameters and fields that an endpoint does not know.
 //!
 //! Most endpoints ignore them, as RMQTT does, and name them in a header of the answer. For a deletion that header would
-//! come too late, because the unknown input may have been meant to narrow it. So a deletion refuses it.
+//! come too late, because the unknown input may have been meant to narrow it. So a deletion refuses it. Every endpoint
+//! refuses input that [resembles](super::resemblance) an absent known name.
 
+use std::borrow::Cow;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::body::Body;
@@ -15,11 +17,12 @@ use raftmq_mqtt::text::{Keep, shortened};
 use serde_json::Value;
 
 use super::parameters::Declared;
+use super::resemblance::{Shapes, resembles};
 use crate::error::ApiError;
 use crate::reply;
 
 /// The header has at most this many names of this many characters, because proxies limit its size.
-const NAMES_MAX: usize = 16;
+pub(super) const NAMES_MAX: usize = 16;
 const NAME_CHARS_MAX: usize = 64;
 /// The characters that are percent-encoded in the header.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-').remove(b'.');
@@ -60,7 +63,8 @@ pub(crate) enum Refuses {
 #[derive(Debug, Clone)]
 pub(crate) struct KnownInput {
     pub(crate) parameters: Declared,
-    pub(crate) has_body: bool,
+    /// `None`: it takes no body.
+    pub(crate) shapes: Option<Shapes>,
     pub(crate) refuses: Refuses,
 }
 
@@ -97,21 +101,25 @@ pub(crate) async fn check(
         .split('&')
         .any(|pair| pair.starts_with("_limit=") && pair != "_limit=0");
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let name = percent_decode_str(name).decode_utf8_lossy();
+        let name = name_in(pair);
+        let (_, value) = pair.split_once('=').unwrap_or_default();
         if !known.parameters.names().contains(&&*name) {
             if has_limit || !OF_ORDER.contains(&&*name) {
                 known.check_parameter(&name, value)?;
             }
+            known.check_spelling(&name, query)?;
             ignored.add(&name);
         }
     }
-    if known.refuses != Refuses::Nothing && !known.has_body {
+    if known.refuses != Refuses::Nothing && known.shapes.is_none() {
         known
             .check_stray_body(std::mem::take(request.body_mut()), &ignored)
             .await?;
     }
     request.extensions_mut().insert(ignored.clone());
+    if let Some(shapes) = known.shapes {
+        request.extensions_mut().insert(shapes);
+    }
     let response = next.run(request).await;
     let names = ignored.header();
     Ok(match response.status().is_success() && !names.is_empty() {
@@ -133,6 +141,18 @@ impl KnownInput {
         }
         let name = shortened(name, Keep::Chars(NAME_CHARS_MAX), "");
         Err(self.refusal(&format!("'{name}'")))
+    }
+
+    fn check_spelling(&self, name: &str, query: &str) -> Result<(), ApiError> {
+        if HARMLESS.contains(&name) {
+            return Ok(());
+        }
+        let is_given = |known: &str| query.split('&').any(|pair| name_in(pair) == known);
+        let mut all = self.parameters.names().iter();
+        match all.find(|known| resembles(name, known) && !is_given(known)) {
+            Some(known) => Err(misnamed(Code::InvalidParameter, name, known)),
+            None => Ok(()),
+        }
     }
 
     /// Many HTTP clients send `{}` or `null` for no body.
@@ -173,6 +193,18 @@ impl KnownInput {
         }
         ApiError::new(Code::InvalidParameter, message)
     }
+}
+
+/// The decoded name of `name=value`.
+fn name_in(pair: &str) -> Cow<'_, str> {
+    let name = pair.split_once('=').map_or(pair, |(name, _)| name);
+    percent_decode_str(name).decode_utf8_lossy()
+}
+
+pub(super) fn misnamed(code: Code, name: &str, known: &str) -> ApiError {
+    let name = shortened(name, Keep::Chars(NAME_CHARS_MAX), "");
+    let message = format!("This request takes no '{name}'. Write '{known}', or leave it out.");
+    ApiError::new(code, message)
 }
 
 /// Also `dryRun`, `dry-run` and `_dry_run`.

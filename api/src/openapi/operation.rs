@@ -8,11 +8,12 @@ use serde_json::{Value, json};
 
 use super::parameter::{Parameter, query};
 use crate::http::access::Admitted;
+use crate::http::resemblance::Shapes;
 use crate::http::unknown_input::{KnownInput, Refuses};
 use crate::node::OrderField;
 
 /// Generates the schema of a type.
-pub(super) type Shape = fn(&mut SchemaGenerator) -> Schema;
+pub(crate) type Shape = fn(&mut SchemaGenerator) -> Schema;
 
 /// Errors that every endpoint may return. They are listed once here and appear in every operation of the document.
 const EVERYWHERE: [Code; 4] = [
@@ -355,9 +356,13 @@ impl Operation {
     /// The input that the handler reads.
     pub(crate) fn known_input(&self) -> KnownInput {
         let names: Vec<_> = self.query.iter().map(|parameter| parameter.name).collect();
+        let answer = match self.answer {
+            Answer::Json(shape) => Some(shape),
+            Answer::Text(_) | Answer::Events(_) => None,
+        };
         KnownInput {
             parameters: names.into(),
-            has_body: self.body.is_some(),
+            shapes: self.body.map(|body| Shapes { body, answer }),
             refuses: self.refuses,
         }
     }
