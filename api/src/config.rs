@@ -20,8 +20,10 @@ pub struct ApiConfig {
     pub is_published_on_loopback: bool,
     /// Whether the API listens on a loopback address. Default: false.
     pub listens_on_loopback: bool,
-    /// Maximum rows in one response, at least 1. Default 10,000.
+    /// Maximum rows in one page of a list, at least 1. Default 10,000.
     pub max_row_limit: u32,
+    /// Whether an operator has chosen `max_row_limit`, so that it also limits `_limit`. Default: false.
+    pub is_row_limit_set: bool,
     /// How long a node may take to answer. Default 5 s.
     pub peer_timeout: Duration,
     /// Maximum size of a request body. Default 2 MiB.
@@ -73,7 +75,7 @@ pub struct ApiConfig {
     pub tail_heartbeat: Duration,
     /// The node's memory. Requests and answers count as `Part::Http`.
     pub budget: Budget,
-    /// The folder that holds a large backup during its import. Default: the system's folder for temporary files.
+    /// The folder that holds a large backup during its import, or a long list. Default: the system's folder for temporary files.
     pub spool_dir: PathBuf,
 }
 
@@ -104,6 +106,7 @@ impl Default for ApiConfig {
             is_published_on_loopback: false,
             listens_on_loopback: false,
             max_row_limit: 10_000,
+            is_row_limit_set: false,
             peer_timeout: Duration::from_secs(5),
             max_body_bytes: 2 * 1024 * 1024,
             max_payload_bytes: 0,

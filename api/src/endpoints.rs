@@ -9,7 +9,7 @@ use axum::{Extension, Router};
 use raftmq_api_types::Code;
 
 use crate::api::Api;
-use crate::http::{access, metered, monitoring_paths, unknown_input};
+use crate::http::{access, long_list, metered, monitoring_paths, unknown_input};
 use crate::openapi::{BASE, Endpoint, Operation};
 
 /// Endpoints, served and described.
@@ -71,7 +71,7 @@ impl Endpoints {
     }
 
     /// Not generic over the handler, because the compiler would make a copy for each endpoint.
-    fn add(mut self, mut endpoint: Endpoint, route: MethodRouter<Api>) -> Self {
+    fn add(mut self, mut endpoint: Endpoint, mut route: MethodRouter<Api>) -> Self {
         endpoint.operation = endpoint.operation.at(endpoint.path);
         if endpoint.operation.needs_token && !monitoring_paths::contains(&endpoint.route_pattern())
         {
@@ -87,7 +87,10 @@ impl Endpoints {
         let is_list = has_limit && endpoint.method == Method::GET;
         let known = endpoint.operation.known_input();
         let declared = known.parameters.clone();
-        let mut route = route.route_layer(from_fn_with_state(known, unknown_input::check));
+        if is_list && endpoint.operation.takes("_limit") && endpoint.operation.takes("_cursor") {
+            route = route.route_layer(from_fn_with_state(self.api.clone(), long_list::serve));
+        }
+        route = route.route_layer(from_fn_with_state(known, unknown_input::check));
         if is_list {
             route = route.route_layer(from_fn_with_state(self.api.clone(), metered::admit_list));
         }

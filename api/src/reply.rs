@@ -100,7 +100,21 @@ pub(crate) struct Qualifiers {
 }
 
 impl Qualifiers {
+    /// The values that [`Qualifiers::attach`] has given this response.
+    pub(crate) fn of(response: &Response) -> Qualifiers {
+        response.extensions().get().cloned().unwrap_or_default()
+    }
+
+    /// Adds the values of the next page of a list.
+    pub(crate) fn continue_with(&mut self, next: Qualifiers) {
+        self.next_cursor = next.next_cursor;
+        self.unreachable.extend(next.unreachable);
+        self.unreachable.sort_unstable();
+        self.unreachable.dedup();
+    }
+
     pub(crate) fn attach(self, mut response: Response) -> Response {
+        response.extensions_mut().insert(self.clone());
         let headers = response.headers_mut();
         if !self.unreachable.is_empty() {
             let ids: Vec<String> = self.unreachable.iter().map(u64::to_string).collect();

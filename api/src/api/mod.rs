@@ -172,19 +172,22 @@ impl Api {
         config.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Replaces the tokens and the row limit for new requests.
+    /// Replaces the tokens and the row limit for new requests. `None` is the default of each.
     pub fn reconfigure(
         &self,
         http_bearer_token: Option<String>,
         http_read_only_token: Option<String>,
-        max_row_limit: u32,
+        max_row_limit: Option<u32>,
     ) {
         let config = self.inner.config.write();
         let mut config = config.unwrap_or_else(PoisonError::into_inner);
         *config = Arc::new(ApiConfig {
             http_bearer_token,
             http_read_only_token,
-            max_row_limit: max_row_limit.max(1),
+            max_row_limit: max_row_limit
+                .unwrap_or(ApiConfig::default().max_row_limit)
+                .max(1),
+            is_row_limit_set: max_row_limit.is_some(),
             ..(**config).clone()
         });
     }

@@ -16,6 +16,7 @@ pub(crate) mod head;
 pub(crate) mod integer;
 mod locality;
 mod login;
+pub(crate) mod long_list;
 pub(crate) mod metered;
 pub(crate) mod monitoring_paths;
 pub(crate) mod page;

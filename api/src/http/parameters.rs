@@ -165,24 +165,26 @@ impl Parameters {
         self.read(name, |v| v.parse().ok().filter(|q| *q <= 2), "0, 1 or 2")
     }
 
-    /// `_limit`: how many rows, at least 1. Absent, 0 and everything above `max_row_limit` mean
-    /// `max_row_limit`.
+    /// `_limit`: the rows of one page, at least 1. [`long_list`](super::long_list) joins the pages for a larger number.
     pub(crate) fn limit(&self) -> Result<u32, ApiError> {
         self.bounded("_limit")
     }
 
     /// Like `limit`, for a parameter with another name.
     pub(crate) fn bounded(&self, name: &str) -> Result<u32, ApiError> {
+        let asked = self.row_number(name)?.unwrap_or(u32::MAX);
+        Ok(asked.min(self.max_row_limit))
+    }
+
+    /// A number of rows as the caller has written it; `None` also for 0.
+    pub(super) fn row_number(&self, name: &str) -> Result<Option<u32>, ApiError> {
         let parse = |v: &str| match v.parse::<u32>() {
             Ok(n) => Some(n),
             Err(e) if *e.kind() == std::num::IntErrorKind::PosOverflow => Some(u32::MAX),
             Err(_) => None,
         };
-        let limit = self.read(name, parse, "a number of rows")?;
-        let max = self.max_row_limit;
-        Ok(limit
-            .filter(|limit| (1..=max).contains(limit))
-            .unwrap_or(max))
+        let rows = self.read(name, parse, "a number of rows")?;
+        Ok(rows.filter(|rows| *rows > 0))
     }
 
     /// `dry_run`: whether a deletion only counts.

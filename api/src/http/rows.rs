@@ -18,6 +18,10 @@ const PART_BYTES: usize = 64 * 1024;
 /// Appends one row as JSON.
 pub(crate) type WriteRow<R> = fn(&R, &mut Vec<u8>) -> serde_json::Result<()>;
 
+/// The number of rows in an answer, as an extension of the response.
+#[derive(Clone, Copy)]
+pub(super) struct RowCount(pub(super) usize);
+
 /// The rows as an array, status 200; 500 when not even the first part can be written.
 pub(crate) fn rows<R: Send + 'static>(rows: Vec<R>, write: WriteRow<R>) -> Response {
     let count = rows.len();
@@ -26,7 +30,7 @@ pub(crate) fn rows<R: Send + 'static>(rows: Vec<R>, write: WriteRow<R>) -> Respo
         write,
         state: State::Begin,
     };
-    match parts.next() {
+    let mut response = match parts.next() {
         Some(Ok(first)) if parts.state == State::Ended => reply::json_body(first.into()),
         Some(Ok(first)) => {
             // A row takes about as much memory as its text.
@@ -39,7 +43,9 @@ pub(crate) fn rows<R: Send + 'static>(rows: Vec<R>, write: WriteRow<R>) -> Respo
         }
         Some(Err(error)) => reply::unwritable(&error),
         None => reply::json_body("[]".into()),
-    }
+    };
+    response.extensions_mut().insert(RowCount(count));
+    response
 }
 
 type Part = serde_json::Result<Bytes>;

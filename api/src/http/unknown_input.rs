@@ -196,7 +196,7 @@ impl KnownInput {
 }
 
 /// The decoded name of `name=value`.
-fn name_in(pair: &str) -> Cow<'_, str> {
+pub(super) fn name_in(pair: &str) -> Cow<'_, str> {
     let name = pair.split_once('=').map_or(pair, |(name, _)| name);
     percent_decode_str(name).decode_utf8_lossy()
 }

@@ -184,10 +184,10 @@ pub(crate) mod query {
         ]}))
     }
 
-    /// The row limit. An absent value, 0 and values above `http.max_row_limit` mean `http.max_row_limit`.
+    /// The row limit. An absent value and 0 mean `http.max_row_limit`.
     pub(crate) fn limit(name: &'static str) -> Parameter {
-        let description = "Maximum number of rows. 0, and more than the setting max_row_limit (10,000 if \
-            not set), mean as many as that.";
+        let description = "Maximum number of rows; 0: the setting max_row_limit, or 10,000. Only a list with \
+            _cursor serves more, and only without that setting.";
         new(name, description)
             .of(json!({"type": "integer", "minimum": 0}))
             .default(0)

@@ -270,7 +270,7 @@ settings! {
         /// publish and delete; only accounts and connectors stay closed. Otherwise other machines get only the probes
         /// and Prometheus' metrics. `true` also confirms that `bearer_token` was removed on purpose.
         allow_without_token: bool = false;
-        /// Maximum number of rows in one answer.
+        /// Number of rows in an answer without `_limit`. If you set it, it is also the maximum of `_limit`.
         max_row_limit: usize = 10_000, 1 => 1_000_000;
         /// Time limit for another node to answer its part of a request.
         peer_timeout: Duration = seconds(5), 10 => 300 * SECOND;

@@ -183,6 +183,7 @@ fn api_config(config: &Config, http: &HttpSettings) -> ApiConfig {
         is_published_on_loopback,
         listens_on_loopback: http.address.ip().is_loopback(),
         max_row_limit: u32::try_from(http.max_row_limit).unwrap_or(u32::MAX),
+        is_row_limit_set: http.is_row_limit_set,
         peer_timeout: config.peer_timeout,
         max_connections: config.max_connections,
         header_timeout: config.header_timeout,

@@ -52,7 +52,9 @@ impl Preparation {
             problems.push(error);
             None
         });
-        let (http_control, later_listeners) = HttpControl::new(&config.http, tls.clone());
+        let row_limit_origin = loaded.origin("http.max_row_limit");
+        let (http_control, later_listeners) =
+            HttpControl::new(&config.http, &row_limit_origin, tls.clone());
         let host = Arc::new(NodeHost::new(config.node.id, config.node.data_dir.clone()));
         let plugins = plugins(loaded, &http_control, &host);
         let plugins = plugins.map_err(|error| problems.push(error));

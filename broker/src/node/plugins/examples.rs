@@ -11,7 +11,11 @@ fn folder() -> std::path::PathBuf {
 }
 
 pub(super) fn plugins() -> Vec<Box<dyn Plugin>> {
-    let (control, _) = HttpControl::new(&HttpConfig::default(), None);
+    let (control, _) = HttpControl::new(
+        &HttpConfig::default(),
+        &raftmq_config::Origin::Default,
+        None,
+    );
     let setup = Setup {
         host: TestHost::new(),
         compatibility: Compatibility::Off,

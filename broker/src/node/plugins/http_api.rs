@@ -12,7 +12,7 @@
 
 use parking_lot::Mutex;
 use raftmq_api::Api;
-use raftmq_config::{HttpConfig, Secret};
+use raftmq_config::{HttpConfig, Origin, Secret};
 use raftmq_net::listener::open;
 use raftmq_plugin_api::{Extensions, IgnoredSettings, Mistake, Plugin, Prepared, file};
 use raftmq_tls::{Tls, TlsIdentity};
@@ -73,6 +73,8 @@ pub(crate) struct HttpSettings {
     pub token: Option<String>,
     pub read_only_token: Option<String>,
     pub max_row_limit: usize,
+    /// Whether one of the two files, or a variable, has `max_row_limit`.
+    pub is_row_limit_set: bool,
 }
 
 impl HttpSettings {
@@ -92,6 +94,7 @@ impl HttpSettings {
 /// The reconfigurable parts of the running HTTP API.
 pub(crate) struct HttpControl {
     own: HttpConfig,
+    has_row_limit: bool,
     tls: Option<Arc<Tls>>,
     api: OnceLock<Api>,
     listeners: mpsc::Sender<tokio::net::TcpListener>,
@@ -109,16 +112,19 @@ impl HttpControl {
     /// Called before the API starts. The receiver gets the listener of every later address.
     pub fn new(
         own: &HttpConfig,
+        row_limit_origin: &Origin,
         tls: Option<Arc<Tls>>,
     ) -> (Arc<HttpControl>, mpsc::Receiver<tokio::net::TcpListener>) {
         let (listeners, receiver) = mpsc::channel(LISTENERS_WAITING_MAX);
+        let has_row_limit = *row_limit_origin != Origin::Default;
         let control = HttpControl {
+            has_row_limit,
             own: own.clone(),
             tls,
             api: OnceLock::new(),
             listeners,
             state: Mutex::new(State {
-                settings: settings(own, &File::default()),
+                settings: settings(own, has_row_limit, &File::default()),
                 listening: None,
             }),
         };
@@ -155,7 +161,7 @@ impl HttpControl {
             api.reconfigure(
                 settings.token.clone(),
                 settings.read_only_token.clone(),
-                rows,
+                settings.is_row_limit_set.then_some(rows),
             );
         }
         let Some(listener) = listener else { return };
@@ -186,7 +192,8 @@ struct File {
     http_read_only_token: Option<String>,
 }
 
-fn settings(own: &HttpConfig, file: &File) -> HttpSettings {
+/// `has_row_limit`: the operator has set `http.max_row_limit`, if only to its default.
+fn settings(own: &HttpConfig, has_row_limit: bool, file: &File) -> HttpSettings {
     let default = HttpConfig::default();
     let given = |is_default: bool| (!is_default).then_some(());
     let token = |own: &Option<Secret>, of_file: &Option<String>| {
@@ -202,6 +209,7 @@ fn settings(own: &HttpConfig, file: &File) -> HttpSettings {
             .map_or(file.max_row_limit.unwrap_or(own.max_row_limit), |()| {
                 own.max_row_limit
             }),
+        is_row_limit_set: has_row_limit || file.max_row_limit.is_some(),
     }
 }
 
@@ -244,7 +252,7 @@ impl Plugin for HttpApi {
     fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
         let file: File = file::parse_without(&IGNORED, text)?;
         file.check().map_err(|mistake| mistake.render(text))?;
-        let settings = settings(&self.0.own, &file);
+        let settings = settings(&self.0.own, self.0.has_row_limit, &file);
         settings.check_tokens()?;
         let tls = self.0.tls.as_ref().map(|tls| tls.read_again());
         let identity = tls.transpose().map_err(|error| format!("TLS: {error}"))?;
@@ -315,7 +323,7 @@ mod tests {
             "http_laddr = \"127.0.0.1:7070\"\nmax_row_limit = 5\nhttp_bearer_token = \"t\"",
         )
         .expect("good settings");
-        let both = settings(&own(), &file);
+        let both = settings(&own(), false, &file);
         assert_eq!(both.address.port(), 7070);
         assert_eq!((both.token.as_deref(), both.max_row_limit), (Some("t"), 5));
         let fixed = HttpConfig {
@@ -323,14 +331,14 @@ mod tests {
             max_row_limit: 7,
             ..own()
         };
-        let both = settings(&fixed, &file);
+        let both = settings(&fixed, true, &file);
         assert_eq!((both.address.port(), both.max_row_limit), (8080, 7));
     }
 
     #[test]
     fn unknown_settings_and_invalid_limits_are_refused() {
         for wrong in ["max_row_limit = 0", "rows = 1", "http_laddr = \"nowhere\""] {
-            let (control, _) = HttpControl::new(&own(), None);
+            let (control, _) = HttpControl::new(&own(), &Origin::Default, None);
             assert!(HttpApi(control).prepare(wrong).is_err(), "{wrong}");
         }
     }
@@ -354,7 +362,7 @@ mod tests {
 
     #[test]
     fn no_token_is_shown() {
-        let (control, _) = HttpControl::new(&own(), None);
+        let (control, _) = HttpControl::new(&own(), &Origin::Default, None);
         let prepared = HttpApi(control)
             .prepare("http_bearer_token = 'secret'\nhttp_read_only_token = 'secret-2'");
         let shown = prepared.expect("good settings").config().to_string();
