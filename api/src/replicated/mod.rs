@@ -114,6 +114,9 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn purge_queue<'a>(&'a self, client_id: &'a str) -> BoxFuture<'a, Result<u64, CleanupError>>;
     /// The number of messages that [`purge_queue`](Self::purge_queue) would delete.
     fn purgeable(&self, client_id: &str) -> Result<u64, CleanupError>;
+    /// The least and the most messages that wait for a persistent session: in memory, on disk and in streams. `None`: unknown.
+    fn backlog_length(&self, client_id: &str) -> Option<std::ops::RangeInclusive<u64>>;
+
     /// Changes an offline session. Returns for each filter whether it is subscribed now, or whether it was removed.
     fn change_offline<'a>(
         &'a self,

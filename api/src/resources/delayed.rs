@@ -138,6 +138,7 @@ async fn each(
 async fn list(State(api): State<Api>, parameters: Parameters) -> Result<Response, ApiError> {
     let filter = parameters
         .filter_to_read("topic_filter")
+        .filter(|filter| !filter.is_empty())
         .unwrap_or_else(|| "#".into());
     plain_filter(&filter)?;
     let offset: u64 = parameters.number("offset")?.unwrap_or(0);

@@ -33,7 +33,9 @@ const ENDED_AT_ONCE: usize = 128;
 const PLAUSIBLE_SECONDS: Range<u64> = 100_000_000..100_000_000_000;
 
 /// Beside one of these, an empty `_like_` is the unused field of a form. Alone, it is more likely an unset variable.
-const CONDITIONS: [&str; 10] = [
+const CONDITIONS: [&str; 12] = [
+    "_gte_mqueue_len",
+    "_lte_mqueue_len",
     "clientid",
     "username",
     "ip_address",
@@ -47,7 +49,8 @@ const CONDITIONS: [&str; 10] = [
 ];
 
 const END_DETAIL: &str = "A client that comes back in between keeps its session, and so does a bridge of this cluster \
-    unless the query names it. The length of a queue is no condition, because a message can arrive at any moment.";
+    unless the query names it. The length of a queue is checked just before its session ends. It includes the messages on \
+    disk, and the unread ones of streams.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints
@@ -74,6 +77,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             )
             .detail(END_DETAIL)
             .query(parameters())
+            .query(queue_parameters())
             .query([
                 query::boolean("connected", "Only false is accepted."),
                 query::number(
@@ -166,6 +170,28 @@ fn names_bridges(filter: &ClientFilter) -> bool {
     names.any(|name| name.starts_with("$bridge")) || filter.listener.is_some()
 }
 
+/// The conditions on the length of a backlog.
+#[derive(Clone, Copy)]
+struct Lengths {
+    least: Option<u64>,
+    most: Option<u64>,
+}
+
+impl Lengths {
+    /// A session stays if its length is in doubt.
+    fn hold_for(self, api: &Api, client_id: &str) -> bool {
+        if self.least.is_none() && self.most.is_none() {
+            return true;
+        }
+        api.replicated()
+            .backlog_length(client_id)
+            .is_some_and(|length| {
+                self.least.is_none_or(|least| *length.start() >= least)
+                    && self.most.is_none_or(|most| *length.end() <= most)
+            })
+    }
+}
+
 /// Ends the matching sessions through the table, whichever node owns them and even if that node is down. A client that
 /// reconnects meanwhile keeps its session.
 async fn end(State(api): State<Api>, parameters: Parameters) -> Result<Response, ApiError> {
@@ -173,6 +199,10 @@ async fn end(State(api): State<Api>, parameters: Parameters) -> Result<Response,
     let query = ClientQuery {
         filter: offline(&parameters)?,
         ..Default::default()
+    };
+    let lengths = Lengths {
+        least: parameters.number("_gte_mqueue_len")?,
+        most: parameters.number("_lte_mqueue_len")?,
     };
     let ends_bridges = names_bridges(&query.filter);
     let limit = parameters.number::<u64>("_limit")?;
@@ -183,6 +213,9 @@ async fn end(State(api): State<Api>, parameters: Parameters) -> Result<Response,
     };
     let until = Instant::now() + api.config().request_timeout;
     api.freshen(Consistency::Leader).await?;
+    if lengths.least.or(lengths.most).is_some() {
+        api.replicated().streams().caught_up().await;
+    }
     let mut search = Search::new(api.replicated().sessions(), &query, Owners::All);
     loop {
         let mut client_ids = Vec::new();
@@ -193,6 +226,7 @@ async fn end(State(api): State<Api>, parameters: Parameters) -> Result<Response,
                 client_ids.push(facts.client_id.to_owned());
             }
         });
+        client_ids.retain(|client_id| lengths.hold_for(&api, client_id));
         if client_ids.len() as u64 > allowed {
             client_ids.truncate(allowed as usize);
             ended.has_more = true;
@@ -200,7 +234,7 @@ async fn end(State(api): State<Api>, parameters: Parameters) -> Result<Response,
         allowed -= client_ids.len() as u64;
         ended.count += match ended.dry_run {
             true => client_ids.len() as u64,
-            false => end_all(&api, &query, &client_ids).await?,
+            false => end_all(&api, &query, lengths, &client_ids).await?,
         };
         ended.has_more |= has_more && Instant::now() >= until;
         if ended.has_more || !has_more {
@@ -225,12 +259,17 @@ async fn end(State(api): State<Api>, parameters: Parameters) -> Result<Response,
 }
 
 /// Ends those of the sessions that still match, and returns their number.
-async fn end_all(api: &Api, query: &ClientQuery, client_ids: &[String]) -> Result<u64, ApiError> {
+async fn end_all(
+    api: &Api,
+    query: &ClientQuery,
+    lengths: Lengths,
+    client_ids: &[String],
+) -> Result<u64, ApiError> {
     let mut count = 0;
     for batch in client_ids.chunks(ENDED_AT_ONCE) {
         let ending = batch.iter().filter_map(|client_id| {
             let session = api.replicated().session(client_id)?;
-            let matches = query.selects(&(&session.row).into());
+            let matches = query.selects(&(&session.row).into()) && lengths.hold_for(api, client_id);
             matches.then(|| api.replicated().end_offline(client_id, session.epoch))
         });
         for outcome in join_all(ending).await {

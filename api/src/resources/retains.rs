@@ -57,7 +57,12 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                 "Return the retained messages whose topic matches a filter",
             )
             .query([
-                query::pattern("topic_filter", TOPIC_FILTER, "Topic filter.").default("#"),
+                query::pattern(
+                    "topic_filter",
+                    &format!("^$|{TOPIC_FILTER}"),
+                    "Topic filter; empty: all.",
+                )
+                .default("#"),
                 query::pattern(
                     "topic",
                     TOPIC_FILTER,
@@ -198,6 +203,7 @@ async fn list(State(api): State<Api>, parameters: Parameters) -> Result<Response
     let filter = parameters
         .filter_to_read("topic_filter")
         .or_else(|| parameters.filter_to_read("topic"))
+        .filter(|filter| !filter.is_empty())
         .unwrap_or_else(|| "#".into());
     plain_filter(&filter)?;
     let offset = parameters.number("offset")?.unwrap_or(0);

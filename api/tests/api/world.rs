@@ -497,6 +497,9 @@ impl ReplicatedView for View {
     fn purge_queue<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<u64, CleanupError>> {
         Box::pin(async { Ok(self.replicated().map(|()| 1)?) })
     }
+    fn backlog_length(&self, _: &str) -> Option<std::ops::RangeInclusive<u64>> {
+        Some(3..=5)
+    }
     fn purgeable(&self, _: &str) -> Result<u64, CleanupError> {
         Ok(1)
     }

@@ -66,7 +66,7 @@ pub use connect::{
     local_client,
 };
 pub use durable::{
-    backlog::{BacklogScan, PIECES_PER_SECOND},
+    backlog::{BacklogScan, PIECES_PER_SECOND, backlog_length},
     broadcasts::await_broadcasts,
     forwarding::carry_all,
     gauges::count_offline,

@@ -373,6 +373,15 @@ impl ReplicatedView for TableView {
         Box::pin(cleanup::purge_queue(&self.engine, client_id))
     }
 
+    fn backlog_length(&self, client_id: &str) -> Option<std::ops::RangeInclusive<u64>> {
+        let log = self.engine.store.queues();
+        if log.is_behind() {
+            return None;
+        }
+        let queues = log.read();
+        raftmq_engine::backlog_length(&queues, &self.engine.store.table().read(), client_id)
+    }
+
     fn purgeable(&self, client_id: &str) -> Result<u64, CleanupError> {
         cleanup::purgeable(&self.engine, client_id)
     }

@@ -10,6 +10,7 @@ mod trend;
 mod unread;
 
 pub(crate) use self::unread::Unread;
+pub use self::unread::backlog_length;
 use self::{
     forecast::{Forecaster, Size},
     unread::reads_stream,

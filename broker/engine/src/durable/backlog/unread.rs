@@ -6,6 +6,7 @@ use raftmq_store::{
     streams::{Reader, ReaderKey, Standing, Stream, StreamId},
     table::{Session, Table},
 };
+use std::ops::RangeInclusive;
 
 /// The messages behind the positions of readers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,6 +47,22 @@ impl Unread {
             }
         })
     }
+}
+
+/// The least and the most messages that wait for a persistent session. Only the most includes those in flight, the withheld
+/// ones, and those of streams that its filters may not match. `None`: it has no complete queue.
+pub fn backlog_length(
+    queues: &Queues,
+    table: &Table,
+    client_id: &str,
+) -> Option<RangeInclusive<u64>> {
+    let session = table.session(client_id)?;
+    let queue = queues.queue(session.id).filter(|queue| queue.epoch() > 0)?;
+    let counts = queues.counts_of(queue);
+    let unread = Unread::of_session(queues, table, session.id);
+    let doubtful = counts.in_flight + queue.withheld_count() as u64 + unread.possible;
+    let least = counts.waiting + unread.certain;
+    Some(least..=least + doubtful)
 }
 
 /// The positions of a session in all streams.
