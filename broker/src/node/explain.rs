@@ -59,7 +59,8 @@ impl LocalNode {
             .await;
         for addressee in live.iter_mut().filter(|_| question.addressee.is_some()) {
             let verdict = addressee.subscribe.as_ref();
-            addressee.withheld |= verdict.is_some_and(|acl| acl.verdict == "denied");
+            addressee.withheld |=
+                verdict.is_some_and(|acl| acl.outcome() == raftmq_proto::v1::AclOutcome::Denied);
         }
         let mut streams = self.capturing_streams(streams, &question);
         self.judge_readers(&mut streams, &topic).await;
@@ -287,6 +288,7 @@ fn live(
         queues_qos0: limits.queue_qos_0 != QueuedQos0::Dropped,
         drops_oldest: limits.queue_drop == QueueDrop::Oldest,
         queue_is_full: limits.grows.then_some(false),
+        queue_grows: limits.grows,
     }
 }
 

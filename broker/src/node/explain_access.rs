@@ -6,12 +6,23 @@ use raftmq_engine::{Account, AccountHolder, Engine};
 use raftmq_plugin_api::{
     Access, Doubt, Extensions, Judgement, Principal, Ruling, Source, StoredClient,
 };
+use raftmq_proto::v1::AclOutcome;
 use raftmq_store::table::accounts::Request;
 use std::net::{IpAddr, Ipv4Addr};
 
-const ALLOWED: &str = "allowed";
-const DENIED: &str = "denied";
-const NOT_CHECKED: &str = "not_checked";
+fn verdict(outcome: AclOutcome, why: String) -> AclVerdict {
+    let word = match outcome {
+        AclOutcome::Allowed => "allowed",
+        AclOutcome::Denied => "denied",
+        AclOutcome::NotChecked | AclOutcome::Unspecified => "not_checked",
+    };
+    AclVerdict {
+        outcome: outcome.into(),
+        verdict: word.to_owned(),
+        why,
+        ..AclVerdict::default()
+    }
+}
 
 /// Converts a judgement to the API's verdict.
 pub(super) fn told(judgement: Judgement, what: &str) -> AclVerdict {
@@ -26,29 +37,26 @@ pub(super) fn told(judgement: Judgement, what: &str) -> AclVerdict {
         Source::Rule(at) => ("rmqtt-acl", Some(at)),
         _ => ("", None),
     };
+    let outcome = if judgement.denies() {
+        AclOutcome::Denied
+    } else {
+        AclOutcome::Allowed
+    };
+    let why = rule.map_or_else(|| judgement.to_string(), |_| format!("{judgement} {what}"));
     AclVerdict {
-        verdict: if judgement.denies() { DENIED } else { ALLOWED }.to_owned(),
-        why: rule.map_or_else(|| judgement.to_string(), |_| format!("{judgement} {what}")),
         source: name.to_owned(),
         rule: rule.and_then(|at| u32::try_from(at + 1).ok()),
         role: judgement.role.unwrap_or_default(),
+        ..verdict(outcome, why)
     }
 }
 
 fn allowed(why: &str) -> AclVerdict {
-    AclVerdict {
-        verdict: ALLOWED.to_owned(),
-        why: why.to_owned(),
-        ..AclVerdict::default()
-    }
+    verdict(AclOutcome::Allowed, why.to_owned())
 }
 
 fn not_checked(why: &str) -> AclVerdict {
-    AclVerdict {
-        verdict: NOT_CHECKED.to_owned(),
-        why: why.to_owned(),
-        ..AclVerdict::default()
-    }
+    verdict(AclOutcome::NotChecked, why.to_owned())
 }
 
 /// The account of a publisher that is not connected to this node: that of the named user, or else of the client's session,
@@ -125,7 +133,7 @@ pub(super) fn without_account(engine: &Engine, verdict: AclVerdict) -> AclVerdic
     let is_for_users = engine.settings.allow_anonymous != Some(true) && accounts.has_lasting_user();
     let is_required =
         engine.settings.requires_login || accounts.policy().requires_login || is_for_users;
-    if verdict.verdict == ALLOWED && is_required {
+    if verdict.outcome() == AclOutcome::Allowed && is_required {
         return not_checked(
             "logins are required, and the publisher's user is not known. Name a connected client, or an existing user",
         );

@@ -91,6 +91,7 @@ pub(super) fn complete_subscribers(engine: &Engine, subscribers: &mut [LiveSubsc
             }
             if is_complete(queue) {
                 live.queue_max = queue.limits().waiting_max.into();
+                live.queue_grows = queue.limits().growth == Growth::Auto;
                 live.drops_oldest = queue.limits().policy == DropPolicy::Oldest;
             }
         }

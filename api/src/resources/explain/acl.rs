@@ -1,6 +1,7 @@
 //! The decision of the access rules, as the response shows it.
 
 use raftmq_api_types::Acl;
+use raftmq_proto::v1::AclOutcome;
 
 use super::{Answers, publishers_own};
 use crate::node::{AclVerdict, ExplainReply};
@@ -29,7 +30,18 @@ pub(super) fn acl<'a>(verdict: Option<&'a AclVerdict>) -> Acl<'a> {
 
 /// Prefers the decision of the node to which the publisher is connected, then that of the node where it would
 /// publish.
+fn of_publisher<'a>(view: &'a ExplainReply, answers: &'a Answers) -> Option<&'a AclVerdict> {
+    publishers_own(answers).unwrap_or(view).publish.as_ref()
+}
+
 pub(super) fn publisher_acl<'a>(view: &'a ExplainReply, answers: &'a Answers) -> Acl<'a> {
-    let its_own = publishers_own(answers);
-    acl(its_own.unwrap_or(view).publish.as_ref())
+    acl(of_publisher(view, answers))
+}
+
+pub(super) fn denies_publisher(view: &ExplainReply, answers: &Answers) -> bool {
+    of_publisher(view, answers).is_some_and(|verdict| match verdict.outcome() {
+        // A node of 0.6.0 sends only the word.
+        AclOutcome::Unspecified => acl(Some(verdict)).denies(),
+        outcome => outcome == AclOutcome::Denied,
+    })
 }

@@ -295,12 +295,11 @@ impl<'a> Scene<'a> {
                     .map(|l| ((member.id, l.client_id.as_str()), l)),
             )
         });
-        let publish = publisher_acl(view, answers);
         Self {
             publication: Publication {
                 qos: asked.qos,
                 publisher: &asked.question.publisher,
-                is_denied: publish.denies(),
+                is_denied: acl::denies_publisher(view, answers),
                 is_refused: view.queues_refuse && asked.qos > 0,
                 is_refused_by_stream: asked.qos > 0 && view.streams.iter().any(streams::is_closed),
                 avoids_links: view.publisher_is_persistent && asked.qos == 2,

@@ -3,6 +3,8 @@
 
 use raftmq_api_types::Outcome;
 
+use raftmq_proto::v1::AclOutcome;
+
 use crate::node::{ExplainedSubscriber, LinkState, LiveSubscriber};
 
 /// Bits of the subscription options (MQTT 5 §3.8.3.1).
@@ -112,8 +114,7 @@ impl Publication<'_> {
             .live
             .filter(|live| live.withheld)
             .and_then(|live| live.subscribe.as_ref());
-        if let Some(verdict) =
-            withholding.filter(|it| it.source == "accounts" && it.verdict == "denied")
+        if let Some(verdict) = withholding.filter(|verdict| verdict.outcome() == AclOutcome::Denied)
         {
             let why = format!("the subscriber may not receive this topic: {}", verdict.why);
             return Some((Outcome::NotDelivered, "receive_denied", why));
@@ -191,7 +192,11 @@ fn dropped_by_queue(live: &LiveSubscriber) -> Option<Reason> {
     let (queue, most) = (live.queue, live.queue_max);
     let is_full = live.queue_is_full.unwrap_or(queue >= most);
     (is_full && (most == 0 || !live.drops_oldest)).then(|| {
-        let why = format!("the queue of the session is full: {queue} of {most}");
+        let why = if live.queue_grows {
+            format!("the queue of the session is full at {queue}, by its user's limit or for lack of space")
+        } else {
+            format!("the queue of the session is full: {queue} of {most}")
+        };
         (Outcome::NotDelivered, "queue_full", why)
     })
 }
@@ -199,7 +204,7 @@ fn dropped_by_queue(live: &LiveSubscriber) -> Option<Reason> {
 /// A queue can grow beyond `queue_max`, which is then no limit.
 fn queued(live: &LiveSubscriber) -> String {
     let (queue, most) = (live.queue, live.queue_max);
-    match live.queue_is_full == Some(false) && queue >= most {
+    match live.queue_grows || (live.queue_is_full == Some(false) && queue >= most) {
         true => format!("{queue} are queued"),
         false => format!("{queue} of {most} are queued"),
     }
@@ -348,6 +353,11 @@ mod tests {
         assert_eq!(text(3, false), "3 of 5 are queued");
         assert_eq!(text(5, true), "5 of 5 are queued");
         assert_eq!(text(9, false), "9 are queued");
+        let growing = LiveSubscriber {
+            queue_grows: true,
+            ..live()
+        };
+        assert_eq!(queued(&growing), "0 are queued");
     }
 
     #[test]
