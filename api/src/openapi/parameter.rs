@@ -133,7 +133,7 @@ pub(crate) mod query {
     /// A text that matches a regular expression.
     pub(crate) fn pattern(
         name: &'static str,
-        pattern: &'static str,
+        pattern: &str,
         description: &'static str,
     ) -> Parameter {
         new(name, description).of(json!({"type": "string", "pattern": pattern}))

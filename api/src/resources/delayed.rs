@@ -36,8 +36,8 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             .query([
                 query::pattern(
                     "topic_filter",
-                    TOPIC_FILTER,
-                    "Topic filter, without the delay.",
+                    &format!("^$|{TOPIC_FILTER}"),
+                    "Topic filter, without the delay; empty: all.",
                 )
                 .default("#"),
                 query::number("offset", u64::MAX, "Number of messages to skip.").default(0),
