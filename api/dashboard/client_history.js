@@ -14,7 +14,7 @@ import { time } from "./time.js";
  */
 
 /** @type {Record<string, "ok" | "warn">} Other events are neutral. */
-const MARKS = { connected: "ok", refused: "warn", subscription_refused: "warn", publish_denied: "warn", receive_denied: "warn" };
+const MARKS = { connected: "ok", refused: "warn", subscription_refused: "warn", publish_denied: "warn", receive_denied: "warn", messages_lost: "warn" };
 
 /** @type {import("./table.js").Column<PastEvent>[]} */
 const COLUMNS = [

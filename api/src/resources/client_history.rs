@@ -1,4 +1,4 @@
-//! `/clients/{clientid}/history`: the recent events of one client, merged from all nodes.
+//! `/clients/{clientid}/history`: the recent events of one client, merged from all nodes. `/logins`: those of a user name.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -7,11 +7,14 @@ use axum::extract::State;
 use axum::response::Response;
 use raftmq_api_types::{ClientHistory, MissingNode, PastEvent};
 use raftmq_proto::v1::{ClientEvent, ClientEventKind};
+use raftmq_telemetry::counters::LossReason;
 
 use crate::api::{Api, Member};
 use crate::endpoints::Endpoints;
+use crate::error::ApiError;
+use crate::http::parameters::Parameters;
 use crate::http::segment::{Named, Segment};
-use crate::node::{ExplainReply, NodeError};
+use crate::node::{ClientHistoryReply, ExplainReply, NodeError};
 use crate::openapi::{Header, Operation, query};
 use crate::reply::{self, Qualifiers};
 
@@ -39,6 +42,17 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             )
             .query([query::clientid()]),
         )
+        .get(
+            "/logins",
+            logins,
+            Operation::json::<ClientHistory>(
+                "get_logins",
+                "Return the recent logins with a user name",
+            )
+            .detail("The events are `connected` and `refused`. Each node adds its latest 10,000.")
+            .query([query::text("username", "User name.").required()])
+            .header(Header::UnreachableNodes),
+        )
 }
 
 async fn history(State(api): State<Api>, Segment(client_id): Segment) -> Response {
@@ -46,9 +60,22 @@ async fn history(State(api): State<Api>, Segment(client_id): Segment) -> Respons
         let client_id = client_id.clone();
         Box::pin(async move { node.client_history(client_id).await })
     });
+    merged(answers.await)
+}
+
+async fn logins(State(api): State<Api>, parameters: Parameters) -> Result<Response, ApiError> {
+    let username = parameters.required("username")?;
+    let answers = api.ask_all(|node| {
+        let username = username.clone();
+        Box::pin(async move { node.logins(username).await })
+    });
+    Ok(merged(answers.await))
+}
+
+fn merged(answers: Vec<(Member, Result<ClientHistoryReply, NodeError>)>) -> Response {
     let mut history = ClientHistory::default();
     let mut qualifiers = Qualifiers::default();
-    for (Member { id: node_id, .. }, answer) in answers.await {
+    for (Member { id: node_id, .. }, answer) in answers {
         match answer {
             Ok(answer) => {
                 history.complete_since_ms = history.complete_since_ms.max(answer.complete_since_ms);
@@ -98,6 +125,15 @@ fn row(node_id: u64, event: ClientEvent) -> Option<PastEvent> {
         ClientEventKind::SessionEnded => "session_ended",
         ClientEventKind::PublishDenied => "publish_denied",
         ClientEventKind::ReceiveDenied => "receive_denied",
+        ClientEventKind::MessagesLost => "messages_lost",
+    };
+    let loss = (event.kind() == ClientEventKind::MessagesLost).then(|| event.reason.clone());
+    let reason = match loss.as_deref().and_then(LossReason::named) {
+        Some(loss) if event.client_id.is_empty() => {
+            format!("like many subscribers of the topic, {}", loss.cause())
+        }
+        Some(loss) => loss.cause().to_owned(),
+        None => event.reason,
     };
     Some(PastEvent {
         clientid: event.client_id,
@@ -106,7 +142,8 @@ fn row(node_id: u64, event: ClientEvent) -> Option<PastEvent> {
         count: event.count,
         first_at_ms: event.first_at_ms,
         last_at_ms: event.last_at_ms,
-        reason: event.reason,
+        reason,
+        loss,
         reason_code: event.reason_code,
         username: event.username,
         ip_address: event.ip_address,

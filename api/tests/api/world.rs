@@ -725,6 +725,9 @@ impl Node for TestNode {
             complete_since_ms: 1_000,
         }))
     }
+    fn logins(&self, _: String) -> Answer<'_, raftmq_api::node::ClientHistoryReply> {
+        self.client_history("sensor-1".to_owned())
+    }
     fn unchecked_clients(&self, _: u32) -> Answer<'_, raftmq_api::node::UncheckedReply> {
         now(Ok(Default::default()))
     }

@@ -85,6 +85,7 @@ pub use node::{
     lockout::{Lockout, LockoutCause},
     router::{DryRun, Explained, ExplainedGroup, Explanation, explain},
 };
+pub use observe::history::stored::{folded, stored_name};
 pub use revoke::suspended::suspended_parts;
 pub use runtime::{
     event_loop::threads::ListenSockets,

@@ -1,8 +1,13 @@
 //! Takes the samples of `/stats/history` and `/metrics/history`, at startup and at the start of every window. The
-//! samples are also stored in the data directory, so charts survive a restart. So is the timeline of `/cluster/history`.
+//! samples are also stored in the data directory, so charts survive a restart. So are the timeline of `/cluster/history`,
+//! and the history of clients.
 
+mod client_files;
+mod clients;
 mod file;
 mod timeline;
+
+pub(super) use clients::ClientHistory;
 
 use super::local::LocalNode;
 use file::HistoryFile;
@@ -30,7 +35,11 @@ pub(super) async fn keep(node: Arc<LocalNode>, ended: watch::Receiver<bool>) {
     let missed_ms = sampled_ms + until_next_window_ms(sampled_ms, sampled_ms);
     let down_ms = (sampled_ms > 0).then_some(missed_ms.min(now_ms)..now_ms);
     let keeping = timeline::keep(&node, down_ms, ended.clone());
-    tokio::join!(keeping, sample(node.clone(), record, ended));
+    tokio::join!(
+        keeping,
+        node.client_history.keep(),
+        sample(node.clone(), record, ended)
+    );
 }
 
 async fn sample(node: Arc<LocalNode>, mut record: Record, mut ended: watch::Receiver<bool>) {

@@ -4,9 +4,9 @@ mod clients;
 
 use super::watching;
 use super::{
-    connectors::NodeConnectors, connectors_view, drain, latencies::Latencies,
-    member_status::Posture, plugins::HttpControl, protection_watch::ProtectionWatch,
-    sampling::Sampler, vitals,
+    connectors::NodeConnectors, connectors_view, drain, history::ClientHistory,
+    latencies::Latencies, member_status::Posture, plugins::HttpControl,
+    protection_watch::ProtectionWatch, sampling::Sampler, vitals,
 };
 use futures::{future::join_all, stream};
 use parking_lot::Mutex;
@@ -56,6 +56,7 @@ pub(super) struct LocalNode {
     history: Mutex<History>,
     latencies: Latencies,
     pub(super) timeline: Arc<TimelineRecorder>,
+    pub(super) client_history: Arc<ClientHistory>,
     settings: SettingsReply,
     pub(super) connectors: NodeConnectors,
     /// One permit for each watcher of the messages.
@@ -89,6 +90,11 @@ impl LocalNode {
             data_dir: loaded.config.node.data_dir.clone(),
             posture: Posture::new(loaded, http),
             started: Instant::now(),
+            client_history: Arc::new(ClientHistory::new(
+                engine.clone(),
+                &loaded.config.node.data_dir,
+                loaded.config.node.client_history,
+            )),
             started_at_ms: raftmq_telemetry::clock::machine_clock_ms(),
             phase,
             sampler,
@@ -380,8 +386,15 @@ impl Node for LocalNode {
 
     fn client_history(&self, client_id: String) -> Answer<'_, ClientHistoryReply> {
         Box::pin(async {
-            self.engine
-                .client_history(client_id)
+            let history = self.client_history.of_client(client_id).await;
+            history.ok_or_else(stopped)
+        })
+    }
+
+    fn logins(&self, username: String) -> Answer<'_, ClientHistoryReply> {
+        Box::pin(async {
+            self.client_history
+                .of_user(username)
                 .await
                 .ok_or_else(stopped)
         })

@@ -86,6 +86,7 @@ pub struct Node {
     phase: watch::Sender<Phase>,
     servers: Vec<JoinHandle<()>>,
     supervision: raftmq_connector_runner::Supervision,
+    client_history: Arc<history::ClientHistory>,
     /// The threads that serve the HTTP API, including the queries that other nodes send for it.
     query_threads: query_threads::QueryThreads,
     stop_timeout: std::time::Duration,

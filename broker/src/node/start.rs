@@ -112,7 +112,7 @@ impl Node {
         };
         let http_endpoint = http.endpoint(&config.node.data_dir);
         let query_threads = QueryThreads::start().map_err(StartError::Thread)?;
-        let (mut servers, api) = servers(
+        let (mut servers, api, client_history) = servers(
             loaded,
             &lifecycle,
             http,
@@ -145,6 +145,7 @@ impl Node {
             phase,
             servers,
             supervision,
+            client_history,
             query_threads,
             stop_timeout,
         })
@@ -264,7 +265,7 @@ fn servers(
     phase: watch::Receiver<Phase>,
     threads: &QueryThreads,
     connectors: NodeConnectors,
-) -> Result<(Vec<JoinHandle<()>>, Api), StartError> {
+) -> Result<(Vec<JoinHandle<()>>, Api, Arc<history::ClientHistory>), StartError> {
     let config = &loaded.config;
     let engine = lifecycle.engine();
     let query_threads = threads.handle();
@@ -284,6 +285,7 @@ fn servers(
     );
     let node = Arc::new(node);
     http.host.attach(&node);
+    let client_history = node.client_history.clone();
     let queries = raftmq_api::query_server(identity.clone(), node.clone(), query_threads.clone());
     let mut servers = vec![lifecycle.serve_peers(rpc, Routes::new(queries))];
     servers.push(super::control::serve(engine, &query_threads));
@@ -346,7 +348,7 @@ fn servers(
             .server_handle()
             .spawn(permanent("the HTTP API", stopping, serving)),
     );
-    Ok((servers, api))
+    Ok((servers, api, client_history))
 }
 
 /// Gives the API the cluster's id, once the node belongs to a cluster. The API needs the id to query other nodes.

@@ -2,6 +2,7 @@
 //! down), leaves the cluster, lets its plugins finish, and only then closes its ports.
 
 use super::Node;
+use futures::FutureExt;
 use raftmq_api::Phase;
 use raftmq_store::MembershipError;
 use std::time::{Duration, Instant};
@@ -74,7 +75,9 @@ impl Node {
         let finish_by = (Instant::now() + share).min(deadline - share);
         tokio::join!(
             self.plugins.stop(finish_by.into()),
-            self.lifecycle.await_sockets(finish_by)
+            self.lifecycle.await_sockets(finish_by),
+            // It has the ends of all connections by now.
+            tokio::time::timeout(share, self.client_history.save()).map(drop)
         );
         self.lifecycle.stop(deadline, self.servers).await;
         drop(self.query_threads);

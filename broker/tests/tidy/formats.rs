@@ -12,7 +12,12 @@ use crate::tree::{read, root};
 const LAST_WITHOUT_RULE: &str = "127ce49f";
 
 /// The key of each format, the source file that defines its version, and the pattern that precedes the number.
-const FORMATS: [(&str, &str, &str); 15] = [
+const FORMATS: [(&str, &str, &str); 16] = [
+    (
+        "client_history",
+        "broker/src/node/history/client_files.rs",
+        "raftmq client history ",
+    ),
     (
         "bridge_entries",
         "broker/connectors/mqtt/src/handover/file.rs",

@@ -38,6 +38,9 @@ expand::queries! {
         fn client_history(client_id: String) -> ClientHistoryReply
             = client_history(ClientRequest) -> ClientHistoryReply;
 
+        /// The logins and the refused attempts with a user name on this node.
+        fn logins(username: String) -> ClientHistoryReply = logins(LoginsRequest) -> ClientHistoryReply, server: apart;
+
         /// Publishes on every topic of the publication and counts each as `messages.publish.admin`.
         /// Completes when all are routed and, with QoS 1 and 2, stored by the nodes that own the sessions.
         /// A known key publishes nothing.

@@ -93,6 +93,7 @@ pub const CASES: &[Case] = &[
     ask("get_client.unknown_client", "GET /api/v1/clients/nobody"),
     ask("get_client_online", "GET /api/v1/clients/sensor-1/online"),
     ask("kick_client", "DELETE /api/v1/clients/sensor-1"),
+    ask("get_logins", "GET /api/v1/logins?username=ann"),
     ask("get_client_history", "GET /api/v1/clients/sensor-1/history"),
     ask(
         "get_named_client_history",

@@ -1,11 +1,14 @@
 //! Reads the history of clients: for one client, and for one topic.
 
 use crate::{
-    node::engine::Engine,
-    observe::history::record::{Entry, Kind, Record},
+    node::{clock::CoarseClock, engine::Engine},
+    observe::history::{
+        record::{Entry, Kind, Record},
+        stored::without_tokens,
+    },
 };
 use raftmq_mqtt::topic::{self, SharedFilter};
-use raftmq_proto::v1::{ClientEvent, ClientHistoryReply};
+use raftmq_proto::v1::{ClientEvent, ClientHistoryReply, StoredClientEvents};
 use raftmq_telemetry::clock::{on_calendar, steady_ms};
 use std::{cmp::Reverse, sync::Arc};
 
@@ -16,8 +19,51 @@ const FORMER_MAX: usize = 20;
 /// A subscription has ended lately for this long.
 const LATELY_MS: u64 = 24 * 3_600_000;
 
+fn started_ms(clock: &CoarseClock) -> u64 {
+    clock.steady_ms().saturating_sub(clock.since_start_ms())
+}
+
 impl Engine {
-    /// The events of a client on this node. `None`: the node stops.
+    /// The events that the files of the history lack, as those may have them. Each event comes once.
+    pub async fn take_unsaved_history(&self) -> StoredClientEvents {
+        let mut all = StoredClientEvents::default();
+        for mailbox in &self.mailboxes {
+            let asked = mailbox.ask(|shard| shard.reports.history.take_unsaved());
+            let of_shard = asked.await.unwrap_or_default();
+            all.events.extend(of_shard.events);
+            all.forgotten_ms = all.forgotten_ms.max(of_shard.forgotten_ms);
+        }
+        without_tokens(all)
+    }
+
+    /// The entries with this user name in the memory of this node. `None`: the node stops.
+    pub async fn user_history(&self, user: Arc<str>) -> Option<ClientHistoryReply> {
+        let mut all = ClientHistoryReply::default();
+        for mailbox in &self.mailboxes {
+            for from in (0..).step_by(SLICE_RECORDS) {
+                let user = Some(user.clone());
+                let asked = mailbox.ask(move |shard| {
+                    let history = &shard.reports.history;
+                    let mut events = Vec::new();
+                    for record in history.slice(from, SLICE_RECORDS).into_iter().flatten() {
+                        let own = record.entries.iter().filter(|entry| entry.username == user);
+                        events.extend(own.map(|entry| entry.shown(&record.client_id)));
+                    }
+                    let since_ms = started_ms(&shard.clock).max(history.evicted_ms());
+                    (events, since_ms, history.slice(from, 0).is_none())
+                });
+                let (events, since_ms, is_last) = asked.await?;
+                all.events.extend(events);
+                all.complete_since_ms = all.complete_since_ms.max(on_calendar(since_ms));
+                if is_last {
+                    break;
+                }
+            }
+        }
+        Some(all)
+    }
+
+    /// The events of a client in the memory of this node. `None`: the node stops.
     pub async fn client_history(&self, client_id: String) -> Option<ClientHistoryReply> {
         let asked = self.mailbox_of(&client_id).ask(move |shard| {
             let history = &shard.reports.history;
@@ -31,11 +77,8 @@ impl Engine {
                         .flat_map(|denials| denials.events(&client_id)),
                 );
             }
-            let started_ms = shard
-                .clock
-                .steady_ms()
-                .saturating_sub(shard.clock.since_start_ms());
-            let complete_since_ms = on_calendar(started_ms.max(history.forgotten_ms(&client_id)));
+            let forgotten_ms = history.forgotten_ms(&client_id);
+            let complete_since_ms = on_calendar(started_ms(&shard.clock).max(forgotten_ms));
             ClientHistoryReply {
                 events,
                 complete_since_ms,
@@ -74,7 +117,8 @@ impl Engine {
         )
     }
 
-    fn subscribes_to(&self, client_id: &str, name: &str) -> bool {
+    /// Whether the client has a subscription to this topic now.
+    pub fn subscribes_to(&self, client_id: &str, name: &str) -> bool {
         let table = self.store.table().read();
         table.session(client_id).is_some_and(|session| {
             let mut subscriptions = session.subscriptions().into_iter();

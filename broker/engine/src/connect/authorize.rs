@@ -18,6 +18,7 @@ use crate::{
         login::{LoginCheck, certificate_names, gate_of},
     },
     node::engine::Engine,
+    observe::reasons::no_such_user,
     session::connection::authentication::Authentication,
     shard::{Shard, ShardRef, policy::retain_limits::retain_available},
 };
@@ -399,7 +400,7 @@ pub(super) fn refusal_of(rejection: Rejection, request: &ConnectRequest) -> Refu
             &format!("the client has no user name, {BESIDE_AUTHENTICATION}")
         }
         (Rejection::BesideAuthentication, name) => {
-            &format!("there is no user {name:.80}, {BESIDE_AUTHENTICATION}")
+            &format!("{}, {BESIDE_AUTHENTICATION}", no_such_user(name))
         }
         (Rejection::UnknownUser, _) => "no authentication plugin knows the user",
         (Rejection::NameOfClusterUser, _) => {
@@ -412,7 +413,7 @@ pub(super) fn refusal_of(rejection: Rejection, request: &ConnectRequest) -> Refu
             "the client has no user name, and every client needs a login"
         }
         (Rejection::Unverified, name) => {
-            &format!("there is no user {name:.80}, and every client needs a login")
+            &format!("{}, and every client needs a login", no_such_user(name))
         }
     };
     Refusal::new(ReasonCode::NotAuthorized, why)

@@ -22,7 +22,6 @@ use crate::{
     node::{
         engine::Engine, events::RefusedClient, ids::shard_of, metrics::counters::ShardCounters,
     },
-    observe::history::record::Entry,
     scheduler,
     session::{cursor::PendingClaim, ownership::ClaimInFlight},
     shard::{Shard, ShardRef, connection::read_loop, proposals},
@@ -112,11 +111,8 @@ pub(crate) async fn admit(shard: ShardRef, connecting: Connecting<Transport>) {
                     .password
                     .as_ref()
                     .map_or(&[][..], |password| &password.0);
-                let mut turn = Shard::enter(&shard);
-                let entry = Entry::of_refusal(refused_client, password, turn.clock.steady_ms());
-                turn.reports
-                    .history
-                    .add(&refused_client.client_id.into(), entry);
+                let refused = engine.refused_login(refused_client, password);
+                Shard::enter(&shard).reports.history.add_refusal(refused);
             }
             // Close the connection, and ignore all data after CONNECT [MQTT-3.1.4-6], [MQTT-3.2.2-7], [MQTT-3.14.0-1].
             if !refusal.is_silent {

@@ -7,6 +7,7 @@ use crate::{
         events::EventSink,
         ids::shard_of,
         queue_news::{Inbox, Lost, News},
+        stored::publication_in,
         visit_budget::Budget,
     },
     streams::interests::Interests,
@@ -154,6 +155,7 @@ impl Effects for Observer {
                 client_id: queue.client_id().clone(),
                 reason: self.reason_of(loss, queue),
                 count,
+                topic: String::new(),
                 message: None,
             };
             self.news_for(queue.client_id()).lost.push(lost);
@@ -179,6 +181,7 @@ impl Effects for Observer {
             client_id: queue.client_id().clone(),
             reason,
             count: 1,
+            topic: String::new(),
             message: None,
         };
         self.extensions.refresh();
@@ -197,6 +200,9 @@ impl Effects for Observer {
             Some(last) => last.count += 1,
             None => all.push(lost),
         }
+        if let Some((last, publication)) = all.last_mut().zip(publication_in(message)) {
+            publication.topic.clone_into(&mut last.topic);
+        }
     }
 
     /// A client or an operator that ends a session gives up its positions, so only an expiry counts as a loss.
@@ -211,6 +217,7 @@ impl Effects for Observer {
                 client_id: queue.client_id().clone(),
                 reason,
                 count,
+                topic: String::new(),
                 message: None,
             });
         }

@@ -302,6 +302,7 @@ impl Publishing<'_> {
             return Some(Target::absent(self.routes.routed_at()));
         }
         self.counters.add_dropped(LossReason::Offline, count as u64);
+        (self.deliverer.reports).record_loss("", Some(topic), LossReason::Offline, 1);
         None
     }
 

@@ -58,6 +58,8 @@ pub(crate) struct Lost {
     pub client_id: Arc<str>,
     pub reason: LossReason,
     pub count: u64,
+    /// The topic of the last message; empty: that was on disk.
+    pub topic: String,
     /// The only message, if a plugin or `/tail` needs it. Otherwise the end of a long queue copies nothing.
     pub message: Option<Message>,
 }

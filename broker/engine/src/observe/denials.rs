@@ -7,6 +7,7 @@ use super::{
     history::{
         History,
         record::{Kind, Record, cut},
+        unsaved::Fate,
     },
 };
 use crate::{
@@ -49,6 +50,10 @@ pub(crate) enum Action {
 impl Action {
     fn name(self) -> &'static str {
         ["publish", "receive"][self as usize]
+    }
+
+    fn kind(self) -> Kind {
+        [Kind::PublishDenied, Kind::ReceiveDenied][self as usize]
     }
 
     fn count_of(self, connection: &Connection) -> u64 {
@@ -231,7 +236,7 @@ impl Denials {
     pub fn events(&self, client_id: &str) -> impl Iterator<Item = ClientEvent> {
         self.each().map(move |(denial, action)| ClientEvent {
             client_id: cut(client_id).into_owned(),
-            kind: [Kind::PublishDenied, Kind::ReceiveDenied][action as usize].into(),
+            kind: action.kind().into(),
             count: denial.count,
             first_at_ms: on_calendar(denial.first_ms),
             last_at_ms: on_calendar(denial.at_ms),
@@ -303,6 +308,10 @@ impl Reports {
             let denials = record.denials.get_or_insert_default();
             denials.add(entry.connection.as_deref(), &denied, clock.steady_ms());
         });
+        let fate = Fate::Denied(action.kind());
+        self.history
+            .unsaved
+            .count(&entry.client_id, fate, "", count);
         if !self.events.is_heard() {
             return;
         }

@@ -140,7 +140,7 @@ mod tests {
             DropReason::Expired,
             DropReason::QueueFull,
         ] {
-            reporter.count_lost(key, reason, 2);
+            reporter.count_lost(key, None, reason, 2);
             reporter.report_drops(key, None, reason, 2);
         }
         let mut losses = reports.losses.take();

@@ -81,3 +81,8 @@ mod tests {
         assert_eq!(of_packet(&error), expected);
     }
 }
+
+/// The only way in which the reason of a refusal quotes the user name, so that the history can leave it out.
+pub(crate) fn no_such_user(name: &str) -> String {
+    format!("there is no user {name:.80}")
+}

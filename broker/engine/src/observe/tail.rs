@@ -2,7 +2,7 @@
 //!
 //! The shard builds an event only while there is a listener.
 
-use super::{Reporter, Reports};
+use super::{Reporter, Reports, history::unsaved::Fate};
 use crate::{
     node::{events::DropTally, metrics::counters::loss_reason},
     session::{
@@ -174,6 +174,7 @@ impl Reporter<'_> {
         count: u64,
     ) {
         self.reports.losses.add(client_id, reason, count);
+        self.reports.record_loss(client_id, topic, reason, count);
         if self.is_heard() {
             let connection = self.sessions.of_client(client_id);
             let connection = connection.and_then(|entry| entry.connection.as_deref());
@@ -203,9 +204,16 @@ impl Reporter<'_> {
     }
 
     /// Counts messages that were dropped from a session's queue.
-    pub(crate) fn count_lost(&mut self, key: SessionKey, reason: DropReason, count: u64) {
+    pub(crate) fn count_lost(
+        &mut self,
+        key: SessionKey,
+        topic: Option<&str>,
+        reason: DropReason,
+        count: u64,
+    ) {
         if let Some(entry) = self.sessions.get(key) {
-            self.reports.count_lost(&entry.client_id, reason, count);
+            self.reports
+                .count_lost(&entry.client_id, topic, reason, count);
         }
     }
 
@@ -214,6 +222,13 @@ impl Reporter<'_> {
         if !self.reports.losses.is_empty() {
             let losses = self.reports.losses.take();
             self.reports.events.losses.add(&losses, self.clock.now);
+        }
+    }
+
+    /// Has the node write the history, if that has news. Runs once a second.
+    pub(crate) fn announce_history(&self) {
+        if !self.reports.history.unsaved.is_empty() {
+            self.reports.events.history_changed.notify_one();
         }
     }
 
@@ -237,12 +252,33 @@ fn share(group: &str) -> Option<String> {
 }
 
 impl Reports {
-    /// Counts losses for the log and the doctor, except QoS 0 messages for offline subscribers: MQTT never promises
-    /// these. `cold` keeps this function off the fast path of deliveries.
+    /// Counts losses for the client's history, the log and the doctor. QoS 0 messages for offline subscribers are only in
+    /// the history: MQTT never promises these. `cold` keeps this function off the fast path of deliveries.
     #[cold]
-    pub(crate) fn count_lost(&mut self, client_id: &str, reason: DropReason, count: u64) {
+    pub(crate) fn count_lost(
+        &mut self,
+        client_id: &str,
+        topic: Option<&str>,
+        reason: DropReason,
+        count: u64,
+    ) {
+        self.record_loss(client_id, topic, loss_reason(reason), count);
         if reason != DropReason::Offline {
             self.losses.add(client_id, loss_reason(reason), count);
+        }
+    }
+
+    /// Adds a loss to the history alone. An empty identifier stands for many subscribers of the topic.
+    pub(crate) fn record_loss(
+        &mut self,
+        client_id: &str,
+        topic: Option<&str>,
+        reason: LossReason,
+        count: u64,
+    ) {
+        if !client_id.is_empty() || topic.is_some() {
+            let topic = topic.unwrap_or_default();
+            (self.history.unsaved).count(client_id, Fate::Lost(reason), topic, count);
         }
     }
 }

@@ -52,12 +52,11 @@ fn line(event: &PastEvent, label: &str) -> String {
         "{at}  {label}  {}",
         printable(&event.event.replace('_', " "))
     );
-    if event.count > 1 {
-        text += &format!(
-            " {} times since {}",
-            event.count,
-            time(event.first_at_ms, "")
-        );
+    let since = time(event.first_at_ms, "");
+    match (&event.loss, event.count) {
+        (Some(loss), count) => text += &format!(" ({count} {} since {since})", printable(loss)),
+        (None, count @ 2..) => text += &format!(" {count} times since {since}"),
+        (None, _) => {}
     }
     text += &format!(": {}", printable(&event.reason));
     let details = event

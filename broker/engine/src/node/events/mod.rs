@@ -28,7 +28,7 @@ use std::{
     },
     time::Instant,
 };
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
 pub use audit_log::Order;
 pub(crate) use client_log::{ClientLog, RefusedClient};
@@ -73,6 +73,8 @@ pub struct EventSink {
     pub(crate) client_log: ClientLog,
     /// Clients that lose messages.
     pub losses: Losses,
+    /// A shard has events that the files of the history lack.
+    pub history_changed: Notify,
 }
 
 #[derive(Default)]

@@ -3,11 +3,15 @@
 //! Each client identifier has one bounded [`Record`], which outlives its session. The records of each [`Class`] form a
 //! list in the order of their last events. At the memory limit, the largest class loses its oldest record. So a client
 //! that takes a new identifier for each attempt cannot push the other classes below its own size.
+//!
+//! Each event also waits in [`Unsaved`] for the node's files, which hold far more clients, and their lost messages.
 
 pub(crate) mod record;
 mod recording;
+pub(crate) mod stored;
 #[cfg(test)]
 mod tests;
+pub(crate) mod unsaved;
 
 pub(crate) use record::{Class, Entry, Record};
 
@@ -18,6 +22,7 @@ use std::{
     hash::{BuildHasher, Hash, RandomState},
     sync::{Arc, LazyLock},
 };
+use unsaved::Unsaved;
 
 /// The percentage of the budget's part `caches` that the route caches leave free.
 const CACHES_PERCENT: u64 = 30;
@@ -57,16 +62,19 @@ pub(crate) struct History {
     holding: Holding,
     /// The latest event of all evicted records.
     forgotten_ms: u64,
+    pub unsaved: Unsaved,
 }
 
 impl History {
     pub fn new(caches: &Arc<Account>, shards: usize) -> History {
         let node_bytes = (caches.limit_bytes() / 100 * CACHES_PERCENT).min(NODE_BYTES_MAX);
+        let limit_bytes = node_bytes / shards.max(1) as u64;
         History {
+            unsaved: Unsaved::new(limit_bytes),
             slots: Slab::new(),
             index: FxHashMap::default(),
             lists: Default::default(),
-            limit_bytes: node_bytes / shards.max(1) as u64,
+            limit_bytes,
             holding: caches.holding(),
             forgotten_ms: 0,
         }
@@ -83,7 +91,13 @@ impl History {
             .map_or(self.forgotten_ms, |record| record.forgotten_ms)
     }
 
+    /// The same for the clients without a record.
+    pub fn evicted_ms(&self) -> u64 {
+        self.forgotten_ms
+    }
+
     pub fn add(&mut self, client_id: &Arc<str>, entry: Entry) {
+        self.unsaved.add(client_id, entry.clone());
         self.change(client_id, |record| record.add(entry));
     }
 
@@ -110,7 +124,7 @@ impl History {
 
     /// Reports the memory to the budget. Runs once a second.
     pub fn report_memory(&mut self) {
-        self.holding.set(self.bytes());
+        self.holding.set(self.bytes() + self.unsaved.bytes());
     }
 
     fn bytes(&self) -> u64 {

@@ -9,6 +9,8 @@ use std::{borrow::Cow, net::IpAddr, sync::Arc};
 
 /// The entries of one kind in a record.
 const OF_KIND_MAX: usize = 8;
+/// The same for lost messages. It exceeds the number of their reasons.
+const LOSSES_MAX: usize = 32;
 /// An entry keeps this much of a reason, a user name or a topic.
 const TEXT_BYTES_MAX: usize = 256;
 /// A repeat after a longer pause gets an entry of its own, so that the pause is visible.
@@ -123,6 +125,9 @@ impl Entry {
 
     fn absorb(&mut self, earlier: &Entry) {
         self.first_ms = self.first_ms.min(earlier.first_ms);
+        if self.topics.is_empty() {
+            self.topics.clone_from(&earlier.topics);
+        }
         self.count = self.count.saturating_add(earlier.count);
         for (sum, count) in self.spans.iter_mut().zip(earlier.spans_at(self.last_ms)) {
             *sum = sum.saturating_add(count);
@@ -176,10 +181,16 @@ impl Record {
     }
 
     pub fn add(&mut self, mut entry: Entry) {
-        let is_repeat = |known: &Entry| {
-            known.is_like(&entry)
-                && known.address == entry.address
-                && entry.last_ms.saturating_sub(known.last_ms) < PAUSE_MS
+        let is_repeat = |known: &Entry| match entry.kind {
+            // The record without an identifier has the losses of many clients, which only their topic tells apart.
+            Kind::MessagesLost if self.client_id.is_empty() => known.is_like(&entry),
+            Kind::MessagesLost => known.kind == entry.kind && known.reason == entry.reason,
+            Kind::PublishDenied | Kind::ReceiveDenied => known.kind == entry.kind,
+            _ => {
+                known.is_like(&entry)
+                    && known.address == entry.address
+                    && entry.last_ms.saturating_sub(known.last_ms) < PAUSE_MS
+            }
         };
         if let Some(at) = self.entries.iter().rposition(is_repeat) {
             entry.absorb(&self.entries.remove(at));
@@ -188,7 +199,11 @@ impl Record {
         let kind = entry.kind;
         self.entries.reserve_exact(1);
         self.entries.push(entry);
-        if self.positions_of(kind).count() > OF_KIND_MAX {
+        let entries_max = match kind {
+            Kind::MessagesLost => LOSSES_MAX,
+            _ => OF_KIND_MAX,
+        };
+        if self.positions_of(kind).count() > entries_max {
             self.shorten(kind);
         }
     }
@@ -197,14 +212,16 @@ impl Record {
         (0..self.entries.len()).filter(move |at| self.entries[*at].kind == kind)
     }
 
-    /// Folds the oldest two entries that differ only in time and address. Without such a pair, forgets the oldest.
+    /// Folds the oldest two entries that differ only in time and address. Logins keep their addresses. Without such a pair,
+    /// forgets the oldest.
     fn shorten(&mut self, kind: Kind) {
         let pair = self.positions_of(kind).find_map(|at| {
-            let mut later = self.entries[at + 1..].iter();
-            Some((
-                at,
-                later.position(|entry| entry.is_like(&self.entries[at]))?,
-            ))
+            let earlier = &self.entries[at];
+            let may_absorb = |entry: &Entry| {
+                entry.is_like(earlier)
+                    && (kind != Kind::Connected || entry.address == earlier.address)
+            };
+            Some((at, self.entries[at + 1..].iter().position(may_absorb)?))
         });
         let oldest = self.positions_of(kind).next();
         if let Some((at, between)) = pair {

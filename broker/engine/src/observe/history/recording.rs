@@ -1,12 +1,12 @@
 //! Turns the events of the shard's clients into entries of their history.
 
 use super::{
-    keyed_hash,
+    History, keyed_hash,
     record::{Entry, Kind, cut},
 };
 use crate::{
     node::{engine::Engine, events::RefusedClient, mailbox::Mail},
-    observe::Reporter,
+    observe::{Reporter, reasons::no_such_user},
     session::{connection::Connection, entries::SessionKey},
 };
 use raftmq_mqtt::codec::ReasonCode;
@@ -31,7 +31,7 @@ impl Entry {
         self
     }
 
-    pub fn of_refusal(client: RefusedClient<'_>, password: &[u8], now_ms: u64) -> Entry {
+    fn of_refusal(client: RefusedClient<'_>, password: &[u8], now_ms: u64) -> Entry {
         Entry {
             code: client.code,
             username: client.username.map(|name| cut(name).into()),
@@ -42,14 +42,70 @@ impl Entry {
     }
 }
 
+/// A refused CONNECT on its way into the history.
+pub(crate) struct RefusedLogin {
+    client_id: Arc<str>,
+    entry: Entry,
+    /// The same without the user name, unless the table knows that. A mistyped one can be a password.
+    nameless: Option<Entry>,
+}
+
+impl History {
+    pub fn add_refusal(&mut self, refused: RefusedLogin) {
+        let RefusedLogin {
+            client_id,
+            entry,
+            nameless,
+        } = refused;
+        let admitted = self
+            .get(&client_id)
+            .and_then(|record| record.latest(Kind::Connected));
+        let was_admitted = admitted.is_some_and(|admitted| admitted.username == entry.username);
+        let for_disk = match nameless {
+            Some(nameless) if !was_admitted => nameless,
+            _ => entry.clone(),
+        };
+        self.unsaved.add(&client_id, for_disk);
+        self.change(&client_id, |record| record.add(entry));
+    }
+}
+
 impl Engine {
+    pub(crate) fn refused_login(&self, client: RefusedClient<'_>, password: &[u8]) -> RefusedLogin {
+        let now_ms = steady_ms();
+        let table = self.store.table().read();
+        let session = table.session(client.client_id);
+        let is_known = |name: &str| {
+            table.accounts().login(name).is_some()
+                || session.is_some_and(|session| session.user_name() == name)
+        };
+        let nameless = match client.username {
+            Some(name) if !name.is_empty() && !is_known(name) => {
+                let reason = client
+                    .reason
+                    .replace(&no_such_user(name), "there is no such user");
+                let nameless = RefusedClient {
+                    username: None,
+                    reason: &reason,
+                    ..client
+                };
+                Some(Entry::of_refusal(nameless, &[], now_ms))
+            }
+            _ => None,
+        };
+        RefusedLogin {
+            client_id: client.client_id.into(),
+            entry: Entry::of_refusal(client, password, now_ms),
+            nameless,
+        }
+    }
+
     /// Records a refusal before the login. Clients whose CONNECT is unknown share the record of the empty identifier.
     pub(crate) fn record_refusal(&self, client: RefusedClient<'_>) {
-        let entry = Entry::of_refusal(client, &[], steady_ms());
-        let client_id: Arc<str> = client.client_id.into();
+        let refused = self.refused_login(client, &[]);
         self.mailbox_of(client.client_id)
             .put(Mail::Run(Box::new(move |shard| {
-                shard.lock().reports.history.add(&client_id, entry);
+                shard.lock().reports.history.add_refusal(refused);
             })));
     }
 }
@@ -95,6 +151,10 @@ impl Reporter<'_> {
         let now_ms = self.clock.steady_ms();
         let mut entry = Entry::new(kind, cut(reason).into_owned(), now_ms).on(connection);
         entry.code = code;
+        self.reports
+            .history
+            .unsaved
+            .add(&session.client_id, entry.clone());
         self.reports.history.change(&session.client_id, |record| {
             record.add(entry);
             if let Some(denials) = &mut record.denials {

@@ -91,6 +91,7 @@ fn changing_identifiers_stay_within_the_budget_and_displace_no_device() {
                 add(&mut history, &format!("script-{number}"), kind, "", number);
             }
         }
+        history.unsaved.take();
     });
     history.report_memory();
     let reported = history.holding.account().used_bytes();

@@ -149,6 +149,10 @@ impl Shard {
         let topic = topic.filter(|_| lost.is_reported_by_topic());
         self.deliverer()
             .count_loss(&lost.client_id, topic, lost.reason, lost.count);
+        if topic.is_none() && !lost.topic.is_empty() {
+            // The history gets the last topic all the same.
+            (self.reports).record_loss(&lost.client_id, Some(&lost.topic), lost.reason, 0);
+        }
         if lost.reason == LossReason::NoRoom {
             self.engine.budget.of(Part::Queues).count_limited();
         }

@@ -171,6 +171,7 @@ impl Shard {
             self.engine.entrance.user_rates.forget_idle(self.clock.now);
         }
         self.reporter().hand_over_losses();
+        self.reporter().announce_history();
         self.reports.history.report_memory();
         self.engine.events.log_counts(self.clock.now);
         self.reporter().report_counted_drops();

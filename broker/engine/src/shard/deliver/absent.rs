@@ -105,6 +105,10 @@ impl Deliverer<'_> {
     ) {
         let shards = self.engine.mailboxes.len();
         let share = ((count + self.id.index()) / shards) as u64;
+        if self.id.index() == 0 && !self.keeps_qos_0() {
+            self.reports
+                .record_loss("", Some(publication.topic), LossReason::Offline, 1);
+        }
         if !self.sweeps_absent(publication.topic) {
             return self.counters.add_dropped(LossReason::Offline, share);
         }

@@ -254,6 +254,8 @@ impl Deliverer<'_> {
         for waiting in outbound.take_queued(|it| it.qos() == QoS::AtMostOnce) {
             let (publication, reason) = (waiting.message().publication(), LossReason::Offline);
             self.counters.add_dropped(reason, 1);
+            self.reports
+                .record_loss(&client_id, Some(publication.topic), reason, 1);
             (self.reporter()).notify_lost(Some(&client_id), &publication, reason.name());
         }
     }

@@ -251,7 +251,8 @@ impl Deliverer<'_> {
                 Enqueued::Proposed => self.output.turn.charge_staged(publication.frame_len()),
                 Enqueued::Displaced(waiting) => counts.details().displaced.push((key, waiting)),
                 Enqueued::Dropped(reason) => {
-                    self.reports.count_lost(&entry.client_id, reason, 1);
+                    self.reports
+                        .count_lost(&entry.client_id, Some(publication.topic), reason, 1);
                     counts.dropped(key, reason, reporting);
                 }
             }
@@ -391,7 +392,8 @@ impl Deliverer<'_> {
                 self.output.wake();
             }
             Enqueued::Dropped(reason) => {
-                self.reports.count_lost(&entry.client_id, reason, 1);
+                self.reports
+                    .count_lost(&entry.client_id, Some(publication.topic), reason, 1);
                 counts.dropped(key, reason, reporting);
             }
             Enqueued::Taken => {}
@@ -412,8 +414,9 @@ impl Deliverer<'_> {
     fn report_displaced(&mut self, displaced: &[(SessionKey, Box<Waiting>)]) {
         for (key, waiting) in displaced {
             self.count_dropped(DropReason::QueueFull, 1);
-            self.reporter().count_lost(*key, DropReason::QueueFull, 1);
             let publication = waiting.message().publication();
+            self.reporter()
+                .count_lost(*key, Some(publication.topic), DropReason::QueueFull, 1);
             self.reporter()
                 .report_drops(*key, Some(publication.topic), DropReason::QueueFull, 1);
             self.reporter()

@@ -154,7 +154,7 @@ impl Deliverer<'_> {
         for (reason, count) in DropReason::ALL.into_iter().zip(dequeued.dropped) {
             if count > 0 {
                 count_dropped(self.counters, reason, count.into());
-                self.reporter().count_lost(key, reason, count.into());
+                self.reporter().count_lost(key, None, reason, count.into());
                 self.reporter()
                     .report_drops(key, None, reason, count.into());
             }
