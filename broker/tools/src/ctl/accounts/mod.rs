@@ -3,6 +3,7 @@
 mod first_user;
 mod groups;
 mod import;
+mod logins;
 mod policy;
 mod roles;
 mod tokens;

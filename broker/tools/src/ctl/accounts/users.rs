@@ -29,6 +29,8 @@ pub enum UserCommand {
     List(List),
     /// Show a user
     Show(One),
+    /// List the addresses and client identifiers that have logged in with a user name
+    Logins(One),
     /// Change the roles, groups and other properties of users
     Set(Set),
     /// Give users new passwords. Their clients are disconnected, unless the old ones are kept for a while
@@ -178,6 +180,7 @@ pub async fn perform(server: &Server, command: UserCommand) -> Result<(), Failur
         UserCommand::Show(one) => {
             server.show_as(&server.get(&path("user", &one.name)).await?, details)
         }
+        UserCommand::Logins(one) => super::logins::show(server, &one).await,
         UserCommand::Set(set) => {
             let body = changes(object!({
                 "add_roles": linked(&set.add_role),

@@ -1,7 +1,7 @@
 //! `user passwd`: new passwords for one user or for many. A list is read and sent like an import.
 
 use super::{
-    super::{given, print_secret, users},
+    super::{given, logins, print_secret, users},
     Import,
     batches::{self, Mode, Piece},
     catalog::{Catalog, Secret, User},
@@ -69,7 +69,11 @@ impl Passwd {
             "password": password,
             "keep_old_password_seconds": self.keep_old,
         }));
-        users::patch(server, &self.names, &body, "Changed the password of").await
+        users::patch(server, &self.names, &body, "Changed the password of").await?;
+        if let [user] = &self.names[..] {
+            logins::note_sessions(server, user).await;
+        }
+        Ok(())
     }
 
     fn catalog(&self) -> Catalog {
