@@ -83,6 +83,13 @@ pub enum Denial {
     BadCredentials,
     /// The client is known, but may not connect.
     NotAuthorized,
+    /// A login server has refused with this HTTP status, which can also mean that its address is wrong.
+    ByStatus {
+        /// From 400 to 499.
+        status: u16,
+        /// Whether the client is told as for `NotAuthorized`, or as for `BadCredentials`.
+        is_known: bool,
+    },
     /// The authentication service is unavailable.
     Unavailable,
     /// Too many logins are pending. The client may retry.

@@ -50,7 +50,7 @@ const BESIDE_AUTHENTICATION: &str = "and beside authentication, every client nee
 pub(crate) struct Refusal {
     pub reason: ReasonCode,
     pub why: String,
-    /// A remedy that quotes the node's files. The client does not get it.
+    /// A cause or a remedy that quotes the node's files or its servers. The client does not get it.
     pub remedy: Option<String>,
     /// The server to use instead. MQTT 5 only.
     pub server_reference: Option<String>,
@@ -370,6 +370,19 @@ pub(super) fn refused_by_plugin(denial: Denial) -> Refusal {
             ReasonCode::NotAuthorized,
             "a plugin does not authorize the client",
         ),
+        Denial::ByStatus { status, is_known } => {
+            let told = if is_known {
+                Denial::NotAuthorized
+            } else {
+                Denial::BadCredentials
+            };
+            Refusal {
+                remedy: Some(format!(
+                    "The login server of rmqtt-auth-http has answered with status {status}"
+                )),
+                ..refused_by_plugin(told)
+            }
+        }
         Denial::Busy => Refusal::new(
             ReasonCode::ServerBusy,
             "too many clients wait for their authentication",

@@ -191,6 +191,12 @@ impl Checks {
             .verdict(response)
             .map_err(|problem| endpoint.failed(&problem, Some(subject)))?;
         endpoint.health.answered(Some(subject));
+        // Most clients are no superusers, so that endpoint may well refuse all.
+        if std::ptr::eq(endpoint, &self.topics) {
+            endpoint
+                .health
+                .note_status(response.status, &subject.client_id);
+        }
         Ok(verdict)
     }
 

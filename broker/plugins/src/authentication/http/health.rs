@@ -2,13 +2,17 @@
 //!
 //! A server can also fail on one question while it answers others. That stops one device for good, because it repeats
 //! its packet after each reconnect. The doctor names such a question until it is answered, or is no longer asked.
+//!
+//! A web framework answers a wrong path, host or token with a status that also means "no". So the doctor also names a server
+//! that refuses several clients in that way, and grants nothing.
 
-use super::request::Purpose;
+use super::{answer::is_refusal, request::Purpose};
 use parking_lot::Mutex;
 use raftmq_plugin_api::token_name::hidden;
 use raftmq_telemetry::log_limit::LogLimit;
+use reqwest::StatusCode;
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     fmt,
     time::{Duration, Instant},
 };
@@ -19,6 +23,21 @@ const QUESTIONS_MAX: usize = 16;
 const QUESTION_TIME: Duration = Duration::from_secs(150);
 /// A message shows this many characters of a name.
 const SHOWN_CHARS_MAX: usize = 200;
+
+/// One or two clients can be refused by their own fault.
+const REFUSED_CLIENTS_MIN: usize = 3;
+/// A series of refusals is forgotten after this time without a further one.
+const REFUSALS_TIME: Duration = Duration::from_secs(600);
+
+/// The refusals with one status since the last answer with 2xx.
+#[derive(Default)]
+struct Refusals {
+    has_ever_succeeded: bool,
+    latest: Option<(StatusCode, Instant)>,
+    count: u64,
+    /// At most [`REFUSED_CLIENTS_MIN`].
+    client_ids: BTreeSet<String>,
+}
 
 /// The client and the topic or filter of a question.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +73,7 @@ pub(super) struct Health {
     outage: Mutex<Option<Outage>>,
     /// The latest last.
     questions: Mutex<VecDeque<FailedQuestion>>,
+    refusals: Mutex<Refusals>,
     lines: LogLimit,
     recoveries: LogLimit,
 }
@@ -74,6 +94,7 @@ impl Health {
             },
             outage: Mutex::new(None),
             questions: Mutex::default(),
+            refusals: Mutex::default(),
             lines: LogLimit::new(1),
             recoveries: LogLimit::new(1),
         }
@@ -146,7 +167,47 @@ impl Health {
         }
     }
 
-    /// Describes the current outage, or else the latest question that fails by itself.
+    /// Records the status of a response.
+    pub fn note_status(&self, status: StatusCode, client_id: &str) {
+        let mut refusals = self.refusals.lock();
+        let continues =
+            |(known, at): (StatusCode, Instant)| known == status && at.elapsed() < REFUSALS_TIME;
+        if !refusals.latest.is_some_and(continues) {
+            *refusals = Refusals {
+                has_ever_succeeded: refusals.has_ever_succeeded || status.is_success(),
+                ..Refusals::default()
+            };
+        }
+        if is_refusal(status) {
+            refusals.latest = Some((status, Instant::now()));
+            refusals.count += 1;
+            if refusals.client_ids.len() < REFUSED_CLIENTS_MIN {
+                refusals.client_ids.insert(client_id.to_owned());
+            }
+        }
+    }
+
+    /// A server that has worked means 401 and 403 as they are.
+    fn refusal_trouble(&self) -> Option<String> {
+        let refusals = self.refusals.lock();
+        let (status, at) = refusals.latest?;
+        let is_meant = refusals.has_ever_succeeded
+            && matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+        if is_meant
+            || at.elapsed() >= REFUSALS_TIME
+            || refusals.client_ids.len() < REFUSED_CLIENTS_MIN
+        {
+            return None;
+        }
+        let Health { server, role, .. } = self;
+        Some(format!(
+            "the {role} server {server} admits nobody: it has answered {status} to the last {} requests, of several \
+             clients. Check the url, the method and the headers of the request",
+            refusals.count
+        ))
+    }
+
+    /// Describes the current outage, or else the latest question that fails by itself, or a server that admits nobody.
     pub fn trouble(&self) -> Option<String> {
         let of_outage = self.outage_trouble();
         let questions = self.questions.lock();
@@ -159,7 +220,7 @@ impl Health {
             } = failed;
             format!("the {role} server {server} answers others, but fails on {subject}: {problem}")
         });
-        of_outage.or(of_question)
+        of_outage.or(of_question).or_else(|| self.refusal_trouble())
     }
 
     fn outage_trouble(&self) -> Option<String> {
@@ -179,6 +240,24 @@ impl Health {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_server_that_refuses_several_clients_and_admits_none_is_named() {
+        let health = Health::new("http://127.0.0.1".into(), Purpose::Login);
+        let is_named_after = |status: u16, client_ids: &str| {
+            for client_id in client_ids.split(' ') {
+                health.note_status(StatusCode::from_u16(status).unwrap(), client_id);
+            }
+            health
+                .trouble()
+                .is_some_and(|text| text.contains(&status.to_string()))
+        };
+        assert!(!is_named_after(403, "a a a a b"));
+        assert!(is_named_after(403, "c"));
+        assert!(!is_named_after(200, "d"));
+        assert!(!is_named_after(403, "a b c"));
+        assert!(is_named_after(404, "a b c"));
+    }
 
     #[test]
     fn an_outage_lasts_until_the_server_responds() {

@@ -5,7 +5,7 @@
 
 use super::{
     Dialect, File,
-    answer::{Allowed, Answer, AnswerParser},
+    answer::{Allowed, Answer, AnswerParser, is_refusal},
     endpoint::{Endpoint, on_runtime},
     placeholders::{EmptyAttributes, Facts, check_prefix},
     request::Purpose,
@@ -15,6 +15,7 @@ use raftmq_plugin_api::{
     AccessRules, Authenticator, Credentials, Decision, Denial, Grant, LoginKind, Mistake, Outage,
 };
 use raftmq_telemetry::log_limit::LogLimit;
+use reqwest::StatusCode;
 use std::{
     sync::Arc,
     time::{Instant, SystemTime},
@@ -88,6 +89,20 @@ impl Authenticator for Verifier {
     }
 }
 
+/// Keeps the server's status in a refusal.
+fn with_status(decision: Decision, status: StatusCode) -> Decision {
+    let by_status = |denial| Denial::ByStatus {
+        status: status.as_u16(),
+        is_known: denial == Denial::NotAuthorized,
+    };
+    match decision {
+        Decision::Declined(denial) => Decision::Declined(by_status(denial)),
+        Decision::NeedsSecret(denial) => Decision::NeedsSecret(by_status(denial)),
+        Decision::Deny(denial) => Decision::Deny(by_status(denial)),
+        Decision::Pass | Decision::Unanswered | Decision::Admit(_) => decision,
+    }
+}
+
 impl Inquiry {
     /// EMQX and go-auth admit no client that their authenticators leave undecided.
     fn may_pass_on(&self) -> bool {
@@ -96,21 +111,23 @@ impl Inquiry {
 
     async fn decide(&self, about: &Credentials) -> Decision {
         match self.ask(about).await {
-            Ok(answer) => self.decision(answer, about),
+            Ok((answer, None)) => self.decision(answer, about),
+            Ok((answer, Some(status))) => with_status(self.decision(answer, about), status),
             Err(outage) => self.without_answer(outage),
         }
     }
 
-    async fn ask(&self, about: &Credentials) -> Result<Answer, Outage> {
+    /// Also returns the status with which the server has refused, if it has.
+    async fn ask(&self, about: &Credentials) -> Result<(Answer, Option<StatusCode>), Outage> {
         match (self.reader.dialect, about.login_kind, &about.password) {
-            (Dialect::GoAuth, LoginKind::Certified, _) => return Ok(Answer::Ignore),
+            (Dialect::GoAuth, LoginKind::Certified, _) => return Ok((Answer::Ignore, None)),
             (Dialect::GoAuth, LoginKind::Anonymous, _) | (Dialect::GoAuth, _, None) => {
-                return Ok(Answer::Declined);
+                return Ok((Answer::Declined, None));
             }
             _ => {}
         }
         let Some(request) = self.endpoint.asker.request(&Facts::of_login(about)) else {
-            return Ok(Answer::Deny(Denial::BadCredentials));
+            return Ok((Answer::Deny(Denial::BadCredentials), None));
         };
         let response = self.endpoint.send(request, None).await?;
         let answer = self
@@ -120,7 +137,13 @@ impl Inquiry {
         if !matches!(answer, Answer::Broken(_)) {
             self.endpoint.health.answered(None);
         }
-        Ok(answer)
+        self.endpoint
+            .health
+            .note_status(response.status, &about.client_id);
+        Ok((
+            answer,
+            is_refusal(response.status).then_some(response.status),
+        ))
     }
 
     fn without_answer(&self, outage: Outage) -> Decision {
