@@ -15,6 +15,7 @@ const FLEET: usize = 3;
 const REPEATS: u64 = 5;
 /// The same for strangers, whom every open port attracts.
 const STRANGER_REPEATS: u64 = 20;
+const QUOTA_EXCEEDED: u32 = raftmq_mqtt::codec::ReasonCode::QuotaExceeded.byte() as u32;
 /// The clients that a finding names.
 const NAMED_MAX: usize = 5;
 
@@ -62,6 +63,13 @@ fn finding(troubles: &[&ClientTrouble]) -> Option<Finding> {
             "subscriptions_refused",
             "Subscriptions are refused",
             "Correct the filter, the role or the limit. Then let the clients subscribe again.",
+        ),
+        Kind::Disconnected if count >= REPEATS && latest.reason_code == Some(QUOTA_EXCEEDED) => (
+            Warning,
+            "clients_disconnected",
+            "The broker keeps disconnecting clients",
+            "These clients need not be at fault: a limit is reached. Look for a finding about a full queue, stream or \
+             disk. raftmq ctl traffic names the largest publishers.",
         ),
         Kind::Disconnected if count >= REPEATS => (
             Warning,

@@ -86,3 +86,7 @@ mod tests {
 pub(crate) fn no_such_user(name: &str) -> String {
     format!("there is no user {name:.80}")
 }
+
+/// Why a refused publisher with MQTT 3 is disconnected.
+pub(crate) const NOT_STORED: &str =
+    "a message could not be stored for all its subscribers and streams";

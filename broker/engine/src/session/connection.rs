@@ -1,6 +1,7 @@
 //! The state of one connection: its socket, its out-buffer, and the client's limits.
 
 pub(crate) mod authentication;
+pub(crate) mod held;
 mod holds;
 pub(crate) mod stored_replay;
 pub(crate) mod suback_order;
@@ -115,6 +116,7 @@ pub(crate) struct Extras {
     /// Topic aliases that the client has set. Allocated on first use.
     pub inbound_aliases: Option<Box<InboundAliases>>,
     pub suspect: Option<Suspect>,
+    held: Option<Box<held::Held>>,
     /// Set while an operator traces the client.
     pub tracer: Option<Box<Tracer>>,
     /// The patrols that have found a backlog since the last PUBACK or PUBREC.

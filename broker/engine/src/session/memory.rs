@@ -64,6 +64,7 @@ fn input_bytes(connection: &Connection) -> usize {
     let inbound = connection.inbound_aliases();
     let outbound = connection.outbound_aliases.as_ref();
     connection.partial.capacity()
+        + connection.held_bytes()
         + connection
             .identity
             .server_access()

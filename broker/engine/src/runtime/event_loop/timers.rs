@@ -2,6 +2,7 @@
 
 use crate::{
     jobs::behind::{Donors, Suspect},
+    observe::reasons,
     session::{
         connection::authentication::Authentication,
         entries::{SessionEntry, SessionKey},
@@ -229,6 +230,11 @@ impl Shard {
             }
             connection.free_idle_memory();
             connection.carry_counts();
+            if connection.offer_held(now_ms) {
+                self.disconnector()
+                    .close(key, ReasonCode::QuotaExceeded, reasons::NOT_STORED);
+                continue;
+            }
             let is_overdue = |a: &mut Authentication| a.is_overdue(now, authentication_seconds_max);
             if connection.authentication().is_some_and(is_overdue) {
                 let why =

@@ -46,6 +46,7 @@ impl PacketHandler<'_> {
         let version = connection.version;
         let max_packet_size = connection.listener.settings.max_packet_size;
         let is_limited = connection.rate.is_some();
+        let mut is_holding = connection.is_holding();
         // One check per read is enough: all these packets arrived before the check.
         if !self.engine.lease.is_held()
             || self.engine.has_account_news(self.publishing.deliverer.id)
@@ -75,6 +76,16 @@ impl PacketHandler<'_> {
                 }
             };
             let is_publish = frame.first_byte >> 4 == PacketType::Publish as u8;
+            if is_holding && is_acknowledged_publish(frame.first_byte) {
+                let connection = self.connection_of(key, id);
+                if !connection.is_some_and(|connection| {
+                    connection.hold_behind(&bytes[used..][..frame.total_len])
+                }) {
+                    return (used, Next::Pause);
+                }
+                used += frame.total_len;
+                continue;
+            }
             let is_counted = is_limited && is_publish;
             if is_counted && !self.has_message_left(key, id) {
                 return (used, Next::Throttle);
@@ -108,6 +119,9 @@ impl PacketHandler<'_> {
             connection.messages_in = connection.messages_in.wrapping_add(is_publish.into());
             if let (true, Some(rate)) = (is_counted, &mut connection.rate) {
                 rate.took_message();
+            }
+            if connection.extras.is_some() && is_acknowledged_publish(frame.first_byte) {
+                is_holding = connection.follow_publish(&bytes[used - frame.total_len..used]);
             }
         }
     }
@@ -350,6 +364,12 @@ fn must_defer(bytes: &[u8], used: usize) -> bool {
     bytes
         .get(used)
         .is_some_and(|first| used > 0 || PacketType::of(*first) == Some(PacketType::Publish))
+}
+
+/// Whether this is the first byte of a PUBLISH with QoS 1 or 2.
+fn is_acknowledged_publish(first_byte: u8) -> bool {
+    const QOS_BITS: u8 = 0b110;
+    first_byte >> 4 == PacketType::Publish as u8 && first_byte & QOS_BITS != 0
 }
 
 fn close(error: DecodeError) -> Next {

@@ -11,6 +11,7 @@
 //!
 //! If full queues have dropped the message and nobody else has got it, a client with MQTT 5 gets 0x97 (Quota exceeded).
 //! MQTT 3 can refuse only by a disconnect, by which one abandoned session would cut off all topics of a publisher.
+//! A message that it must refuse is [held](crate::session::connection::held) first.
 //!
 //! It never waits for a subscriber, or for another shard of this node. The session keeps a client's acknowledgements in
 //! the order of its messages, so one that waits also holds back the later ones.
@@ -23,8 +24,9 @@ use super::{
 };
 use crate::{
     node::{clock::CoarseClock, ids::AckId, metrics::counters::ShardCounters},
+    observe::reasons,
     session::{
-        connection::Connection,
+        connection::{Connection, held::Refused},
         entries::{SessionKey, Sessions},
         output::Output,
         records::Wait,
@@ -211,12 +213,23 @@ impl Publishing<'_> {
                 ReasonCode::ServerBusy,
                 "the cluster did not confirm a message",
             ),
-            _ => (
-                NOT_STORED,
-                "a message could not be stored for all its subscribers and streams",
-            ),
+            _ if self.hold(key, Refused::Partly) => return,
+            _ => (NOT_STORED, reasons::NOT_STORED),
         };
         self.disconnector().close(key, reason, why);
+    }
+
+    /// Delays the disconnect of a refused client with MQTT 3. `false`: it is another client.
+    fn hold(&mut self, key: SessionKey, refused: Refused) -> bool {
+        let entry = self.deliverer.sessions.get_mut(key);
+        let Some(connection) = entry.and_then(|entry| entry.connection.as_deref_mut()) else {
+            return false;
+        };
+        if connection.version == Version::V5 || connection.listener.is_internal {
+            return false;
+        }
+        connection.hold(refused, self.clock.wrapping_ms());
+        true
     }
 
     /// Whether a client publishes at a pace of its own, so that a later acknowledgement does not slow it down.
@@ -278,6 +291,20 @@ impl Publishing<'_> {
 
     /// Refuses a publish that cannot be stored, keeping the order of acknowledgements.
     pub(crate) fn refuse_pending_ack(&mut self, reply_to: ReplyTo) {
+        if let ReplyTo::Client {
+            key,
+            qos,
+            packet_id,
+        } = reply_to
+            && qos != QoS::AtMostOnce
+            && self.hold(key, Refused::Whole)
+        {
+            self.counters.add(Metric::ClientPublishError, 1);
+            if let (Some(entry), QoS::ExactlyOnce) = (self.deliverer.sessions.get_mut(key), qos) {
+                entry.session.inbound.forget(packet_id);
+            }
+            return;
+        }
         let ack = self.acknowledger().defer(reply_to).into_condition();
         self.resolve_condition(ack, Condition::Refused);
     }
