@@ -174,7 +174,6 @@ impl Reporter<'_> {
         count: u64,
     ) {
         self.reports.losses.add(client_id, reason, count);
-        self.reports.record_loss(client_id, topic, reason, count);
         if self.is_heard() {
             let connection = self.sessions.of_client(client_id);
             let connection = connection.and_then(|entry| entry.connection.as_deref());

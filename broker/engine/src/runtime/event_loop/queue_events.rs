@@ -147,12 +147,10 @@ impl Shard {
         let topic = publication.as_ref().map(|publication| publication.topic);
         // The messages of an ended queue make one event, whatever their topics.
         let topic = topic.filter(|_| lost.is_reported_by_topic());
-        self.deliverer()
-            .count_loss(&lost.client_id, topic, lost.reason, lost.count);
-        if topic.is_none() && !lost.topic.is_empty() {
-            // The history gets the last topic all the same.
-            (self.reports).record_loss(&lost.client_id, Some(&lost.topic), lost.reason, 0);
-        }
+        self.reporter()
+            .report_loss(&lost.client_id, topic, lost.reason, lost.count);
+        self.counters.add_dropped(lost.reason, lost.count);
+        (self.reports).record_loss(&lost.client_id, Some(&lost.topic), lost.reason, lost.count);
         if lost.reason == LossReason::NoRoom {
             self.engine.budget.of(Part::Queues).count_limited();
         }

@@ -454,7 +454,7 @@ impl Deliverer<'_> {
         count_dropped(self.counters, reason, count);
     }
 
-    /// Reports dropped messages to the counters, the log, the doctor and `/tail`.
+    /// Reports dropped messages to the counters, the history, the log, the doctor and `/tail`.
     #[cold]
     pub(crate) fn count_loss(
         &mut self,
@@ -464,6 +464,7 @@ impl Deliverer<'_> {
         count: u64,
     ) {
         self.counters.add_dropped(reason, count);
+        self.reports.record_loss(client_id, topic, reason, count);
         self.reporter().report_loss(client_id, topic, reason, count);
     }
 }
