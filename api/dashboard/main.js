@@ -33,6 +33,7 @@ import * as subscriptions from "./subscriptions.js";
 import * as timeline from "./timeline.js";
 import * as tokens from "./tokens.js";
 import * as topics from "./topics.js";
+import * as traffic from "./traffic.js";
 import * as users from "./users.js";
 
 /** @typedef {{ title: string, open: (place: Element, parameters: URLSearchParams) => any }} View `open` may return a cleanup function. */
@@ -47,6 +48,7 @@ const VIEWS = new Map([
   ["rates", { title: "Rates", open: rates.open }],
   ["plugins", { title: "Plugins", open: plugins.open }],
   ["clients", { title: "Clients", open: clients.open }],
+  ["traffic", { title: "Traffic", open: traffic.open }],
   ["events", { title: "Live events", open: events.open }],
   ["bans", { title: "Bans", open: bans.open }],
   ["topics", { title: "Topics", open: topics.open }],

@@ -4,6 +4,7 @@
 //!
 //! This crate knows nothing of MQTT sessions, HTTP or disks.
 
+pub mod traffic;
 pub mod versions;
 
 /// The generated code. `v1` is the name of the protobuf package, not a protocol version.

@@ -9,7 +9,7 @@ use super::doctor::{Evidence, Finding, Logins, Streams, diagnose, is_uneven};
 use super::evidence::{self, NodeEvidence};
 use super::queues::queues_group;
 use super::table_hashes::{Comparison, NOT_CURRENT, Replica, compare, turn};
-use super::{connectors, timeline, view};
+use super::{connectors, fillers, timeline, view};
 use crate::api::{Api, Phase};
 
 /// The doctor compares no larger queues. Each node reads all messages for that, and dashboards ask the doctor often.
@@ -76,7 +76,8 @@ pub(crate) async fn examine(api: &Api, depth: Depth) -> (Evidence, Vec<Finding>)
         streams: Streams::of(api),
         platform: Platform::of_this_process(),
     };
-    let findings = diagnose(&evidence);
+    let mut findings = diagnose(&evidence);
+    fillers::name_in(&mut findings, api, evidence.platform).await;
     record(api, &evidence.nodes, &findings, began, began_ms);
     (evidence, findings)
 }

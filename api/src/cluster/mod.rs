@@ -20,6 +20,7 @@ pub(crate) mod connectors;
 pub(crate) mod doctor;
 pub(crate) mod evidence;
 pub(crate) mod examination;
+mod fillers;
 mod incidents;
 pub(crate) mod memory;
 pub(crate) mod queues;

@@ -123,6 +123,7 @@ const FILES: &[File] = &files![
     "topic_tree.js": JAVASCRIPT,
     "topics.js": JAVASCRIPT,
     "trace.js": JAVASCRIPT,
+    "traffic.js": JAVASCRIPT,
     "trend.js": JAVASCRIPT,
     "users.js": JAVASCRIPT,
 ];

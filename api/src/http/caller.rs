@@ -155,8 +155,13 @@ impl Caller {
         self.may_manage("connectors")
     }
 
+    /// Whether the caller has a token, or is on this machine.
+    pub(crate) fn is_trusted(&self) -> bool {
+        self.has_token || self.sender.is_local
+    }
+
     fn may_manage(&self, subject: &str) -> Result<(), ApiError> {
-        if self.has_token || self.sender.is_local {
+        if self.is_trusted() {
             return Ok(());
         }
         let message = format!(

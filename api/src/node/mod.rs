@@ -41,7 +41,7 @@ pub use raftmq_proto::v1::{
 };
 pub use raftmq_proto::v1::{ClientHistoryReply, MessagesReply, NodeDelay, WatchedMessage};
 pub use raftmq_proto::v1::{RebalanceOrder, RebalanceState, disconnect_request::Selection};
-pub use raftmq_proto::v1::{SettingsReply, Timeline};
+pub use raftmq_proto::v1::{SettingsReply, Timeline, TrafficReply};
 use raftmq_proto::versions::{Speaker, Spoken};
 use raftmq_store::Dialer;
 

@@ -6,6 +6,7 @@
 pub(crate) mod cleanup;
 pub mod commands;
 pub mod connectors;
+pub(crate) mod fillers;
 pub mod streams;
 
 use std::collections::BTreeMap;
@@ -25,6 +26,7 @@ use raftmq_store::{
 
 use crate::node::{ClientRow, PublishProperties, Sessions};
 use crate::replicated::cleanup::{CleanupError, OfflineChange, QueuePiece};
+use crate::replicated::fillers::{Backlogged, Filler};
 
 /// Subscriptions or routes read per piece.
 pub const PIECE_ROWS: usize = 512;
@@ -114,6 +116,9 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn purge_queue<'a>(&'a self, client_id: &'a str) -> BoxFuture<'a, Result<u64, CleanupError>>;
     /// The number of messages that [`purge_queue`](Self::purge_queue) would delete.
     fn purgeable(&self, client_id: &str) -> Result<u64, CleanupError>;
+    /// The publishers that have a large part of a backlog, the largest first.
+    fn fillers<'a>(&'a self, backlogged: Backlogged<'a>) -> BoxFuture<'a, Vec<Filler>>;
+
     /// The least and the most messages that wait for a persistent session: in memory, on disk and in streams. `None`: unknown.
     fn backlog_length(&self, client_id: &str) -> Option<std::ops::RangeInclusive<u64>>;
 

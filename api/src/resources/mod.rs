@@ -53,6 +53,7 @@ pub(crate) mod streams;
 mod subscriptions;
 mod tail;
 mod topics;
+mod traffic;
 mod view_series;
 
 use std::sync::Arc;
@@ -86,7 +87,7 @@ pub(crate) fn endpoints(endpoints: Endpoints, catalogue: &Arc<Catalogue>) -> End
     let endpoints = connectors::endpoints(streams::endpoints(endpoints));
     let endpoints = features::endpoints(health_check::endpoints(endpoints));
     let endpoints = prometheus::endpoints(history::endpoints(endpoints));
-    let endpoints = messages::endpoints(endpoints);
+    let endpoints = traffic::endpoints(messages::endpoints(endpoints));
     tail::endpoints(log::endpoints(plugins::endpoints(endpoints)))
 }
 

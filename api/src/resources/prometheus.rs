@@ -3,11 +3,12 @@
 //! Scrape each node at `/metrics`, outside `/api/v1`. Names are those of `/stats` and `/metrics` with
 //! `raftmq_` before them and `_` for `.`; where a message comes from is the label `origin`. Labels are
 //! from closed sets: nodes, origins, bridges, streams, connectors and parts of the memory budget. Only a bounded number
-//! of readers of streams, and of share groups, have labels that a client chooses.
+//! of readers of streams, share groups, publishers and backlogs have labels that a client chooses.
 //! `rmqtt_series` has RMQTT's names for the same numbers.
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::Response;
@@ -30,13 +31,17 @@ use super::rmqtt_series::{self, Series};
 use super::share_groups::{self, tell_share_groups};
 use super::stall_series::tell_stalls;
 use super::streams::tell_streams;
+use super::traffic::tell_traffic;
 use super::view_series::{tell_verdict, tell_vitals};
 use crate::api::{Api, Asked, Member};
 use crate::cluster::{evidence::NodeEvidence, view};
 use crate::endpoints::Endpoints;
 use crate::error::ApiError;
+use crate::http::caller::Caller;
 use crate::http::segment::NodeSegment;
-use crate::node::{Machine, Node, NodeError, PluginRow, QueuesState, ShareGroupState, VitalsReply};
+use crate::node::{
+    Machine, Node, NodeError, PluginRow, QueuesState, ShareGroupState, TrafficReply, VitalsReply,
+};
 use crate::openapi::{Header, Operation, Text};
 use crate::reply::{self, Qualifiers};
 
@@ -111,6 +116,8 @@ struct Told {
     plugins: Vec<PluginRow>,
     /// `None`: the node has not answered this query. One of version 0.6.0 does not know it.
     share_groups: Option<Vec<ShareGroupState>>,
+    /// `None` in the same case.
+    traffic: Option<TrafficReply>,
 }
 
 fn question(node: Arc<dyn Node>) -> Asked<Told> {
@@ -129,6 +136,7 @@ fn question(node: Arc<dyn Node>) -> Asked<Told> {
             machine: machine.machine.unwrap_or_default(),
             plugins,
             share_groups: node.share_groups(share_groups::SERIES_MAX).await.ok(),
+            traffic: node.traffic().await.ok(),
         })
     })
 }
@@ -151,7 +159,7 @@ fn answer(exposition: Exposition) -> Response {
 }
 
 /// An unreachable node appears only with `raftmq_up 0` and its RMQTT equivalent.
-async fn all(State(api): State<Api>) -> Response {
+async fn all(State(api): State<Api>, Extension(caller): Extension<Caller>) -> Response {
     let mut exposition = Exposition::default();
     let mut qualifiers = Qualifiers::default();
     let (mut together, mut answering) = (Series::default(), Vec::new());
@@ -161,7 +169,7 @@ async fn all(State(api): State<Api>) -> Response {
         match answer {
             Ok(told) => {
                 together.add(&told.machine, &told.stats, &told.metrics);
-                tell(&mut exposition, member.id, &told);
+                tell(&mut exposition, member.id, &told, &caller);
                 answering.push(member);
             }
             Err(_) => {
@@ -180,18 +188,22 @@ async fn all(State(api): State<Api>) -> Response {
     qualifiers.attach(answer(exposition))
 }
 
-async fn own(State(api): State<Api>) -> Result<Response, ApiError> {
+async fn own(State(api): State<Api>, caller: Extension<Caller>) -> Result<Response, ApiError> {
     let id = api.own_id();
-    one(State(api), NodeSegment(id)).await
+    one(State(api), caller, NodeSegment(id)).await
 }
 
-async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Response, ApiError> {
+async fn one(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    NodeSegment(id): NodeSegment,
+) -> Result<Response, ApiError> {
     let member = api.known_member(id)?;
     let told = Ok(api.ask(&member, question).await?);
     let mut exposition = Exposition::default();
     up(&mut exposition, &member, &told);
     if let Ok(told) = told {
-        tell(&mut exposition, id, &told);
+        tell(&mut exposition, id, &told, &caller);
     }
     if id == api.own_id() {
         tell_findings(&mut exposition, &api);
@@ -245,7 +257,11 @@ fn up(exposition: &mut Exposition, member: &Member, answer: &Result<Told, NodeEr
     exposition.gauge("raftmq_up", help, of_node(member.id), value);
 }
 
-fn tell(exposition: &mut Exposition, id: u64, told: &Told) {
+fn tell(exposition: &mut Exposition, id: u64, told: &Told, caller: &Caller) {
+    // Without a token, the metrics are open to all, who must learn no names.
+    if let (Some(traffic), true) = (&told.traffic, caller.is_trusted()) {
+        tell_traffic(exposition, &of_node(id), traffic);
+    }
     tell_vitals(exposition, &of_node(id), id, &told.vitals);
     tell_links(exposition, &of_node(id), &told.vitals);
     tell_delays(exposition, &of_node(id), &told.vitals);

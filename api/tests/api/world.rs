@@ -497,6 +497,12 @@ impl ReplicatedView for View {
     fn purge_queue<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<u64, CleanupError>> {
         Box::pin(async { Ok(self.replicated().map(|()| 1)?) })
     }
+    fn fillers<'a>(
+        &'a self,
+        _: raftmq_api::Backlogged<'a>,
+    ) -> BoxFuture<'a, Vec<raftmq_api::Filler>> {
+        Box::pin(async { Vec::new() })
+    }
     fn backlog_length(&self, _: &str) -> Option<std::ops::RangeInclusive<u64>> {
         Some(3..=5)
     }
@@ -727,6 +733,40 @@ impl Node for TestNode {
     }
     fn logins(&self, _: String) -> Answer<'_, raftmq_api::node::ClientHistoryReply> {
         self.client_history("sensor-1".to_owned())
+    }
+    fn traffic(&self) -> Answer<'_, raftmq_api::node::TrafficReply> {
+        use raftmq_proto::v1;
+        let roles = vec![v1::RoleLoad {
+            role: "sensor".into(),
+            messages: 2_000,
+            bytes: 80_000,
+        }];
+        let days = v1::TrafficPeriod {
+            since_ms: 1_000,
+            messages: 2_000,
+            bytes: 80_000,
+            publishers: vec![v1::PublisherTraffic {
+                client_id: "sensor-1".into(),
+                username: "ann".into(),
+                messages: 1_500,
+                bytes: 60_000,
+                peak: 700,
+                last_at_ms: 3_000,
+            }],
+            roles: roles.clone(),
+        };
+        let backlog = v1::NamedBacklog {
+            client_id: "billing".into(),
+            messages: 2_000,
+            bytes: 80_000,
+            oldest_ms: None,
+        };
+        now(Ok(v1::TrafficReply {
+            recent: None,
+            days: Some(days),
+            backlogs: vec![backlog],
+            role_backlogs: roles,
+        }))
     }
     fn unchecked_clients(&self, _: u32) -> Answer<'_, raftmq_api::node::UncheckedReply> {
         now(Ok(Default::default()))

@@ -25,6 +25,7 @@ mod monitoring;
 mod nodes;
 mod roles;
 mod streams;
+mod traffic;
 mod versions;
 
 pub use account_import::*;
@@ -44,4 +45,5 @@ pub use monitoring::*;
 pub use nodes::*;
 pub use roles::*;
 pub use streams::*;
+pub use traffic::*;
 pub use versions::*;

@@ -9,7 +9,7 @@ const GROUPS: [(&str, &str); 6] = [
     ),
     (
         "clients and messages",
-        "clients subs shares publish request sub disconnect kick subscribe unsubscribe queue purge",
+        "clients traffic subs shares publish request sub disconnect kick subscribe unsubscribe queue purge",
     ),
     ("streams and connectors", "stream connector"),
     (

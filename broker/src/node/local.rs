@@ -420,6 +420,10 @@ impl Node for LocalNode {
         Box::pin(async move { Ok(admin::share_groups(&self.engine, limit as usize).await) })
     }
 
+    fn traffic(&self) -> Answer<'_, raftmq_api::node::TrafficReply> {
+        Box::pin(async { Ok(super::traffic::report(&self.engine, &self.sampler)) })
+    }
+
     fn vitals(&self) -> Answer<'_, VitalsReply> {
         Box::pin(async {
             let phase = *self.phase.borrow();

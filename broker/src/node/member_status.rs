@@ -87,6 +87,12 @@ impl LocalNode {
         let abandoned = engine.store.table().read().ended_as_abandoned();
         let abandoned = abandoned.unwrap_or_default();
         InspectReply {
+            traffic: Some(
+                engine
+                    .events
+                    .traffic
+                    .recent(raftmq_telemetry::clock::wall_clock_ms()),
+            ),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             incarnation: engine.store.identity().incarnation,
             term: status.term,

@@ -54,6 +54,7 @@ mod start_error;
 mod stop;
 mod streams;
 mod suspensions;
+mod traffic;
 mod unread;
 mod upgrade_step;
 mod user_login;

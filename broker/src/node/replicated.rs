@@ -373,6 +373,13 @@ impl ReplicatedView for TableView {
         Box::pin(cleanup::purge_queue(&self.engine, client_id))
     }
 
+    fn fillers<'a>(
+        &'a self,
+        backlogged: raftmq_api::Backlogged<'a>,
+    ) -> BoxFuture<'a, Vec<raftmq_api::Filler>> {
+        Box::pin(super::traffic::fillers(&self.engine, backlogged))
+    }
+
     fn backlog_length(&self, client_id: &str) -> Option<std::ops::RangeInclusive<u64>> {
         let log = self.engine.store.queues();
         if log.is_behind() {

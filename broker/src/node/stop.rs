@@ -77,7 +77,7 @@ impl Node {
             self.plugins.stop(finish_by.into()),
             self.lifecycle.await_sockets(finish_by),
             // It has the ends of all connections by now.
-            tokio::time::timeout(share, self.client_history.save()).map(drop)
+            tokio::time::timeout(share, self.client_history.finish()).map(drop)
         );
         self.lifecycle.stop(deadline, self.servers).await;
         drop(self.query_threads);

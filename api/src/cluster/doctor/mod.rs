@@ -32,6 +32,7 @@ mod opened;
 mod peers;
 mod plugin_notices;
 mod plugins;
+mod publishers;
 mod queues;
 mod quorum;
 mod remedy;
@@ -122,7 +123,7 @@ const OF_MEMBERS: [Rule; 18] = [
 ];
 
 /// Rules about single nodes and their clients.
-const OF_NODES: [Rule; 18] = [
+const OF_NODES: [Rule; 19] = [
     opened::findings,
     flushes::findings,
     plugin_notices::findings,
@@ -135,6 +136,7 @@ const OF_NODES: [Rule; 18] = [
     queues::findings,
     memory::findings,
     backlog::findings,
+    publishers::findings,
     connections::findings,
     storms::findings,
     balance::findings,

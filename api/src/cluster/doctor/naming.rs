@@ -8,7 +8,7 @@ pub(crate) fn nodes(ids: &[u64]) -> String {
 }
 
 /// "a", "a and b", "a, b and c".
-pub(super) fn list(names: &[String]) -> String {
+pub(crate) fn list(names: &[String]) -> String {
     match names {
         [] => String::new(),
         [one] => one.clone(),

@@ -147,6 +147,9 @@ expand::queries! {
         fn share_groups(limit: u32) -> Vec<ShareGroupState>
             = share_groups(ShareGroupsRequest) -> ShareGroupsReply { groups }, server: apart;
 
+        /// The largest publishers of this node, and the largest backlogs of the cluster.
+        fn traffic() -> TrafficReply = traffic(QueryOrigin) -> TrafficReply;
+
         /// The connectors that this node runs or has run.
         fn connectors() -> Vec<ConnectorRun> = connectors(QueryOrigin) -> ConnectorsReply { runs };
 

@@ -132,6 +132,7 @@ pub const CASES: &[Case] = &[
         "get_client_subscriptions",
         "GET /api/v1/subscriptions/sensor-2",
     ),
+    ask("get_traffic", "GET /api/v1/traffic"),
     ask("get_share_groups", "GET /api/v1/share_groups"),
     ask("get_routes", "GET /api/v1/routes"),
     ask("get_route", "GET /api/v1/routes/sensors%2f1%2ftemperature"),

@@ -103,7 +103,7 @@ fn filled_prefix(template: &str, user_name: &str) -> Option<String> {
 }
 
 /// The permissions of a session's latest client.
-fn permissions_of(table: &Table, session: &Session) -> Option<Permissions> {
+pub(crate) fn permissions_of(table: &Table, session: &Session) -> Option<Permissions> {
     match session.user_name() {
         name if session.is_of_table_user() => table.accounts().permissions(name),
         "" if !is_reserved(&session.client_id) => table.accounts().anonymous_permissions(),

@@ -38,6 +38,23 @@ pub(crate) struct ClientIdentity {
     /// The table's accounts have changed against the login.
     pub is_withdrawn: bool,
     pub(super) account: Option<Arc<Account>>,
+    /// It is here because a `Connection` has no byte left.
+    pub published: Published,
+}
+
+/// The PUBLISH packets of a client since the last patrol.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Published {
+    pub messages: u32,
+    pub bytes: u32,
+}
+
+impl Published {
+    #[inline(always)]
+    pub fn add(&mut self, packet_bytes: usize) {
+        self.messages = self.messages.wrapping_add(1);
+        self.bytes = self.bytes.wrapping_add(packet_bytes as u32);
+    }
 }
 
 impl ClientIdentity {
@@ -63,6 +80,7 @@ impl ClientIdentity {
             check: LoginCheck::Unchecked,
             is_withdrawn: false,
             account: None,
+            published: Published::default(),
         };
         identity.grant(grant, listener);
         identity
@@ -86,6 +104,7 @@ impl ClientIdentity {
             check: LoginCheck::Unchecked,
             is_withdrawn: false,
             account: None,
+            published: Published::default(),
         })
     }
 
@@ -98,6 +117,12 @@ impl ClientIdentity {
     ) -> Option<ReadFilter> {
         let rules = extensions.access.as_ref().filter(|_| !self.superuser);
         ReadFilter::of(rules, &self.who(client_id), mount_point)
+    }
+
+    /// The roles of its user, also those of its groups.
+    pub fn role_names(&self) -> impl Iterator<Item = &str> {
+        let account = self.account.iter();
+        account.flat_map(|account| account.permissions.role_names())
     }
 
     /// Whether any rule or guard can deny the client a topic.

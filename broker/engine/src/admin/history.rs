@@ -28,7 +28,12 @@ impl Engine {
     pub async fn take_unsaved_history(&self) -> StoredClientEvents {
         let mut all = StoredClientEvents::default();
         for mailbox in &self.mailboxes {
-            let asked = mailbox.ask(|shard| shard.reports.history.take_unsaved());
+            let asked = mailbox.ask(|shard| {
+                // At a stop, no further patrol passes on the traffic of the closed connections.
+                let now_ms = shard.clock.calendar_ms();
+                shard.reports.hand_over_traffic(now_ms);
+                shard.reports.history.take_unsaved()
+            });
             let of_shard = asked.await.unwrap_or_default();
             all.events.extend(of_shard.events);
             all.forgotten_ms = all.forgotten_ms.max(of_shard.forgotten_ms);

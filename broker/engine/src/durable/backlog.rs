@@ -6,6 +6,7 @@
 //! expensive. While its [`Validity`] lasts, no round runs, and only the times advance.
 
 mod forecast;
+mod largest;
 mod trend;
 mod unread;
 
@@ -13,6 +14,7 @@ pub(crate) use self::unread::Unread;
 pub use self::unread::backlog_length;
 use self::{
     forecast::{Forecaster, Size},
+    largest::Largest,
     unread::reads_stream,
 };
 use super::idle::{PageValidity, Revision, Validity};
@@ -96,6 +98,7 @@ struct Findings {
     large_expiry_ms: Option<QueueMark>,
     /// The large backlogs with their bytes and messages, the largest first.
     large: Vec<LargeBacklog>,
+    largest: Largest,
     waiting: Vec<Arc<str>>,
 }
 
@@ -304,6 +307,7 @@ impl Page {
                 size.unread,
                 &mut has_come,
             );
+            (found.largest).visit(session, table, size, queues.oldest_ms(queue));
             if size.is_large(&session.client_id, queues) {
                 found.visit_large(session, table, size);
             }
@@ -350,6 +354,7 @@ impl Findings {
             .large
             .iter()
             .for_each(|backlog| self.add_large(backlog));
+        self.largest.add(&other.largest);
         let places = WATCHED_MAX - self.waiting.len();
         self.waiting
             .extend(other.waiting.iter().take(places).cloned());
@@ -368,6 +373,8 @@ impl Findings {
             next_expiry_seconds: next_expiry_ms
                 .or(self.doubtful_expiry_ms.as_ref())
                 .map(until),
+            largest: self.largest.named(),
+            roles: self.largest.roles(),
             ..self.so_far.clone()
         }
     }

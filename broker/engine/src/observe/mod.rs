@@ -8,6 +8,7 @@
 //! | `publishes` | published messages, for plugins and for operators who watch |
 //! | `history` | the recent events of each client |
 //! | `denials` | the messages of each client that access rules have denied |
+//! | `traffic` | the largest publishers, and the traffic of each role |
 //! | `gauges` | lengths of queues and windows |
 //! | `dead_node_clients` | disconnections of the clients of a dead node |
 //! | `reasons` | reason strings |
@@ -25,6 +26,7 @@ pub(super) mod plugins;
 mod publishes;
 pub(super) mod reasons;
 pub(super) mod tail;
+mod traffic;
 
 use crate::{
     node::{
@@ -46,6 +48,7 @@ pub(super) struct Reports {
     drops: DropTally,
     /// Messages that clients have lost since the last patrol.
     losses: LossTally,
+    traffic: traffic::TrafficTally,
     pub history: history::History,
     /// Clients of dead nodes that are not yet reported to plugins and event listeners.
     lost_clients: dead_node_clients::LostClients,
@@ -67,6 +70,7 @@ impl Reports {
             load: crate::session::entries::Load::default(),
             drops: DropTally::default(),
             losses: LossTally::default(),
+            traffic: traffic::TrafficTally::default(),
             history,
             lost_clients: dead_node_clients::LostClients::new(),
             is_reported_by_others: false,

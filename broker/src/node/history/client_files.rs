@@ -9,7 +9,7 @@
 use super::file::{frame, framed};
 use prost::Message;
 use raftmq_engine::folded;
-use raftmq_proto::v1::{ClientEvent, ClientEventKind, StoredClientEvents};
+use raftmq_proto::v1::{ClientEvent, ClientEventKind, StoredClientEvents, StoredTraffic};
 use std::{
     collections::BTreeMap,
     fs::{self, File, OpenOptions},
@@ -21,6 +21,8 @@ const FOLDER: &str = "history-of-clients";
 const FIRST_LINE: &[u8] = b"raftmq client history 1\n";
 /// The file whose batch says when the folder was begun, or has last missed rows.
 const GAPS: &str = "gaps";
+/// The file with the largest publishers of the last days.
+const TRAFFIC: &str = "traffic";
 const FILE_BYTES_MAX: usize = 1 << 20;
 /// A rewritten file has at most this size, so that many appends follow.
 const FOLDED_BYTES_MAX: usize = FILE_BYTES_MAX / 4 * 3;
@@ -168,6 +170,21 @@ impl ClientFiles {
         Ok(self.content(GAPS)?.rows.forgotten_ms)
     }
 
+    /// A damaged file counts as empty.
+    pub fn traffic(&self) -> io::Result<StoredTraffic> {
+        let bytes = self.bytes(TRAFFIC)?.unwrap_or_default();
+        let (payload, _) = bytes
+            .strip_prefix(FIRST_LINE)
+            .and_then(frame)
+            .unwrap_or_default();
+        Ok(StoredTraffic::decode(payload).unwrap_or_default())
+    }
+
+    pub fn write_traffic(&self, traffic: &StoredTraffic) -> io::Result<()> {
+        self.check_space()?;
+        self.rewrite(TRAFFIC, traffic)
+    }
+
     fn note_gap(&self, until_ms: u64) -> io::Result<()> {
         let gap = StoredClientEvents {
             events: Vec::new(),
@@ -214,7 +231,7 @@ impl ClientFiles {
     }
 
     /// Replaces a file with one frame. A small one is not worth a flush beside the Raft log.
-    pub fn rewrite(&self, name: &str, content: &impl Message) -> io::Result<()> {
+    fn rewrite(&self, name: &str, content: &impl Message) -> io::Result<()> {
         let payload = content.encode_to_vec();
         let beside = self.folder.join("new");
         let mut file = File::create(&beside)?;

@@ -4,7 +4,7 @@
 use super::client_files::{ClientFiles, EVENTS, LOSSES};
 use raftmq_engine::{Engine, stored_name};
 use raftmq_proto::v1::{
-    ClientEvent, ClientEventKind as Kind, ClientHistoryReply, StoredClientEvents,
+    ClientEvent, ClientEventKind as Kind, ClientHistoryReply, StoredClientEvents, StoredTraffic,
 };
 use raftmq_telemetry::clock::wall_clock_ms;
 use std::{cmp::Reverse, io, path::Path, sync::Arc, time::Duration};
@@ -15,6 +15,8 @@ const TIDY_PARTS: u32 = 24;
 const TIDY_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The least time between two batches.
 const WRITE_PAUSE: Duration = Duration::from_millis(500);
+/// The time between two writes of the largest publishers.
+const TRAFFIC_INTERVAL: Duration = Duration::from_secs(60);
 /// The most logins in one answer. The newest stay.
 const LOGINS_MAX: usize = 10_000;
 /// The longest wait of a question for a slow disk.
@@ -35,6 +37,8 @@ struct State {
     is_open: bool,
     /// The time of the last failed write, unless the files have been told of that gap.
     failed_at_ms: Option<u64>,
+    /// The content of the file of the largest publishers. `None`: it is not read yet.
+    traffic: Option<StoredTraffic>,
 }
 
 impl ClientHistory {
@@ -63,15 +67,52 @@ impl ClientHistory {
                 let _ = self.tidy(&mut *self.state.lock().await).await;
             }
         };
+        let ranking = async {
+            loop {
+                self.save_traffic().await;
+                tokio::time::sleep(TRAFFIC_INTERVAL).await;
+            }
+        };
         let mut ended = self.engine.ended.clone();
         tokio::select! {
-            _ = futures::future::join(saving, tidying) => {}
+            _ = futures::future::join3(saving, tidying, ranking) => {}
             _ = ended.wait_for(|end| *end) => {}
         }
     }
 
+    /// Writes all that is not on disk yet, before the node ends.
+    pub async fn finish(&self) {
+        self.save().await;
+        self.save_traffic().await;
+    }
+
+    /// Writes the largest publishers if they have changed. The first call restores those of the previous process.
+    async fn save_traffic(&self) {
+        let mut state = self.state.lock().await;
+        let traffic = &self.engine.events.traffic;
+        if self.lifetime.is_zero() {
+            return;
+        }
+        if state.traffic.is_none() {
+            let stored = self
+                .with_files(ClientFiles::traffic)
+                .await
+                .unwrap_or_default();
+            traffic.restore(&stored, wall_clock_ms());
+            state.traffic = Some(stored);
+        }
+        let present = traffic.stored();
+        if state.traffic.as_ref() != Some(&present) {
+            let written = self.with_files(|files| files.write_traffic(&present).map(|()| present));
+            // A failure shows in the writes of the events, too.
+            if let Ok(written) = written.await {
+                state.traffic = Some(written);
+            }
+        }
+    }
+
     /// Writes all events so far. Returns whether the files have them.
-    pub async fn save(&self) -> bool {
+    async fn save(&self) -> bool {
         let mut state = self.state.lock().await;
         let batch = self.engine.take_unsaved_history().await;
         match self.write(&mut state, batch).await {

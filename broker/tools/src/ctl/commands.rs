@@ -3,7 +3,7 @@
 use super::{
     Detail, Failure, accounts, apply, backup, backup_import, bans, can_run, cleanup, clients,
     cluster, connectors, doctor, drain, explain, kick, log, membership, nodes, plan, plugins,
-    publish, rebalance, request::Server, routes, share_groups, streams, sub, tail, top,
+    publish, rebalance, request::Server, routes, share_groups, streams, sub, tail, top, traffic,
 };
 
 #[expect(missing_docs, reason = "a comment would become the help text")]
@@ -19,6 +19,8 @@ pub enum Command {
     Nodes,
     /// List connected clients and the sessions of offline clients
     Clients(clients::Clients),
+    /// Name the largest publishers and backlogs, and sum them for each role
+    Traffic,
     /// List subscriptions
     Subs(routes::Subs),
     /// List the share groups with the number, size and age of their waiting jobs
@@ -137,6 +139,7 @@ pub async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
         Command::Cluster(detail) => cluster::cluster(server, detail).await,
         Command::Nodes => nodes::nodes(server).await,
         Command::Clients(wish) => clients::list(server, wish).await,
+        Command::Traffic => traffic::show(server).await,
         Command::Subs(wish) => routes::subscriptions(server, wish).await,
         Command::Shares(wish) => share_groups::list(server, wish).await,
         Command::Routes(wish) => routes::list(server, wish).await,

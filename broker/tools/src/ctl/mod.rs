@@ -52,6 +52,7 @@ mod sub;
 mod tail;
 mod text_file;
 mod top;
+mod traffic;
 
 pub use apply::CheckConnector;
 pub use arguments::{Arguments, Environment, Mistake, without_the_word_node};

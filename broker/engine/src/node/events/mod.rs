@@ -14,6 +14,7 @@ mod drops;
 mod listener;
 mod losses;
 mod trace;
+mod traffic;
 mod watch;
 
 use listener::{Ledger, Listener};
@@ -73,6 +74,8 @@ pub struct EventSink {
     pub(crate) client_log: ClientLog,
     /// Clients that lose messages.
     pub losses: Losses,
+    /// The largest publishers.
+    pub traffic: traffic::Traffic,
     /// A shard has events that the files of the history lack.
     pub history_changed: Notify,
 }

@@ -144,6 +144,8 @@ impl Reporter<'_> {
         let Some(session) = self.sessions.get(key) else {
             return;
         };
+        self.reports
+            .count_published(&session.client_id, &connection.identity);
         let kind = match code {
             Some(ReasonCode::SessionTakenOver) => Kind::TakenOver,
             _ => Kind::Disconnected,

@@ -1,6 +1,7 @@
 //! Periodic work of a shard: enforces keep alive, frees idle buffers, resumes paused connections, and checks the lease.
 
 use crate::{
+    access::identity::Published,
     jobs::behind::{Donors, Suspect},
     observe::reasons,
     session::{
@@ -172,6 +173,7 @@ impl Shard {
             self.engine.entrance.user_rates.forget_idle(self.clock.now);
         }
         self.reporter().hand_over_losses();
+        self.reports.hand_over_traffic(self.clock.calendar_ms());
         self.reporter().announce_history();
         self.reports.history.report_memory();
         self.engine.events.log_counts(self.clock.now);
@@ -230,6 +232,9 @@ impl Shard {
             }
             connection.free_idle_memory();
             connection.carry_counts();
+            self.reports
+                .count_published(&entry.client_id, &connection.identity);
+            connection.identity.published = Published::default();
             if connection.offer_held(now_ms) {
                 self.disconnector()
                     .close(key, ReasonCode::QuotaExceeded, reasons::NOT_STORED);

@@ -116,7 +116,11 @@ impl PacketHandler<'_> {
             let Some(connection) = self.connection_of(key, id) else {
                 return (bytes.len(), Next::More);
             };
-            connection.messages_in = connection.messages_in.wrapping_add(is_publish.into());
+            if !is_publish {
+                continue;
+            }
+            connection.messages_in = connection.messages_in.wrapping_add(1);
+            connection.identity.published.add(frame.total_len);
             if let (true, Some(rate)) = (is_counted, &mut connection.rate) {
                 rate.took_message();
             }
