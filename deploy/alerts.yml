@@ -1,6 +1,9 @@
 # What is worth waking up for (severity page), and what can wait for the morning (severity ticket).
 #
 # The targets with equal labels job, namespace and cluster are one cluster, so each aggregation keeps these three.
+#
+# One cause gives one page. So a ticket with the label escalates names one limit, connector, bridge or consumer, and an alert
+# at the end of this file pages once for all of that kind. Those must stay last: they read the alerts of the same round.
 groups:
   - name: raftmq
     rules:
@@ -27,12 +30,13 @@ groups:
           description: No CONNECT and no SUBSCRIBE is answered. Are a majority of the nodes up, and do they reach each other on port 5363?
 
       - alert: RaftmqCriticalFinding
-        # This also covers a node that has left the service discovery, because the others miss it. Two findings give way to
-        # their own alerts.
+        # This also covers a node that has left the service discovery, because the others miss it. Some findings give way
+        # to their own pages.
         expr: |
-          max by (job, namespace, cluster, code) (raftmq_doctor_critical_findings) > 0
+          max by (job, namespace, cluster, code) (raftmq_doctor_critical_findings{code!~"connector_.*|stream_full"}) > 0
             unless on (job, namespace, cluster, code) label_replace(ALERTS{alertname="RaftmqNodeDown", alertstate="firing"}, "code", "node_unreachable", "", "")
             unless on (job, namespace, cluster, code) label_replace(ALERTS{alertname="RaftmqNoLeader", alertstate="firing"}, "code", "no_quorum", "", "")
+            unless on (job, namespace, cluster, code) label_replace(ALERTS{alertname="RaftmqNoLeader"}, "code", "certificate_expired", "", "")
         for: 2m
         labels:
           severity: page
@@ -55,10 +59,13 @@ groups:
           description: Check its pods and the service discovery. Silence this alert if the cluster was deleted or renamed.
 
       - alert: RaftmqLoadBalancerDown
-        # The job scrapes HAProxy, or probes the MQTT port of any other load balancer with the blackbox exporter.
+        # The job scrapes HAProxy, or probes the MQTT port of any other load balancer with the blackbox exporter. Without a leader,
+        # no balancer has a ready node.
         expr: |
           min by (job, namespace, cluster, instance) (
-            {__name__=~"up|probe_success|haproxy_backend_active_servers", job="raftmq-balancer", proxy=~"|mqtt.*"}) == 0
+            {__name__=~"up|probe_success", job="raftmq-balancer"} == 0
+            or (haproxy_backend_active_servers{job="raftmq-balancer", proxy=~"|mqtt.*"} == 0
+              unless on (namespace, cluster) ALERTS{alertname="RaftmqNoLeader", alertstate="firing"}))
           or (count by (job, namespace, cluster) (last_over_time(up{job="raftmq-balancer"}[1d])) unless on (job, namespace, cluster) up)
         for: 1m
         labels:
@@ -69,8 +76,10 @@ groups:
           description: Clients cannot connect through it, even if all nodes are healthy.
 
       - alert: RaftmqNotReady
-        # Who is drained was told to be: that is somebody's work, however long it takes.
-        expr: raftmq_ready == 0 unless raftmq_draining == 1
+        # Who is drained was told to be: that is somebody's work, however long it takes. Without a leader, no node is ready.
+        expr: >-
+          raftmq_ready == 0 unless raftmq_draining == 1
+          unless on (job, namespace, cluster) ALERTS{alertname="RaftmqNoLeader", alertstate="firing"}
         for: 1m
         labels:
           severity: page
@@ -134,11 +143,11 @@ groups:
           description: The failure of another node would stall the cluster until this one has caught up.
 
       - alert: RaftmqAccessMistake
-        # Copying a changed password file to all nodes takes a moment.
+        # Copying a changed password file to all nodes takes a moment. RaftmqCriticalFinding has paged before.
         expr: max by (job, namespace, cluster) (raftmq_doctor_access_findings) > 0
         for: 5m
         labels:
-          severity: page
+          severity: ticket
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqaccessmistake
           summary: Logins, access rules or tokens have a hole, or differ between the nodes
@@ -198,7 +207,8 @@ groups:
         expr: min by (job, namespace, cluster) (raftmq_queues_first_loss_in_seconds) < 3600
         for: 2m
         labels:
-          severity: page
+          severity: ticket
+          escalates: consumer
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqbacklogatrisk
           summary: "A large backlog has {{ $value | humanizeDuration }} left before its first loss"
@@ -222,7 +232,8 @@ groups:
           or raftmq_memory_used_bytes{part!~"table|queues|caches|connectors"} / raftmq_memory_limit_bytes >= 0.8
         for: 1m
         labels:
-          severity: page
+          severity: ticket
+          escalates: limit
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqmemorynearlyfull
           summary: "The part {{ $labels.part }} of the memory budget is {{ $value | humanizePercentage }} full"
@@ -243,7 +254,8 @@ groups:
         expr: max by (job, namespace, cluster) (raftmq_memory_used_bytes{part="queues"} / raftmq_memory_limit_bytes) > 0.8
         for: 1m
         labels:
-          severity: page
+          severity: ticket
+          escalates: limit
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqqueuesnearlyfull
           summary: "The queues of persistent sessions use {{ $value | humanizePercentage }} of their memory"
@@ -253,7 +265,8 @@ groups:
         expr: max by (job, namespace, cluster) (raftmq_queues_lack_disk) == 1
         for: 1m
         labels:
-          severity: page
+          severity: ticket
+          escalates: limit
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqqueueslackdisk
           summary: The queues of persistent sessions lack disk space
@@ -264,7 +277,8 @@ groups:
         expr: raftmq_queues_behind == 1 and raftmq_ready == 1
         for: 1m
         labels:
-          severity: page
+          severity: ticket
+          escalates: limit
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqqueuesbehind
           summary: "{{ $labels.instance }} is behind with the queues"
@@ -274,7 +288,8 @@ groups:
         expr: raftmq_link_queue_bytes > 0.8 * raftmq_link_window_bytes
         for: 1m
         labels:
-          severity: page
+          severity: ticket
+          escalates: limit
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqlinknearlyfull
           summary: "The link from {{ $labels.instance }} to node {{ $labels.peer }} is nearly full"
@@ -283,15 +298,16 @@ groups:
       - alert: RaftmqCertificateExpires
         # Automatic renewal replaces a certificate while a third of its lifetime is left, so this fires only once it is overdue.
         expr: >-
-          (raftmq_certificate_expiry_time_seconds - time()) / 86400 < 21
-          unless raftmq_certificate_expiry_time_seconds - time() > raftmq_certificate_lifetime_seconds / 4
+          count by (job, namespace, cluster) (
+            (raftmq_certificate_expiry_time_seconds - time()) / 86400 < 21
+            unless raftmq_certificate_expiry_time_seconds - time() > raftmq_certificate_lifetime_seconds / 4)
         for: 5m
         labels:
           severity: ticket
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqcertificateexpires
-          summary: "{{ $labels.file }} on {{ $labels.instance }} expires within 21 days, or has expired"
-          description: Write the renewed certificate over it. The node uses that within seconds.
+          summary: "Certificates expire within 21 days, or have expired: {{ $value }}"
+          description: raftmq ctl doctor names them, and the command that renews them.
 
       - alert: RaftmqCertificateNotReloaded
         expr: raftmq_certificate_reload_failed == 1
@@ -308,7 +324,8 @@ groups:
         expr: max by (job, namespace, cluster, bridge, entry) (raftmq_bridge_connected) == 0
         for: 2m
         labels:
-          severity: page
+          severity: ticket
+          escalates: bridge
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqbridgedown
           summary: "The bridge {{ $labels.bridge }} is not connected"
@@ -317,7 +334,8 @@ groups:
       - alert: RaftmqBridgeStalled
         expr: max by (job, namespace, cluster, bridge, entry) (raftmq_bridge_stalled_seconds) > 120
         labels:
-          severity: page
+          severity: ticket
+          escalates: bridge
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqbridgestalled
           summary: "The bridge {{ $labels.bridge }} has messages and makes no progress"
@@ -349,7 +367,8 @@ groups:
           min by (job, namespace, cluster, bridge, entry) (raftmq_bridge_stream_full_in_seconds) < 6 * 3600
           and max by (job, namespace, cluster, bridge, entry) (raftmq_bridge_backlog_seconds) > 300
         labels:
-          severity: page
+          severity: ticket
+          escalates: bridge
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqbridgestreamfills
           summary: "The stream of the bridge {{ $labels.bridge }} is full within six hours"
@@ -370,7 +389,8 @@ groups:
         expr: max by (job, namespace, cluster, stream) (raftmq_stream_backlog_ratio) >= 0.8
         for: 1m
         labels:
-          severity: page
+          severity: ticket
+          escalates: consumer
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqstreamreaderatrisk
           summary: "A reader of the stream {{ $labels.stream }} is about to lose messages, or to block publishers"
@@ -391,7 +411,8 @@ groups:
       - alert: RaftmqStreamRefuses
         expr: sum by (job, namespace, cluster, stream) (increase(raftmq_stream_refused_total[5m])) > 0
         labels:
-          severity: page
+          severity: ticket
+          escalates: consumer
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqstreamrefuses
           summary: "The stream {{ $labels.stream }} refuses publishers"
@@ -422,7 +443,8 @@ groups:
         expr: sum by (job, namespace, cluster, connector) (raftmq_connector_state{state=~"retrying|misconfigured|held"}) > 0
         for: 5m
         labels:
-          severity: page
+          severity: ticket
+          escalates: connector
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqconnectorfails
           summary: "The connector {{ $labels.connector }} has failed for 5 minutes"
@@ -445,7 +467,8 @@ groups:
         expr: min by (job, namespace, cluster, connector) (raftmq_connector_backlog_ratio) >= 0.8
         for: 1m
         labels:
-          severity: page
+          severity: ticket
+          escalates: connector
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqconnectornearlyfull
           summary: "The connector {{ $labels.connector }} is about to block publishers, or to lose messages"
@@ -467,7 +490,8 @@ groups:
           max by (job, namespace, cluster, connector) (raftmq_connector_missed_total)
           > max by (job, namespace, cluster, connector) (max_over_time(raftmq_connector_missed_total[1m] offset 14m))
         labels:
-          severity: page
+          severity: ticket
+          escalates: connector
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqconnectormisses
           summary: "Messages were dropped before the connector {{ $labels.connector }} had sent them"
@@ -495,7 +519,8 @@ groups:
         expr: raftmq_disk_free_bytes < 0.1 * raftmq_disk_bytes
         for: 5m
         labels:
-          severity: page
+          severity: ticket
+          escalates: limit
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqdisknearlyfull
           summary: "The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left"
@@ -505,7 +530,8 @@ groups:
         expr: max by (job, namespace, cluster, kind, name, source) (raftmq_consumer_stalled_seconds) > 0
         for: 1m
         labels:
-          severity: page
+          severity: ticket
+          escalates: consumer
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqconsumerstalled
           summary: "Messages wait for the {{ $labels.kind }} {{ $labels.name }}"
@@ -534,18 +560,76 @@ groups:
         expr: raftmq_sockets > 0.9 * raftmq_sockets_limit
         for: 5m
         labels:
-          severity: page
+          severity: ticket
+          escalates: limit
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqconnectionsnearlimit
           summary: "{{ $labels.instance }} has {{ $value }} open sockets, near its limit"
           description: The limit is mqtt.max_connections or the limit of open files, whichever is lower.
 
+      # The time of a start that followed a failure; 0 after a planned stop.
+      - record: raftmq:unplanned_start:seconds
+        expr: raftmq_process_start_time_seconds * (1 - raftmq_process_start_planned) or raftmq_process_start_time_seconds
+
       - alert: RaftmqRestarts
-        # The time of the start changes with each start and at no other time.
-        expr: changes(raftmq_process_start_time_seconds[1h]) > 2 and time() - raftmq_process_start_time_seconds < 900
+        expr: changes(raftmq:unplanned_start:seconds[1h]) > 2 and time() - raftmq:unplanned_start:seconds < 900
         labels:
           severity: page
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqrestarts
           summary: "{{ $labels.instance }} starts again and again"
           description: The last lines of its log say why it ended.
+
+      - alert: RaftmqLimitNear
+        expr: count by (job, namespace, cluster) (ALERTS{escalates="limit", alertstate="firing"})
+        labels:
+          severity: page
+        annotations:
+          runbook: docs/tasks/troubleshooting.md#raftmqlimitnear
+          summary: The cluster is running out of memory, disk space, sockets or speed
+          description: The tickets with escalates="limit", and raftmq ctl doctor, name the limit.
+
+      - alert: RaftmqConnectorsAtRisk
+        # Several connectors often share one database.
+        expr: |
+          count by (job, namespace, cluster) (
+            ALERTS{escalates="connector", alertstate="firing"}
+            or ALERTS{escalates="consumer", kind="connector", alertstate="firing"}
+            or (raftmq_doctor_critical_findings{code=~"connector_.*"} > 0 and raftmq_doctor_critical_findings{code=~"connector_.*"} offset 2m > 0))
+        labels:
+          severity: page
+        annotations:
+          runbook: docs/tasks/troubleshooting.md#raftmqconnectorsatrisk
+          summary: Connectors cannot deliver their messages
+          description: raftmq ctl doctor names each connector, its error, and how long it has room.
+
+      - alert: RaftmqBridgesAtRisk
+        expr: |
+          count by (job, namespace, cluster) (
+            ALERTS{escalates="bridge", alertstate="firing"} or ALERTS{escalates="consumer", kind=~"bridge.*", alertstate="firing"})
+        labels:
+          severity: page
+        annotations:
+          runbook: docs/tasks/troubleshooting.md#raftmqbridgesatrisk
+          summary: Bridges cannot deliver their messages
+          description: raftmq ctl doctor names each bridge, its error, and how long it has room.
+
+      # The streams that a connector reads which pages already.
+      - record: raftmq:stream_of_failing_connector
+        expr: >-
+          max by (job, namespace, cluster, stream) (raftmq_connector_stream
+            and on (job, namespace, cluster, connector) ALERTS{escalates="connector", alertstate="firing"})
+
+      - alert: RaftmqConsumersAtRisk
+        expr: |
+          count by (job, namespace, cluster) (
+            (ALERTS{escalates="consumer", kind!~"connector|bridge.*", alertstate="firing"}
+              unless on (job, namespace, cluster, stream) raftmq:stream_of_failing_connector)
+            or ((raftmq_doctor_critical_findings{code="stream_full"} > 0 and raftmq_doctor_critical_findings{code="stream_full"} offset 2m > 0)
+              unless on (job, namespace, cluster) raftmq:stream_of_failing_connector))
+        labels:
+          severity: page
+        annotations:
+          runbook: docs/tasks/troubleshooting.md#raftmqconsumersatrisk
+          summary: Messages wait for a consumer that is stuck, or will soon lose them
+          description: The tickets with escalates="consumer", and raftmq ctl doctor, name the consumer and who fills its backlog.

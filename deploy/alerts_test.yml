@@ -221,7 +221,7 @@ tests:
       - alertname: RaftmqAccessMistake
         eval_time: 15m
         exp_alerts:
-          - exp_labels: { severity: page }
+          - exp_labels: { severity: ticket }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqaccessmistake
               summary: Logins, access rules or tokens have a hole, or differ between the nodes
@@ -265,11 +265,11 @@ tests:
       - alertname: RaftmqCertificateExpires
         eval_time: 10m
         exp_alerts:
-          - exp_labels: { severity: ticket, instance: "m1:6060", file: soon.pem }
+          - exp_labels: { severity: ticket }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqcertificateexpires
-              summary: soon.pem on m1:6060 expires within 21 days, or has expired
-              description: Write the renewed certificate over it. The node uses that within seconds.
+              summary: "Certificates expire within 21 days, or have expired: 1"
+              description: raftmq ctl doctor names them, and the command that renews them.
       - alertname: RaftmqCertificateNotReloaded
         eval_time: 10m
         exp_alerts:
@@ -486,7 +486,7 @@ tests:
       - alertname: RaftmqBacklogAtRisk
         eval_time: 10m
         exp_alerts:
-          - exp_labels: { severity: page }
+          - exp_labels: { severity: ticket, escalates: consumer }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqbacklogatrisk
               summary: "A large backlog has 57m 0s left before its first loss"
@@ -572,7 +572,7 @@ tests:
       - alertname: RaftmqQueuesNearlyFull
         eval_time: 4m
         exp_alerts:
-          - exp_labels: { severity: page }
+          - exp_labels: { severity: ticket, escalates: limit }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqqueuesnearlyfull
               summary: The queues of persistent sessions use 100% of their memory
@@ -583,12 +583,12 @@ tests:
       - alertname: RaftmqMemoryNearlyFull
         eval_time: 7m
         exp_alerts:
-          - exp_labels: { severity: page, part: table }
+          - exp_labels: { severity: ticket, escalates: limit, part: table }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqmemorynearlyfull
               summary: "The part table of the memory budget is 90% full"
               description: At its limit, clients are refused, slowed or disconnected. raftmq ctl doctor has advice; see docs/reference/memory.md.
-          - exp_labels: { severity: page, part: sessions, instance: "m2:6060" }
+          - exp_labels: { severity: ticket, escalates: limit, part: sessions, instance: "m2:6060" }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqmemorynearlyfull
               summary: "The part sessions of the memory budget is 80% full"
@@ -653,7 +653,7 @@ tests:
       - alertname: RaftmqQueuesNearlyFull
         eval_time: 7m
         exp_alerts:
-          - exp_labels: { severity: page }
+          - exp_labels: { severity: ticket, escalates: limit }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqqueuesnearlyfull
               summary: The queues of persistent sessions use 90% of their memory
@@ -671,7 +671,7 @@ tests:
       - alertname: RaftmqQueuesLackDisk
         eval_time: 7m
         exp_alerts:
-          - exp_labels: { severity: page }
+          - exp_labels: { severity: ticket, escalates: limit }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqqueueslackdisk
               summary: The queues of persistent sessions lack disk space
@@ -695,7 +695,7 @@ tests:
       - alertname: RaftmqQueuesBehind
         eval_time: 7m
         exp_alerts:
-          - exp_labels: { severity: page, instance: "m1:6060" }
+          - exp_labels: { severity: ticket, escalates: limit, instance: "m1:6060" }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqqueuesbehind
               summary: m1:6060 is behind with the queues
@@ -716,7 +716,7 @@ tests:
       - alertname: RaftmqLinkNearlyFull
         eval_time: 5m
         exp_alerts:
-          - exp_labels: { severity: page, instance: "m1:6060", peer: "2" }
+          - exp_labels: { severity: ticket, escalates: limit, instance: "m1:6060", peer: "2" }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqlinknearlyfull
               summary: The link from m1:6060 to node 2 is nearly full
@@ -740,7 +740,7 @@ tests:
       - alertname: RaftmqDiskNearlyFull
         eval_time: 9m
         exp_alerts:
-          - exp_labels: { severity: page, instance: "m1:6060" }
+          - exp_labels: { severity: ticket, escalates: limit, instance: "m1:6060" }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqdisknearlyfull
               summary: The disk of m1:6060 has 1MiB left
@@ -761,7 +761,7 @@ tests:
       - alertname: RaftmqConnectionsNearLimit
         eval_time: 9m
         exp_alerts:
-          - exp_labels: { severity: page, instance: "m1:6060" }
+          - exp_labels: { severity: ticket, escalates: limit, instance: "m1:6060" }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqconnectionsnearlimit
               summary: m1:6060 has 950 open sockets, near its limit
@@ -788,7 +788,7 @@ tests:
       - alertname: RaftmqBridgeDown
         eval_time: 10m
         exp_alerts:
-          - exp_labels: { severity: page, bridge: bad, entry: b }
+          - exp_labels: { severity: ticket, escalates: bridge, bridge: bad, entry: b }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqbridgedown
               summary: "The bridge bad is not connected"
@@ -796,7 +796,7 @@ tests:
       - alertname: RaftmqBridgeStalled
         eval_time: 10m
         exp_alerts:
-          - exp_labels: { severity: page, bridge: bad, entry: b }
+          - exp_labels: { severity: ticket, escalates: bridge, bridge: bad, entry: b }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqbridgestalled
               summary: "The bridge bad has messages and makes no progress"
@@ -841,7 +841,7 @@ tests:
       - alertname: RaftmqBridgeStreamFills
         eval_time: 65m
         exp_alerts:
-          - exp_labels: { severity: page, bridge: cut, entry: "$bridge:stream:cut:up" }
+          - exp_labels: { severity: ticket, escalates: bridge, bridge: cut, entry: "$bridge:stream:cut:up" }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqbridgestreamfills
               summary: The stream of the bridge cut is full within six hours
@@ -901,7 +901,7 @@ tests:
       - alertname: RaftmqStreamReaderAtRisk
         eval_time: 18m
         exp_alerts:
-          - exp_labels: { severity: page, stream: slow }
+          - exp_labels: { severity: ticket, escalates: consumer, stream: slow }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqstreamreaderatrisk
               summary: "A reader of the stream slow is about to lose messages, or to block publishers"
@@ -937,7 +937,7 @@ tests:
       - alertname: RaftmqStreamRefuses
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { severity: page, stream: slow }
+          - exp_labels: { severity: ticket, escalates: consumer, stream: slow }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqstreamrefuses
               summary: "The stream slow refuses publishers"
@@ -1001,7 +1001,7 @@ tests:
       - alertname: RaftmqConnectorFails
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { severity: page, connector: down }
+          - exp_labels: { severity: ticket, escalates: connector, connector: down }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqconnectorfails
               summary: "The connector down has failed for 5 minutes"
@@ -1017,7 +1017,7 @@ tests:
       - alertname: RaftmqConnectorNearlyFull
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { severity: page, connector: down }
+          - exp_labels: { severity: ticket, escalates: connector, connector: down }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqconnectornearlyfull
               summary: "The connector down is about to block publishers, or to lose messages"
@@ -1033,7 +1033,7 @@ tests:
       - alertname: RaftmqConnectorMisses
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { severity: page, connector: down }
+          - exp_labels: { severity: ticket, escalates: connector, connector: down }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqconnectormisses
               summary: "Messages were dropped before the connector down had sent them"
@@ -1095,7 +1095,7 @@ tests:
       - alertname: RaftmqConsumerStalled
         eval_time: 3m
         exp_alerts:
-          - exp_labels: { severity: page, kind: stream_group, name: billing, source: telemetry }
+          - exp_labels: { severity: ticket, escalates: consumer, kind: stream_group, name: billing, source: telemetry }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqconsumerstalled
               summary: "Messages wait for the stream_group billing"
@@ -1141,3 +1141,376 @@ tests:
         eval_time: 60m
         exp_samples:
           - { labels: '{instance="m1:6060"}', value: 1 }
+
+  - name: an outage of a database pages once, for two connectors and their stream
+    interval: 1m
+    input_series:
+      - series: raftmq_connector_state{connector="a", state="retrying"}
+        values: 0x1 1x30
+      - series: raftmq_connector_state{connector="b", state="retrying"}
+        values: 0x1 1x30
+      - series: raftmq_consumer_stalled_seconds{kind="connector", name="a"}
+        values: 0x2 60+60x29
+      - series: raftmq_connector_backlog_ratio{connector="a"}
+        values: 0x9 1x21
+      - series: raftmq_connector_stream{connector="b", stream="s"}
+        values: 1x31
+      - series: raftmq_stream_backlog_ratio{stream="s"}
+        values: 0x9 1x21
+      - series: raftmq_stream_refused_total{stream="s"}
+        values: 0x11 5+5x19
+      - series: raftmq_doctor_critical_findings{code="connector_full"}
+        values: 0x11 2x19
+      - series: raftmq_doctor_critical_findings{code="stream_full"}
+        values: 0x11 1x19
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: [{ labels: '{alertname="RaftmqConnectorsAtRisk"}', value: 1 }]
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{ labels: '{alertname="RaftmqConnectorsAtRisk"}', value: 1 }]
+
+  - name: expired certificates page once while the nodes serve
+    interval: 1m
+    input_series:
+      - series: raftmq_doctor_critical_findings{instance="m1", code="certificate_expired"}
+        values: 1x10
+      - series: raftmq_doctor_critical_findings{instance="m2", code="certificate_expired"}
+        values: 1x10
+      - series: raftmq_doctor_critical_findings{instance="m3", code="certificate_expired"}
+        values: 1x10
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{ labels: '{alertname="RaftmqCriticalFinding"}', value: 1 }]
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{ labels: '{alertname="RaftmqCriticalFinding"}', value: 1 }]
+
+  - name: expired certificates that keep the nodes apart page once, too
+    interval: 1m
+    input_series:
+      - series: raftmq_doctor_critical_findings{instance="m1", code="certificate_expired"}
+        values: 1x10
+      - series: raftmq_doctor_critical_findings{instance="m1", code="no_quorum"}
+        values: 1x10
+      - series: raftmq_has_leader{instance="m1"}
+        values: 0x10
+      - series: raftmq_ready{instance="m1"}
+        values: 0x10
+      - series: raftmq_doctor_critical_findings{instance="m2", code="certificate_expired"}
+        values: 1x10
+      - series: raftmq_doctor_critical_findings{instance="m2", code="no_quorum"}
+        values: 1x10
+      - series: raftmq_has_leader{instance="m2"}
+        values: 0x10
+      - series: raftmq_ready{instance="m2"}
+        values: 0x10
+      - series: haproxy_backend_active_servers{job="raftmq-balancer", proxy="mqtt"}
+        values: 0x10
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="RaftmqNoLeader"}', value: 1 }]
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{ labels: '{alertname="RaftmqNoLeader"}', value: 1 }]
+
+  - name: planned stops are no restarts, and three failures after one are
+    interval: 1m
+    input_series:
+      - series: raftmq_process_start_time_seconds
+        values: 0x4 300x4 600x4 900x4 1200x4 1500x4 1800x9
+      - series: raftmq_process_start_planned
+        values: 1x19 0x19
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 19m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 29m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="RaftmqRestarts"}', value: 1 }]
+
+  # Each cause that is a ticket with the label escalates pages in the round in which the ticket fires.
+  - name: a full share of memory pages
+    interval: 1m
+    input_series:
+      - series: raftmq_memory_used_bytes{part="table"}
+        values: 9x9
+      - series: raftmq_memory_limit_bytes{part="table"}
+        values: 10x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="RaftmqLimitNear"}', value: 1 }]
+
+  - name: full queues pages
+    interval: 1m
+    input_series:
+      - series: raftmq_memory_used_bytes{part="queues"}
+        values: 9x9
+      - series: raftmq_memory_limit_bytes{part="queues"}
+        values: 10x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="RaftmqLimitNear"}', value: 1 }]
+
+  - name: queues without disk space pages
+    interval: 1m
+    input_series:
+      - series: raftmq_queues_lack_disk
+        values: 1x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="RaftmqLimitNear"}', value: 1 }]
+
+  - name: a node that is behind pages
+    interval: 1m
+    input_series:
+      - series: raftmq_queues_behind
+        values: 1x9
+      - series: raftmq_ready
+        values: 1x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="RaftmqLimitNear"}', value: 1 }]
+
+  - name: a full link pages
+    interval: 1m
+    input_series:
+      - series: raftmq_link_queue_bytes
+        values: 9x9
+      - series: raftmq_link_window_bytes
+        values: 10x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="RaftmqLimitNear"}', value: 1 }]
+
+  - name: a full disk pages
+    interval: 1m
+    input_series:
+      - series: raftmq_disk_free_bytes
+        values: 1x9
+      - series: raftmq_disk_bytes
+        values: 100x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{ labels: '{alertname="RaftmqLimitNear"}', value: 1 }]
+
+  - name: many sockets pages
+    interval: 1m
+    input_series:
+      - series: raftmq_sockets
+        values: 95x9
+      - series: raftmq_sockets_limit
+        values: 100x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{ labels: '{alertname="RaftmqLimitNear"}', value: 1 }]
+
+  - name: a failing connector pages
+    interval: 1m
+    input_series:
+      - series: raftmq_connector_state{state="retrying"}
+        values: 1x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{ labels: '{alertname="RaftmqConnectorsAtRisk"}', value: 1 }]
+
+  - name: a full connector pages
+    interval: 1m
+    input_series:
+      - series: raftmq_connector_backlog_ratio
+        values: 0.9x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="RaftmqConnectorsAtRisk"}', value: 1 }]
+
+  - name: a connector that has missed messages pages
+    interval: 1m
+    input_series:
+      - series: raftmq_connector_missed_total
+        values: 0x15 7x5
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 16m
+        exp_samples: [{ labels: '{alertname="RaftmqConnectorsAtRisk"}', value: 1 }]
+
+  - name: a critical finding about a connector pages
+    interval: 1m
+    input_series:
+      - series: raftmq_doctor_critical_findings{code="connector_held"}
+        values: 1x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{ labels: '{alertname="RaftmqConnectorsAtRisk"}', value: 1 }]
+
+  - name: a bridge that is down pages
+    interval: 1m
+    input_series:
+      - series: raftmq_bridge_connected
+        values: 0x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{ labels: '{alertname="RaftmqBridgesAtRisk"}', value: 1 }]
+
+  - name: a bridge that is stalled pages
+    interval: 1m
+    input_series:
+      - series: raftmq_bridge_stalled_seconds
+        values: 0 130x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="RaftmqBridgesAtRisk"}', value: 1 }]
+
+  - name: a bridge whose stream fills pages
+    interval: 1m
+    input_series:
+      - series: raftmq_bridge_stream_full_in_seconds
+        values: 600x9
+      - series: raftmq_bridge_backlog_seconds
+        values: 0 400x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="RaftmqBridgesAtRisk"}', value: 1 }]
+
+  - name: a backlog at risk pages
+    interval: 1m
+    input_series:
+      - series: raftmq_queues_first_loss_in_seconds
+        values: 600x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{ labels: '{alertname="RaftmqConsumersAtRisk"}', value: 1 }]
+
+  - name: a stalled consumer pages
+    interval: 1m
+    input_series:
+      - series: raftmq_consumer_stalled_seconds{kind="session"}
+        values: 70x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="RaftmqConsumersAtRisk"}', value: 1 }]
+
+  - name: a reader at risk pages
+    interval: 1m
+    input_series:
+      - series: raftmq_stream_backlog_ratio{stream="s"}
+        values: 0.9x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="RaftmqConsumersAtRisk"}', value: 1 }]
+
+  - name: a stream that refuses pages
+    interval: 1m
+    input_series:
+      - series: raftmq_stream_refused_total{stream="s"}
+        values: 0 5x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="RaftmqConsumersAtRisk"}', value: 1 }]
+
+  - name: a full stream pages
+    interval: 1m
+    input_series:
+      - series: raftmq_doctor_critical_findings{code="stream_full"}
+        values: 1x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{ labels: '{alertname="RaftmqConsumersAtRisk"}', value: 1 }]
+
+  - name: a mistake in the access rules pages
+    interval: 1m
+    input_series:
+      - series: raftmq_doctor_access_findings
+        values: 1x9
+      - series: raftmq_doctor_critical_findings{code="rules_differ"}
+        values: 1x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{ labels: '{alertname="RaftmqCriticalFinding"}', value: 1 }]

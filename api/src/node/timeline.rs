@@ -42,11 +42,17 @@ pub struct TimelineRecorder {
     changed: Notify,
     /// Set under the lock of `timeline`.
     is_stopping: AtomicBool,
+    follows_planned_stop: AtomicBool,
 }
 
 impl TimelineRecorder {
     fn lock(&self) -> MutexGuard<'_, Timeline> {
         self.timeline.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the previous process of this node was told to stop.
+    pub fn follows_planned_stop(&self) -> bool {
+        self.follows_planned_stop.load(Ordering::Relaxed)
     }
 
     /// A copy of the timeline.
@@ -191,6 +197,15 @@ impl TimelineRecorder {
         down_ms: Option<Range<u64>>,
     ) -> Result<(), prost::DecodeError> {
         let mut earlier = Timeline::decode(bytes)?;
+        let is_own_stop = |episode: &Episode| {
+            let condition = episode.condition.as_ref();
+            episode.end_ms.is_none()
+                && condition
+                    .is_some_and(|it| it.code == STOP_REQUESTED && it.node_id == Some(node_id))
+        };
+        let was_planned = earlier.episodes.iter().any(is_own_stop);
+        self.follows_planned_stop
+            .store(was_planned, Ordering::Relaxed);
         let stopped_ms = earlier
             .until_ms
             .max(down_ms.as_ref().map_or(0, |down| down.start));

@@ -82,6 +82,15 @@ pub(super) fn tell_vitals(
         node.clone(),
         started,
     );
+    let help =
+        "Whether the previous process was told to stop (1), or has failed or is unknown (0).";
+    let is_planned = f64::from(u8::from(vitals.follows_planned_stop));
+    exposition.gauge(
+        "raftmq_process_start_planned",
+        help,
+        node.clone(),
+        is_planned,
+    );
 }
 
 fn tell_state(exposition: &mut Exposition, mut labels: Labels, state: NodeState) {

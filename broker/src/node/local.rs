@@ -431,6 +431,7 @@ impl Node for LocalNode {
             Ok(VitalsReply {
                 latencies: self.latencies.report(&self.engine),
                 stalls: Some(self.progress.stalls()),
+                follows_planned_stop: self.timeline.follows_planned_stop(),
                 ..vitals::vitals(
                     &self.engine,
                     &self.sampler,

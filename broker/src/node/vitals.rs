@@ -47,6 +47,7 @@ pub(super) fn vitals(
         started_at_ms,
         clock: engine.store.clock(),
         stalls: None,
+        follows_planned_stop: false,
         latencies: Vec::new(),
         queues: Some(queue_view::state(engine)),
         memory: Some(budget_watch::state(engine)),

@@ -1,5 +1,6 @@
 //! Certificates that expire soon, have expired, or are not valid yet, and files or parts of them that a node cannot use.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raftmq_api_types::Severity;
@@ -7,7 +8,7 @@ use raftmq_config::measures::rounded_time;
 use raftmq_proto::v1::SkippedPemPart;
 
 use super::Evidence;
-use super::Finding;
+use super::{Finding, Remedy, naming};
 use crate::cluster::evidence::answered;
 use crate::node::{CertificateRole, CertificateState, TlsCertificate, TlsUsage};
 
@@ -22,15 +23,22 @@ const PERCENT_WARNING: u64 = 25;
 const PERCENT_CRITICAL: u64 = 10;
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
-    let found = answered(&evidence.nodes).flat_map(|(node, answer)| {
-        let all = answer.http_certificate.iter();
-        let all = all.chain(&answer.listener_certificates);
-        let all = all.map(move |certificate| (certificate, owner(node.id, certificate)));
-        let own = answer.rpc_certificate.iter();
-        let all = all.chain(own.map(move |certificate| (certificate, node_itself(node.id))));
-        all.filter_map(move |(certificate, owner)| Some(judged(owner, certificate)?.at(node.id)))
-    });
-    let mut found: Vec<_> = found.collect();
+    let mut own = Vec::new();
+    for (node, answer) in answered(&evidence.nodes) {
+        let of_servers = answer
+            .http_certificate
+            .iter()
+            .chain(&answer.listener_certificates);
+        let of_servers = of_servers.map(|certificate| (certificate, owner(node.id, certificate)));
+        let of_node = answer
+            .rpc_certificate
+            .iter()
+            .map(|certificate| (certificate, node_itself(node.id)));
+        for (certificate, owner) in of_servers.chain(of_node) {
+            own.extend(judged(owner, certificate).map(|finding| finding.at(node.id)));
+        }
+    }
+    let mut found = joined(own, evidence);
     for (node, answer) in answered(&evidence.nodes) {
         let skipped = answer.skipped_pem_parts.iter();
         found.extend(skipped.map(|part| skipped_part(node.id, part).at(node.id)));
@@ -47,6 +55,47 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
         }
     }
     found
+}
+
+/// Certificates are mostly made together, and so end together. Equal findings about them become one.
+fn joined(findings: Vec<Finding>, evidence: &Evidence) -> Vec<Finding> {
+    let mut groups = BTreeMap::<_, Vec<Finding>>::new();
+    for finding in findings {
+        groups
+            .entry((finding.severity, finding.code))
+            .or_default()
+            .push(finding);
+    }
+    let mut all = Vec::new();
+    for group in groups.into_values() {
+        let mut first = group[0].clone();
+        let files = BTreeSet::from_iter(
+            group
+                .iter()
+                .filter_map(|finding| finding.evidence.get("file")?.as_str()),
+        );
+        let files = Vec::from_iter(files.into_iter().map(str::to_owned));
+        if group.len() > 1 {
+            let nodes = BTreeSet::from_iter(group.iter().filter_map(|finding| finding.node_id));
+            if nodes.len() > 1 {
+                first.node_id = None;
+            }
+            first.message += &format!(
+                " The same holds for {} certificates in all, on {}: {}.",
+                group.len(),
+                naming::nodes(&Vec::from_iter(nodes)),
+                naming::list(&files)
+            );
+            first = first
+                .shown_by("certificates", group.len())
+                .shown_by("files", files);
+        }
+        if first.code != "certificate_not_yet_valid" {
+            first.fix = evidence.words(Remedy::RenewCertificates(&first.fix));
+        }
+        all.push(first);
+    }
+    all
 }
 
 /// Judges a certificate that the node trusts, or shows as a client or by SNI. The others have fields of their own.
@@ -244,6 +293,32 @@ mod tests {
     use super::*;
 
     const HOUR_MS: u64 = 3_600_000;
+
+    #[test]
+    fn certificates_that_expire_together_are_one_finding_with_the_command_of_the_platform() {
+        let expired = |file: &str| CertificateState {
+            file: file.into(),
+            not_after_ms: DAY_MS,
+            now_ms: 2 * DAY_MS,
+            ..CertificateState::default()
+        };
+        let mut evidence = super::super::testing::healthy();
+        for node in &mut evidence.nodes {
+            let answer = node.answer.as_mut().unwrap();
+            answer.http_certificate = Some(expired("/config/server.crt"));
+            answer.rpc_certificate = Some(expired("/config/node.crt"));
+        }
+        evidence.platform = raftmq_telemetry::platform::Platform::Compose;
+        let [finding] = &findings(&evidence)[..] else {
+            panic!("not one finding");
+        };
+        assert!(
+            finding
+                .message
+                .contains("6 certificates in all, on nodes 1, 2 and 3")
+        );
+        assert!(finding.fix.contains("./cluster.sh renew") && !finding.fix.contains("/config"));
+    }
 
     /// The findings for a certificate that expires in `days`; negative if it has expired.
     fn ending_in(days: i64) -> Vec<(Severity, &'static str, Option<u64>)> {

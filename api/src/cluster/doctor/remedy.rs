@@ -46,6 +46,8 @@ pub(crate) enum Remedy<'a> {
     RequireClusterTls,
     RaiseConnectionLimit,
     FreeDisk(u64),
+    /// With the advice for a node whose files the operator can reach by their paths.
+    RenewCertificates(&'a str),
 }
 
 impl Remedy<'_> {

@@ -42,6 +42,12 @@ pub(in crate::resources) async fn tell_connectors(
 
 fn tell_replicated(exposition: &mut Exposition, labels: &Labels, report: &Report) {
     let known = &report.known;
+    if let Some(stream) = &known.definition.stream {
+        let mut labels = labels.clone();
+        labels.push(("stream", stream.clone()));
+        let help = "Always 1. It names the stream of a connector that has none of its own.";
+        exposition.gauge("raftmq_connector_stream", help, labels, 1.0);
+    }
     for (name, help, value) in [
         (
             "lag_messages",

@@ -32,6 +32,9 @@ pub(super) fn words(remedy: Remedy<'_>) -> Option<String> {
             "Once all nodes run with certificates, remove rpc.tls_required = false, then: ./cluster.sh rollout.".to_owned()
         }
         Remedy::RaiseConnectionLimit => machine::raise_connection_limit("ulimits in docker-compose.override.yml"),
+        Remedy::RenewCertificates(_) => "Renew the certificates that init has made: ./cluster.sh renew. Put your own into \
+             site/config, then: ./cluster.sh sync. They are in force within seconds, without a restart."
+            .to_owned(),
         Remedy::FreeDisk(_) => {
             "Free space on the file system of its volume, or lower the limits of streams and queues.".to_owned()
         }

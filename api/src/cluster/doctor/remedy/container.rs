@@ -43,6 +43,7 @@ pub(super) fn words(remedy: Remedy<'_>) -> Option<String> {
         | Remedy::Undrain(_)
         | Remedy::Grow
         | Remedy::Unlist
+        | Remedy::RenewCertificates(_)
         | Remedy::RequireClusterTls => return None,
     })
 }

@@ -54,6 +54,9 @@ pub(super) fn words(remedy: Remedy<'_>, nodes: &[NodeEvidence]) -> Option<String
             "When all pods have certificates, upgrade with the chart's value cluster.tlsRequired=true.".to_owned()
         }
         Remedy::RaiseConnectionLimit => machine::raise_connection_limit("set by the container runtime"),
+        Remedy::RenewCertificates(_) => "Put the renewed certificate and its key into their Secret, which kubectl describe \
+             statefulset names. The pods load them without a restart. With cert-manager: kubectl describe certificate."
+            .to_owned(),
         Remedy::FreeDisk(id) => format!(
             "Enlarge the volume with kubectl edit pvc data-{}, if its storage class allows that. Or lower the limits of \
              streams and queues.",

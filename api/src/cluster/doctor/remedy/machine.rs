@@ -62,6 +62,7 @@ pub(super) fn words(remedy: Remedy<'_>, nodes: &[NodeEvidence]) -> String {
              one node after the other."
             .to_owned(),
         Remedy::RaiseConnectionLimit => raise_connection_limit("LimitNOFILE in the unit, ulimit -n"),
+        Remedy::RenewCertificates(by_paths) => by_paths.to_owned(),
         Remedy::FreeDisk(_) => "Free space on the file system of node.data_dir (df -h, du -xh --max-depth=2), or move the \
              data directory to a larger one while the node is stopped."
             .to_owned(),
