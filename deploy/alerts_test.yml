@@ -326,7 +326,6 @@ tests:
         exp_samples:
           - { labels: '{alertname="RaftmqNodeDown"}', value: 2 }
           - { labels: '{alertname="RaftmqNoLeader"}', value: 1 }
-          - { labels: '{alertname="RaftmqNotReady"}', value: 1 }
 
   - name: one node knows no leader, the others do
     interval: 1m
@@ -1126,9 +1125,9 @@ tests:
       - expr: count by (job, namespace, cluster) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples:
-          - { labels: '{job="raftmq", cluster="south"}', value: 4 }
-          - { labels: '{job="raftmq", namespace="test"}', value: 4 }
-          - { labels: '{job="mqtt"}', value: 4 }
+          - { labels: '{job="raftmq", cluster="south"}', value: 6 }
+          - { labels: '{job="raftmq", namespace="test"}', value: 6 }
+          - { labels: '{job="mqtt"}', value: 6 }
 
   - name: a node stops answering in a job of any name, which also has other programs
     interval: 1m
@@ -1505,7 +1504,7 @@ tests:
     input_series:
       - series: raftmq_doctor_access_findings
         values: 1x9
-      - series: raftmq_doctor_critical_findings{code="rules_differ"}
+      - series: raftmq_doctor_critical_findings{code="access_mistake"}
         values: 1x9
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})

@@ -35,6 +35,7 @@ pub use raftmq_api_types::{
     SkipReason,
 };
 pub use replicated::cleanup::{CleanupError, KnownQueued, OfflineChange, QueuePiece};
+pub use replicated::fillers::{Backlogged, Filler};
 pub use replicated::{BackupFile, ImportError};
 pub use replicated::{
     BackupStream, BanRefusal, DrainOrder, DrainRefusal, KnownDelayed, KnownDrain, KnownNode,

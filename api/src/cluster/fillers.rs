@@ -85,7 +85,7 @@ fn slowing(api: &Api, client_id: &str, username: &str) -> String {
         ),
         None => format!(
             "If {client_id:?} sends too much: it has no role, so limit its listener with max_messages_per_second, or stop it with \
-             'raftmq ctl ban client {}'",
+             'raftmq ctl ban clientid {}'",
             shell_word(client_id)
         ),
     }

@@ -65,6 +65,12 @@ fn view(live: Vec<LiveSubscriber>) -> ExplainReply {
 
 fn verdict(verdict: &str, rule: Option<u32>) -> AclVerdict {
     AclVerdict {
+        outcome: raftmq_proto::v1::AclOutcome::from_str_name(&format!(
+            "ACL_OUTCOME_{}",
+            verdict.to_uppercase()
+        ))
+        .expect("a verdict")
+        .into(),
         role: String::new(),
         verdict: verdict.into(),
         rule,

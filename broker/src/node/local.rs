@@ -83,6 +83,11 @@ impl LocalNode {
         connectors: NodeConnectors,
     ) -> LocalNode {
         LocalNode {
+            client_history: Arc::new(ClientHistory::new(
+                engine.clone(),
+                &loaded.config.node.data_dir,
+                loaded.config.node.client_history,
+            )),
             settings: super::settings_view::report(loaded, &engine),
             engine,
             plugins: protection.plugins.clone(),
@@ -90,11 +95,6 @@ impl LocalNode {
             data_dir: loaded.config.node.data_dir.clone(),
             posture: Posture::new(loaded, http),
             started: Instant::now(),
-            client_history: Arc::new(ClientHistory::new(
-                engine.clone(),
-                &loaded.config.node.data_dir,
-                loaded.config.node.client_history,
-            )),
             started_at_ms: raftmq_telemetry::clock::machine_clock_ms(),
             phase,
             sampler,

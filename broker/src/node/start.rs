@@ -112,7 +112,11 @@ impl Node {
         };
         let http_endpoint = http.endpoint(&config.node.data_dir);
         let query_threads = QueryThreads::start().map_err(StartError::Thread)?;
-        let (mut servers, api, client_history) = servers(
+        let Servers {
+            tasks: mut servers,
+            api,
+            client_history,
+        } = servers(
             loaded,
             &lifecycle,
             http,
@@ -256,6 +260,13 @@ fn shard_count(config: &Config) -> usize {
     }
 }
 
+/// The result of [`servers`].
+struct Servers {
+    tasks: Vec<JoinHandle<()>>,
+    api: Api,
+    client_history: Arc<history::ClientHistory>,
+}
+
 /// Spawns the server for other nodes, the HTTP API and the periodic tasks that feed it.
 fn servers(
     loaded: &Loaded,
@@ -265,7 +276,7 @@ fn servers(
     phase: watch::Receiver<Phase>,
     threads: &QueryThreads,
     connectors: NodeConnectors,
-) -> Result<(Vec<JoinHandle<()>>, Api, Arc<history::ClientHistory>), StartError> {
+) -> Result<Servers, StartError> {
     let config = &loaded.config;
     let engine = lifecycle.engine();
     let query_threads = threads.handle();
@@ -348,7 +359,11 @@ fn servers(
             .server_handle()
             .spawn(permanent("the HTTP API", stopping, serving)),
     );
-    Ok((servers, api, client_history))
+    Ok(Servers {
+        tasks: servers,
+        api,
+        client_history,
+    })
 }
 
 /// Gives the API the cluster's id, once the node belongs to a cluster. The API needs the id to query other nodes.

@@ -15,6 +15,7 @@ mod share_groups;
 mod stalls;
 mod streams;
 mod topics;
+mod traffic;
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -2,6 +2,7 @@
 
 mod alerts;
 mod busiest;
+mod causes;
 mod client_history;
 pub(crate) mod doctor;
 mod doctor_nodes;

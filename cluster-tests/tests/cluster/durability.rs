@@ -11,6 +11,7 @@ mod disk_use;
 mod exactly_once;
 mod fleet_backlogs;
 mod full_answers;
+mod held;
 mod kills;
 mod limits;
 mod load;

@@ -8,6 +8,7 @@ mod errors;
 mod incidents;
 mod large_responses;
 mod messages;
+mod no_silence;
 mod openapi;
 mod publish;
 mod rows;

@@ -304,7 +304,7 @@ impl<'a> Scene<'a> {
                 is_refused_by_stream: asked.qos > 0 && view.streams.iter().any(streams::is_closed),
                 avoids_links: view.publisher_is_persistent && asked.qos == 2,
             },
-            publish,
+            publish: publisher_acl(view, answers),
             strategy: &view.share_strategy,
             from,
             links: view.links.iter().map(|link| (link.peer, link)).collect(),

@@ -481,6 +481,12 @@ fn explanation(id: u64) -> ExplainReply {
 
 fn verdict(verdict: &str, why: &str) -> AclVerdict {
     AclVerdict {
+        outcome: raftmq_proto::v1::AclOutcome::from_str_name(&format!(
+            "ACL_OUTCOME_{}",
+            verdict.to_uppercase()
+        ))
+        .expect("a verdict")
+        .into(),
         role: String::new(),
         verdict: verdict.into(),
         rule: None,

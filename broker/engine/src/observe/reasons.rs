@@ -67,6 +67,15 @@ pub(crate) fn of_end(reason: ReasonCode) -> &'static str {
     }
 }
 
+/// The only way in which the reason of a refusal quotes the user name, so that the history can leave it out.
+pub(crate) fn no_such_user(name: &str) -> String {
+    format!("there is no user {name:.80}")
+}
+
+/// Why a refused publisher with MQTT 3 is disconnected.
+pub(crate) const NOT_STORED: &str =
+    "a message could not be stored for all its subscribers and streams";
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -81,12 +90,3 @@ mod tests {
         assert_eq!(of_packet(&error), expected);
     }
 }
-
-/// The only way in which the reason of a refusal quotes the user name, so that the history can leave it out.
-pub(crate) fn no_such_user(name: &str) -> String {
-    format!("there is no user {name:.80}")
-}
-
-/// Why a refused publisher with MQTT 3 is disconnected.
-pub(crate) const NOT_STORED: &str =
-    "a message could not be stored for all its subscribers and streams";

@@ -271,3 +271,25 @@ async fn a_login_gives_the_topic_prefix_and_the_server_sees_topics_without_it() 
     assert_eq!(posted.status, 200, "{posted:?}");
     assert_eq!(next_topic(&mut bob).await, "first");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wrong_address_of_the_login_server_is_named_with_its_status() {
+    let site = Site::start(Setup::nodes(1), "http_auth_req.url = 'SERVER/typo'").await;
+    site.server.answer(404);
+    for client_id in ["a", "b", "c"] {
+        let connect = site
+            .cluster
+            .connect(1, client_id)
+            .username("ann")
+            .password("right");
+        assert_eq!(crate::accounts::refusal(connect).await, Some(0x86));
+    }
+    crate::diagnostics::prints(
+        &site.cluster,
+        "clients a --history",
+        &["rmqtt-auth-http", "status 404"],
+    )
+    .await;
+    crate::diagnostics::prints(&site.cluster, "doctor", &["admits nobody", "404 Not Found"]).await;
+    assert!(site.cluster.node(1).log_text().contains("status 404"));
+}

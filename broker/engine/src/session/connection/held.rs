@@ -50,7 +50,7 @@ impl Connection {
     }
 
     /// Begins to hold packets, or goes on after a further refusal.
-    pub fn hold(&mut self, refused: Refused, now_ms: u32) {
+    pub fn hold_refused(&mut self, refused: Refused, now_ms: u32) {
         let held = self.extras().held.get_or_insert_with(|| {
             Box::new(Held {
                 packets: Vec::new(),

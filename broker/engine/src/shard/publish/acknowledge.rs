@@ -228,7 +228,7 @@ impl Publishing<'_> {
         if connection.version == Version::V5 || connection.listener.is_internal {
             return false;
         }
-        connection.hold(refused, self.clock.wrapping_ms());
+        connection.hold_refused(refused, self.clock.wrapping_ms());
         true
     }
 
