@@ -235,12 +235,13 @@ pub(super) fn admit_other(
     let accounts = table.accounts();
     let gate = with_accounts(gate, accounts, request);
     let who = identity.who(client_id);
-    let admission = gate
-        .admit(&who, kind, evidence)
-        .map_err(|rejection| Refusal {
-            remedy: (gate.unconfirmed_rule(&who, kind, rejection)).map(confirmation_of),
-            ..refusal_of(rejection, request)
-        })?;
+    let admission = gate.admit(&who, kind, evidence).map_err(|rejection| {
+        let mut refusal = refusal_of(rejection, request);
+        if let Some(rule) = gate.unconfirmed_rule(&who, kind, rejection) {
+            refusal.remedy = Some(confirmation_of(rule));
+        }
+        refusal
+    })?;
     identity.admit(admission, listener);
     if is_of_method {
         identity.check = LoginCheck::ProvedName;

@@ -130,7 +130,13 @@ async fn the_server_decides() {
     assert!(matches!(decision, Decision::Pass));
     let forbidden = Server::start(Some("403 Forbidden\r\ncontent-length: 0\r\n\r\n")).await;
     let decision = forbidden.decide("").await;
-    assert!(matches!(decision, Decision::Deny(Denial::NotAuthorized)));
+    assert!(matches!(
+        decision,
+        Decision::Deny(Denial::ByStatus {
+            status: 403,
+            is_known: true
+        })
+    ));
 }
 
 #[tokio::test]
