@@ -16,8 +16,8 @@ pub enum Backlogged<'a> {
 pub struct Filler {
     /// Its client identifier.
     pub client_id: String,
-    /// Empty: none, or unknown.
-    pub username: String,
+    /// `None`: neither the messages nor a session tell.
+    pub username: Option<String>,
     /// Its part of the bytes in a sample.
     pub percent: u64,
 }

@@ -66,16 +66,14 @@ pub(super) async fn fillers(engine: &Engine, backlogged: Backlogged<'_>) -> Vec<
     all.sort_by_key(|(_, (bytes, _))| Reverse(*bytes));
     all.truncate(FILLERS_MAX);
     let table = engine.store.table().read();
-    let recent = engine.events.traffic.days(wall_clock_ms()).publishers;
     let filler = |(client_id, (bytes, user)): (String, (u64, String))| {
-        let of_session = table.session(&client_id).map(|session| session.user_name());
-        let of_traffic = recent.iter().find(|known| known.client_id == client_id);
-        let mut names = [user.as_str()]
-            .into_iter()
-            .chain(of_session)
-            .chain(of_traffic.map(|known| &*known.username));
+        let username = if user.is_empty() {
+            table.session(&client_id).map(|session| session.user_name())
+        } else {
+            Some(user.as_str())
+        };
         Filler {
-            username: stored_name(names.find(|name| !name.is_empty()).unwrap_or_default()),
+            username: username.map(stored_name),
             client_id: stored_name(&client_id),
             percent: bytes * 100 / all_bytes,
         }
