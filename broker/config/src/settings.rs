@@ -54,7 +54,7 @@ settings! {
         drain_delay: Duration = seconds(6), 0 => HOUR;
         /// How long a consumer may stand still while messages wait for it, before log, doctor and metrics name it.
         stall_after: Duration = seconds(60), SECOND => 24 * HOUR;
-        /// How long the files of the client history keep an event. They take at most 80 MiB. With 0 the node deletes them,
+        /// How long the files of the client history keep an event. They take at most 80 MiB. With "0s" the node deletes them,
         /// and has only recent events in memory.
         client_history: Duration = seconds(7 * 24 * 3_600), 0 => 366 * 24 * HOUR;
         /// The memory budget, of which each part of the node gets a share. `auto` is the memory of the machine

@@ -251,7 +251,7 @@ async fn rows_end_with_their_lifetime_and_the_history_works_without_its_files() 
         .await;
     }
     let folder = cluster.node(1).data_dir().join("history-of-clients");
-    cluster.node_mut(1).set("RAFTMQ_NODE_CLIENT_HISTORY", "0");
+    cluster.node_mut(1).set("RAFTMQ_NODE_CLIENT_HISTORY", "0s");
     roll_out(&mut cluster).await;
     let _unwritten = cluster.connect(1, "unwritten").username("ann").open().await;
     prints(&cluster, "clients unwritten --history", &["connected"]).await;
