@@ -65,7 +65,8 @@ groups:
           min by (job, namespace, cluster, instance) (
             {__name__=~"up|probe_success", job="raftmq-balancer"} == 0
             or (haproxy_backend_active_servers{job="raftmq-balancer", proxy=~"|mqtt.*"} == 0
-              unless on (namespace, cluster) ALERTS{alertname="RaftmqNoLeader", alertstate="firing"}))
+              unless on (job, namespace, cluster)
+                label_replace(ALERTS{alertname="RaftmqNoLeader", alertstate="firing"}, "job", "raftmq-balancer", "", "")))
           or (count by (job, namespace, cluster) (last_over_time(up{job="raftmq-balancer"}[1d])) unless on (job, namespace, cluster) up)
         for: 1m
         labels:

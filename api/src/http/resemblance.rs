@@ -2,9 +2,11 @@
 //! something else than its sender has meant.
 
 use schemars::generate::SchemaSettings;
+use schemars::{Schema, SchemaGenerator};
 use serde_json::Value;
 
-use crate::openapi::Shape;
+/// Generates the schema of a type.
+pub(crate) type Shape = fn(&mut SchemaGenerator) -> Schema;
 
 /// A shorter known name is a part of too many others.
 const KNOWN_PART_MIN: usize = 3;

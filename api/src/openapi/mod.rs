@@ -15,7 +15,6 @@ mod topics;
 
 pub(crate) use document::document;
 pub(crate) use endpoint::{BASE, Endpoint};
-pub(crate) use operation::Shape;
 pub(crate) use operation::{Header, Operation, Text};
 pub(crate) use parameter::{Parameter, query};
 pub(crate) use topics::{TOPIC_FILTER, TOPIC_FILTERS, TOPIC_NAME};

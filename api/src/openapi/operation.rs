@@ -8,12 +8,9 @@ use serde_json::{Value, json};
 
 use super::parameter::{Parameter, query};
 use crate::http::access::Admitted;
-use crate::http::resemblance::Shapes;
+use crate::http::resemblance::{Shape, Shapes};
 use crate::http::unknown_input::{KnownInput, Refuses};
 use crate::node::OrderField;
-
-/// Generates the schema of a type.
-pub(crate) type Shape = fn(&mut SchemaGenerator) -> Schema;
 
 /// Errors that every endpoint may return. They are listed once here and appear in every operation of the document.
 const EVERYWHERE: [Code; 4] = [

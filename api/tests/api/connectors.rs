@@ -55,6 +55,12 @@ impl Connectors {
         });
     }
 
+    pub fn let_all_read(&self, stream: &str) {
+        for connector in self.0.lock().unwrap().iter_mut() {
+            connector.definition.stream = Some(stream.to_owned());
+        }
+    }
+
     fn make(&self, name: &str, change: ConnectorChange) -> Option<u64> {
         let mut all = self.0.lock().unwrap();
         match (change, all.iter().position(|it| it.definition.name == name)) {

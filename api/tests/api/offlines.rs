@@ -95,7 +95,7 @@ async fn wrong_queries_end_nothing() {
     let world = world().await;
     for query in [
         "proto_ver=x",
-        "_gte_mqueue_len=1",
+        "_gte_mqueue_len=many",
         "clientid=a&clientid=b",
         "client_id=a1",
         "like_clientid=a",

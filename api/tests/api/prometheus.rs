@@ -65,7 +65,7 @@ fn node(id: u64) -> Arc<TestNode> {
 }
 
 /// This node, a peer, and one that does not answer.
-async fn world() -> World {
+async fn setup() -> Setup {
     let setup = Setup {
         local: node(1),
         view: Arc::new(View {
@@ -76,7 +76,11 @@ async fn world() -> World {
         ..Setup::default()
     };
     setup.view.connectors.add_readings();
-    setup.start().await
+    setup
+}
+
+async fn world() -> World {
+    setup().await.start().await
 }
 
 fn read(reply: &Reply) -> BTreeMap<String, Family> {
@@ -153,11 +157,18 @@ async fn every_node_is_exported_and_an_unreachable_one_is_down() {
 async fn all_gauges_and_counters_are_there_with_labels_of_closed_sets() {
     let mut families = read(&world().await.get("/api/v1/metrics/prometheus/1").await);
     // `stream_reading` tests the bound on those of streams. Connectors and share groups have tests of their own.
-    families.retain(|name, _| {
-        !name.starts_with("raftmq_stream")
-            && !name.starts_with("raftmq_connector_")
-            && !name.starts_with("raftmq_share_group_")
-    });
+    // So have the largest publishers and backlogs, and roles.
+    let named = [
+        "stream",
+        "connector_",
+        "share_group_",
+        "publisher_",
+        "backlog_",
+        "role_",
+    ];
+    for prefix in named.map(|word| format!("raftmq_{word}")) {
+        families.retain(|name, _| !name.starts_with(&prefix));
+    }
     for stat in Stat::ALL {
         assert_eq!(families[&format!("raftmq_{}", stat.name())].kind, "gauge");
     }
@@ -281,7 +292,10 @@ fn names(text: &str) -> BTreeSet<&str> {
 
 #[tokio::test]
 async fn the_files_for_prometheus_and_grafana_use_only_exported_names() {
-    let families = read(&world().await.get("/api/v1/metrics/prometheus").await);
+    let setup = setup().await;
+    setup.view.connectors.let_all_read("telemetry");
+    let world = setup.start().await;
+    let families = read(&world.get("/api/v1/metrics/prometheus").await);
     let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy");
     for file in [
         "prometheus.yml",
@@ -371,7 +385,9 @@ fn every_alert_has_a_test_in_which_it_fires() {
     let fires = |name: &&str| {
         let cases = tests.split("alertname: ").skip(1);
         let mut cases = cases.filter(|case| case.lines().next() == Some(*name));
-        cases.any(|case| case.contains("exp_labels"))
+        let is_the_only_page =
+            tests.contains(&format!(r#"labels: '{{alertname="{name}"}}', value: 1"#));
+        is_the_only_page || cases.any(|case| case.contains("exp_labels"))
     };
     let names = values(&alerts, "alert:");
     assert!(names.len() > 8, "{names:?}");

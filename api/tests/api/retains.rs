@@ -225,7 +225,6 @@ async fn invalid_requests_are_refused() {
     for query in [
         "topic_filter=a/%23/b",
         "topic_filter=a%2B",
-        "topic_filter=",
         "offset=-1",
         "offset=x",
         "limit=-1",

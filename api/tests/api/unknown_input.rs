@@ -77,11 +77,11 @@ async fn a_deletion_refuses_only_input_that_could_narrow_it() {
 async fn other_requests_name_unknown_parameters_and_fields_as_text() {
     let world = Setup::default().start().await;
     let body =
-        r#"{"topic": "a", "payload": "p", "QoS": 1, "properties": {"ttl": 5}, "a,\r\nä": 0}"#;
+        r#"{"topic": "a", "payload": "p", "Note": 1, "properties": {"ttl": 5}, "a,\r\nä": 0}"#;
     let reply = world.post("/api/v1/mqtt/publish?x%20y=1", body).await;
     assert_eq!(reply.text(), "ok");
     assert_eq!(
         reply.header("x-ignored-parameters"),
-        Some("x%20y,QoS,properties.ttl,a%2C%0D%0A%C3%A4")
+        Some("x%20y,Note,properties.ttl,a%2C%0D%0A%C3%A4")
     );
 }

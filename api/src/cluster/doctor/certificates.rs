@@ -317,7 +317,7 @@ mod tests {
                 .message
                 .contains("6 certificates in all, on nodes 1, 2 and 3")
         );
-        assert!(finding.fix.contains("./cluster.sh renew") && !finding.fix.contains("/config"));
+        assert!(finding.fix.contains("./cluster.sh renew") && !finding.fix.contains("/config/"));
     }
 
     /// The findings for a certificate that expires in `days`; negative if it has expired.

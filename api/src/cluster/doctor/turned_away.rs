@@ -15,7 +15,8 @@ const FLEET: usize = 3;
 const REPEATS: u64 = 5;
 /// The same for strangers, whom every open port attracts.
 const STRANGER_REPEATS: u64 = 20;
-const QUOTA_EXCEEDED: u32 = raftmq_mqtt::codec::ReasonCode::QuotaExceeded.byte() as u32;
+/// MQTT's reason code.
+const QUOTA_EXCEEDED: u32 = 0x97;
 /// The clients that a finding names.
 const NAMED_MAX: usize = 5;
 

@@ -48,6 +48,8 @@ fn a_limit_of_the_table_is_a_refusal_and_before_mqtt_5_ends_the_connection() {
             },
         );
         publish_with_decision(&old, topic, limit);
+        assert!(old.is_connected(), "{topic}");
+        rig.pass(10_000);
         assert!(old.receive_rest().is_empty(), "{topic}");
     }
 }
