@@ -1,11 +1,11 @@
 //! Tables that refuse good rows for a while. Each row arrives once, without an operator.
 
-use raftmq_cluster_tests::Seed;
+use raftmq_cluster_tests::{START, Seed, eventually};
 use serde_json::json;
 
 use super::mapping::mapped;
 use super::{cluster_and_server, done, publish};
-use crate::connectors::{add_connector, connector_when, dead_letters, error_with};
+use crate::connectors::{add_connector, connector_when, dead_letters};
 use crate::streams::publish_numbers;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -40,9 +40,23 @@ async fn a_table_that_takes_only_its_old_rows_causes_no_dead_letter() {
             publish_numbers(&publisher, table, 1..=last).await;
         }
     }
-    for table in tables {
-        error_with(&cluster, 1, table, "refuses all messages").await;
-    }
+    // The verdict follows 256 probes, one after the other. On a busy machine each takes up to 0.2 s.
+    let http = cluster.node(1).http();
+    eventually("each table refuses all messages", 3 * START, async || {
+        for table in tables {
+            let row = http
+                .try_json(&format!("/api/v1/connectors/{table}"))
+                .await?;
+            if !row["last_error"]
+                .to_string()
+                .contains("refuses all messages")
+            {
+                return Err(row.to_string());
+            }
+        }
+        Ok(())
+    })
+    .await;
     server
         .execute(
             "ALTER TABLE audit DROP CONSTRAINT few; INSERT INTO known SELECT generate_series(11, 300);
