@@ -30,6 +30,7 @@ async fn every_node_serves_the_same_document_which_describes_its_responses() {
                 "/client",
                 "/client/history",
                 "/client/queue",
+                "/logins",
             ];
             if !is_plain || left_out.iter().any(|end| path.ends_with(end)) {
                 continue;

@@ -76,6 +76,7 @@ mod timed {
             .replace("{topic}", "a");
         let query = match endpoint {
             "/client/history" => "?clientid=holder",
+            "/logins" => "?username=nobody",
             "/routes/explain" => "?topic=a",
             "/streams/{name}/dead-letters" | "/streams/{name}/refused-jobs" => "?group=g",
             _ => "",

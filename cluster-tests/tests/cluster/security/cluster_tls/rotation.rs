@@ -42,8 +42,9 @@ async fn a_shared_secret_is_replaced_and_a_node_returns_at_another_address() {
         symlink(Path::new("..data").join(name), mount.join(name)).expect("a link");
     }
     let mut cluster = start_with_tls(mount).await;
-    let found = findings(&cluster, "rpc.tls_certificate", 3).await;
+    let found = findings(&cluster, "rpc.tls_certificate", 1).await;
     assert_eq!(found[0]["code"], "certificate_expires");
+    assert_eq!(found[0]["evidence"]["certificates"], 3);
 
     swap(mount, "missing");
     cluster.nodes().iter().for_each(Node::sighup);
