@@ -76,5 +76,5 @@ function backlogs(rows, ofRoles) {
 function roles(label, rows) {
   /** @type {import("./table.js").Column<RoleLoad>[]} */
   const columns = [{ title: "Role", phone: "lead", cell: (row) => shortened(row.role) }, ...SIZES];
-  return rows.length > 0 && [h("h3", {}, "By role"), table({ label, columns, rows })];
+  return rows.length > 0 && [h("h3", { class: "subheading" }, "By role"), table({ label, columns, rows })];
 }
