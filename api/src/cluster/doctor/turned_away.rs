@@ -57,7 +57,7 @@ fn finding(troubles: &[&ClientTrouble]) -> Option<Finding> {
             Notice,
             "strangers_refused",
             "Unknown clients are refused",
-            "If they are yours, correct their settings. Otherwise you can ban their address.",
+            "If they are yours, correct what the reason names. Otherwise you can ban their address.",
         ),
         Kind::SubscriptionRefused => (
             if is_serious { Warning } else { Notice },

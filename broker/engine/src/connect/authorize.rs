@@ -378,7 +378,8 @@ pub(super) fn refused_by_plugin(denial: Denial) -> Refusal {
             };
             Refusal {
                 remedy: Some(format!(
-                    "The login server of rmqtt-auth-http has answered with status {status}"
+                    "The login server of rmqtt-auth-http has answered with status {status}. If the login is right, \
+                     check the url, the method and the headers of http_auth_req"
                 )),
                 ..refused_by_plugin(told)
             }

@@ -287,7 +287,7 @@ async fn a_wrong_address_of_the_login_server_is_named_with_its_status() {
     crate::diagnostics::prints(
         &site.cluster,
         "clients a --history",
-        &["rmqtt-auth-http", "status 404"],
+        &["rmqtt-auth-http", "status 404", "check the url"],
     )
     .await;
     crate::diagnostics::prints(&site.cluster, "doctor", &["admits nobody", "404 Not Found"]).await;
