@@ -59,7 +59,8 @@ fn text(history: &ClientHistory) -> String {
         text += &format!(", but without {}", nodes(&missing));
     }
     if rows.is_empty() {
-        return text + ": none\n";
+        return text
+            + ": none\nCheck the name's spelling. Refusals are not listed for a name that is unknown to the cluster.\n";
     }
     format!("{text}:\n{}", table.render())
 }
