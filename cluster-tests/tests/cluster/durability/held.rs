@@ -63,3 +63,26 @@ async fn a_message_that_stays_refused_is_never_acknowledged_and_ends_the_connect
     assert!(device.frames_until_closed(START).await.is_empty());
     resumes_with(cluster.connect(1, "away"), 1).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retained_message_with_qos_0_does_not_overtake_held_ones() {
+    let (cluster, mut device) = held(1).await;
+    let mut watcher = cluster.connect(1, "watcher").open().await;
+    watcher.subscribed("state/#", 0).await;
+    let mut retained = packet::publish(4, "state/retained", 0, 0, b"new");
+    retained[0] |= 1;
+    device.send(&retained).await;
+    device
+        .send(&packet::publish(4, "state/plain", 0, 0, b"passes"))
+        .await;
+    assert_eq!(watcher.next_message(SOON).await.topic, "state/plain");
+    resumes_with(cluster.connect(1, "away"), 3).await;
+    assert_eq!(watcher.next_message(SOON).await.topic, "state/retained");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_history_tells_of_a_held_message_whose_device_has_left() {
+    let (cluster, device) = held(1).await;
+    drop(device);
+    crate::diagnostics::prints(&cluster, "clients device --history", &["waited for room"]).await;
+}

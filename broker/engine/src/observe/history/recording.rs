@@ -151,7 +151,11 @@ impl Reporter<'_> {
             _ => Kind::Disconnected,
         };
         let now_ms = self.clock.steady_ms();
-        let mut entry = Entry::new(kind, cut(reason).into_owned(), now_ms).on(connection);
+        let mut reason = cut(reason).into_owned();
+        if connection.has_held_message() && code != Some(ReasonCode::QuotaExceeded) {
+            reason += ", while its message waited for room in a full queue, stream or disk";
+        }
+        let mut entry = Entry::new(kind, reason, now_ms).on(connection);
         entry.code = code;
         self.reports
             .history

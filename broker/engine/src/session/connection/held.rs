@@ -1,4 +1,4 @@
-//! The refused PUBLISH of a client with MQTT 3, and the later ones with QoS 1 or 2.
+//! The refused PUBLISH of a client with MQTT 3, and the later ones with QoS 1 or 2, or RETAIN.
 //!
 //! MQTT 3 can refuse only by a disconnect, after which the device reconnects and repeats its message at once. So the
 //! packets wait here without an acknowledgement, and are offered again at each patrol. All other packets are served
@@ -44,6 +44,12 @@ impl Connection {
         self.extras.as_mut()?.held.as_deref_mut()
     }
 
+    pub fn has_held_message(&self) -> bool {
+        self.extras
+            .as_ref()
+            .is_some_and(|extras| extras.held.is_some())
+    }
+
     pub fn held_bytes(&self) -> usize {
         let held = self.extras.as_ref().and_then(|extras| extras.held.as_ref());
         held.map_or(0, |held| held.packets.capacity())
@@ -66,7 +72,7 @@ impl Connection {
         }
     }
 
-    /// Whether a PUBLISH with QoS 1 or 2 must go to [`Connection::hold_behind`].
+    /// Whether a PUBLISH with QoS 1 or 2, or RETAIN, must go to [`Connection::hold_behind`].
     #[inline(always)]
     pub fn is_holding(&mut self) -> bool {
         self.held().is_some_and(|held| held.phase != Phase::Offered)

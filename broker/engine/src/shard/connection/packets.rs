@@ -76,7 +76,7 @@ impl PacketHandler<'_> {
                 }
             };
             let is_publish = frame.first_byte >> 4 == PacketType::Publish as u8;
-            if is_holding && is_acknowledged_publish(frame.first_byte) {
+            if is_holding && waits_behind_held(frame.first_byte) {
                 let connection = self.connection_of(key, id);
                 if !connection.is_some_and(|connection| {
                     connection.hold_behind(&bytes[used..][..frame.total_len])
@@ -374,6 +374,12 @@ fn must_defer(bytes: &[u8], used: usize) -> bool {
 fn is_acknowledged_publish(first_byte: u8) -> bool {
     const QOS_BITS: u8 = 0b110;
     first_byte >> 4 == PacketType::Publish as u8 && first_byte & QOS_BITS != 0
+}
+
+/// A retained message with QoS 0 waits, too. A held older value would otherwise replace it for good.
+fn waits_behind_held(first_byte: u8) -> bool {
+    const RETAINED_PUBLISH: u8 = (PacketType::Publish as u8) << 4 | 1;
+    is_acknowledged_publish(first_byte) || first_byte == RETAINED_PUBLISH
 }
 
 fn close(error: DecodeError) -> Next {
