@@ -10,7 +10,7 @@ use raftmq_telemetry::platform::Platform;
 use super::doctor::{Finding, as_typed_on, naming};
 use crate::api::Api;
 use crate::node::TrafficReply;
-use crate::replicated::fillers::{Backlogged, Filler};
+use crate::replicated::fillers::{Backlogged, DEFAULT_PUBLISHER, Filler};
 
 /// The most findings that get names.
 const FINDINGS_MAX: usize = 8;
@@ -98,6 +98,11 @@ fn add(finding: &mut Finding, fillers: &[Filler], api: &Api, platform: Platform)
     );
     let client_ids = Vec::from_iter(fillers.iter().map(|filler| filler.client_id.as_str()));
     finding.evidence.insert("publishers", client_ids.into());
+    if largest.client_id == DEFAULT_PUBLISHER {
+        // No ban and no limit of a listener slows it.
+        finding.message += &format!(" {DEFAULT_PUBLISHER:?} stands for callers of the HTTP API.");
+        return;
+    }
     let slowing = slowing(api, &largest.client_id, largest.username.as_deref());
     finding.fix = format!("{}. {}", as_typed_on(platform, slowing), finding.fix);
 }

@@ -11,6 +11,9 @@ pub enum Backlogged<'a> {
     Connector(&'a str),
 }
 
+/// The publisher of a message by HTTP whose request names none.
+pub(crate) const DEFAULT_PUBLISHER: &str = "system";
+
 /// A publisher with a large part of a backlog.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Filler {

@@ -17,12 +17,10 @@ use crate::error::ApiError;
 use crate::http::integer;
 use crate::node::{AdminPublication, PublishProperties, UserProperty};
 use crate::openapi::TOPIC_NAME;
+use crate::replicated::fillers::DEFAULT_PUBLISHER;
 
 /// Strings and binary data of MQTT have at most this many bytes (§1.5.4, §1.5.6).
 const STRING_BYTES_MAX: usize = 65_535;
-
-/// Shown as the publisher when the request names none.
-const DEFAULT_PUBLISHER: &str = "system";
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[schemars(

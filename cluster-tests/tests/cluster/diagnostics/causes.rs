@@ -133,6 +133,25 @@ async fn a_full_stream_names_its_publisher_and_a_failure_is_no_planned_stop() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_that_http_has_filled_brings_no_advice_to_ban() {
+    let cluster = Cluster::start(1).await;
+    printed(
+        &cluster,
+        "stream add s --topic t/# --max-bytes 64KiB --when-full refuse",
+    )
+    .await;
+    let reader = cluster.connect(1, "reader").persistent().open().await;
+    reader.subscribed("$stream/s", 1).await;
+    reader.disconnect().await;
+    let http = cluster.node(1).http();
+    let message = json!({"topic": "t/1", "payload": "x".repeat(3_000), "qos": 1});
+    while http.post("/api/v1/mqtt/publish", &message).await.status == 200 {}
+    prints(&cluster, "doctor", &["callers of the HTTP API"]).await;
+    let report = http.get("/api/v1/cluster/doctor").await.body;
+    assert!(!report.contains("ban clientid"), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_way_to_miss_a_command_has_a_row_that_survives_a_restart() {
     let mut cluster = Cluster::start(1).await;
     let device = cluster.connect(1, "x").persistent().open().await;
