@@ -3,7 +3,7 @@
 # The targets with equal labels job, namespace and cluster are one cluster, so each aggregation keeps these three.
 #
 # One cause gives one page. So a ticket with the label escalates names one limit, connector, bridge or consumer, and an alert
-# at the end of this file pages once for all of that kind. Those must stay last: they read the alerts of the same round.
+# at the end of this file pages once for all tickets of one cause. Those must stay last: they read the alerts of the same round.
 groups:
   - name: raftmq
     rules:
@@ -582,21 +582,40 @@ groups:
           description: The last lines of its log say why it ended.
 
       - alert: RaftmqLimitNear
-        expr: count by (job, namespace, cluster) (ALERTS{escalates="limit", alertstate="firing"})
+        expr: |
+          count by (job, namespace, cluster, ticket) (
+            label_replace(ALERTS{escalates="limit", alertstate="firing"}, "ticket", "$1", "alertname", "(.*)"))
         labels:
           severity: page
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqlimitnear
-          summary: The cluster is running out of memory, disk space, sockets or speed
+          summary: "The cluster nears a limit: {{ $labels.ticket }}"
           description: The tickets with escalates="limit", and raftmq ctl doctor, name the limit.
 
-      - alert: RaftmqConnectorsAtRisk
-        # Several connectors often share one database.
+      - record: raftmq:connector_ticket
         expr: |
-          count by (job, namespace, cluster) (
-            ALERTS{escalates="connector", alertstate="firing"}
-            or ALERTS{escalates="consumer", kind="connector", alertstate="firing"}
-            or (raftmq_doctor_critical_findings{code=~"connector_.*"} > 0 and raftmq_doctor_critical_findings{code=~"connector_.*"} offset 2m > 0))
+          max by (job, namespace, cluster, connector, alertstate) (
+            ALERTS{escalates="connector"}
+            or label_replace(ALERTS{escalates="consumer", kind="connector"}, "connector", "$1", "name", "(.*)"))
+
+      - record: raftmq:critical_connector_finding
+        expr: |
+          max by (job, namespace, cluster) (
+            raftmq_doctor_critical_findings{code=~"connector_.*"} > 0 and raftmq_doctor_critical_findings{code=~"connector_.*"} offset 2m > 0)
+
+      # A critical finding names no connector. So it makes the pending tickets page, which do.
+      - record: raftmq:connector_at_risk
+        expr: |
+          raftmq:connector_ticket{alertstate="firing"}
+          or (raftmq:connector_ticket and on (job, namespace, cluster) raftmq:critical_connector_finding)
+
+      - alert: RaftmqConnectorsAtRisk
+        # One page for each server, because several connectors often share one database.
+        expr: |
+          count by (job, namespace, cluster, server_of) (
+            (raftmq_connector_server and on (job, namespace, cluster, connector) raftmq:connector_at_risk)
+            or on (job, namespace, cluster, connector) raftmq:connector_at_risk)
+          or on (job, namespace, cluster) raftmq:critical_connector_finding
         labels:
           severity: page
         annotations:
@@ -606,13 +625,14 @@ groups:
 
       - alert: RaftmqBridgesAtRisk
         expr: |
-          count by (job, namespace, cluster) (
-            ALERTS{escalates="bridge", alertstate="firing"} or ALERTS{escalates="consumer", kind=~"bridge.*", alertstate="firing"})
+          count by (job, namespace, cluster, bridge) (
+            ALERTS{escalates="bridge", alertstate="firing"}
+            or label_replace(ALERTS{escalates="consumer", kind=~"bridge.*", alertstate="firing"}, "bridge", "$1", "name", "(.*)"))
         labels:
           severity: page
         annotations:
           runbook: docs/tasks/troubleshooting.md#raftmqbridgesatrisk
-          summary: Bridges cannot deliver their messages
+          summary: "The bridge {{ $labels.bridge }} cannot deliver its messages"
           description: raftmq ctl doctor names each bridge, its error, and how long it has room.
 
       # The streams that a connector reads which pages already.
@@ -621,13 +641,21 @@ groups:
           max by (job, namespace, cluster, stream) (raftmq_connector_stream
             and on (job, namespace, cluster, connector) ALERTS{escalates="connector", alertstate="firing"})
 
+      # A stalled reader counts as a ticket of its stream.
+      - record: raftmq:consumer_ticket
+        expr: |
+          max by (job, namespace, cluster, stream, name) (
+            ALERTS{escalates="consumer", kind!~"connector|bridge.*|stream_.*", alertstate="firing"})
+          or max by (job, namespace, cluster, stream) (
+            label_replace(ALERTS{escalates="consumer", kind=~"stream_.*", alertstate="firing"}, "stream", "$1", "source", "(.*)"))
+
       - alert: RaftmqConsumersAtRisk
         expr: |
-          count by (job, namespace, cluster) (
-            (ALERTS{escalates="consumer", kind!~"connector|bridge.*", alertstate="firing"}
-              unless on (job, namespace, cluster, stream) raftmq:stream_of_failing_connector)
-            or ((raftmq_doctor_critical_findings{code="stream_full"} > 0 and raftmq_doctor_critical_findings{code="stream_full"} offset 2m > 0)
-              unless on (job, namespace, cluster) raftmq:stream_of_failing_connector))
+          (raftmq:consumer_ticket unless on (job, namespace, cluster, stream) raftmq:stream_of_failing_connector)
+          or on (job, namespace, cluster) (
+            max by (job, namespace, cluster) (
+              raftmq_doctor_critical_findings{code="stream_full"} > 0 and raftmq_doctor_critical_findings{code="stream_full"} offset 2m > 0)
+            unless on (job, namespace, cluster) raftmq:stream_of_failing_connector)
         labels:
           severity: page
         annotations:

@@ -1152,6 +1152,10 @@ tests:
         values: 0x2 60+60x29
       - series: raftmq_connector_backlog_ratio{connector="a"}
         values: 0x9 1x21
+      - series: raftmq_connector_server{connector="a", server_of="a"}
+        values: 1x31
+      - series: raftmq_connector_server{connector="b", server_of="a"}
+        values: 1x31
       - series: raftmq_connector_stream{connector="b", stream="s"}
         values: 1x31
       - series: raftmq_stream_backlog_ratio{stream="s"}
@@ -1172,6 +1176,51 @@ tests:
       - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
         eval_time: 25m
         exp_samples: [{ labels: '{alertname="RaftmqConnectorsAtRisk"}', value: 1 }]
+
+  - name: a second cause of each kind pages while the first still does
+    interval: 1m
+    input_series:
+      - series: raftmq_queues_behind
+        values: 1x30
+      - series: raftmq_ready
+        values: 1x30
+      - series: raftmq_queues_lack_disk
+        values: 0x19 1x10
+      - series: raftmq_bridge_connected{bridge="test"}
+        values: 0x30
+      - series: raftmq_consumer_stalled_seconds{kind="bridge", name="test", source="e"}
+        values: 70x30
+      - series: raftmq_bridge_connected{bridge="plant"}
+        values: 1x19 0x10
+      - series: raftmq_connector_state{connector="a", state="retrying"}
+        values: 1x30
+      - series: raftmq_connector_state{connector="b", state="retrying"}
+        values: 0x19 1x10
+      - series: raftmq_connector_server{connector="a", server_of="a"}
+        values: 1x30
+      - series: raftmq_connector_server{connector="b", server_of="b"}
+        values: 1x30
+      - series: raftmq_stream_backlog_ratio{stream="s"}
+        values: 1x30
+      - series: raftmq_consumer_stalled_seconds{kind="stream_group", name="g", source="s"}
+        values: 70x30
+      - series: raftmq_consumer_stalled_seconds{kind="session", name="billing"}
+        values: 0x19 70x10
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 19m
+        exp_samples:
+          - { labels: '{alertname="RaftmqLimitNear"}', value: 1 }
+          - { labels: '{alertname="RaftmqBridgesAtRisk"}', value: 1 }
+          - { labels: '{alertname="RaftmqConnectorsAtRisk"}', value: 1 }
+          - { labels: '{alertname="RaftmqConsumersAtRisk"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{severity="page", alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{alertname="RaftmqLimitNear"}', value: 2 }
+          - { labels: '{alertname="RaftmqBridgesAtRisk"}', value: 2 }
+          - { labels: '{alertname="RaftmqConnectorsAtRisk"}', value: 2 }
+          - { labels: '{alertname="RaftmqConsumersAtRisk"}', value: 2 }
 
   - name: expired certificates page once while the nodes serve
     interval: 1m

@@ -235,6 +235,7 @@ async fn a_connector_has_its_lag_once_and_its_state_and_error_from_its_node() {
         ("lag_messages", "1", None, Some(3.0)),
         ("lag_messages", "2", None, None),
         ("lag_seconds", "1", None, Some(12.0)),
+        ("server", "1", Some(("server_of", "readings")), Some(1.0)),
         ("state", "2", Some(("state", "retrying")), Some(1.0)),
         ("state", "2", Some(("state", "running")), Some(0.0)),
         (

@@ -2,8 +2,11 @@
 //!
 //! The asked node reports the replicated state of each connector. The node that runs one reports its state and errors.
 
+use std::collections::HashMap;
+
 use raftmq_api_types::ConnectorState;
 
+use super::secrets;
 use crate::api::{Api, Member};
 use crate::cluster::connectors::OF_RUNS;
 use crate::cluster::connectors::connector_state;
@@ -21,6 +24,7 @@ pub(in crate::resources) async fn tell_connectors(
 ) {
     let has_own = members.iter().any(|member| member.id == api.own_id());
     let (reports, _) = collect(api, api.replicated().connectors().all(), members).await;
+    let mut first_by_server = HashMap::new();
     for report in &reports {
         let labels = |node: u64| {
             vec![
@@ -30,6 +34,11 @@ pub(in crate::resources) async fn tell_connectors(
         };
         if has_own {
             tell_replicated(exposition, &labels(api.own_id()), report);
+            let definition = &report.known.definition;
+            let first = first_by_server
+                .entry(secrets::server(&definition.url))
+                .or_insert(&definition.name);
+            tell_server(exposition, labels(api.own_id()), first);
         }
         for (node, run) in &report.runs {
             tell_counts(exposition, &labels(*node), run);
@@ -38,6 +47,13 @@ pub(in crate::resources) async fn tell_connectors(
             }
         }
     }
+}
+
+/// The address of the server stays out of the label, because anybody may read the metrics.
+fn tell_server(exposition: &mut Exposition, mut labels: Labels, first_connector: &str) {
+    labels.push(("server_of", first_connector.to_owned()));
+    let help = "Always 1. It names the first connector that has the same server.";
+    exposition.gauge("raftmq_connector_server", help, labels, 1.0);
 }
 
 fn tell_replicated(exposition: &mut Exposition, labels: &Labels, report: &Report) {
