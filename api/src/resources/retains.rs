@@ -65,7 +65,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                 .default("#"),
                 query::pattern(
                     "topic",
-                    TOPIC_FILTER,
+                    &format!("^$|{TOPIC_FILTER}"),
                     "The same, when `topic_filter` is left out.",
                 ),
                 query::number("offset", u64::MAX, "Number of messages to skip.").default(0),
