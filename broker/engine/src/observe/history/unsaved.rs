@@ -15,7 +15,7 @@ const ROWS_MIN: usize = 1_024;
 /// The most rows for many clients at once.
 const COMMON_ROWS_MAX: usize = 32;
 
-/// What has happened to counted messages.
+/// The reason for which a row counts messages.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Fate {
     Lost(LossReason),

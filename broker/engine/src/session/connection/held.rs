@@ -11,7 +11,7 @@ const HOLD_MS: u32 = 9_000;
 /// Reading pauses before a packet that would exceed this.
 const LATER_BYTES_MAX: usize = 64 << 10;
 
-/// What has become of a refused message.
+/// The extent of a refusal, which decides whether the node may try the message again.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Refused {
     /// Nobody has got it, so it can be offered again.

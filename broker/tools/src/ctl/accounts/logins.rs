@@ -1,4 +1,4 @@
-//! Who has used a login: `user logins`, and the sessions that `user passwd` lists.
+//! Prints a user's past logins for `user logins`, and its sessions for `user passwd`.
 
 use super::One;
 use crate::ctl::{
