@@ -200,8 +200,9 @@ impl TimelineRecorder {
         let is_own_stop = |episode: &Episode| {
             let condition = episode.condition.as_ref();
             episode.end_ms.is_none()
-                && condition
-                    .is_some_and(|it| it.code == STOP_REQUESTED && it.node_id == Some(node_id))
+                && condition.is_some_and(|cause| {
+                    cause.code == STOP_REQUESTED && cause.node_id == Some(node_id)
+                })
         };
         let was_planned = earlier.episodes.iter().any(is_own_stop);
         self.follows_planned_stop

@@ -232,9 +232,10 @@ async fn end(State(api): State<Api>, parameters: Parameters) -> Result<Response,
             ended.has_more = true;
         }
         allowed -= client_ids.len() as u64;
-        ended.count += match ended.dry_run {
-            true => client_ids.len() as u64,
-            false => end_all(&api, &query, lengths, &client_ids).await?,
+        ended.count += if ended.dry_run {
+            client_ids.len() as u64
+        } else {
+            end_all(&api, &query, lengths, &client_ids).await?
         };
         ended.has_more |= has_more && Instant::now() >= until;
         if ended.has_more || !has_more {
