@@ -4,6 +4,7 @@
 import { adminButton, failure, h, show } from "./dom.js";
 import { query } from "./api.js";
 import { line } from "./events.js";
+import { follow, live } from "./live.js";
 import { listen } from "./stream.js";
 
 /** Steps on the page. Older ones are dropped. */
@@ -18,6 +19,8 @@ export class Trace {
     this.path = `/trace${query({ clientid, seconds: SECONDS })}`;
     /** @type {(() => void) | null} `null`: no trace runs. */
     this.leave = null;
+    /** @type {Map<number, string>} The last of `listening` and `unreachable` from each node. */
+    this.nodes = new Map();
     this.toggle = adminButton("Start", () => (this.leave ? this.stop() : this.start()), { "data-action": "trace" });
     this.state = h("p", { class: "foot", role: "status" }, ABOUT);
     this.rows = h("ol", { class: "events", "aria-label": "Trace, newest first" });
@@ -27,10 +30,19 @@ export class Trace {
   start() {
     show(this.rows);
     show(this.toggle, "Stop");
-    this.leave = listen(this.path, {
+    this.nodes.clear();
+    const unfollow = follow(() => this.showNodes());
+    const hangUp = listen(this.path, {
       events: (events) => this.add(events),
-      state: (error) => show(this.state, error ? failure(error) : "Connecting…"),
+      state: (error) => {
+        this.nodes.clear();
+        show(this.state, error ? failure(error) : "Connecting…");
+      },
     });
+    this.leave = () => {
+      unfollow();
+      hangUp();
+    };
   }
 
   /** @param {any[]} events */
@@ -38,8 +50,19 @@ export class Trace {
     const shown = events.filter(({ event }) => event !== "ended" && event !== "listening");
     for (const event of shown.slice(-SHOWN_MAX)) this.rows.prepend(line(event));
     while (this.rows.children.length > SHOWN_MAX) this.rows.lastElementChild?.remove();
-    if (events.some(({ event }) => event === "listening")) show(this.state, `The trace runs for ${SECONDS / 60} minutes.`);
+    for (const { event, node_id } of events) {
+      if (event === "listening" || event === "unreachable") this.nodes.set(node_id, event);
+    }
+    this.showNodes();
     if (events.some(({ event }) => event === "ended")) this.stop();
+  }
+
+  /** A node that does not listen yet would miss packets, so the trace runs only when all have answered. */
+  showNodes() {
+    if (!live.nodes.length || live.nodes.some(({ id }) => !this.nodes.has(id))) return;
+    const absent = [...this.nodes].filter(([, event]) => event === "unreachable").map(([id]) => id);
+    const gap = absent.length ? ` It lacks the packets of node ${absent.join(" and ")}.` : "";
+    show(this.state, `The trace runs for ${SECONDS / 60} minutes.${gap}`);
   }
 
   stop() {
