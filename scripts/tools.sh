@@ -24,6 +24,9 @@ iptables       apt     iptables
 jq             apt     jq
 kcat           apt     kcat
 keepalived     apt     keepalived
+libbearssl     apt     libbearssl-dev
+libmbedtls     apt     libmbedtls-dev
+libwolfssl     apt     libwolfssl-dev
 mandoc         apt     mandoc
 mkfs.ext4      apt     e2fsprogs
 mosquitto      apt     mosquitto
@@ -40,6 +43,7 @@ readelf        apt     binutils
 rpmbuild       apt     rpm
 shellcheck     apt     shellcheck
 ss             apt     iproute2
+sysctl         apt     procps
 unshare        apt     util-linux
 valgrind       apt     valgrind
 cargo-clippy   rustup  clippy
@@ -124,6 +128,8 @@ has() { # <tool>
         glibc-2.36) printf '%s\nglibc 2.36\n' "$(getconf GNU_LIBC_VERSION)" | sort -V -C ;;
         java | node) is_current "$1" "$1" ;;
         kafka-jars) [ -d "$kafka_jars" ] ;;
+        libbearssl) [ -e /usr/include/bearssl.h ] ;;
+        libmbedtls | libwolfssl) [ -e "/usr/include/${1#lib}/ssl.h" ] ;;
         # Debian keeps the server out of the PATH.
         postgres) compgen -G '/usr/lib/postgresql/*/bin/initdb' || command -v initdb ;;
         python3-venv) is_current "$1" python3 && python3 -c 'import ensurepip, venv' ;;

@@ -11,11 +11,12 @@ use raftmq_engine::{NODE_NAME, NodeVerifier};
 use raftmq_tls::{TlsError, is_issued_by};
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
 };
 use std::{
     fs::{self, OpenOptions},
     io::{self, Write},
+    net::IpAddr,
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
@@ -127,6 +128,11 @@ impl Authority {
         is_issued_by(certificate, &self.certificate) == Some(false)
     }
 
+    /// Whether devices that know only P-256 can verify its signatures. A CA of 0.6.0 may have P-384.
+    pub fn suits_small_devices(&self) -> bool {
+        self.issuer.key().algorithm() == &PKCS_ECDSA_P256_SHA256
+    }
+
     /// The certificate for TLS between nodes. Fails if the CA's two files do not belong together.
     pub fn sign_for_nodes(&self, days: u32) -> Result<Signed, Failure> {
         let names = vec![NODE_NAME.to_owned()];
@@ -160,14 +166,19 @@ impl Authority {
         days: u32,
     ) -> Result<(Certificate, Signed), rcgen::Error> {
         let common_name = names.first().cloned().unwrap_or_default();
-        let mut params = valid_for(CertificateParams::new(names)?, days);
+        let mut params = valid_for(CertificateParams::new(names.clone())?, days);
+        // mbedTLS 2 and BearSSL compare an address only with the DNS names.
+        for address in names.iter().filter(|name| name.parse::<IpAddr>().is_ok()) {
+            let as_name = SanType::DnsName(address.as_str().try_into()?);
+            params.subject_alt_names.push(as_name);
+        }
         params
             .distinguished_name
             .push(DnType::CommonName, common_name);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = usages;
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
         let signed = Signed {
             certificate: certificate.pem(),
@@ -177,6 +188,11 @@ impl Authority {
     }
 }
 
+/// P-256 with SHA-256 is the only ECDSA in many builds of mbedTLS and BearSSL. The library's default is P-384.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+}
+
 fn create_ca(folder: &Path) -> Result<KeyPair, Failure> {
     let files = [CA_KEY, CA_CERTIFICATE, CERTIFICATE, KEY].map(|name| folder.join(name));
     if let Some(file) = files.iter().find(|file| file.symlink_metadata().is_ok()) {
@@ -184,7 +200,7 @@ fn create_ca(folder: &Path) -> Result<KeyPair, Failure> {
         return Err(TlsError::new(file, why).into());
     }
     fs::create_dir_all(folder).map_err(|error| unwritable(folder, &error))?;
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let certificate = ca_params(&key).self_signed(&key)?;
     write(&folder.join(CA_KEY), &key.serialize_pem(), SECRET_MODE)?;
     write(
@@ -204,7 +220,7 @@ fn read_ca_key(file: &Path) -> Result<KeyPair, TlsError> {
 }
 
 /// The name follows from the key, so that clusters differ in it and a renewal needs only the key.
-fn ca_params(key: &KeyPair) -> CertificateParams {
+pub(crate) fn ca_params(key: &KeyPair) -> CertificateParams {
     let name = format!(
         "RaftMQ cluster CA {:08x}",
         crc32fast::hash(key.public_key_raw())

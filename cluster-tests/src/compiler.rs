@@ -4,10 +4,14 @@ use std::path::Path;
 use std::process::Command;
 
 /// Compiles `source` into the file `output`.
-pub(crate) fn compile_c(compiler: &Path, source: &str, options: &[&str], output: &Path) {
+///
+/// # Panics
+/// The compiler fails.
+pub fn compile_c(compiler: &Path, source: &str, options: &[&str], output: &Path) {
     let file = output.with_extension("c");
     std::fs::write(&file, source).expect("a file");
     let mut compile = Command::new(compiler);
-    compile.args(options).arg("-o").arg(output).arg(&file);
+    // A library must follow the file that needs it.
+    compile.arg("-o").arg(output).arg(&file).args(options);
     assert!(compile.status().expect("cc runs").success());
 }

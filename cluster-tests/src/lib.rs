@@ -65,6 +65,7 @@ pub use client::{
     Acknowledged, Client, Closed, Connect, Filter, Message, Over, Refused, Version, Will,
 };
 pub use cluster::{Cluster, Setup};
+pub use compiler::compile_c;
 pub use gateways::Gateway;
 pub use hooks::{HookReply, HookRequest, HookServer};
 pub use http::{Answer, Http};

@@ -106,6 +106,9 @@ listener_settings! {
     /// Most bytes of data in one TLS record to a client, for devices with small buffers; for `tls` and `wss`. A client
     /// that asks for a smaller size in its handshake gets that, also without this setting.
     tls_max_record_size: Option<ByteCount> = None, 64 => 16_384;
+    /// Whether clients of TLS 1.3 get tickets, with which they resume a session on the same node; for `tls` and `wss`.
+    /// wolfSSL ends the connection at such a ticket, unless it is built with `WOLFSSL_TICKET_NONCE_MALLOC`.
+    tls13_tickets: bool = false;
     /// Whether the node asks clients for a certificate. With `optional`, clients without one are admitted; with
     /// `required`, they are refused. Both need `client_ca`.
     client_certificates: ClientCertificates = ClientCertificates::Off;

@@ -23,12 +23,12 @@ impl Wanted {
         }
     }
 
-    /// The OpenSSL subcommand for this content, and the name of its output file.
+    /// The OpenSSL subcommand for this content, and its output file. That name is unusual, so no file in use is overwritten.
     const fn command(self) -> (&'static str, &'static str) {
         match self {
-            Self::Certificate => ("x509", "cert.pem"),
-            Self::Key => ("pkey", "key.pem"),
-            Self::RevocationList => ("crl", "crl.pem"),
+            Self::Certificate => ("x509", "new-cert.pem"),
+            Self::Key => ("pkey", "new-key.pem"),
+            Self::RevocationList => ("crl", "new-crl.pem"),
         }
     }
 }
@@ -50,7 +50,7 @@ pub(super) fn instead(file: &Path, bytes: &[u8], wanted: Wanted) -> String {
     if bytes.first() == Some(&SEQUENCE) {
         return match is_pkcs_12(bytes) {
             true => format!(
-                "is a PKCS #12 file with certificate and key: openssl pkcs12 -in {file} -nokeys -out cert.pem, and openssl pkcs12 -in {file} -nocerts -nodes -out key.pem"
+                "is a PKCS #12 file with certificate and key: openssl pkcs12 -in {file} -nokeys -out new-cert.pem, and openssl pkcs12 -in {file} -nocerts -nodes -out new-key.pem"
             ),
             false => format!(
                 "is DER and not PEM: openssl {program} -inform DER -in {file} -out {target}"
@@ -130,6 +130,6 @@ pub(super) fn why_unsupported(key: &PrivateKeyDer<'_>) -> String {
         None => "the key is damaged or of an unknown kind".to_owned(),
     };
     format!(
-        "{why}; make a new key, and a certificate for it: openssl ecparam -name prime256v1 -genkey -noout -out key.pem"
+        "{why}; make a new key, and a certificate for it: openssl ecparam -name prime256v1 -genkey -noout -out new-key.pem"
     )
 }

@@ -28,7 +28,7 @@ pub(super) fn certified(
     let name = match named {
         Named::Nobody => return Ok(request),
         Named::Unfit => {
-            let why = "its certificate has no name that certificate_name asks for";
+            let why = "its certificate has no name that certificate_name asks for. Issue it with such a name in UTF-8, or change that setting";
             return Err(impostor(request, ReasonCode::NotAuthorized, why));
         }
         Named::Name(name) => name,

@@ -241,6 +241,9 @@ async fn over_websocket(
 }
 
 fn not_tls(error: io::Error) -> Closed {
+    if let Some(why) = tls::refused_own_certificate(&error) {
+        return Closed::Refused(format!("TLS: {why}"));
+    }
     match Closed::from(error) {
         Closed::Refused(why) => Closed::Refused(format!("TLS: {why}")),
         other => other,

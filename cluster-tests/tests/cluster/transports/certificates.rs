@@ -281,7 +281,11 @@ async fn a_changed_certificate_takes_effect_on_secure_websocket_and_quic() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_comes_back_resumes_its_tls_session() {
     let authority = Authority::new("ca");
-    let cluster = super::one_node(&authority).await;
+    let settings = [
+        ("client_certificates", "optional"),
+        ("tls13_tickets", "true"),
+    ];
+    let cluster = asking(&authority, &settings).await;
     let node = cluster.node(1);
     let config = Arc::new(authority.client(None));
     let mut kinds = Vec::new();

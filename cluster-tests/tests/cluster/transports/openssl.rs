@@ -24,9 +24,9 @@ use tokio::process::Command;
 use super::certificates::{asking, connack};
 use super::{QUIC_PORT, TLS_PORT, at, listen, with_certificate};
 
-const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+pub(super) const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
 
-async fn openssl(folder: &Path, words: &str) -> String {
+pub(super) async fn openssl(folder: &Path, words: &str) -> String {
     let output = Command::new("openssl")
         .current_dir(folder)
         .args(words.split(' '))
@@ -133,7 +133,9 @@ async fn a_bridge_with_self_signed_certificates_notices_their_renewal_and_report
     other.all_ready().await;
     eventually("the refusal of the old certificate", START, async || {
         let log = other.node(1).log_text();
-        log.contains("UnknownIssuer").then_some(()).ok_or(log)
+        log.contains("no CA in client_ca has signed it")
+            .then_some(())
+            .ok_or(log)
     })
     .await;
     assert_eq!(
@@ -318,7 +320,11 @@ async fn answered(node: &Node, config: &Arc<ClientConfig>) -> Option<HandshakeKi
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_is_resumed_only_while_its_certificate_is_valid() {
     let authority = Authority::new("ca");
-    let cluster = asking(&authority, &[("client_certificates", "required")]).await;
+    let settings = [
+        ("client_certificates", "required"),
+        ("tls13_tickets", "true"),
+    ];
+    let cluster = asking(&authority, &settings).await;
     let node = cluster.node(1);
     let mut configs = Vec::new();
     for version in [&TLS12, &TLS13] {

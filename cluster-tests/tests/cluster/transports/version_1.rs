@@ -64,7 +64,7 @@ async fn a_client_is_named_by_its_certificate_unless_that_is_revoked() {
     .await;
     eventually("the refusal", START, async || {
         let log = node.log_text();
-        log.contains("Revoked").then_some(()).ok_or(log)
+        log.contains("client_crl names it").then_some(()).ok_or(log)
     })
     .await;
 }

@@ -4,13 +4,16 @@
 use raftmq_config::CertificateName;
 use rustls::pki_types::CertificateDer;
 use x509_cert::{
-    Certificate,
+    certificate::{CertificateInner, Raw},
     der::{
         Any, Decode,
         asn1::{Ia5StringRef, ObjectIdentifier, PrintableStringRef, Utf8StringRef},
     },
     ext::pkix::{SubjectAltName, name::GeneralName},
 };
+
+/// Without the library's checks of RFC 5280, which refuse the long serial numbers of some CAs.
+type Certificate = CertificateInner<Raw>;
 
 /// X.520's commonName.
 const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
@@ -31,16 +34,13 @@ pub fn named(chain: Option<&[CertificateDer<'_>]>, from: CertificateName) -> Nam
     let Some(own) = chain.and_then(<[_]>::first) else {
         return Named::Nobody;
     };
-    let Ok(certificate) = Certificate::from_der(own) else {
-        return Named::Unfit;
-    };
+    let certificate = Certificate::from_der(own).ok();
     let name = match from {
         CertificateName::Off => return Named::Nobody,
-        CertificateName::CommonName => common_name(&certificate),
-        CertificateName::AlternativeName => alternative_name(&certificate),
-        CertificateName::Subject => Some(super::subject::text(
-            certificate.tbs_certificate().subject(),
-        )),
+        CertificateName::CommonName => certificate.as_ref().and_then(common_name),
+        CertificateName::AlternativeName => certificate.as_ref().and_then(alternative_name),
+        CertificateName::Subject => certificate
+            .map(|certificate| super::subject::text(certificate.tbs_certificate().subject())),
     };
     match name.filter(|name| !name.is_empty() && !name.chars().any(char::is_control)) {
         Some(name) => Named::Name(name),

@@ -7,6 +7,7 @@ mod client;
 mod handshake;
 mod hello;
 mod records;
+mod refusal;
 mod subject;
 
 use raftmq_config::{ClientCertificates, ListenerConfig, TlsVersion, TransportKind};
@@ -15,18 +16,19 @@ use raftmq_tls::{
     Validity,
 };
 use rustls::{
-    CertificateError, ServerConfig,
+    ServerConfig,
     crypto::aws_lc_rs::{self, Ticketer},
     pki_types::CertificateDer,
     server::{NoServerSessionStorage, ProducesTickets},
     version::{TLS12, TLS13},
 };
-use std::{io, sync::Arc};
+use std::sync::Arc;
 use tokio::sync::watch;
 
 pub use client::{Named, named};
 pub use handshake::{Admission, Shaken, handshake};
 pub(super) use records::Records;
+pub use refusal::{certificate_in_words, refused_certificate, refused_own_certificate};
 
 /// The reloadable TLS configuration of a listener.
 pub struct TlsSource {
@@ -181,6 +183,10 @@ impl Recipe {
         let mut config = builder.with_cert_resolver(Arc::new(certificates));
         config.alpn_protocols = self.alpn.clone();
         config.ticketer = Ticketer::new().map_err(own_fault)?;
+        // rustls gives each ticket a nonce of 32 bytes, and wolfSSL has room for 8.
+        if listener.transport != TransportKind::Quic && !listener.tls13_tickets {
+            config.send_tls13_tickets = 0;
+        }
         let record_size = listener.tls_max_record_size;
         config.max_fragment_size = record_size.map(|size| fragment_size(size.get()));
         // quinn runs the handshake of QUIC, and offers no way from a resumption back to a full handshake.
@@ -244,25 +250,4 @@ impl ProducesTickets for NoTickets {
     fn decrypt(&self, _: &[u8]) -> Option<Vec<u8>> {
         None
     }
-}
-
-/// The reason why the client's certificate was refused, if that ended the handshake.
-pub fn refused_certificate(error: &io::Error) -> Option<String> {
-    let why = match error.get_ref()?.downcast_ref::<rustls::Error>()? {
-        rustls::Error::InvalidCertificate(why) => why,
-        rustls::Error::InvalidCertRevocationList(_) => {
-            return Some(
-                "client_crl has a list in the name of its CA, but that CA has not signed it"
-                    .to_owned(),
-            );
-        }
-        _ => return None,
-    };
-    Some(match why {
-        CertificateError::UnknownIssuer => "UnknownIssuer: it is not in client_ca, and no CA in client_ca has signed it. For a certificate of X.509 version 1, an intermediate CA has to be in that file, too".to_owned(),
-        CertificateError::Expired => "Expired: it has expired, or its CA in client_ca has".to_owned(),
-        CertificateError::NotValidYet => "NotValidYet: it is not valid yet, or its CA in client_ca is not".to_owned(),
-        CertificateError::Revoked => "Revoked: client_crl names it, or one of its CAs".to_owned(),
-        other => other.to_string(),
-    })
 }
