@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use raftmq_platform::os;
 use rustix::io::Errno;
 
 use super::SegmentKey;
@@ -122,6 +123,14 @@ pub(crate) fn is_damage(error: &io::Error) -> bool {
 }
 
 /// Checks that the first `bytes` of a file are whole, intact entries of this segment. Blocks.
+///
+/// The bytes come from the disk, and leave the page cache again. Docker and the kubelet count a page that was read twice as
+/// memory of the container.
 pub(super) fn verify(path: &Path, key: SegmentKey, bytes: u64) -> io::Result<()> {
-    Blocks::open(path, key, Mark::start_of(key), bytes)?.try_for_each(|block| block.map(drop))
+    let mut blocks = Blocks::open(path, key, Mark::start_of(key), bytes)?;
+    // A file system that refuses the advice has no damage.
+    let _ = os::drop_cache(&blocks.file);
+    let verified = blocks.try_for_each(|block| block.map(drop));
+    let _ = os::drop_cache(&blocks.file);
+    verified
 }

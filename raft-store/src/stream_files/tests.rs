@@ -622,3 +622,42 @@ async fn messages_that_follow_known_damage_are_read_after_a_restart() {
     node.take_snapshot().await;
     node.restart(0).await.expect_from(101).await;
 }
+
+/// The bytes that this thread fetches from a disk during `work`.
+#[cfg(target_os = "linux")]
+fn bytes_from_disk(work: impl FnOnce()) -> u64 {
+    let count = || -> u64 {
+        let text = fs::read_to_string("/proc/thread-self/io").unwrap_or_default();
+        let mut lines = text.lines();
+        let bytes = lines.find_map(|line| line.strip_prefix("read_bytes: "));
+        bytes.map_or(0, |bytes| bytes.parse().expect("a number"))
+    };
+    let before = count();
+    work();
+    count() - before
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_scan_reads_from_the_disk_and_leaves_nothing_in_the_page_cache() {
+    const HALF_A_SEGMENT: u64 = 256 * ENTRY_BYTES;
+    let mut node = Node::with_stream(0).await;
+    node.publish_up_to(600).await;
+    node.take_snapshot().await;
+    let path = node.files.path(key(1));
+    let read = || drop(fs::read(&path).expect("a segment"));
+    raftmq_platform::os::drop_cache(&File::open(&path).expect("a segment")).expect("advice");
+    if bytes_from_disk(read) < HALF_A_SEGMENT {
+        println!("LEFT OUT: the folder for temporary files is on no disk");
+        return;
+    }
+    let scan = || assert!(node.files.scrub(key(1)).expect("intact") > 0);
+    assert!(
+        bytes_from_disk(scan) >= HALF_A_SEGMENT,
+        "the scan trusts the cache"
+    );
+    assert!(
+        bytes_from_disk(read) >= HALF_A_SEGMENT,
+        "the pages have stayed"
+    );
+}
