@@ -104,6 +104,9 @@ impl Outbound {
                 false => return Err(failure),
             },
             Receivers::Subscribers => {
+                // Without this permission, each batch would write an error into the server's log.
+                let _inbox = link.inbox().await?;
+                link.round_trip().await?;
                 "without a stream, only connected subscribers get a message".into()
             }
         }])

@@ -73,6 +73,8 @@ type Trends = BTreeMap<(SessionId, Limit), Trend>;
 #[derive(Default)]
 pub(super) struct Forecaster {
     trends: Trends,
+    /// The space that only the cluster's own messages use up.
+    own_space: Option<Trend>,
 }
 
 impl Forecaster {
@@ -83,6 +85,7 @@ impl Forecaster {
         (queues, table): (&Queues, &Table),
         now_ms: u64,
     ) -> Vec<LossForecast> {
+        let is_growing = self.note_own_growth(stored_bytes(queues), now_ms);
         let mut earlier = std::mem::take(&mut self.trends);
         let (mut forecasts, mut has_victim) = (Vec::new(), false);
         for session in client_ids
@@ -93,6 +96,10 @@ impl Forecaster {
                 continue;
             };
             let mut threats = self.lack_of_space(&mut earlier, (session.id, queue), queues, now_ms);
+            // A disk that other programs fill costs no message until further ones arrive.
+            threats.retain(|threat| {
+                threat.cause != LossCause::Disk || threat.in_ms == 0 || is_growing
+            });
             // Only the largest queue drops for lack of memory, even if its trend is too young to tell when.
             if self.trends.contains_key(&(session.id, Limit::Memory))
                 && queue.limits().policy != DropPolicy::Refuse
@@ -129,6 +136,16 @@ impl Forecaster {
         forecasts
     }
 
+    /// Whether the queues and streams have grown lately.
+    fn note_own_growth(&mut self, stored_bytes: u64, now_ms: u64) -> bool {
+        let free = u64::MAX - stored_bytes;
+        let trend = self
+            .own_space
+            .get_or_insert_with(|| Trend::new(free, now_ms));
+        trend.note(free, now_ms);
+        trend.is_shrinking()
+    }
+
     /// Continues the trends of a queue.
     fn lack_of_space(
         &mut self,
@@ -162,6 +179,11 @@ impl Forecaster {
         });
         threats.collect()
     }
+}
+
+fn stored_bytes(queues: &Queues) -> u64 {
+    let segments = queues.segment_lists().flat_map(|list| list.segments);
+    queues.message_bytes() + segments.map(|segment| segment.bytes).sum::<u64>()
 }
 
 fn is_behind(queue: &Queue, queues: &Queues, now_ms: u64) -> bool {

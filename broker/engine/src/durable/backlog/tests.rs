@@ -4,7 +4,10 @@ use super::*;
 use crate::node::router::testing::Cluster;
 use raftmq_proto::v1::LossCause;
 use raftmq_store::{
-    queues::{Claim, Options, Owner, Path, QueueLimits, Record, Records, Room, Source, Target},
+    queues::{
+        Claim, Options, Owner, Path, QueueLimits, Record, Records, Room, Source, SpillLimits,
+        SpillRecord, Target,
+    },
     streams::{ReaderKey, StreamId, StreamRecord, When},
 };
 
@@ -207,6 +210,29 @@ fn the_forecast_names_the_largest_queue_and_the_second_in_which_it_drops() {
     assert_eq!(foretold, Some(now));
     let found = look(&mut scan, &cluster, now * 1_000);
     assert_eq!(first_losses(&found)[0], ("worker", LossCause::Memory, 0));
+}
+
+#[test]
+fn a_disk_that_other_programs_fill_threatens_only_while_messages_arrive() {
+    let (mut cluster, [claim]) = with_room(["worker"], 1_000_000);
+    leave(&mut cluster, &[claim]);
+    enqueue(&mut cluster, claim, &[0; 1_000], 0);
+    let mut scan = BacklogScan::default();
+    let mut run = |seconds: std::ops::Range<u64>, messages: u64| {
+        let found = seconds.map(|now| {
+            cluster.record(Record::Spill(SpillRecord::Limits(SpillLimits {
+                disk_bytes: (1_000 - now) << 20,
+                may_begin: true,
+                memory_bytes: ROOM_BYTES,
+            })));
+            (0..messages).for_each(|_| enqueue(&mut cluster, claim, &[0; 1_000], now * 1_000));
+            look(&mut scan, &cluster, now * 1_000)
+        });
+        let last = found.last().expect("a round");
+        Vec::from_iter(last.forecasts.iter().map(LossForecast::cause))
+    };
+    assert_eq!(run(0..60, 0), []);
+    assert_eq!(run(60..120, 1), [LossCause::Disk]);
 }
 
 #[test]

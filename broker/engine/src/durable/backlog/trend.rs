@@ -74,6 +74,12 @@ impl Trend {
         Some(lasts_ms.try_into().unwrap_or(u64::MAX))
     }
 
+    /// Whether less space is free than at the start of the span.
+    pub fn is_shrinking(&self) -> bool {
+        let start = self.samples.front();
+        start.is_some_and(|start| self.present.free < start.free)
+    }
+
     /// Whether space has become free in the last seconds.
     pub fn is_recovering(&self) -> bool {
         let mut samples = self.samples.iter().rev();

@@ -153,3 +153,22 @@ async fn token_nkey_and_jwt_log_in() {
         connector_when(&cluster, 1, &name, "one message", |row| row["sent"] == 1).await;
     }
 }
+
+#[tokio::test]
+async fn a_user_who_may_only_publish_is_refused_also_without_jetstream() {
+    let cluster = Cluster::start(1).await;
+    let permissions = json!({"publish": ">", "subscribe": {"deny": ">"}});
+    let users = json!([
+        {"user": "test", "password": "s3cret"},
+        {"user": "writer", "password": "s3cret", "permissions": permissions}
+    ]);
+    let configuration = format!("authorization: {{ users: {users:#} }}");
+    let options = ConnectOptions::with_user_and_password("test".into(), "s3cret".into());
+    let address = cluster.address().port(PORT);
+    let Some(_nats) = Nats::start_with(address, &configuration, options).await else {
+        return;
+    };
+    let url = format!("nats://writer:s3cret@{address}");
+    let refusal = refusal_of(&cluster, &outbound(&url, json!({"jetstream": "false"}))).await;
+    assert!(refusal.contains("_INBOX"), "{refusal}");
+}

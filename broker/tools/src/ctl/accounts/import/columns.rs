@@ -228,7 +228,8 @@ impl Layout {
                 return Err((0, UNKNOWN_FORMAT.to_owned()));
             }
             _ if rows.iter().filter(|row| has_password(row)).count() * 2 > rows.len() => {
-                let why = "this looks like user:password. Hash the file with mosquitto_passwd -U first. \
+                let why = "this looks like user:password. If no line has a hash yet, import a copy of the file after \
+                           mosquitto_passwd -U COPY. \
                            If these are names, give --columns name";
                 return Err((first.line, why.to_owned()));
             }

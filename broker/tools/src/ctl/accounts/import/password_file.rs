@@ -8,6 +8,10 @@ use crate::{convert::mosquitto::syntax, ctl::output::name};
 use raftmq_plugins::passwords::check_hash;
 use std::collections::HashMap;
 
+/// Such a file has hashes in other lines, which `mosquitto_passwd -U` would hash again.
+const NOT_HASHED: &str = "the password is not hashed, or the name has a colon. Remove this line, and add its user \
+    with: raftmq ctl user add NAME --password-stdin";
+
 pub fn read(text: &str, file: Origin, catalog: &mut Catalog) {
     let mut positions = HashMap::new();
     for (number, line) in syntax::lines(text) {
@@ -50,14 +54,10 @@ fn parts(line: &str) -> Result<(&str, &str), String> {
     let parts = line.trim_start_matches('\u{feff}').split_once(':');
     match parts.map(|(name, hash)| (name.trim_ascii(), hash.trim_ascii())) {
         None | Some(("", _)) => Err("the line is not user:hash".to_owned()),
-        Some((_, hash)) if !hash.starts_with('$') && is_hash(hash) => Err(
-            "this kind of hash is not supported, so the user needs a new password. mosquitto_passwd -U would only \
-             hash the hash"
-                .to_owned(),
-        ),
-        Some((_, hash)) if !hash.starts_with('$') => {
-            Err("the password is not hashed: see mosquitto_passwd -U".to_owned())
+        Some((_, hash)) if !hash.starts_with('$') && is_hash(hash) => {
+            Err("this kind of hash is not supported, so the user needs a new password".to_owned())
         }
+        Some((_, hash)) if !hash.starts_with('$') => Err(NOT_HASHED.to_owned()),
         Some((name, hash)) => check_hash(hash).map(|()| (name, hash)),
     }
 }

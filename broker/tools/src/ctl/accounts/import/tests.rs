@@ -162,6 +162,22 @@ fn each_bad_line_is_named_without_its_password() {
 }
 
 #[test]
+fn no_advice_hashes_a_hash_again() {
+    let hash = "$7$101$c2FsdHNhbHRzYWx0$".to_owned() + &"A".repeat(86) + "==";
+    for other in ["bob:two".to_owned(), format!("b:ob:{hash}")] {
+        for file in [
+            format!("ann:{hash}\n{other}\n"),
+            format!("{other}\nann:{hash}\n"),
+        ] {
+            let errors = read("", &[file.as_bytes()]).findings.errors();
+            assert_eq!(errors.len(), 1, "{errors:?}");
+            assert!(errors[0].contains("ctl user add"), "{errors:?}");
+            assert!(!errors[0].contains("mosquitto_passwd"), "{errors:?}");
+        }
+    }
+}
+
+#[test]
 fn an_ambiguous_or_foreign_file_is_refused_with_its_remedy() {
     let files: [(&[u8], &str); 12] = [
         (b"sensor-1,hall,device\nsensor-2,yard,gate\n", "--columns"),
