@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use raftmq_mqtt::budget::{Budget, Part};
+use raftmq_net::connection_limit::ConnectionLimit;
+use raftmq_platform::descriptors;
 
 /// Limits and the token. The defaults serve a cluster on one local network.
 #[derive(Debug, Clone)]
@@ -75,6 +77,8 @@ pub struct ApiConfig {
     pub tail_heartbeat: Duration,
     /// The node's memory. Requests and answers count as `Part::Http`.
     pub budget: Budget,
+    /// The node's MQTT connections, which have priority for file descriptors.
+    pub clients: ConnectionLimit,
     /// The folder that holds a large backup during its import, or a long list. Default: the system's folder for temporary files.
     pub spool_dir: PathBuf,
 }
@@ -84,6 +88,11 @@ impl ApiConfig {
     pub(crate) fn trusts_proxy(&self, peer: IpAddr) -> bool {
         let mut trusted = self.proxy_trusted.iter();
         trusted.any(|network| network.contains(&peer.to_canonical()))
+    }
+
+    /// The most sockets that the budget of file descriptors leaves to HTTP at present.
+    pub(crate) fn sockets_max(&self) -> usize {
+        descriptors::http_connections_max(self.clients.open())
     }
 
     /// A page of messages takes no further one once it has this size. Each list reserves as much while it is read.
@@ -130,6 +139,7 @@ impl Default for ApiConfig {
             max_listeners: 64,
             tail_heartbeat: Duration::from_secs(15),
             budget: Budget::default(),
+            clients: ConnectionLimit::new(0),
             spool_dir: std::env::temp_dir(),
         }
     }

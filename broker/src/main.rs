@@ -7,7 +7,6 @@ use raftmq::{
     node::{self, Node},
     startup,
 };
-use raftmq_config as config;
 use raftmq_plugins::passwords;
 use raftmq_tools::{convert, ctl, health, verify};
 use std::process::ExitCode;
@@ -118,7 +117,9 @@ fn run(serve: Serve) -> Result<(), Box<dyn std::error::Error>> {
     let config = &serve.loaded.config;
     node::suit_allocator_to_budget(config);
     logging::start(&config.log)?;
-    config::raise_open_files();
+    if let Err(error) = raftmq_platform::descriptors::raise_limit() {
+        tracing::warn!(%error, "the limit of open files could not be raised");
+    }
     // For signals, reloads and the node's periodic work. Clients, Raft and HTTP have their own threads.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)

@@ -47,7 +47,8 @@ pub const VERSIONS: [Version; 2] = [
                   the QoS 1 jobs in flight of an absent member move, and nodes report the backlogs of share groups; \
                   members with clean sessions offer each other jobs; \
                   the queues keep idempotency keys, and a role can let its users publish over HTTP; \
-                  a consumer group has an order, a deadline and refusals, and its jobs leave an ended connection's queue",
+                  a consumer group has an order, a deadline and refusals, and its jobs leave an ended connection's queue; \
+                  nodes report their room for connections",
     },
 ];
 

@@ -72,7 +72,9 @@ impl Api {
         caller: &'w str,
         connections_max: u32,
     ) -> Result<WaitingPlace<'w>, ApiError> {
-        let places = self.config().max_connections.div_ceil(CONNECTION_PARTS);
+        let config = self.config();
+        let connections = config.max_connections.min(config.sockets_max());
+        let places = connections.div_ceil(CONNECTION_PARTS);
         let own_max = match connections_max {
             0 => usize::MAX,
             most => most as usize,

@@ -8,6 +8,7 @@
 //! the others, and a proxy that is the only address can use all places.
 
 mod events;
+mod surplus;
 #[cfg(test)]
 mod tests;
 
@@ -68,7 +69,7 @@ struct Ledger {
     /// The connections that may read again when `closed_bytes` has fallen.
     paused: HashMap<u64, Waker>,
     /// By [`Cause`].
-    log_limits: [LogLimit; 2],
+    log_limits: [LogLimit; 3],
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -88,6 +89,7 @@ enum Step {
 #[derive(Clone, Copy)]
 enum Cause {
     Connections,
+    Descriptors,
     Memory,
 }
 
@@ -173,6 +175,9 @@ impl Ledger {
             Cause::Connections => tracing::warn!(
                 %from, closed, "HTTP: http.max_connections is reached: closed a connection for a new one"
             ),
+            Cause::Descriptors => tracing::warn!(
+                %from, closed, "HTTP: the node's clients need its open files: closed a connection"
+            ),
             Cause::Memory => tracing::warn!(
                 %from, bytes, closed, "HTTP: the memory for requests is used up: closed one of its largest holders"
             ),
@@ -255,7 +260,7 @@ impl Places {
                 closed: HashMap::new(),
                 closed_bytes: 0,
                 paused: HashMap::new(),
-                log_limits: [const { LogLimit::every(LOG_INTERVAL) }; 2],
+                log_limits: [const { LogLimit::every(LOG_INTERVAL) }; 3],
             }),
         })
     }

@@ -31,6 +31,8 @@ use crate::{api::Api, config::ApiConfig};
 
 /// Wait after an accept that failed for want of file descriptors or memory.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// How often a server with many connections checks whether the node's clients need their file descriptors.
+const SURPLUS_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum connections accepted from a listener before it is closed. Exceeds the size of the system's accept queue.
 const LAST_CONNECTIONS_MAX: usize = 8_192;
 /// TLS handshakes at a time: each costs a signature.
@@ -101,13 +103,16 @@ pub(crate) async fn serve(
     let mut shutdown = pin!(shutdown);
     let mut port = server.port(&listener);
     loop {
+        let borrows_descriptors = places.borrows_descriptors();
         let next_connection = async {
+            places.shrink_to(|| config.sockets_max()).await;
             let room = places.room_to_wait().await;
             (accept(&listener).await, room)
         };
         let next = tokio::select! {
             () = &mut shutdown => break,
             Some(next) = later.recv() => next,
+            () = tokio::time::sleep(SURPLUS_INTERVAL), if borrows_descriptors => continue,
             (accepted, room) = next_connection => {
                 start(accepted, port, room);
                 continue;

@@ -233,6 +233,10 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn steers_clients_away(&self) -> bool {
         false
     }
+    /// Whether this node can hardly take further clients, while another one can.
+    fn is_fuller_than_another(&self) -> bool {
+        false
+    }
 }
 
 /// Why the replicated state could not be changed or read linearizably; 503. Whether a change

@@ -1,7 +1,7 @@
 //! `/live` and `/ready`: for load balancers and orchestrators, outside `/api/v1` and without a token.
 
 use axum::extract::State;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
 use raftmq_api_types::Code;
 use raftmq_store::health::NodeState;
@@ -14,10 +14,13 @@ use crate::reply;
 
 const READY_DETAIL: &str = "200 while the listeners are up, the node is not draining, holds its \
     lease, has caught up and belongs to its cluster; else 503 with the reason. Also 503 if the request header \
-    X-Expected-Node has the number of another node.";
+    X-Expected-Node has the number of another node. A node that is full while another has room answers 200 with the \
+    header X-Node-Full.";
 
 /// The request header in which a load balancer names the number of the node that it means to check.
 const EXPECTED_NODE: &str = "x-expected-node";
+/// The header with which a ready node asks a load balancer for no new clients. It keeps its clients and its API.
+const NODE_FULL: &str = "x-node-full";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints
@@ -71,9 +74,18 @@ async fn ready(State(api): State<Api>, headers: HeaderMap) -> Result<Response, A
     match health.state {
         NodeState::Serving => api
             .knows_its_cluster()
-            .map(|()| reply::text("ok"))
+            .map(|()| ready_answer(&api))
             .map_err(|why| ApiError::new(Code::NotReady, why)),
         NodeState::Drained => Err(ApiError::new(Code::Draining, health.to_string())),
         _ => Err(ApiError::new(Code::NotReady, health.to_string())),
     }
+}
+
+fn ready_answer(api: &Api) -> Response {
+    let mut answer = reply::text("ok");
+    if api.replicated().is_fuller_than_another() {
+        let headers = answer.headers_mut();
+        headers.insert(NODE_FULL, HeaderValue::from_static("true"));
+    }
+    answer
 }

@@ -6,6 +6,7 @@ use super::{
     credentials::Credentials,
     link_stream::{LINK_PREFACE, LINK_PROTOCOL, LinkStream},
 };
+use raftmq_platform::descriptors::Holder;
 use raftmq_telemetry::log_limit::LogLimit;
 use std::{
     collections::VecDeque,
@@ -22,6 +23,8 @@ use tokio::{
 
 /// Limit on unfinished handshakes. A new connection displaces the oldest, so that idle strangers lock no node out.
 pub(super) const HANDSHAKES_MAX: usize = 128;
+/// The limit on a node that is short of file descriptors. A restarted peer opens about half as many connections at once.
+const HANDSHAKES_ALWAYS: usize = 16;
 /// The first byte of a TLS handshake (RFC 8446 §5.1). HTTP/2 begins with `P`.
 const HANDSHAKE_RECORD: u8 = 22;
 /// Pause after a failed accept, which usually means that the process has no file descriptor left.
@@ -42,9 +45,9 @@ pub(super) async fn run(
             continue;
         };
         handshakes.retain(|task| !task.is_finished());
-        if handshakes.len() >= HANDSHAKES_MAX
-            && let Some(oldest) = handshakes.pop_front()
-        {
+        let is_crowded = handshakes.len() >= HANDSHAKES_MAX
+            || handshakes.len() >= HANDSHAKES_ALWAYS && !Holder::Service.may_keep(&socket);
+        if is_crowded && let Some(oldest) = handshakes.pop_front() {
             oldest.abort();
         }
         let (tls, admitted, refusals) = (tls.clone(), admitted.clone(), refusals.clone());

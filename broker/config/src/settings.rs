@@ -91,8 +91,8 @@ settings! {
         /// Largest payload of a client's message or will. A larger message is dropped, and its client stays connected.
         /// `0` means that only `max_packet_size` applies.
         max_payload_size: ByteCount = ByteCount(0), 0 => MAX_PACKET_SIZE;
-        /// Maximum number of connections at the same time. The limit of open files (`ulimit -n`) also applies; the
-        /// lower one counts.
+        /// Maximum number of connections at the same time. The limit of open files (`ulimit -n`) minus 256 also
+        /// applies; the lower one counts.
         max_connections: usize = 1_000_000, 1 => 100_000_000;
         /// Time limit for a new connection to send its complete CONNECT, including a PROXY header before it.
         connect_timeout: Duration = seconds(10), 100 => 300 * SECOND;
@@ -306,6 +306,7 @@ settings! {
         /// pages, and its dashboard opens under a public host name only if this list has that name.
         allowed_origins: WebOrigins = WebOrigins::default();
         /// Maximum number of connections at the same time. A further one replaces another, an idle one if possible.
+        /// While MQTT clients need the node's open files, as few as 32 remain.
         max_connections: usize = 1_024, 1 => 1_000_000;
         /// Time limit for a client to send the header of a request, and for the pause between two requests.
         header_timeout: Duration = seconds(30), 100 => 300 * SECOND;

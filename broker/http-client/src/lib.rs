@@ -2,6 +2,8 @@
 //!
 //! Each user builds a client of its own, so none shares connections, limits, headers or trusted CAs with another.
 
+mod budgeted;
+
 use reqwest::{Client, ClientBuilder, Request, Response, header::HeaderMap, redirect::Policy};
 use std::{
     error::Error,
@@ -21,6 +23,7 @@ pub fn builder(headers: HeaderMap, tls: Option<rustls::ClientConfig>) -> ClientB
         .default_headers(headers)
         .pool_idle_timeout(IDLE_TIME_MAX)
         .redirect(Policy::none())
+        .connector_layer(tower::layer::layer_fn(budgeted::Budgeted))
         .no_proxy();
     match tls {
         Some(config) => builder.use_preconfigured_tls(config),

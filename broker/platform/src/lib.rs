@@ -13,9 +13,10 @@
 //! `Instant::now` and random numbers need no seam here: the simulation's program replaces the two functions of the C
 //! library behind them. `seams.toml` makes clippy refuse the calls that would bypass a seam.
 //!
-//! [`os`] has the calls that differ between Linux and other systems.
+//! [`os`] has the calls that differ between Linux and other systems, and [`descriptors`] the budget of open files.
 
 pub mod clock;
+pub mod descriptors;
 pub mod disk;
 pub mod disposal;
 pub mod net;

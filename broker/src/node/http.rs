@@ -136,6 +136,7 @@ pub(super) fn api(
     let parts = ApiParts {
         config: ApiConfig {
             budget: engine.budget.clone(),
+            clients: engine.entrance.admission.clone(),
             cluster_name: config.cluster.name.clone(),
             spool_dir: config.node.data_dir.clone(),
             ..api_config(config, http)

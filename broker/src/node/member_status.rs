@@ -117,6 +117,7 @@ impl LocalNode {
             losses: client_losses(engine),
             connections: engine.entrance.admission.open() as u64,
             connections_max: engine.entrance.admission.open_max() as u64,
+            free_connections: Some(engine.entrance.free_connections(&engine.listeners)),
             http_address: http.address.to_string(),
             http_has_token: has_tokens || http.token.is_some(),
             heartbeat_ms: millis(posture.heartbeat),

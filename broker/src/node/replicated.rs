@@ -478,4 +478,8 @@ impl ReplicatedView for TableView {
     fn steers_clients_away(&self) -> bool {
         self.engine.draining.rebalance.steers()
     }
+
+    fn is_fuller_than_another(&self) -> bool {
+        self.engine.store.is_fuller_than_another()
+    }
 }

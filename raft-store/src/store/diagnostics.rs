@@ -103,6 +103,13 @@ impl Store {
         capacities.set(self.inner.local.node_id, report);
     }
 
+    /// Whether this node can hardly take further clients, while another one can.
+    pub fn is_fuller_than_another(&self) -> bool {
+        let own = self.inner.local.node_id;
+        let capacities = &self.inner.service.leases.pings.capacities;
+        capacities.is_fuller(own, || self.table().read().view().takers_beside(own))
+    }
+
     /// Latency of log writes.
     pub fn flush_times(&self) -> FlushTimes {
         self.inner.log.flush_times()

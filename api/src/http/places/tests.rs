@@ -122,3 +122,23 @@ async fn a_full_line_does_not_wait_for_old_connections_that_stay_busy() {
         .expect("room");
     assert!(places.clone().enter(host(1)).now_or_never().is_some());
 }
+
+#[tokio::test]
+async fn a_surplus_closes_idle_connections_of_the_largest_holder_and_no_running_handler() {
+    let places = Places::new(100, &Arc::new(Account::new(SHARE as u64)));
+    let probe = places.clone().enter(host(2)).await;
+    let working = places.clone().enter(host(1)).await;
+    working.begin_request();
+    let mut idle = tokio::task::JoinSet::new();
+    for _ in 0..48 {
+        let place = places.clone().enter(host(1)).await;
+        idle.spawn(async move { place.needed().await });
+    }
+    // All are silent when the surplus is found.
+    for occupant in places.ledger().occupants.values_mut() {
+        occupant.since -= GRACE;
+    }
+    places.shrink_to(|| 40).await;
+    assert_eq!(places.ledger().occupants.len(), 40);
+    assert!(!is_closed(&probe) && !is_closed(&working));
+}

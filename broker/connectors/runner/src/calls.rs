@@ -3,6 +3,7 @@
 use futures::FutureExt;
 use raftmq_connector_api::{Definition, Failure, Message, Preview, Setup, Target};
 use raftmq_mqtt::text::{Keep, shortened};
+use raftmq_platform::descriptors::Dialing;
 use std::{panic::AssertUnwindSafe, pin::pin, time::Duration};
 
 /// The default of [`Definition::timeout_seconds`].
@@ -23,6 +24,7 @@ pub fn timeout_of(definition: &Definition) -> Duration {
 /// # Errors
 /// The target's, without secrets. A target that hangs is [`Failure::Unavailable`].
 pub async fn probe(target: &dyn Target, setup: &Setup) -> Result<Vec<String>, Failure> {
+    let _dialing = dialing()?;
     let probing = async { target.probe(setup).await };
     let remarks = guarded(setup, setup.timeout, "the test", probing).await?;
     Ok(remarks
@@ -40,8 +42,22 @@ pub async fn dry_run(
     setup: &Setup,
     message: Message<'_>,
 ) -> Result<Option<Vec<Preview>>, Failure> {
+    let _dialing = dialing()?;
     let running = async { target.dry_run(setup, message).await };
     guarded(setup, setup.timeout, "the dry run", running).await
+}
+
+/// Opens a sink or a source with the guards of all other calls, if the node has file descriptors for it.
+pub(crate) async fn opened<T>(
+    setup: &Setup,
+    opening: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    let _dialing = dialing()?;
+    guarded(setup, setup.timeout, "the connection", opening).await
+}
+
+fn dialing() -> Result<Dialing, Failure> {
+    Dialing::begin().map_err(|error| Failure::Unreachable(error.to_string()))
 }
 
 /// `request` completes the sentence "the target did not answer ...". The limit begins anew if the target has confirmed

@@ -11,8 +11,9 @@ use crate::{
 };
 use raftmq_net::{
     listener::{Listener, open::ListenSocket},
-    transport::tls::Named,
+    transport::{Transport, tls::Named},
 };
+use raftmq_platform::descriptors::Holder;
 use raftmq_telemetry::counters::Metric;
 use raftmq_telemetry::log_limit::LogLimit;
 use std::{
@@ -68,20 +69,24 @@ pub(crate) async fn accept(
                         _ = stopping.wait_for(|stop| *stop) => return,
                     }
                 }
-                let node = engine.entrance.admission.enter();
+                let node = if may_keep(&transport) {
+                    engine.entrance.admission.enter()
+                } else {
+                    None
+                };
                 let Some(tickets) =
                     node.and_then(|node| listener.enter(node, &engine.entrance.connection_memory))
                 else {
                     engine.counters.add(Metric::ListenerConnectionsRefused, 1);
                     if let Some(left_out) = FULL.admit(Instant::now()) {
                         let left_out = Some(left_out).filter(|count| *count > 0);
-                        tracing::warn!(address = %peer, listener = &*listener.name, left_out, "a connection was refused: the node or the listener has as many as max_connections or the memory allows");
+                        tracing::warn!(address = %peer, listener = &*listener.name, left_out, "a connection was refused: the node or the listener has as many as max_connections, the open files or the memory allow");
                     }
                     let refused = RefusedClient {
                         client_id: "",
                         username: None,
                         address: peer,
-                        reason: "the node or the listener has as many connections as max_connections or the memory allows",
+                        reason: "the node or the listener has as many connections as max_connections, the open files or the memory allow",
                         code: None,
                     };
                     engine.events.tell_refused(engine.node_id, refused);
@@ -105,5 +110,14 @@ pub(crate) async fn accept(
                 tokio::time::sleep(REFUSED_PAUSE).await;
             }
         }
+    }
+}
+
+/// Whether the budget of file descriptors has room for a socket that was just accepted.
+fn may_keep(transport: &Transport) -> bool {
+    match transport {
+        Transport::Tcp(socket) => Holder::Client.may_keep(socket),
+        Transport::Unix(socket) => Holder::Client.may_keep(socket),
+        Transport::Layered(_) | Transport::Memory(_) => true,
     }
 }

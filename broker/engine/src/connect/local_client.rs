@@ -6,7 +6,10 @@ use raftmq_net::{
     listener::Listener,
     transport::{Transport, tls::Named},
 };
-use raftmq_platform::net::MemoryStream;
+use raftmq_platform::{
+    descriptors::{self, Holder},
+    net::MemoryStream,
+};
 use raftmq_plugin_api::LocalClient;
 use std::{
     io,
@@ -22,6 +25,9 @@ use tokio::net::UnixStream;
 /// The node takes no more connections, or has no file descriptors.
 pub fn connect(engine: &Engine, client: &LocalClient<'_>) -> io::Result<UnixStream> {
     let (of_plugin, of_shard) = UnixStream::pair()?;
+    if !Holder::Service.may_keep(&of_shard) {
+        return Err(descriptors::exhausted());
+    }
     let of_shard = of_shard.into_std()?;
     let settings = engine.settings.clone();
     let settings = settings.for_bridge(client.queue_length, client.queues_qos_0);

@@ -21,6 +21,7 @@ use raftmq_net::{
         tls::{self, TlsSource},
     },
 };
+use raftmq_platform::descriptors::{self, Holder};
 use raftmq_telemetry::counters::Metric;
 use rustls::pki_types::CertificateDer;
 use std::{
@@ -256,7 +257,9 @@ async fn converse(
 }
 
 /// Alerts of TLS about a client's certificate (RFC 8446 §6.2), each with the code that QUIC gives it (RFC 9001 §4.8).
-const CERTIFICATE_ALERTS: [u64; 8] = [0x12a, 0x12b, 0x12c, 0x12d, 0x12e, 0x130, 0x171, 0x174];
+const CERTIFICATE_ALERTS: [u64; 9] = [
+    0x12a, 0x12b, 0x12c, 0x12d, 0x12e, 0x130, 0x133, 0x171, 0x174,
+];
 
 /// Reports a failed handshake to the log and to event listeners. An `error` of `None` means a timeout.
 fn tell_refused(
@@ -281,8 +284,9 @@ fn tell_refused(
         Some(ConnectionError::TransportError(error))
             if CERTIFICATE_ALERTS.contains(&error.code.into()) =>
         {
-            listener.log_refused_certificate(address, &error.reason);
-            let why = format!("its certificate: {}", error.reason);
+            let reason = tls::certificate_in_words(&error.reason);
+            listener.log_refused_certificate(address, &reason);
+            let why = format!("its certificate: {reason}");
             engine.events.tell_refused(own, refused_client(&why));
         }
         Some(ConnectionError::TransportError(error)) => {
@@ -304,6 +308,10 @@ async fn carry(
     mut receiving: RecvStream,
 ) -> io::Result<()> {
     let (ours, theirs) = UnixStream::pair()?;
+    if !Holder::Client.may_keep(&theirs) {
+        engine.counters.add(Metric::ListenerConnectionsRefused, 1);
+        return Err(descriptors::exhausted());
+    }
     if let Some(bytes) = engine.entrance.connection_memory.kernel_unsent_bytes() {
         limit_unsent_locally(&ours, bytes);
     }

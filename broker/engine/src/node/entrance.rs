@@ -4,8 +4,9 @@ use super::lockout::Lockouts;
 use raftmq_net::{
     connection_limit::ConnectionLimit,
     connection_memory::ConnectionMemory,
-    listener::{gate::Gates, ports::Ports, user_rate::UserRates},
+    listener::{Listener, gate::Gates, ports::Ports, user_rate::UserRates},
 };
+use raftmq_platform::descriptors::Holder;
 use raftmq_plugin_api::PasswordChecker;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -28,4 +29,20 @@ pub struct Entrance {
     pub(crate) held_connects: Semaphore,
     /// Verifies the passwords of the table's users, apart from generated ones.
     pub(crate) password_checker: Option<Arc<dyn PasswordChecker>>,
+}
+
+impl Entrance {
+    /// The further connections that the node's limit, its open files and its memory allow.
+    pub fn free_connections(&self, listeners: &[Arc<Listener>]) -> u64 {
+        if !Holder::Client.has_room() {
+            return 0;
+        }
+        let by_memory = listeners
+            .iter()
+            .map(|listener| self.connection_memory.free(listener.transport));
+        by_memory
+            .max()
+            .unwrap_or(0)
+            .min(self.admission.free() as u64)
+    }
 }

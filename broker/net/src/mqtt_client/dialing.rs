@@ -1,5 +1,6 @@
 //! Connects to the first address of a name that answers.
 
+use raftmq_platform::descriptors::Dialing;
 use std::{io, net::SocketAddr, time::Duration};
 use tokio::{net::TcpStream, task::JoinSet, time::timeout};
 
@@ -16,7 +17,10 @@ pub async fn connect_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let mut failure = io::Error::other("the name has no address");
     loop {
         if let Some(address) = waiting.next() {
-            attempts.spawn(TcpStream::connect(address));
+            attempts.spawn(async move {
+                let _dialing = Dialing::begin()?;
+                TcpStream::connect(address).await
+            });
         }
         match timeout(HEAD_START, attempts.join_next()).await {
             Ok(Some(ended)) => match ended? {

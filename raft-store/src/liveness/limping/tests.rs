@@ -243,3 +243,26 @@ fn clients_need_room_on_a_listener_of_the_same_name() {
     assert!(capacities.fit(1, &[2, 3]));
     assert!(!capacities.fit(1, &[2, 4]));
 }
+
+#[test]
+fn a_node_is_fuller_only_while_another_has_room() {
+    let report = |open, free| {
+        let listener = String::new();
+        vec![raftmq_proto::v1::Capacity {
+            listener,
+            open,
+            free,
+        }]
+    };
+    let capacities = Capacities::default();
+    let is_fuller = || capacities.is_fuller(1, || vec![2, 3]);
+    capacities.set(1, report(1_000, 10));
+    capacities.set(2, report(1_000, 0));
+    assert!(!is_fuller(), "node 3 has not reported");
+    capacities.set(3, report(1_000, 11));
+    assert!(is_fuller());
+    capacities.set(1, report(1_000, 11));
+    assert!(!is_fuller());
+    capacities.set(1, report(0, 0));
+    assert!(!is_fuller(), "a report from before the node was ready");
+}

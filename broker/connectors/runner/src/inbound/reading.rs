@@ -3,7 +3,7 @@
 use super::{Intake, PUBLISHER_PREFIX};
 use crate::{
     LastError,
-    calls::{guarded, scrubbed},
+    calls::{self, guarded, scrubbed},
     ledger::SourceState,
     recorder::Recorder,
     run::{Run, Setback},
@@ -69,9 +69,7 @@ impl Inbound {
         };
         while intake.resend().await? {}
         let opening = async { run.target.open_source(setup).await };
-        let mut source = run
-            .unless_stopped(guarded(setup, setup.timeout, "the connection", opening))
-            .await??;
+        let mut source = run.unless_stopped(calls::opened(setup, opening)).await??;
         // The first commit shows a missing right before any message is published.
         self.settle(&intake, &mut *source, Vec::new()).await?;
         loop {

@@ -10,8 +10,7 @@ use super::{
     window::Window,
 };
 use crate::{
-    DeadLetter, Refusal,
-    calls::guarded,
+    DeadLetter, Refusal, calls,
     fork::NO_FINGERPRINT,
     recorder::Recorder,
     run::{Run, Setback},
@@ -199,7 +198,7 @@ impl<'a> Delivery<'a> {
     pub async fn renew_sink(&mut self) -> Result<(), Setback> {
         let (run, setup) = (self.run, self.setup);
         let opening = async { run.target.open_sink(setup).await };
-        let opening = guarded(setup, setup.timeout, "the connection", opening);
+        let opening = calls::opened(setup, opening);
         let opened = run.unless_stopped(opening).await??;
         self.sink = opened.sink;
         match !self.sink.is_transactional() || opened.position == self.stored {

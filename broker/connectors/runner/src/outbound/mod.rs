@@ -24,8 +24,7 @@ mod window;
 mod writing;
 
 use crate::{
-    Fate,
-    calls::guarded,
+    Fate, calls,
     recorder::Recorder,
     run::{Run, Setback},
     status::State,
@@ -92,9 +91,7 @@ impl Outbound {
             ));
         };
         let opening = async { run.target.open_sink(setup).await };
-        let opened = run
-            .unless_stopped(guarded(setup, setup.timeout, "the connection", opening))
-            .await??;
+        let opened = run.unless_stopped(calls::opened(setup, opening)).await??;
         let is_transactional = opened.sink.is_transactional();
         let known = recorder.progress();
         let stored = match is_transactional {

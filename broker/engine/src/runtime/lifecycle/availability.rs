@@ -99,20 +99,19 @@ fn capacities(engine: &Engine) -> Vec<Capacity> {
         && !entrance.ports.are_closed()
         && engine.store.health().state.takes_clients();
     let free_on_node = if takes_clients {
-        entrance.admission.free()
+        entrance.free_connections(&engine.listeners)
     } else {
         0
     };
     let capacity = |name: &str, limit: &ConnectionLimit, free_by_memory: u64| Capacity {
         listener: name.to_owned(),
         open: limit.open() as u64,
-        free: free_by_memory.min(limit.free().min(free_on_node) as u64),
+        free: free_by_memory.min(limit.free() as u64).min(free_on_node),
     };
     let by_memory = |listener: &Arc<Listener>| entrance.connection_memory.free(listener.transport);
     let listeners = engine.listeners.iter();
-    let most = listeners.clone().map(by_memory).max().unwrap_or(0);
     listeners
         .map(|listener| capacity(&listener.name, &listener.admission, by_memory(listener)))
-        .chain([capacity("", &entrance.admission, most)])
+        .chain([capacity("", &entrance.admission, free_on_node)])
         .collect()
 }

@@ -28,6 +28,7 @@ use raftmq_net::{
     engine_settings::EngineSettings,
     listener::{Listener, gate::Gates},
 };
+use raftmq_platform::descriptors;
 use raftmq_plugin_api::{ExtensionsCell, ExtensionsView, PasswordChecker};
 use raftmq_store::{Store, StoreConfig};
 use std::{collections::BTreeMap, io, sync::Arc};
@@ -36,9 +37,6 @@ use tokio::sync::{Semaphore, watch};
 /// The memory of waiting commands on a node with ample memory. Half of it is their encoding, which so stays below the
 /// store's `large_bytes_waiting`: clients are slowed, not refused.
 const COMMANDS_BYTES_MAX: u64 = 96 << 20;
-
-/// File descriptors that a node needs in addition to its connections.
-const FILES_RESERVED: u64 = 256;
 
 /// What an engine is built from, beside the settings.
 pub struct Parts {
@@ -113,6 +111,7 @@ impl Lifecycle {
         let cluster = ClusterThreads::start(mailboxes.len()).map_err(OpenError::Thread)?;
         let store = cluster.run(Store::open(store, observer)).await?;
         let settings = EngineSettings::new(config);
+        let connections_max = config.mqtt.max_connections.min(descriptors::clients_max());
         let engine = Arc::new(Engine {
             node_id: config.node.id,
             settings_report: crate::node::common_settings::report(
@@ -131,7 +130,7 @@ impl Lifecycle {
             entrance: Entrance {
                 ports: Default::default(),
                 lockouts: Default::default(),
-                admission: ConnectionLimit::new(connections_max(config)),
+                admission: ConnectionLimit::new(connections_max),
                 gates: Gates::new(shards),
                 connection_memory: ConnectionMemory::new(&budget, &listeners),
                 user_rates: Default::default(),
@@ -176,17 +175,6 @@ impl Lifecycle {
             tasks: Vec::new(),
         })
     }
-}
-
-/// `mqtt.max_connections`, as far as the limit of open files allows.
-fn connections_max(config: &Config) -> usize {
-    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-    let files = limit.map_or(usize::MAX, |n| {
-        n.saturating_sub(FILES_RESERVED)
-            .try_into()
-            .unwrap_or(usize::MAX)
-    });
-    config.mqtt.max_connections.min(files.max(1))
 }
 
 fn links(
