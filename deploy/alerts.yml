@@ -558,7 +558,7 @@ groups:
           description: Nothing expires for that. raftmq ctl doctor tells whether the times of streams need a repair.
 
       - alert: RaftmqConnectionsNearLimit
-        expr: raftmq_sockets > 0.9 * raftmq_sockets_limit
+        expr: raftmq_sockets > 0.8 * raftmq_sockets_limit
         for: 5m
         labels:
           severity: ticket
@@ -567,6 +567,29 @@ groups:
           runbook: docs/tasks/troubleshooting.md#raftmqconnectionsnearlimit
           summary: "{{ $labels.instance }} has {{ $value }} open sockets, near its limit"
           description: The limit is mqtt.max_connections or the limit of open files, whichever is lower.
+
+      # The clients that an HAProxy can hold: by its open files, and by its ports to all nodes but one.
+      - record: raftmq:balancer_clients:limit
+        expr: |
+          min by (job, namespace, cluster, instance) (
+            label_replace(haproxy_frontend_limit_sessions{proxy=~"mqtt.*"} > 0, "by", "maxconn", "", "")
+            or label_replace(haproxy_process_max_connections, "by", "files", "", "")
+            or (sum without (server) (haproxy_server_limit_sessions{proxy=~"mqtt.*"})
+              - max without (server) (haproxy_server_limit_sessions{proxy=~"mqtt.*"}) > 0)
+            or label_replace(haproxy_server_limit_sessions{proxy=~"mqtt.*"} > 0
+              and on (job, namespace, cluster, instance) count by (job, namespace, cluster, instance) (haproxy_server_limit_sessions{proxy=~"mqtt.*"}) == 1, "by", "ports", "", ""))
+
+      - alert: RaftmqLoadBalancerNearLimit
+        expr: |
+          sum by (job, namespace, cluster, instance) (haproxy_frontend_current_sessions{job="raftmq-balancer", proxy=~"mqtt.*"})
+            > 0.8 * raftmq:balancer_clients:limit
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          runbook: docs/tasks/troubleshooting.md#raftmqloadbalancernearlimit
+          summary: "The load balancer {{ $labels.instance }} has {{ $value }} clients, near its limit"
+          description: The limits are its open files, and its ports to the nodes that remain when one is down.
 
       # The time of a start that followed a failure; 0 after a planned stop.
       - record: raftmq:unplanned_start:seconds

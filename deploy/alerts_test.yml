@@ -749,7 +749,7 @@ tests:
     interval: 1m
     input_series:
       - series: raftmq_sockets{instance="m1:6060"}
-        values: 950x10
+        values: 810x10
       - series: raftmq_sockets_limit{instance="m1:6060"}
         values: 1000x10
       - series: raftmq_sockets{instance="m2:6060"}
@@ -763,8 +763,96 @@ tests:
           - exp_labels: { severity: ticket, escalates: limit, instance: "m1:6060" }
             exp_annotations:
               runbook: docs/tasks/troubleshooting.md#raftmqconnectionsnearlimit
-              summary: m1:6060 has 950 open sockets, near its limit
+              summary: m1:6060 has 810 open sockets, near its limit
               description: The limit is mqtt.max_connections or the limit of open files, whichever is lower.
+
+  - name: load balancers near each of their limits, and one at four fifths
+    interval: 1m
+    input_series:
+      - series: haproxy_frontend_current_sessions{job="raftmq-balancer", instance="well", proxy="mqtt"}
+        values: 880x10
+      - series: haproxy_frontend_limit_sessions{job="raftmq-balancer", instance="well", proxy="mqtt"}
+        values: 1200x10
+      - series: haproxy_process_max_connections{job="raftmq-balancer", instance="well"}
+        values: 1310x10
+      - series: haproxy_server_limit_sessions{job="raftmq-balancer", instance="well", proxy="mqtt", server="raftmq1"}
+        values: 550x10
+      - series: haproxy_server_limit_sessions{job="raftmq-balancer", instance="well", proxy="mqtt", server="raftmq2"}
+        values: 550x10
+      - series: haproxy_server_limit_sessions{job="raftmq-balancer", instance="well", proxy="mqtt", server="raftmq3"}
+        values: 550x10
+      - series: haproxy_frontend_current_sessions{job="raftmq-balancer", instance="ports", proxy="mqtt"}
+        values: 881x10
+      - series: haproxy_frontend_limit_sessions{job="raftmq-balancer", instance="ports", proxy="mqtt"}
+        values: 1200x10
+      - series: haproxy_process_max_connections{job="raftmq-balancer", instance="ports"}
+        values: 1310x10
+      - series: haproxy_server_limit_sessions{job="raftmq-balancer", instance="ports", proxy="mqtt", server="raftmq1"}
+        values: 550x10
+      - series: haproxy_server_limit_sessions{job="raftmq-balancer", instance="ports", proxy="mqtt", server="raftmq2"}
+        values: 550x10
+      - series: haproxy_server_limit_sessions{job="raftmq-balancer", instance="ports", proxy="mqtt", server="raftmq3"}
+        values: 550x10
+      - series: haproxy_frontend_current_sessions{job="raftmq-balancer", instance="maxconn", proxy="mqtt"}
+        values: 961x10
+      - series: haproxy_frontend_limit_sessions{job="raftmq-balancer", instance="maxconn", proxy="mqtt"}
+        values: 1200x10
+      - series: haproxy_process_max_connections{job="raftmq-balancer", instance="maxconn"}
+        values: 1310x10
+      - series: haproxy_server_limit_sessions{job="raftmq-balancer", instance="maxconn", proxy="mqtt", server="raftmq1"}
+        values: 550x10
+      - series: haproxy_server_limit_sessions{job="raftmq-balancer", instance="maxconn", proxy="mqtt", server="raftmq2"}
+        values: 550x10
+      - series: haproxy_server_limit_sessions{job="raftmq-balancer", instance="maxconn", proxy="mqtt", server="raftmq3"}
+        values: 550x10
+      - series: haproxy_server_limit_sessions{job="raftmq-balancer", instance="maxconn", proxy="mqtt", server="raftmq4"}
+        values: 550x10
+      - series: haproxy_server_limit_sessions{job="raftmq-balancer", instance="maxconn", proxy="mqtt", server="raftmq5"}
+        values: 550x10
+      - series: haproxy_frontend_current_sessions{job="raftmq-balancer", instance="files", proxy="mqtt"}
+        values: 401x10
+      - series: haproxy_frontend_limit_sessions{job="raftmq-balancer", instance="files", proxy="mqtt"}
+        values: 1200x10
+      - series: haproxy_process_max_connections{job="raftmq-balancer", instance="files"}
+        values: 500x10
+      - series: haproxy_server_limit_sessions{job="raftmq-balancer", instance="files", proxy="mqtt", server="raftmq1"}
+        values: 550x10
+      - series: haproxy_server_limit_sessions{job="raftmq-balancer", instance="files", proxy="mqtt", server="raftmq2"}
+        values: 550x10
+      - series: haproxy_server_limit_sessions{job="raftmq-balancer", instance="files", proxy="mqtt", server="raftmq3"}
+        values: 550x10
+      - series: haproxy_frontend_current_sessions{job="raftmq-balancer", instance="alone", proxy="mqtt"}
+        values: 441x10
+      - series: haproxy_frontend_limit_sessions{job="raftmq-balancer", instance="alone", proxy="mqtt"}
+        values: 1200x10
+      - series: haproxy_process_max_connections{job="raftmq-balancer", instance="alone"}
+        values: 1310x10
+      - series: haproxy_server_limit_sessions{job="raftmq-balancer", instance="alone", proxy="mqtt", server="raftmq1"}
+        values: 550x10
+    alert_rule_test:
+      - alertname: RaftmqLoadBalancerNearLimit
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: raftmq-balancer, instance: ports }
+            exp_annotations:
+              runbook: docs/tasks/troubleshooting.md#raftmqloadbalancernearlimit
+              summary: The load balancer ports has 881 clients, near its limit
+              description: The limits are its open files, and its ports to the nodes that remain when one is down.
+          - exp_labels: { severity: ticket, job: raftmq-balancer, instance: maxconn }
+            exp_annotations:
+              runbook: docs/tasks/troubleshooting.md#raftmqloadbalancernearlimit
+              summary: The load balancer maxconn has 961 clients, near its limit
+              description: The limits are its open files, and its ports to the nodes that remain when one is down.
+          - exp_labels: { severity: ticket, job: raftmq-balancer, instance: files }
+            exp_annotations:
+              runbook: docs/tasks/troubleshooting.md#raftmqloadbalancernearlimit
+              summary: The load balancer files has 401 clients, near its limit
+              description: The limits are its open files, and its ports to the nodes that remain when one is down.
+          - exp_labels: { severity: ticket, job: raftmq-balancer, instance: alone }
+            exp_annotations:
+              runbook: docs/tasks/troubleshooting.md#raftmqloadbalancernearlimit
+              summary: The load balancer alone has 441 clients, near its limit
+              description: The limits are its open files, and its ports to the nodes that remain when one is down.
 
   - name: a bridge that moves to another node, and one that drops a message and then stops
     interval: 1m

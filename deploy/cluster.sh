@@ -5,6 +5,7 @@
 #   cluster.sh check             find mistakes in the settings, and print what a roll-out would change
 #   cluster.sh rollout           restart node by node, with the present settings and image
 #       --image IMAGE              change to this image
+#       --rebalance                then spread the clients evenly, which disconnects a third of them again
 #       --clients-per-second N     the pace of drains and of the rebalance (100)
 #       --wait SECONDS             the time for a node to return (300)
 #       --full-stop                stop all nodes together, and start them again. Clients wait meanwhile
@@ -39,14 +40,17 @@ pace=100
 new_image=''
 is_confirmed='' # --yes
 is_full_stop=''
+rebalances=''
 terminal='' # t: docker exec allocates a terminal
 workdir=''  # of docker exec
 partial=''  # a file to remove at the end
+. lib/env.sh
 . lib/folder.sh
 . lib/docker.sh
 . lib/haproxy.sh
 . lib/settings.sh
 . lib/ports.sh
+. lib/limits.sh
 . lib/published.sh
 . lib/addresses.sh
 . lib/logs.sh
@@ -130,20 +134,36 @@ start_node() { resume_node "$1" --force-recreate; }
 # An existing container stays, unless its variables or its image have changed.
 resume_node() { # <node> [option of docker compose up]
     save_log "$1"
-    copy_files "$1" config && compose_node "$1" up -d --no-deps --no-build "${@:2}"
+    copy_files "$1" config && compose_node "$1" up -d --no-deps --no-build "${@:2}" && record_settings "$1"
 }
 
 start_haproxy() { # <node>
     [ -z "$(container "$1" haproxy)" ] || return 0
     need_informed_nodes
+    widen_ports "$1"
     copy_files "$1" haproxy
     copy_files "$1" monitoring
     quietly compose_on "$1" up -d --no-deps haproxy
 }
 
+# Prints a node whose volume is not that of a member. It tells so by naming the command that admits it.
+unadmitted_node() {
+    local node
+    for node in "${nodes[@]}"; do
+        if [[ $(is_ready "$node" 2>&1) == *"ctl join $node "* ]]; then say "$node"; return; fi
+    done
+    return 1
+}
+
+nodes_have_settled() { others_are_ready none || unadmitted_node; }
+
 await_nodes() {
+    local node
     if is_one_machine; then find_project; fi
-    await others_are_ready none || fail "not all nodes serve. See: ./cluster.sh ctl doctor, and ./cluster.sh logs N"
+    await nodes_have_settled || fail "not all nodes serve. See: ./cluster.sh ctl doctor, and ./cluster.sh logs N"
+    if node=$(unadmitted_node); then
+        fail "node $node has an empty volume, or not its own. To fill it from the other nodes: ./cluster.sh replace $node"
+    fi
 }
 
 # Also starts the services of an override.
@@ -203,9 +223,13 @@ certificate_options() { # [--days N] [host]...
 
 # These lines of .env would open the cluster again, because they have priority over the settings of init.
 forget_waivers() {
-    local waivers='^ *(export +)?RAFTMQ_((RPC_TLS_REQUIRED|MQTT_REQUIRE_LOGIN) *= *.?false|(MQTT_ALLOW_ANONYMOUS|HTTP_ALLOW_WITHOUT_TOKEN) *= *.?true)'
-    grep -iE "$waivers" .env | sed 's/^/Removed from .env: /' || return 0
-    rewrite .env grep -viE "$waivers"
+    local waivers names
+    waivers=$(entries matching '^RAFTMQ_' |
+        grep -iE '^RAFTMQ_((RPC_TLS_REQUIRED|MQTT_REQUIRE_LOGIN)=.?false|(MQTT_ALLOW_ANONYMOUS|HTTP_ALLOW_WITHOUT_TOKEN)=.?true)') || return 0
+    sed 's/^/Removed from .env: /' <<<"$waivers"
+    names=$(cut -d = -f 1 <<<"$waivers" | tr '\n' ' ')
+    rewrite .env entries without '' "$names"
+    ask_compose_for_values
     collect_settings
 }
 
@@ -357,7 +381,8 @@ esac
 scratch=$(mktemp -d)
 trap finish EXIT
 trap 'exit 130' HUP INT TERM
-prefer_file
+find_compose
+read_env
 # A user who cannot write here can still ask the nodes.
 if [ -w . ]; then collect_settings || fail "the settings of .env cannot be copied to $settings_file"; fi
 discover

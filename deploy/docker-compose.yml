@@ -94,7 +94,13 @@ services:
     # With these settings, a 3.4 that is short of CPU time disconnects clients.
     image: haproxy:3.0
     # -S takes the commands of cluster.sh, from inside this container only.
-    command: ["haproxy", "-W", "-db", "-S", "127.0.0.1:8405", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
+    # With fewer than 262,144 open files, the clients get nine tenths of the connections, and the operator the rest.
+    command:
+      - sh
+      - -c
+      - >-
+        files=$$(ulimit -Hn); [ "$$files" -ge 262144 ] || export HAPROXY_CLIENTS_MAX=$$((files * 9 / 20));
+        exec haproxy -W -db -S 127.0.0.1:8405 -f /usr/local/etc/haproxy/haproxy.cfg
     environment:
       # Containers get new addresses, and their names resolve only while they run.
       HAPROXY_FOLLOW_DNS: "1"

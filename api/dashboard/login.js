@@ -9,7 +9,7 @@ import { field } from "./search.js";
 function places() {
   const code = (/** @type {string} */ text) => h("code", {}, text);
   return facts([
-    ["Compose", [code("RAFTMQ_HTTP_BEARER_TOKEN"), " in the file ", code(".env"), " beside ", code("cluster.sh"), ", without the quotes"]],
+    ["Compose", [code("RAFTMQ_HTTP_BEARER_TOKEN"), " in the file ", code(".env"), " beside ", code("cluster.sh")]],
     ["Machines", [code("RAFTMQ_HTTP_BEARER_TOKEN"), " in ", code("/etc/raftmq/node.env"), ", or ", code("http.bearer_token"), " in ", code("raftmq.toml")]],
     ["Kubernetes", code("kubectl get secret raftmq-api-token -o jsonpath='{.data.token}' | base64 -d")],
   ]);

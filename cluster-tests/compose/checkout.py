@@ -15,7 +15,7 @@ from devices import soon
 
 HERE = Path(__file__).parent
 ROOT = HERE.parent.parent
-PAGES = ["get-started/compose.md", "tasks/new-port.md", "internals/upgrading-before-0.6.0.md"]
+PAGES = ["get-started/compose.md", "tasks/new-port.md", "reference/certificates.md", "internals/upgrading-before-0.6.0.md"]
 # The separator ends the last section of each page.
 PAGE = "\n## ".join((ROOT / "docs" / page).read_text() for page in PAGES)
 PORTS = ["MQTT", "MQTTS", "WEBSOCKET", "HTTP", "NODE1_HTTP", "NODE2_HTTP", "NODE3_HTTP", "STATISTICS", "PROMETHEUS"]

@@ -9,6 +9,7 @@ import pytest
 from checkout import ROOT
 
 PROGRAM = os.environ["RAFTMQ_BIN"]
+COMPOSE_PLUGIN = ROOT / "target/tools/docker-compose=2/bin/docker-compose"
 MACHINES = "10.0.0.1 {} 10.0.0.12 --shared-address 10.0.0.100 --interface eth0"
 LISTENERS = """
 [listener.new]
@@ -50,6 +51,42 @@ def test_script_hands_on_each_setting_and_nothing_else(tmp_path):
     (plant / "compose.more.yml").write_text("services: {raftmq1: {environment: {RAFTMQ_CLUSTER_X: 2}}}")
     assert re.findall(r"warning: (\w+)", shell(plant, "warn_of_idle_settings 2>&1")) == ["RAFTMQ_MINE", "RAFTMQ_CLUSTER_X"]
     assert shell(plant, "sed -i '/NODE_SETTINGS/!d' .env; collect_settings; tail -n +2 .env.settings").strip() == ""
+
+
+def test_script_hands_on_each_form_of_compose_and_names_the_other_lines(tmp_path):
+    plant = init(tmp_path)
+    readable = "RAFTMQ_MQTT_A: false\nexport\tRAFTMQ_MQTT_B\t=\t1\n\tRAFTMQ_MQTT_C:2\n# note\n\nFROM_THE_SHELL\n"
+    (plant / ".env").write_bytes(f"{readable}RAFTMQ_MQTT_D secret\nA=1\rB=2\nC='secret\n".encode())
+    assert shell(plant, "lines_of_env ^RAFTMQ") == "RAFTMQ_MQTT_A=false\nRAFTMQ_MQTT_B=1\nRAFTMQ_MQTT_C=2\n"
+    warnings = shell(plant, "warn_of_unreadable_lines 2>&1")
+    assert re.findall(r"line (\d+) of .env", warnings) == ["7", "8", "9"] and "secret" not in warnings
+
+
+@pytest.mark.skipif(not COMPOSE_PLUGIN.exists(), reason="needs Compose 2")
+def test_script_asks_compose_for_the_values(tmp_path):
+    (tmp_path / ".env").write_text('BASE: 80\nPORT="${BASE}83" # why\nTEXT="a\\"b"\n')
+    values = shell(tmp_path, f"tool=('{COMPOSE_PLUGIN}'); read_env; variable PORT; variable TEXT; store BASE 90; grep -c BASE .env")
+    assert values == '8083\na"b\n2\n'
+
+
+def test_script_shows_the_changed_settings_of_the_file(tmp_path):
+    plant = init(tmp_path)
+    preview = f"(echo --- settings; {PROGRAM} config --id 1 -f site/config/raftmq.toml) >../preview-1; "
+    shell(plant, preview + "record_settings 1")
+    assert shell(plant, "changed_settings 1") == ""
+    shell(plant, "sed -i '/^\\[mqtt\\]/a max_inflight = 500' site/config/raftmq.toml")
+    assert shell(plant, preview + "changed_settings 1") == "mqtt.max_inflight: not set -> 500\n"
+
+
+def test_script_opens_port_443_and_ipv6_on_three_machines(tmp_path):
+    plant = init(tmp_path, MACHINES.format("10.0.0.2"))
+    preview = f"(echo --- settings; {PROGRAM} config --id 1 -f site/config/raftmq.toml) >../preview-1"
+    binds = f"dockers[1]=any; {preview}; derive_ports 1; derive_ports 1; grep -oE 'bind :+(443|8883|6060)' haproxy/haproxy.cfg | sort"
+    shell(plant, "sed -i s/18883/10443/ site/config/raftmq.toml")
+    plain = ["bind :443", "bind :6060", "bind :8883"]
+    assert shell(plant, binds).splitlines() == plain
+    assert shell(plant, f"store IPV6 yes; {binds}").splitlines() == [*plain, "bind :::443", "bind :::8883"]
+    assert shell(plant, f"store IPV6 no; {binds}").splitlines() == plain
 
 
 def test_script_knows_each_group_of_settings(tmp_path):

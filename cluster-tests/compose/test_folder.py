@@ -82,6 +82,23 @@ def test_a_renewal_keeps_the_lifetime(plant):
     assert "mqtt2.example.org" in plant.run("openssl x509 -in site/config/server.crt -text")
 
 
+def test_the_cluster_moves_to_a_new_ca_and_keeps_serving(plant):
+    def serves(ca):
+        return [connack(8883 + OFFSET, plant.folder / ca, ()) for _ in range(6)] == [NOT_AUTHORIZED] * 6
+
+    plant.run("cp site/ca.crt ../old.crt")
+    plant.follow("Move to a new CA", 0)
+    assert serves("both.crt") and serves("../old.crt")
+    plant.follow("Move to a new CA", 1)
+    assert serves("both.crt")
+    soon("the new certificates", lambda: serves("site/ca.crt"))
+    plant.follow("Move to a new CA", 2)
+    # Only a new connection between the nodes shows that they trust each other.
+    plant.run("./cluster.sh restart 2; ./cluster.sh renew")
+    assert serves("site/ca.crt") and not serves("../old.crt")
+    assert plant.ctl("cluster")["service"]["serving"] == 3
+
+
 def test_a_roll_out_that_loses_its_terminal_finishes_its_node(plant):
     assert plant.attempt("./cluster.sh ctl drain 1 --status --exit-code").returncode == 3
     options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True, "start_new_session": True}

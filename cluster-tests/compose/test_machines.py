@@ -108,6 +108,16 @@ def test_a_new_port_needs_one_edit(plant, fleet):
     drills.add_a_port(plant, fleet, 8884)
 
 
+def test_haproxy_has_its_local_ports_and_takes_port_443_also_by_ipv6(plant, fleet):
+    for machine in MACHINES.values():
+        assert plant.run(f"ssh {machine} cat /proc/sys/net/ipv4/ip_local_port_range").split() == ["10000", "65535"]
+        assert "18883" in plant.run(f"ssh {machine} cat /etc/sysctl.d/60-raftmq-haproxy.conf")
+    with fleet.surviving("port 443"):
+        print(plant.run("sed -i s/18884/10443/ site/config/raftmq.toml; sed -i s/IPV6=no/IPV6=yes/ .env; ./cluster.sh rollout 2>&1"))
+    assert connack(443, plant.ca) == 0
+    assert "Verification: OK" in plant.run(f"ssh {MACHINES[1]} 'openssl s_client -connect [::1]:443 -CAfile /dev/stdin' <site/ca.crt 2>&1")
+
+
 def test_the_advice_of_the_doctor_brings_back_a_node(plant, fleet):
     drills.revive(plant, fleet)
 

@@ -36,11 +36,9 @@ def await_service(deploy: Checkout) -> None:
     soon("all nodes serve", lambda: deploy.attempt(healthy).returncode == 0 and servers(deploy) == ["UP"] * 3)
 
 
-def assert_rolled_out(deploy: Checkout, fleet: Fleet) -> None:
-    # The drains move a third, a half and a half of the clients, and the rebalance a third.
-    assert CLIENTS <= fleet.reconnects <= 2 * CLIENTS
-    # The probe counts as a client for some moments.
-    assert deploy.ctl("rebalance --dry-run")["surplus"] <= 3
+def assert_rolled_out(fleet: Fleet) -> None:
+    # Only the clients of the first node move twice, and it has at most a third.
+    assert CLIENTS <= fleet.reconnects <= CLIENTS * 4 // 3 + 2
 
 
 @pytest.fixture(scope="module")
@@ -73,7 +71,7 @@ def test_an_upgrade_loses_nothing_and_keeps_the_cluster_closed(deploy: Checkout)
     with closing(Fleet(deploy.ports["MQTT"], None)) as fleet:
         with fleet.publishing("new image"):
             deploy.follow("Change the image")
-        assert_rolled_out(deploy, fleet)
+        assert_rolled_out(fleet)
     images = deploy.run("docker inspect -f '{{.Config.Image}}' " + " ".join(deploy.containers()))
     assert images.split() == [os.environ["NEW_IMAGE"]] * 3
     assert connack(deploy.ports["MQTT"], None, login=()) == NOT_AUTHORIZED
@@ -118,8 +116,8 @@ def test_init_keeps_the_data_and_any_terminal_keeps_the_cluster_closed(deploy: C
 def test_a_setting_a_plugin_file_and_a_token_reach_the_nodes(deploy: Checkout, fleet: Fleet) -> None:
     deploy.run("echo 'max_retained_messages = 4711' >site/config/plugins/rmqtt-retainer.toml; sed -i s/first-day/second-year/ .env")
     with fleet.publishing("new setting"):
-        deploy.follow("Change a setting")
-    assert_rolled_out(deploy, fleet)
+        assert "Changes mqtt.max_inflight: not set -> 500" in deploy.follow("Change a setting")
+    assert_rolled_out(fleet)
     assert {row["max_inflight"] for row in deploy.ctl("clients") if row["connected"]} == {500}
     assert "4711" in deploy.run("./cluster.sh ctl plugin config rmqtt-retainer")
 
@@ -136,13 +134,14 @@ def test_a_mistake_touches_no_node_and_a_failed_start_only_one(deploy: Checkout,
         assert deploy.containers() == before
         # Only a start finds that the container lacks this address.
         settings.write_text(good + '[listener.elsewhere]\naddr = "192.0.2.1:1999"\n')
-        deploy.refuses("./cluster.sh rollout --wait 20", "node 1 has not returned")
+        deploy.refuses("./cluster.sh rollout --wait 20", "has not returned")
         assert len(deploy.containers() & before) == 2
-        deploy.refuses("./cluster.sh replace 2 --yes", "keeps its volume")
+        [failed] = [node for node in (1, 2, 3) if deploy.run(f"docker compose ps -q raftmq{node}").strip() not in before]
+        deploy.refuses(f"./cluster.sh replace {failed % 3 + 1} --yes", "keeps its volume")
         # Docker would otherwise restart it with the mended file.
-        deploy.run("docker compose stop raftmq1")
+        deploy.run(f"docker compose stop raftmq{failed}")
         settings.write_text(good)
-        assert deploy.follow("Add WebSocket").startswith("Node 1: restarting")
+        assert re.findall(r"Node (.): restarting", deploy.follow("Add WebSocket"))[0] == str(failed)
     browser = client("browser", deploy.ports["WEBSOCKET"], deploy.ca, "websockets")
     browser.loop_start()
     soon("a connection over WebSocket", browser.is_connected)
@@ -174,9 +173,11 @@ def test_a_volume_is_replaced(deploy: Checkout, fleet: Fleet) -> None:
     with fleet.publishing("new volume"):
         deploy.refuses("./cluster.sh replace 2", "nothing was deleted")
         deploy.follow("Replace a volume")
-    assert fleet.reconnects < CLIENTS
+    assert fleet.reconnects < 2 * CLIENTS
     deploy.run("docker compose exec -T raftmq2 test ! -e old-volume")
-    deploy.run(". ./.env; docker compose rm -sf raftmq3; docker volume rm ${COMPOSE_PROJECT_NAME}_raftmq3; ./cluster.sh replace 3 --yes")
+    deploy.run(". ./.env; docker compose rm -sf raftmq3; docker volume rm ${COMPOSE_PROJECT_NAME}_raftmq3")
+    deploy.refuses("timeout 100 ./cluster.sh start", "node 3 has an empty volume")
+    deploy.run("./cluster.sh replace 3 --yes")
     assert servers(deploy) == ["UP"] * 3
 
 
@@ -232,7 +233,7 @@ def test_a_cluster_without_its_variables_serves_nobody_and_raises_an_alert(deplo
 def test_init_makes_the_tokens_of_a_new_cluster(deploy: Checkout) -> None:
     deploy.run("docker compose --profile monitoring down --volumes; rm -r site")
     deploy.follow("A cluster in a checkout", 0)
-    assert len(set(re.findall(r"TOKEN='(.{20,})'", (deploy.folder / ".env").read_text()))) == 2
+    assert len(set(re.findall(r"TOKEN=(.{20,})", (deploy.folder / ".env").read_text()))) == 2
     assert connack(deploy.ports["MQTTS"], deploy.ca, login=()) == NOT_AUTHORIZED
 
 

@@ -10,7 +10,7 @@ from checkout import ROOT
 
 
 def shell(folder, commands):
-    prelude = f'say() {{ echo "$*"; }}; fail() {{ exit 1; }}; . "{ROOT}/deploy/lib/folder.sh"; '
+    prelude = f'say() {{ echo "$*"; }}; fail() {{ exit 1; }}; . "{ROOT}/deploy/lib/env.sh"; . "{ROOT}/deploy/lib/folder.sh"; '
     # A background job ignores SIGINT, and nohup SIGHUP. Bash cannot trap a signal that it inherits as ignored.
     line = ["env", "--default-signal", "bash", "-euo", "pipefail", "-c", prelude + commands]
     return subprocess.Popen(line, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, start_new_session=True)
@@ -23,12 +23,15 @@ def shell(folder, commands):
         "API_SCHEME='https'",
         '\ufeffAPI_SCHEME="https"\r\n',
         "export API_SCHEME = https # TLS\n",
+        "export\tAPI_SCHEME\t=\thttps\t# TLS\n",
+        "API_SCHEME: https\n",
+        "API_SCHEME=https\nNOTE='a\nAPI_SCHEME=http'\n",
         'API_SCHEME=http\nAPI_SCHEME="https" # "TLS"\n#API_SCHEME=http\n',
     ],
 )
 def test_a_variable_is_read_as_people_write_it(tmp_path, text):
     (tmp_path / ".env").write_text(text)
-    assert shell(tmp_path, "export API_SCHEME=http; prefer_file; printenv API_SCHEME || variable API_SCHEME").communicate()[0] == "https\n"
+    assert shell(tmp_path, "export API_SCHEME=http; read_env; printenv API_SCHEME || variable API_SCHEME").communicate()[0] == "https\n"
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="needs root")

@@ -9,7 +9,7 @@ if [ "$$" != 1 ]; then
     here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
     # shellcheck source=cluster-tests/prepare.sh
     . "$here/../prepare.sh"
-    need haproxy ip mosquitto_sub root unshare
+    need haproxy ip mosquitto_sub root sysctl unshare
     RAFTMQ_BIN=$(program)
     work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT
@@ -70,7 +70,7 @@ apt-get() {
             install -m 600 "$tree/deploy/package/node.env" /etc/raftmq
             sh "$tree/deploy/package/after-install.sh" configure >/dev/null
             ;;
-        'install -y haproxy') mkdir -p /etc/haproxy && { id haproxy || useradd --system --user-group haproxy; } >/dev/null ;;
+        'install -y haproxy') mkdir -p /etc/haproxy /etc/sysctl.d && { id haproxy || useradd --system --user-group haproxy; } >/dev/null ;;
         *) return 1 ;;
     esac
 }
@@ -133,6 +133,7 @@ readonly device=(-p 8883 --cafile plant/ca.crt -u sensor-2 -P "$password" -q 1 -
 for host in mqtt.example.org m3; do
     soon says 'not authorised' mosquitto_pub -h "$host" -p 8883 --cafile plant/ca.crt -t a -m b
 done
+says $'10000\t65535' on lb cat /proc/sys/net/ipv4/ip_local_port_range >/dev/null || fail 'HAProxy has its ports'
 says 'Every client needs a login' raftmq ctl accounts status >/dev/null || fail 'logins are required'
 says token env RAFTMQ_TOKEN= raftmq ctl user list >/dev/null || fail 'the API needs a token'
 

@@ -30,9 +30,10 @@ on() { # <node> <program> [argument]...
 
 compose_on() { on "$1" "${tool[@]}" "${@:2}"; }
 
+find_compose() { if docker compose version >/dev/null 2>&1; then tool=(docker compose); else tool=(docker-compose); fi; }
+
 discover() {
     local host node=0 services
-    if docker compose version >/dev/null 2>&1; then tool=(docker compose); else tool=(docker-compose); fi
     project=$(variable COMPOSE_PROJECT_NAME)
     for host in $(variable NODE_HOSTS); do
         [ "${tool[0]}" = docker ] || fail "several machines need Compose 2, as the command 'docker compose'"

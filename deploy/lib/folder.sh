@@ -1,39 +1,5 @@
 # shellcheck shell=bash
-# Part of cluster.sh: the variables, files and lock of the cluster's folder.
-
-# Prints a value of .env as Compose reads it, or else of the shell.
-variable() { # <name> [default]
-    local value=''
-    if [ -e .env ]; then value=$(tr -d '\r' <.env | sed -nE $'1s/^\xef\xbb\xbf//; '"s/^ *(export +)?$1 *= *//p" | tail -n 1); fi
-    case "$value" in
-        \"* | \'*) value=$(cut -d "${value:0:1}" -f 2 <<<"$value") ;;
-        *) value=$(sed -E 's/ +(#.*)?$//' <<<"$value") ;;
-    esac
-    say "${value:-${!1:-${2:-}}}"
-}
-
-# Compose prefers the shell's variables to .env. Here the file wins, so that every terminal has the same result.
-prefer_file() {
-    local name text
-    [ -e .env ] || return 0
-    text=$(cat .env) || fail "this user cannot read $PWD/.env"
-    for name in $(compgen -e); do
-        if [[ $'\n'${text#$'\xef\xbb\xbf'} =~ $'\n'\ *(export\ +)?$name\ *= ]]; then unset "$name"; fi
-    done
-}
-
-store() { # <variable> <value>
-    local others=''
-    if [ -e .env ]; then others=$(sed -E "/^(export +)?$1 *=/d" .env) && cp -p .env .env.new && chmod o= .env.new; fi
-    (umask 077 && printf '%s%s=%s\n' "${others:+$others$'\n'}" "$1" "$2" >.env.new)
-    mv .env.new .env
-    unset "$1"
-}
-
-# Keeps a value of .env, or else of the shell.
-store_default() { # <variable> <value>
-    [ -z "${!1:-$2}" ] || [ -n "$(unset "$1" && variable "$1")" ] || store "$1" "'${!1:-$2}'"
-}
+# Part of cluster.sh: the files and the lock of the cluster's folder.
 
 # The containers have other user ids, and must read their files after any umask. The folder `site` keeps other users out.
 # Elsewhere, a file that the operator has given to another group keeps its mode.

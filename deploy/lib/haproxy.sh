@@ -8,9 +8,20 @@ ask_haproxy() { # <machine> <command>
         print $master "$ARGV[0]; quit\n"; print <$master>' "$2" </dev/null
 }
 
-# Prints each backend that has the node, with the node's state in it.
-states_of() { ask_haproxy "$1" '@1 show stat' | awk -F, -v name="raftmq$2" '$2 == name {print $1, $18}'; }
+# Prints each backend that has the node, with the node's state in it. A node that passes its check and is NOLB is only full.
+states_of() {
+    ask_haproxy "$1" '@1 show stat' | awk -F, -v name="raftmq$2" '$2 == name {print $1, ($18 == "NOLB" && $38 == 200 ? "UP" : $18)}'
+}
+
 gets_clients() { states_of "$@" | awk '{print} $2 != "UP" {waits = 1} END {exit waits || !NR}'; }
+
+# 256 is the highest weight, and 100% the one in haproxy.cfg.
+set_weights() { # <weight> [node]...
+    local machine node commands=''
+    for node in "${@:2}"; do commands+="@1 set weight mqtt/raftmq$node $1; "; done
+    [ -n "$commands" ] || return 0
+    for machine in ${machines:?}; do ask_haproxy "$machine" "${commands%; }" >/dev/null; done
+}
 
 set_server() { # <node> <state>
     local machine commands
@@ -77,4 +88,18 @@ reload_haproxy() {
     load_haproxy
     need_all_machines
     say "HAProxy has loaded haproxy.cfg."
+}
+
+# The container of a folder from 0.6.0 has no root, and so cannot open a port below 1024.
+allow_low_ports() {
+    local machine
+    if is_one_machine || ! grep -qE '^ *bind [^ ]*:([0-9]{1,3}|10[01][0-9]|102[0-3])([^0-9]|$)' "$(haproxy_file)"; then return; fi
+    for machine in $machines; do
+        [ "$(inside "$machine" haproxy id -u </dev/null)" != 0 ] || continue
+        agrees "HAProxy of node $machine needs a new container for a port below 1024, and its clients reconnect. Go on?" ||
+            fail "HAProxy needs a new container for a port below 1024. In a script, add --yes"
+        say "HAProxy of node $machine: restarting."
+        quietly compose_on "$machine" up -d --no-deps haproxy && await ask_haproxy "$machine" 'show proc' ||
+            fail "HAProxy has not started. See: ./cluster.sh compose logs haproxy"
+    done
 }

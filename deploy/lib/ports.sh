@@ -5,6 +5,7 @@
 readonly derived='# follows a listener'
 # Ends the `bind` line of the HTTP API until all nodes have the new port.
 readonly derived_from_http='# follows http.addr'
+readonly derived_from_ipv6='# follows IPV6 in .env'
 # On several machines, a node listens this much above HAProxy, as the `server` lines say.
 readonly node_port_shift=10000
 
@@ -29,7 +30,7 @@ is_bound() { grep -qE "^[[:space:]]*bind[[:space:]][^#]*:$1([^0-9]|\$)" "$(hapro
 is_published() { ! is_one_machine || grep -qE "[[\"' }:][0-9]*:$1([^0-9}]|\$)|target\"?: *\"?$1([^0-9]|\$)" <<<"$(compose_text)"; }
 is_forwarded() { is_bound "$(outer_port "$1")" && is_published "$1"; }
 listens() { in_node "$1" sh -c "cat /proc/net/tcp* | grep -q ':$(printf %04X "$2") 0*:0000 0A'" </dev/null; } # <node> <port>
-has_private_ports() { grep -qsE '^ *(export +)?PRIVATE_PORTS *=' .env; }
+has_private_ports() { has_entry PRIVATE_PORTS; }
 
 # In a folder of an earlier release, a listener without a port in HAProxy may be meant for other containers only.
 keep_ports_private() { # <node that runs>
@@ -59,16 +60,22 @@ without_other_derived_ports() { # <ports>
     awk -v mark="$derived" -v ports=" $1 " '{port = $0; sub(/.*:/, "", port); sub(/[^0-9].*/, "", port)} !index($0, mark) || index(ports, " " port " ")'
 }
 
+# Repeats each port of `listen mqtt` for IPv6.
+with_ipv6() {
+    awk -v mark="$derived_from_ipv6" '{print} /^[a-z]/ {is_mqtt = $1 == "listen" && $2 ~ /^mqtt\r?$/}
+        is_mqtt && $1 == "bind" && $2 ~ /^:[0-9]/ {print "    bind :::" substr($2, 2) + 0 " v6only " mark}'
+}
+
 derive_ports() { # <node with a preview>
     local port outer name offset wanted='' file
     file=$(haproxy_file)
+    rewrite "$file" grep -vF "$derived_from_ipv6"
     derive_http_port "$(new_settings "$1" | http_port)"
     offset=$(values_of port_offset 2>/dev/null <.init/plan.json) 2>/dev/null || offset=0
     for port in $(new_settings "$1" | listener_ports); do
         [[ " $(variable PRIVATE_PORTS | tr , ' ') " != *" $port "* ]] || continue
         outer=$(outer_port "$port")
-        # HAProxy does not run as root.
-        if ! is_one_machine && [ "$outer" -lt 1024 ]; then
+        if [ "$outer" -lt 1 ]; then
             say "warning: clients of port $port bypass HAProxy. To balance them, let the listener have port $((port + node_port_shift))." >&2
             continue
         fi
@@ -80,6 +87,7 @@ derive_ports() { # <node with a preview>
     done
     rewrite "$file" without_other_derived_ports "$wanted"
     if is_one_machine; then rewrite docker-compose.yml without_other_derived_ports "$wanted"; fi
+    if ! is_one_machine && [[ $(variable IPV6) =~ ^(yes|true|1)$ ]]; then rewrite "$file" with_ipv6; fi
 }
 
 follow_listeners() { # <node that runs and has a preview>
@@ -88,7 +96,7 @@ follow_listeners() { # <node that runs and has a preview>
     keep_ports_private "$1"
     cp "$file" "$scratch/haproxy.cfg"
     derive_ports "$1"
-    if ! cmp -s "$file" "$scratch/haproxy.cfg" && ! (load_haproxy); then
+    if ! cmp -s "$file" "$scratch/haproxy.cfg" && ! (allow_low_ports && load_haproxy); then
         # A container must not meet this file at its next start.
         cat "$scratch/haproxy.cfg" >"$file"
         (load_haproxy) || for machine in $machines; do copy_files "$machine" haproxy; done
@@ -125,8 +133,8 @@ derive_http_port() { # <port of the nodes>
         mark=''
     elif is_bound "$1"; then
         fail "HAProxy has port $1 of each machine. Give http.addr port $(($1 + node_port_shift)). No node was touched."
-    elif [ "$outer" -lt 1024 ]; then
-        say "warning: HAProxy keeps its port for the HTTP API, because http.addr has no port from $((1024 + node_port_shift)) on." >&2
+    elif [ "$outer" -lt 1 ]; then
+        say "warning: HAProxy keeps its port for the HTTP API, because http.addr has no port above $node_port_shift." >&2
         return
     else
         say "The nodes' HTTP API moves from port $old to $1, which must be open between the machines."

@@ -5,6 +5,7 @@ rollout_options() { # [option]...
     while [ "$#" -gt 0 ]; do
         if [ "$1" = --yes ]; then is_confirmed=--yes; shift; continue; fi
         if [ "$1" = --full-stop ]; then is_full_stop=yes; shift; continue; fi
+        if [ "$1" = --rebalance ]; then rebalances=yes; shift; continue; fi
         [ -n "${2:-}" ] || misused
         case "$1" in
             --image) export RAFTMQ_IMAGE=$2 && new_image=$2 ;;
@@ -81,12 +82,15 @@ check() {
     say "The configuration is good."
 }
 
-drain() { # <node>
+# The clients go to the nodes that are done, if those have room. So they need not move again.
+drain() { # <node> [node that is done]...
     local progress before=''
     await can_be_spared "$1" || fail "the cluster cannot spare node $1. See: ./cluster.sh ctl doctor"
     say "Node $1: draining."
     away=$1
-    trap 'set +e; ctl_on "$(any_node)" undrain "$away" >/dev/null; set_server "$away" ready' EXIT
+    preferred=("${@:2}")
+    trap 'set +e; ctl_on "$(any_node)" undrain "$away" >/dev/null; set_server "$away" ready; end_preference' EXIT
+    set_weights 256 "${@:2}"
     # HAProxy would need two checks to notice the drain, and the connects of that time would fail.
     set_server "$1" drain
     # Handshakes that are under way get time to finish.
@@ -99,16 +103,22 @@ drain() { # <node>
     await can_be_spared "$1" || fail "the cluster cannot spare node $1 any more. See: ./cluster.sh ctl doctor"
 }
 
+end_preference() { set_weights 100% ${preferred[@]+"${preferred[@]}"}; }
+
 readmit() { # <node>
+    end_preference
     set_server "$1" ready
     trap - EXIT
     await_haproxy "$1"
 }
 
 restart() { # <node> [node that follows]...
+    local node finished=''
+    for node in "${nodes[@]}"; do [[ " $* " == *" $node "* ]] || finished+=" $node"; done
     remains roll-out "Nodes that remain: $*. Run: ./cluster.sh rollout"
     if serves "$1"; then
-        drain "$1"
+        # shellcheck disable=SC2086 # Each node is a word.
+        drain "$1" $finished
     else
         await others_are_ready "$1" || fail "more than one node does not serve. See: ./cluster.sh ctl doctor"
     fi
@@ -132,9 +142,19 @@ restart_together() {
     remains roll-out
 }
 
-# Nodes that take no clients come first, so that they can take those of the others.
+# Prints the nodes, that with the fewest clients first.
+by_clients() { # <node that runs> [node]...
+    local node counts
+    counts=$(ctl_on "$1" nodes --json </dev/null | tr -d ' "' | tr ',{}' '\n' | grep -E '^(node_id|connections):' | paste -d ' ' - -) || true
+    for node in "${@:2}"; do
+        say "$(grep -w "node_id:$node" <<<"$counts" | sed -nE 's/.*connections:([0-9]+).*/\1/p' | grep . || say 0) $node"
+    done | sort -n -k 1,1 -k 2,2 | cut -d ' ' -f 2
+}
+
+# Nodes that take no clients come first, so that they can take those of the others. Only the clients of the first node
+# move twice, so it is the one with the fewest. After an earlier roll-out, it has hardly any.
 roll() { # [node that is new already]
-    local node down='' drained='' others=''
+    local node machine down='' drained='' others=''
     check_image
     for node in "${nodes[@]}"; do
         copy_image "$node"
@@ -155,18 +175,23 @@ roll() { # [node that is new already]
     show_changes "${nodes[@]}"
     keeps_way_back "$node" || [ ! -t 0 ] || agrees "Go on without a way back?" || fail "no node was touched. In a script, add --yes"
     follow_listeners "$node"
+    for machine in $machines; do widen_ports "$machine"; done
     if [ -n "$new_image" ]; then store RAFTMQ_IMAGE "$new_image"; fi
     if [ -n "$is_full_stop" ]; then
         uninterrupted restart_together
     else
-        # shellcheck disable=SC2086 # Each node is a word.
-        set -- $down $drained $others
+        # shellcheck disable=SC2086,SC2046 # Each node is a word.
+        set -- $down $drained $(by_clients "$node" $others)
         for node; do uninterrupted restart "$@"; shift; done
     fi
     finish_move
     publish_after_nodes
     say "All nodes run with the present settings and image."
-    ctl_on "$node" rebalance --clients-per-second "$pace" </dev/null || say "warning: the clients were not rebalanced" >&2
+    if [ -n "$rebalances" ]; then
+        ctl_on "$node" rebalance --clients-per-second "$pace" </dev/null || say "warning: the clients were not rebalanced" >&2
+    elif [ -z "$is_full_stop" ] && [ "${#nodes[@]}" -gt 1 ]; then
+        say "Node $node gets the clients that connect from now on. To move some at once: ./cluster.sh ctl rebalance"
+    fi
 }
 
 rollout() { rollout_options "$@"; roll; }

@@ -5,6 +5,8 @@ readonly settings_file=.env.settings
 # A node refuses an unknown variable with the prefix RAFTMQ_, and .env may hold such variables for the operator's scripts.
 # So a node gets only the names of its groups of settings, without those that this file lists as unknown to its image.
 readonly unknown_file=.env.unknown
+# With a node's number: the settings of raftmq.toml with which cluster.sh has last started that node.
+readonly record_prefix=.env.started-
 readonly setting_pattern='^(RAFTMQ_(NODE|MQTT|HTTP|RPC|CLUSTER|LOG|PLUGINS|LISTENER)|RMQTT)_'
 readonly hold=RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION
 
@@ -15,17 +17,7 @@ compose_text() { cat ./*compose*.y*ml 2>/dev/null | grep -v '^ *#' || true; }
 lines_of_env() { # <pattern> [further names that stay out]
     local used
     used=$(compose_text | grep -oE '\$\{?[A-Za-z0-9_]+' | tr -d '${' | tr '\n' ' ') || true
-    tr -d '\r' <.env | sed $'1s/^\xef\xbb\xbf//' | awk -v pattern="$1" -v others=" $used ${2:-} RAFTMQ_IMAGE RAFTMQ_URL RAFTMQ_TOKEN RAFTMQ_CA " '
-        function closes(text) { gsub(/\\./, "", text); return index(text, quote) }
-        quote { if (is_setting) print; if (closes($0)) quote = ""; next }
-        { sub(/^[ \t]*(export +)?/, "") }
-        match($0, /^[A-Za-z0-9_.-]+ *= */) {
-            name = $0; sub(/ *=.*/, "", name)
-            value = substr($0, RLENGTH + 1)
-            is_setting = toupper(name) ~ pattern && !index(others, " " name " ")
-            if (is_setting) print name "=" value
-            if (value ~ /^["\047]/) { quote = substr(value, 1, 1); if (closes(substr(value, 2))) quote = "" }
-        }'
+    entries matching "$1" "$used ${2:-} RAFTMQ_IMAGE RAFTMQ_URL RAFTMQ_TOKEN RAFTMQ_CA"
 }
 
 names_in_env() { lines_of_env "$1" | sed -nE 's/^([A-Za-z0-9_-]+)=.*/\1/p'; } # <pattern>
@@ -84,6 +76,7 @@ collect_settings() {
 warn_of_idle_settings() {
     local name text meant
     [ -e .env ] || return 0
+    warn_of_unreadable_lines
     text=$(compose_text)
     for name in $(names_in_env '^(RAFTMQ|RMQTT)_'); do
         if ! grep -qiE "$setting_pattern" <<<"$name" || [[ " $(unknown_names)" == *" $name "* ]]; then
@@ -137,11 +130,37 @@ changed_variables() { # <file with the old ones> <file with the new ones>
         }' "$1" "$2"
 }
 
+# Prints each setting that a file gives, from the output of `raftmq config`, which hides secrets.
+settings_of_files() {
+    awk '/^\[/ { table = substr($1, 2, length($1) - 2) } /  # .*\.toml/ { sub(/  # .*/, ""); sub(/ = /, "="); print table "." $0 }' | tr -d '"'
+}
+
+# On one machine, the file has changed in the running containers, too. So only this record has its former settings.
+record_settings() { # <node>
+    [ ! -s "$scratch/preview-$1" ] || (umask 077 && new_settings "$1" | settings_of_files >"$record_prefix$1")
+}
+
+changed_settings() { # <node with a preview>
+    [ -r "$record_prefix$1" ] || return 0
+    new_settings "$1" | settings_of_files | awk -v record="$record_prefix$1" '
+        { name = $0; sub(/=.*/, "", name); names[name] }
+        FILENAME == record { old[name] = substr($0, length(name) + 2); next }
+        { new[name] = substr($0, length(name) + 2) }
+        END {
+            for (name in names) {
+                from = name in old ? old[name] : "not set"
+                to = name in new ? new[name] : "not set"
+                if (from != to) print name ": " from " -> " to
+            }
+        }' "$record_prefix$1" -
+}
+
 show_changes() { # <node with a preview>...
     local node
     warn_of_idle_settings
     for node; do
         if old_variables "$node" >"$scratch/old"; then changed_variables "$scratch/old" "$scratch/preview-$node"; fi
+        changed_settings "$node"
     done | sort -u | sed 's/^/Changes /'
 }
 

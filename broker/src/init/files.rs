@@ -25,12 +25,14 @@ const PROMETHEUS: &str = include_str!("deploy/monitoring/https.yml");
 const NO_SETTINGS: &str = "lib/no-settings.env";
 
 /// The files that `cluster.sh` loads.
-const SCRIPT_PARTS: [(&str, &str); 12] = [
+const SCRIPT_PARTS: [(&str, &str); 14] = [
     ("addresses", include_str!("deploy/lib/addresses.sh")),
     ("backups", include_str!("deploy/lib/backups.sh")),
     ("docker", include_str!("deploy/lib/docker.sh")),
+    ("env", include_str!("deploy/lib/env.sh")),
     ("folder", include_str!("deploy/lib/folder.sh")),
     ("haproxy", include_str!("deploy/lib/haproxy.sh")),
+    ("limits", include_str!("deploy/lib/limits.sh")),
     ("logs", include_str!("deploy/lib/logs.sh")),
     ("ports", include_str!("deploy/lib/ports.sh")),
     ("published", include_str!("deploy/lib/published.sh")),
@@ -53,7 +55,10 @@ pub(super) fn of(plan: &Plan) -> Files {
     }
     match plan.layout {
         Layout::Systemd if plan.load_balancers.is_empty() => {}
-        Layout::Systemd => add("haproxy.cfg", &haproxy::configuration(plan)),
+        Layout::Systemd => {
+            add("haproxy.cfg", &haproxy::configuration(plan));
+            add("60-haproxy.conf", &haproxy::sysctl(plan));
+        }
         Layout::ComposeOnOneMachine => {
             add("docker-compose.yml", &compose_on_one_machine(plan));
             add("monitoring/https.yml", PROMETHEUS);

@@ -7,13 +7,16 @@ use super::plan::{
 
 const TEMPLATE: &str = include_str!("deploy/haproxy.cfg");
 const KEEPALIVED: &str = include_str!("keepalived.conf");
+const SYSCTL: &str = "\
+# For /etc/sysctl.d of each load balancer. HAProxy needs a local port for each client of a node, and Linux has 28,232 by default.
+net.ipv4.ip_local_port_range = 10000 65535
+";
 
-/// A service starts as root. Its proxies and servers have the names that scripts and dashboards know from earlier releases.
-const FOR_SYSTEMD: [(&str, &str); 8] = [
-    (
-        "\nglobal\n",
-        "\nglobal\n    user haproxy\n    group haproxy\n",
-    ),
+/// HAProxy starts as root in a machine's own network, so that it can open a port such as 443.
+const AS_USER: &str = "\nglobal\n    user haproxy\n    group haproxy\n";
+
+/// The proxies and servers of a service have the names that scripts and dashboards know from earlier releases.
+const FOR_SYSTEMD: [(&str, &str); 7] = [
     ("bind :1883\n", "bind :8883\n"),
     ("listen mqtt\n", "listen mqtts\n"),
     ("(mqtt)", "(mqtts)"),
@@ -27,7 +30,7 @@ pub(super) fn configuration(plan: &Plan) -> String {
     if plan.layout == Layout::ComposeOnOneMachine {
         return TEMPLATE.to_owned();
     }
-    let mut text = without_conditions(plan);
+    let mut text = without_conditions(plan).replace("\nglobal\n", AS_USER);
     if plan.layout == Layout::Systemd {
         for (from, to) in FOR_SYSTEMD {
             text = text.replace(from, to);
@@ -103,6 +106,18 @@ fn address_of(plan: &Plan, host: &str) -> String {
         .find(|balancer| balancer.name == host);
     let address = balancer.and_then(|balancer| balancer.addresses.first());
     address.map_or_else(|| host.to_owned(), ToString::to_string)
+}
+
+/// The kernel's settings for a load balancer under systemd. With compose, `lib/limits.sh` makes them.
+pub(super) fn sysctl(plan: &Plan) -> String {
+    let mut text = SYSCTL.to_owned();
+    if plan.has_haproxy_beside_a_node() {
+        let http = plan.node_port(HTTP_PORT);
+        let mqtts = plan.node_port(MQTTS_PORT);
+        text += "# The node on this machine listens on these.\n";
+        text += &format!("net.ipv4.ip_local_reserved_ports = {http},{mqtts}\n");
+    }
+    text
 }
 
 /// The `keepalived.conf` of one load balancer.

@@ -43,7 +43,16 @@ services:
     # With these settings, a 3.4 that is short of CPU time disconnects clients.
     image: haproxy:3.0
     # -S takes the commands of cluster.sh. Without -dR, a second cluster could open the same ports, and get half the clients.
-    command: ["haproxy", "-W", "-db", "-dR", "-S", "/tmp/haproxy.sock", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
+    # With fewer than 262,144 open files, the clients get nine tenths of the connections, and the operator the rest.
+    command:
+      - sh
+      - -c
+      - >-
+        files=$$(ulimit -Hn); [ "$$files" -ge 262144 ] || export HAPROXY_CLIENTS_MAX=$$((files * 9 / 20));
+        exec haproxy -W -db -dR -S /tmp/haproxy.sock -f /usr/local/etc/haproxy/haproxy.cfg
+    # Only root can open a port such as 443. The process that serves the clients then changes to the user in haproxy.cfg.
+    user: root
+    cap_add: [NET_BIND_SERVICE, SETUID, SETGID, KILL]
     volumes: ["haproxy:/usr/local/etc/haproxy:ro"]
     stop_signal: SIGUSR1
     stop_grace_period: 5s

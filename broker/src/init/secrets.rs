@@ -14,6 +14,9 @@ use std::{collections::BTreeSet, fs, path::Path};
 /// The copy on a machine must be readable for the service's group. Here, the directory keeps others out.
 const SERVICE_KEY_MODE: u32 = 0o640;
 
+const LARGE_CURVE_NOTE: &str = "note: the CA stays as it is, and has no key of P-256. Devices that know only that curve need a new CA: \
+    see docs/reference/certificates.md#move-to-a-new-ca";
+
 /// Writes the files into `out`, and returns notes for the operator.
 pub(super) fn create(request: &Request, plan: &Plan, out: &Path) -> Outcome<String> {
     let authority = if plan.layout == Layout::Systemd {
@@ -93,7 +96,7 @@ fn compose_variables(request: &Request, plan: &Plan) -> String {
         request.image
     );
     for token in ["BEARER", "READ_ONLY"] {
-        text += &format!("RAFTMQ_HTTP_{token}_TOKEN='{}'\n", secret::generate());
+        text += &format!("RAFTMQ_HTTP_{token}_TOKEN={}\n", secret::generate());
     }
     text += &format!("PROMETHEUS_PORT={}\n", plan.port(plan::PROMETHEUS_PORT));
     text += "# A roll-out lets HAProxy pass on the port of each listener, except these.\nPRIVATE_PORTS=\n";
@@ -101,6 +104,7 @@ fn compose_variables(request: &Request, plan: &Plan) -> String {
         text +=
             "# The machines, from node 1 on. cluster.sh carries a change into the other files.\n";
         text += &format!("NODE_HOSTS='{}'\n", plan.hosts.join(" "));
+        text += "# With yes, a roll-out lets HAProxy take devices over IPv6, too.\nIPV6=no\n";
         text += "# Each machine's Docker, if it is not ssh://HOST: the name of a context, or an address such as ssh://USER@HOST.\n";
         for node in 1..=plan.hosts.len() {
             text += &format!("NODE{node}_DOCKER=\n");
@@ -162,6 +166,9 @@ fn write_certificates(
         PUBLIC_MODE
     };
     let mut notes = BTreeSet::new();
+    if !authority.suits_small_devices() {
+        notes.insert(LARGE_CURVE_NOTE.to_owned());
+    }
     for folder in &folders {
         let mut renewed = vec![(folder.join("node.crt"), &node)];
         let for_clients = folder.join("server.crt");

@@ -101,7 +101,7 @@ fn haproxy_and_prometheus_get_each_machine_and_its_ports() {
         "bind :8983",
         "bind 127.0.0.1:8504",
         "port 16160",
-        "raftmq5 10.0.0.5:+10000 tcp-ut",
+        "raftmq5 10.0.0.5:+10000\n",
         "raftmq4 10.0.0.4:16160\n",
     ] {
         assert!(haproxy.contains(words), "{words}");
@@ -226,4 +226,42 @@ fn a_renewal_changes_only_our_certificates_and_keeps_their_lifetime() {
     let unset = crate::cluster_ca::Lifetime::default();
     // With the backdated day, these are 825.
     assert_eq!(unset.days_for(&out.path().join("b/server.crt")), 824);
+}
+
+#[test]
+fn a_renewal_keeps_a_ca_of_p384_and_says_so() {
+    let out = folder("a");
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
+    let ca = crate::cluster_ca::ca_params(&key)
+        .self_signed(&key)
+        .unwrap();
+    let line = [
+        "init",
+        "a",
+        "--renew",
+        "--out",
+        out.path().to_str().unwrap(),
+    ];
+    let request = Line::parse_from(line).request;
+    let renew = || secrets::renew(&request, &Plan::of(&request).unwrap()).unwrap();
+    assert!(!renew().contains("P-256"));
+
+    fs::write(out.path().join("ca.key"), key.serialize_pem()).unwrap();
+    fs::write(out.path().join("ca.crt"), ca.pem()).unwrap();
+    fs::remove_file(out.path().join("a/server.crt")).unwrap();
+    assert!(renew().contains("P-256"));
+    assert_eq!(text(&out, "ca.crt"), ca.pem());
+    let server = out.path().join("a/server.crt");
+    let is_signed = raftmq_tls::is_issued_by(&server, &out.path().join("ca.crt"));
+    assert_eq!(is_signed, Some(true));
+}
+
+#[test]
+fn a_load_balancer_under_systemd_gets_more_ports_but_not_those_of_its_node() {
+    let out = folder("10.0.0.1 --load-balancer 10.0.0.1");
+    let settings = text(&out, "60-haproxy.conf");
+    assert!(settings.contains("ip_local_port_range = 10000 65535\n"));
+    assert!(settings.contains("ip_local_reserved_ports = 16060,18883\n"));
+    let out = folder("a --load-balancer 10.0.0.9");
+    assert!(!text(&out, "60-haproxy.conf").contains("reserved"));
 }

@@ -3,14 +3,18 @@
 mod addresses;
 mod certificates;
 mod closed_ports;
+mod full_node;
 pub(crate) mod haproxy;
 mod haproxy_failover;
+mod haproxy_limits;
 mod listener_limits;
 mod load_balancer;
 mod mosquitto_clients;
 mod openssl;
 mod public_certificate;
+mod refused_certificates;
 mod rumqttc_client;
+mod small_devices;
 mod storms;
 mod strangers;
 mod tcp_checks;

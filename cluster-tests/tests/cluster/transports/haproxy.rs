@@ -7,7 +7,7 @@ use raftmq_cluster_tests::{Cluster, Http, Loopback, RawClient, START, eventually
 
 pub const MQTT: u16 = 26_500;
 pub const HTTP: u16 = 26_501;
-const STATISTICS: u16 = 26_502;
+pub const STATISTICS: u16 = 26_502;
 
 /// HAProxy with the shipped configuration. It ends with the test.
 pub struct Haproxy {
@@ -58,7 +58,7 @@ impl Haproxy {
         for node in cluster.nodes() {
             let (id, http) = (node.id(), node.http_address());
             let mqtt = format!("{} port {}", node.mqtt(), http.port());
-            replace(&format!(" raftmq{id}:1883 "), &format!(" {mqtt} "));
+            replace(&format!(" raftmq{id}:1883\n"), &format!(" {mqtt}\n"));
             replace(&format!(" raftmq{id}:6060\n"), &format!(" {http}\n"));
         }
         let file = cluster.node(1).data_dir().with_extension("haproxy");

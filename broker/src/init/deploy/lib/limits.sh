@@ -1,0 +1,1 @@
+../../../../../deploy/lib/limits.sh
