@@ -71,7 +71,7 @@ def test_script_asks_compose_for_the_values(tmp_path):
 
 def test_script_shows_the_changed_settings_of_the_file(tmp_path):
     plant = init(tmp_path)
-    preview = f"(echo --- settings; {PROGRAM} config --id 1 -f site/config/raftmq.toml) >../preview-1; "
+    preview = f"(printenv; echo --- settings; {PROGRAM} config --id 1 -f site/config/raftmq.toml) >../preview-1; "
     shell(plant, preview + "record_settings 1")
     assert shell(plant, "changed_settings 1") == ""
     shell(plant, "sed -i '/^\\[mqtt\\]/a max_inflight = 500' site/config/raftmq.toml")
@@ -80,7 +80,7 @@ def test_script_shows_the_changed_settings_of_the_file(tmp_path):
 
 def test_script_opens_port_443_and_ipv6_on_three_machines(tmp_path):
     plant = init(tmp_path, MACHINES.format("10.0.0.2"))
-    preview = f"(echo --- settings; {PROGRAM} config --id 1 -f site/config/raftmq.toml) >../preview-1"
+    preview = f"(printenv; echo --- settings; {PROGRAM} config --id 1 -f site/config/raftmq.toml) >../preview-1"
     binds = f"dockers[1]=any; {preview}; derive_ports 1; derive_ports 1; grep -oE 'bind :+(443|8883|6060)' haproxy/haproxy.cfg | sort"
     shell(plant, "sed -i s/18883/10443/ site/config/raftmq.toml")
     plain = ["bind :443", "bind :6060", "bind :8883"]

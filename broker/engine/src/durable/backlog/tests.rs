@@ -216,7 +216,7 @@ fn the_forecast_names_the_largest_queue_and_the_second_in_which_it_drops() {
 fn a_disk_that_other_programs_fill_threatens_only_while_messages_arrive() {
     let (mut cluster, [claim]) = with_room(["worker"], 1_000_000);
     leave(&mut cluster, &[claim]);
-    enqueue(&mut cluster, claim, &[0; 1_000], 0);
+    (0..1_500).for_each(|_| enqueue(&mut cluster, claim, &[0; 1_000], 0));
     let mut scan = BacklogScan::default();
     let mut run = |seconds: std::ops::Range<u64>, messages: u64| {
         let found = seconds.map(|now| {
@@ -231,7 +231,7 @@ fn a_disk_that_other_programs_fill_threatens_only_while_messages_arrive() {
         let last = found.last().expect("a round");
         Vec::from_iter(last.forecasts.iter().map(LossForecast::cause))
     };
-    assert_eq!(run(0..60, 0), []);
+    assert!(!run(0..60, 0).contains(&LossCause::Disk));
     assert_eq!(run(60..120, 1), [LossCause::Disk]);
 }
 

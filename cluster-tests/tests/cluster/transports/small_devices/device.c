@@ -89,6 +89,7 @@ static int converse(const char *name) {
     wolfSSL_Init();
     WOLFSSL_CTX *config = wolfSSL_CTX_new(wolfSSLv23_client_method());
     wolfSSL_CTX_load_verify_buffer(config, ca, ca_bytes, WOLFSSL_FILETYPE_ASN1);
+    wolfSSL_CTX_set_verify(config, WOLFSSL_VERIFY_PEER, NULL);
     WOLFSSL *tls = wolfSSL_new(config);
     wolfSSL_set_fd(tls, tcp);
     wolfSSL_check_domain_name(tls, name);
