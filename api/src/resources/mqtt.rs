@@ -66,7 +66,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[schemars(rename = "SubscribeRequest", extend("dependentSchemas" = {"clientid": one_topic()}))]
 struct SubscribeBody {
-    /// Topic filter, which may begin with `$share/<group>/`. Spaces around it do not count.
+    /// Topic filter, which may begin with `$share/<group>/`. Spaces are part of it.
     #[schemars(regex(pattern = format!("^$|{TOPIC_FILTER}")))]
     topic: Option<String>,
     /// Topic filters with commas between, beside `topic` or instead of it.
@@ -121,8 +121,8 @@ async fn subscribe(
 #[derive(Debug, Deserialize, JsonSchema)]
 #[schemars(rename = "UnsubscribeRequest")]
 struct UnsubscribeBody {
-    /// Topic filter, which may begin with `$share/<group>/`. Spaces around it do not count.
-    #[schemars(regex(pattern = TOPIC_FILTER), extend("allOf" = [{"pattern": r"\S"}]))]
+    /// Topic filter, which may begin with `$share/<group>/`. Spaces are part of it.
+    #[schemars(regex(pattern = TOPIC_FILTER))]
     topic: String,
     /// Client identifier.
     clientid: String,
@@ -134,7 +134,7 @@ async fn unsubscribe(
     State(api): State<Api>,
     JsonBody(body): JsonBody<UnsubscribeBody>,
 ) -> Result<Response, ApiError> {
-    let filter = body.topic.trim().to_owned();
+    let filter = body.topic;
     let is_shared = topic_filter(&filter)?.share.is_some();
     let owner = owner(&api, &body.clientid, body.offline)?;
     let mut existed =

@@ -29,7 +29,7 @@ const STRING_BYTES_MAX: usize = 65_535;
     extend("if" = is_base64(), "then" = {"properties": {"payload": {"pattern": BASE64}}})
 )]
 pub(super) struct PublishBody {
-    /// Topic name. Spaces around it do not count.
+    /// Topic name. Spaces are part of it.
     #[schemars(regex(pattern = NO_WILDCARD))]
     pub topic: Option<String>,
     /// Topic names with commas between, beside `topic` or instead of it.
@@ -98,7 +98,7 @@ pub(super) fn one_topic() -> Value {
         let schema = json!({"type": "string", "pattern": pattern});
         json!({"required": [field], "properties": {field: schema}})
     };
-    json!({"anyOf": [named("topic", r"\S"), named("topics", r"[^\s,]")]})
+    json!({"anyOf": [named("topic", r"[\s\S]"), named("topics", r"[^\s,]")]})
 }
 
 pub(super) fn is_base64() -> Value {

@@ -45,14 +45,13 @@ fn invalid(what: &str, text: &str, error: &TopicError) -> ApiError {
     )
 }
 
-/// `topic` followed by the comma-separated `topics`, trimmed and deduplicated; 400 if there is no topic.
+/// `topic` as it is, followed by the trimmed parts of `topics`, without repeats; 400 if there is no topic.
 pub(super) fn united(topic: Option<&str>, topics: Option<&str>) -> Result<Vec<String>, ApiError> {
     let several = topics.into_iter().flat_map(|topics| topics.split(','));
     let mut seen = std::collections::HashSet::new();
     let all = topic
         .into_iter()
-        .chain(several)
-        .map(str::trim)
+        .chain(several.map(str::trim))
         .filter(|topic| !topic.is_empty());
     let united: Vec<String> = all
         .filter(|topic| seen.insert(*topic))
@@ -71,10 +70,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn topics_are_merged_trimmed_and_deduplicated() {
+    fn only_the_parts_of_topics_are_trimmed() {
         assert_eq!(
-            united(Some(" a "), Some("b, a ,,c")).unwrap(),
-            ["a", "b", "c"]
+            united(Some(" a "), Some("b, a ,,c,b")).unwrap(),
+            [" a ", "b", "a", "c"]
         );
         assert_eq!(united(Some("a,b"), None).unwrap(), ["a,b"]);
         assert_eq!(united(None, Some("x")).unwrap(), ["x"]);
@@ -82,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_request_without_a_topic_is_refused() {
-        for (topic, topics) in [(None, None), (Some(" "), None), (None, Some(" , ,"))] {
+        for (topic, topics) in [(None, None), (Some(""), None), (None, Some(" , ,"))] {
             assert_eq!(united(topic, topics).unwrap_err().code, "missing_topic");
         }
     }

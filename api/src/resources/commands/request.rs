@@ -41,7 +41,7 @@ const BUSY: &str =
     extend("if" = is_base64(), "then" = {"properties": {"payload": {"pattern": BASE64}}})
 )]
 pub(super) struct RequestBody {
-    /// Topic name of the command. Spaces around it do not count.
+    /// Topic name of the command. Spaces are part of it.
     #[schemars(regex(pattern = TOPIC_NAME))]
     topic: String,
     /// Another topic name, on which the reply comes. It is also the response topic, unless `properties` has one.
@@ -95,7 +95,7 @@ impl RequestBody {
             properties: self.properties,
         };
         let mut publication = body.check(publisher.own_id())?;
-        let reply_topic = topic_name(self.reply_topic.trim())?.to_owned();
+        let reply_topic = topic_name(&self.reply_topic)?.to_owned();
         // A subscription to such a name could join a share group, or read a stream.
         if reply_topic.starts_with('$') || publication.topics.contains(&reply_topic) {
             let message = "'reply_topic' has to differ from 'topic', and cannot begin with $.";
