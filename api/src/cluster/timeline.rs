@@ -12,7 +12,7 @@ use raftmq_proto::v1::{Condition, Episode, Timeline, condition::Kind};
 use raftmq_store::health::{ClusterView, NodeState};
 
 use super::doctor::Finding;
-use super::incidents::{Observation, incidents};
+use super::incidents::{Observation, Witnesses, incidents};
 use crate::api::Api;
 use crate::node::state_condition;
 
@@ -183,11 +183,16 @@ impl Timelines {
         let until_ms = begun.map(|timeline| timeline.until_ms).max();
         let merged = self.merged();
         let first_ms = merged.first().map_or(u64::MAX, |first| first.row.start_ms);
+        let starts = self.answers.iter().map(|(id, own)| (*id, own.from_ms));
+        let witnesses = Witnesses {
+            since_ms: starts.filter(|(_, from_ms)| *from_ms > 0).collect(),
+            members: self.answers.len() + self.unreachable.len(),
+        };
         ClusterHistory {
             from_ms: complete_from_ms.map(|from_ms| from_ms.min(first_ms)),
             complete_from_ms,
             until_ms,
-            incidents: incidents(&merged, until_ms.unwrap_or(0)),
+            incidents: incidents(&merged, &witnesses, until_ms.unwrap_or(0)),
             episodes: Vec::from_iter(merged.into_iter().rev().map(|known| known.row)),
         }
     }
@@ -253,6 +258,70 @@ mod tests {
         let recorded = conditions(1, &view, 0, &[]);
         let nodes = recorded.iter().map(|(condition, _)| condition.node_id);
         assert_eq!(Vec::from_iter(nodes), [Some(2)]);
+    }
+
+    /// The outages of three nodes, each with one downtime in seconds. Node 3 can also have seen an outage.
+    fn outages(
+        downtimes: [(u64, u64); 3],
+        is_requested: bool,
+        observed: Option<(u64, u64)>,
+    ) -> Vec<(String, u64, u64)> {
+        let episode = |condition, (start_s, end_s): (u64, u64)| Episode {
+            condition: Some(condition),
+            message: String::new(),
+            start_ms: start_s * 1_000,
+            end_ms: Some(end_s * 1_000),
+        };
+        let finding = |severity, code| Finding::new(severity, code, "");
+        let mut all = Timelines::default();
+        for (id, downtime) in (1..).zip(downtimes) {
+            let silence = state_condition(id, NodeState::Unreachable);
+            let mut episodes = vec![episode(silence, downtime)];
+            if is_requested {
+                let request = finding(Severity::Notice, crate::node::STOP_REQUESTED).at(id);
+                let span = (downtime.0 - 1, downtime.0);
+                episodes.push(episode(condition_of(&request), span));
+            }
+            if let Some(span) = observed.filter(|_| id == 3) {
+                let outage = finding(Severity::Critical, "no_quorum");
+                episodes.push(episode(condition_of(&outage), span));
+            }
+            let own = Timeline {
+                from_ms: 1,
+                until_ms: 1_000_000,
+                episodes,
+            };
+            all.answers.push((id, own));
+        }
+        let rows = all.history().incidents.into_iter();
+        let rows = rows.filter(|row| row.kind == EpisodeKind::Outage);
+        let seconds = |ms| ms / 1_000;
+        rows.map(|row| {
+            (
+                row.code,
+                seconds(row.start_ms),
+                seconds(row.end_ms.unwrap()),
+            )
+        })
+        .collect()
+    }
+
+    #[test]
+    fn time_in_which_no_node_ran_is_an_outage() {
+        let row = |code: &str, start_s, end_s| [(code.to_owned(), start_s, end_s)];
+        let together = [(100, 265), (101, 266), (102, 267)];
+        assert_eq!(outages(together, false, None), row("no_node_ran", 102, 265));
+        assert_eq!(
+            outages(together, true, Some((101, 102))),
+            row("planned_outage", 101, 265)
+        );
+        let last_one_later = [(100, 265), (100, 265), (121, 265)];
+        assert_eq!(
+            outages(last_one_later, false, Some((100, 121))),
+            row("no_quorum", 100, 265)
+        );
+        let roll_out = [(100, 110), (115, 125), (130, 140)];
+        assert_eq!(outages(roll_out, true, None), []);
     }
 
     #[test]

@@ -6,6 +6,7 @@
 
 mod absence;
 mod span;
+mod standstill;
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +15,7 @@ use raftmq_proto::v1::Condition;
 
 use self::absence::{Absence, PLANNED_MS_MAX, absences, is_silence};
 use self::span::Span;
+pub(super) use self::standstill::Witnesses;
 use crate::node::Role;
 
 /// The longest time for an election or a reconnect, as the rounds of the doctor see it.
@@ -98,7 +100,11 @@ fn extend(row: &mut EpisodeRow, other: &EpisodeRow) {
 }
 
 /// The incidents, the latest start first. `all` has the earliest start first, and reaches until `now_ms`.
-pub(super) fn incidents(all: &[Observation<'_>], now_ms: u64) -> Vec<EpisodeRow> {
+pub(super) fn incidents(
+    all: &[Observation<'_>],
+    witnesses: &Witnesses,
+    now_ms: u64,
+) -> Vec<EpisodeRow> {
     let with_role = |role| {
         all.iter()
             .filter(move |observation| Role::of(observation.condition) == role)
@@ -123,6 +129,9 @@ pub(super) fn incidents(all: &[Observation<'_>], now_ms: u64) -> Vec<EpisodeRow>
                 ..outage.row.clone()
             }),
         }
+    }
+    for row in standstill::standstills(all, witnesses) {
+        standstill::add(&mut lasting, row);
     }
     rows.append(&mut lasting);
 

@@ -33,7 +33,7 @@ fn incidents_at(now_s: u64, seen: &[Seen]) -> Vec<EpisodeRow> {
         let condition = episode.condition.as_ref()?;
         Some(Observation::new(condition, row_of(condition, episode, 1)))
     }));
-    let mut rows = incidents(&all, now_s * 1_000);
+    let mut rows = incidents(&all, &Witnesses::default(), now_s * 1_000);
     rows.reverse();
     rows
 }
