@@ -22,7 +22,7 @@ const ACCESS: HeaderName = HeaderName::from_static("x-access");
 const IDEMPOTENCY: HeaderName = HeaderName::from_static("x-idempotency");
 
 /// The metadata headers of a response. Pages of other origins may read them.
-pub(crate) fn qualifying() -> [HeaderName; 8] {
+pub(crate) fn qualifying() -> [HeaderName; 9] {
     [
         ACCESS,
         UNREACHABLE_NODES,
@@ -31,6 +31,7 @@ pub(crate) fn qualifying() -> [HeaderName; 8] {
         TOTAL_COUNT,
         IGNORED_PARAMETERS,
         IDEMPOTENCY,
+        header::ETAG,
         header::RETRY_AFTER,
     ]
 }

@@ -118,7 +118,8 @@ fn instructions(plan: &Plan, out: &Path) -> String {
         text += &format!(
             "  haproxy.cfg  copy it to /etc/haproxy on the load balancer. The nodes trust {addresses}\n"
         );
-        text += "  60-haproxy.conf  copy it to /etc/sysctl.d there, and load it with: sysctl -p FILE\n";
+        text +=
+            "  60-haproxy.conf  copy it to /etc/sysctl.d there, and load it with: sysctl -p FILE\n";
     }
     if plan.shared_address.is_some() && plan.layout != Layout::Systemd {
         text += "\nAfter the start, set up the shared address: ./cluster.sh keepalived\n";

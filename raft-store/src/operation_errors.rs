@@ -27,6 +27,9 @@ pub enum StreamError {
     /// A member could not apply the command.
     #[error("this change needs every node up and upgraded, but {0}")]
     NotUpgraded(String),
+    /// The change is based on a definition that the stream no longer has.
+    #[error("another change of the stream has come first")]
+    Overtaken,
     /// The change needs consent.
     #[error(transparent)]
     LosesUnread(#[from] UnreadLoss),

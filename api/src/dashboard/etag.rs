@@ -3,13 +3,11 @@
 use axum::http::HeaderMap;
 use axum::http::header;
 
-/// A strong tag: a hash of the content (FNV-1a, 64 bits), which need not withstand an adversary:
-/// all contents are ours.
+use crate::http::version::version_of;
+
+/// A strong tag: a hash of the content.
 pub(super) fn of(bytes: &[u8]) -> String {
-    let hash = bytes.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-        (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
-    });
-    format!("\"{hash:016x}\"")
+    format!("\"{:016x}\"", version_of(bytes))
 }
 
 /// Whether If-None-Match (RFC 9110 §13.1.2, compared weakly) names the tag.

@@ -31,6 +31,7 @@ pub(crate) fn layer(origins: &[String]) -> Option<CorsLayer> {
             .allow_headers([
                 header::AUTHORIZATION,
                 header::CONTENT_TYPE,
+                header::IF_MATCH,
                 HeaderName::from_static("last-event-id"),
                 HeaderName::from_static("idempotency-key"),
             ])

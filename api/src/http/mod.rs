@@ -31,3 +31,4 @@ pub(crate) mod segment;
 pub(crate) mod server;
 mod stall;
 pub(crate) mod unknown_input;
+pub(crate) mod version;

@@ -93,7 +93,10 @@ fn operation(endpoint: &Endpoint, shapes: &mut Shapes) -> Value {
     let in_path = parameter::of_path(endpoint.path);
     let takes_key = operation.headers.contains(&super::Header::Idempotency);
     let key = takes_key.then(parameter::idempotency_key);
-    let parameters = in_path.iter().chain(&operation.query).chain(&key);
+    let is_conditional = operation.codes.contains(&Code::VersionChanged);
+    let condition = is_conditional.then(parameter::if_match);
+    let headers = key.iter().chain(&condition);
+    let parameters = in_path.iter().chain(&operation.query).chain(headers);
     let parameters: Vec<_> = parameters.map(|parameter| parameter.to_json()).collect();
     let mut json = json!({
         "operationId": operation.id, "summary": operation.summary, "tags": [tag(endpoint)],

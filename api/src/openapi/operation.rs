@@ -37,6 +37,8 @@ pub(crate) enum Header {
     TotalCount,
     /// `X-Unreachable-Nodes`
     UnreachableNodes,
+    /// `ETag`
+    Version,
 }
 
 impl Header {
@@ -85,6 +87,13 @@ impl Header {
                     "description": "The number of rows on all pages; only with _total=true. Absent when a node \
                         that has to count them does not answer.",
                     "schema": {"type": "integer", "minimum": 0},
+                }),
+            ),
+            Self::Version => (
+                "ETag",
+                json!({
+                    "description": "The version of the object, for If-Match. Its figures can change within one version.",
+                    "required": true, "schema": {"type": "string"},
                 }),
             ),
             Self::UnreachableNodes => (
@@ -230,6 +239,16 @@ impl Operation {
             Code::KeyReused,
             Code::TooManyKeys,
         ])
+    }
+
+    /// Answers with the version of its object.
+    pub(crate) fn versioned(self) -> Self {
+        self.header(Header::Version)
+    }
+
+    /// Takes the header `If-Match`.
+    pub(crate) fn conditional(self) -> Self {
+        self.fails([Code::VersionChanged])
     }
 
     /// Needs no token.

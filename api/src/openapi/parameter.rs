@@ -66,6 +66,13 @@ pub(super) fn idempotency_key() -> Parameter {
         .of(json!({"type": "string", "pattern": r"[^ \t]", "maxLength": 255}))
 }
 
+/// The header with which a change undoes no other.
+pub(super) fn if_match() -> Parameter {
+    let description =
+        "The ETag with which the object was read. The change is refused if another has come first.";
+    Parameter::new("header", "If-Match", description).of(json!({"type": "string"}))
+}
+
 /// The variable segments of a path. An unknown segment gets no description, which fails a test.
 pub(super) fn of_path(path: &str) -> Vec<Parameter> {
     let names = path

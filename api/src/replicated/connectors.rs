@@ -53,6 +53,8 @@ pub trait ConnectorsView: Send + Sync {
 pub struct KnownConnector {
     /// Differs from that of an earlier connector of the same name.
     pub id: u64,
+    /// Changes with each order of an operator.
+    pub version: u64,
     /// With its secrets.
     pub definition: Definition,
     /// The file that defines it; empty: an operator does.
@@ -93,6 +95,8 @@ pub struct KnownConnector {
     pub dead_letters: u64,
     /// Those of them that are to be sent again.
     pub dead_letters_to_resend: u64,
+    /// The number that the next dead letter gets.
+    pub dead_letters_end: u64,
 }
 
 /// Consecutive dead letters.

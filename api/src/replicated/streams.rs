@@ -295,6 +295,8 @@ pub struct StreamEdit {
     pub max_bytes: Option<u64>,
     /// Whether a full stream refuses publishers.
     pub refuses: Option<bool>,
+    /// The definition that the stream must still have.
+    pub replaces: Option<v1::Stream>,
 }
 
 impl StreamEdit {

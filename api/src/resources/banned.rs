@@ -21,7 +21,7 @@ use crate::http::page::{Page, Value};
 use crate::http::parameters::Parameters;
 use crate::http::rows::{WriteRow, rows};
 use crate::http::segment::TwoSegments;
-use crate::node::OrderField;
+use crate::node::{Direction, OrderField};
 use crate::openapi::{Header, Operation, Text, query};
 use crate::replicated::{BanRefusal, PIECE_ROWS};
 use crate::reply::{self, Qualifiers};
@@ -32,6 +32,8 @@ const INFINITY: &str = "infinity";
 /// The issuer of a ban if the request names none.
 const BY_DEFAULT: &str = "api";
 
+const KINDS: &[&str] = &["clientid", "username", "peerhost", "peerhost_net"];
+
 const BAN_DETAIL: &str = "Returns when every serving node enforces the ban. Matching clients are \
     disconnected (MQTT 5: 0x98). The ban replaces an existing ban of the same target.";
 
@@ -41,6 +43,11 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             "/banned",
             list,
             Operation::json::<Vec<Banned>>("get_banned", "Return the bans")
+                .query([
+                    query::one_of("as", KINDS, "With `who`: only the ban of this target."),
+                    query::text("who", "Client identifier, user name, address or network."),
+                ])
+                .fails([Code::InvalidBan])
                 .paged()
                 .sorted::<BanField>()
                 .consistent()
@@ -68,12 +75,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             lift_named,
             Operation::text("unban_named", "Lift a ban, whatever name it has", Text::Ok)
                 .query([
-                    query::one_of(
-                        "as",
-                        &["clientid", "username", "peerhost", "peerhost_net"],
-                        "What the ban names.",
-                    )
-                    .required(),
+                    query::one_of("as", KINDS, "What the ban names.").required(),
                     query::text("who", "Client identifier, user name, address or network.")
                         .required(),
                 ])
@@ -233,6 +235,9 @@ async fn list(State(api): State<Api>, query: Parameters) -> Result<Response, Api
     let order = query.sort::<BanField>()?;
     let page: Page<Key, Arc<Ban>> = Page::new(&query, order)?;
     api.freshen(query.consistency()?).await?;
+    if query.text("as").is_some() || query.text("who").is_some() {
+        return one(&api, &query);
+    }
     let mut page = page.with_total(|| api.replicated().lists().bans);
     let mut after = page.read_after().map(|key| (ban_of(key.0), key.1.clone()));
     let applied_index = Some(api.replicated().applied_index());
@@ -267,6 +272,35 @@ async fn list(State(api): State<Api>, query: Parameters) -> Result<Response, Api
     };
     let write: WriteRow<Arc<Ban>> = |ban, out| serde_json::to_writer(out, &banned(ban));
     Ok(qualifiers.attach(rows(page.rows, write)))
+}
+
+/// The list with the ban of one target, if it has one.
+fn one(api: &Api, query: &Parameters) -> Result<Response, ApiError> {
+    let (of, who) = target(&query.required("as")?, &query.required("who")?)?;
+    // No name lies between a name and this one.
+    let behind = format!("{who}\0");
+    let replicated = api.replicated();
+    let mut bans = replicated.bans_after(Direction::Descending, Some((of, &behind)), 1);
+    bans.retain(|ban| ban.of == of && *ban.who == *who);
+    let qualifiers = Qualifiers {
+        applied_index: Some(replicated.applied_index()),
+        total: query.total()?.then_some(bans.len() as u64),
+        ..Default::default()
+    };
+    let found = Vec::from_iter(bans.iter().map(|ban| banned(ban)));
+    Ok(qualifiers.attach(reply::json(&found)))
+}
+
+/// The target that a request names, as the table has it.
+fn target(named_as: &str, who: &str) -> Result<(BanOf, String), ApiError> {
+    let unknown = || {
+        let message = format!(
+            "A ban names a clientid, username, peerhost or peerhost_net, not a '{named_as}'."
+        );
+        ApiError::new(Code::InvalidBan, message)
+    };
+    let named = kind_named(named_as).ok_or_else(unknown)?;
+    Ok((ban_of(named), whom(named, who)?))
 }
 
 async fn ban(
@@ -307,15 +341,8 @@ async fn lift(
     State(api): State<Api>,
     TwoSegments(named_as, who): TwoSegments,
 ) -> Result<Response, ApiError> {
-    let unknown = || {
-        let message = format!(
-            "A ban names a clientid, username, peerhost or peerhost_net, not a '{named_as}'."
-        );
-        ApiError::new(Code::InvalidBan, message)
-    };
-    let named = kind_named(&named_as).ok_or_else(unknown)?;
-    let who = whom(named, &who)?;
-    let lifted = api.replicated().lift_ban(ban_of(named), &who).await;
+    let (of, who) = target(&named_as, &who)?;
+    let lifted = api.replicated().lift_ban(of, &who).await;
     let existed = lifted.map_err(|error| ApiError::new(Code::NoLeader, error.to_string()))?;
     match existed {
         true => Ok(reply::text("ok")),

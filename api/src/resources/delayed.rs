@@ -64,6 +64,11 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                 )
                 .required(),
                 query::text("client_id", "Client identifier of the publisher."),
+                query::number(
+                    "id",
+                    u64::MAX,
+                    "The `id` of the list; without it, the first.",
+                ),
             ])
             .consistent()
             .fails([Code::MissingTopic, Code::InvalidTopic, Code::UnknownMessage])
@@ -81,6 +86,8 @@ struct Page {
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "DelayedMessage")]
 struct Item {
+    /// Tells apart the messages that are due in the same millisecond.
+    id: u64,
     /// The node that answers: all have the message.
     node_id: u64,
     /// The topic that it is published to.
@@ -107,6 +114,7 @@ struct Detail {
 impl Item {
     fn new(node_id: u64, message: &KnownDelayed) -> Self {
         Self {
+            id: message.id,
             node_id,
             topic: message.topic.clone(),
             expired_time: message.due_ms,
@@ -204,6 +212,7 @@ async fn one(State(api): State<Api>, parameters: Parameters) -> Result<Response,
     };
     let due_ms: u64 = parameters.number("expired_time")?.ok_or_else(no_time)?;
     let client_id = parameters.text("client_id");
+    let id: Option<u64> = parameters.number("id")?;
     api.freshen(parameters.consistency()?).await?;
     let qualifiers = Qualifiers {
         applied_index: Some(api.replicated().applied_index()),
@@ -217,7 +226,7 @@ async fn one(State(api): State<Api>, parameters: Parameters) -> Result<Response,
         }
         let is_it =
             message.topic == topic && client_id.as_ref().is_none_or(|id| *id == message.client_id);
-        if !is_it {
+        if !is_it || id.is_some_and(|id| id != message.id) {
             return ControlFlow::Continue(());
         }
         found = Some(message);

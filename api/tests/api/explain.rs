@@ -142,7 +142,7 @@ async fn every_subscriber_is_reported_with_the_live_state_from_its_node() {
     let far = json!({
         "clientid": "far", "node_id": 2, "epoch": 4096, "filters": ["a/+"], "granted_qos": 1, "qos": 1,
         "no_local": false, "retain_as_published": false, "subscription_ids": [5], "online": false,
-        "inflight": 0, "inflight_max": 10, "queue": 3, "queue_max": 1000, "acl": "denied",
+        "inflight": 0, "inflight_max": 10, "queue": 3, "queue_max": 1000, "queue_grows": false, "acl": "denied",
         "acl_rule": 2, "acl_source": "rmqtt-acl", "acl_why": "because",
         "outcome": "queued", "reason": "offline", "why": "the client is offline; 3 of 1000 are queued",
     });

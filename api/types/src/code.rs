@@ -166,6 +166,10 @@ codes! {
         /// Another request without correlation data waits on this reply topic. Nothing was published.
         ReplyTopicBusy = "reply_topic_busy",
     }
+    PRECONDITION_FAILED {
+        /// The object no longer has the version that If-Match names. Nothing was changed.
+        VersionChanged = "version_changed",
+    }
     UNPROCESSABLE_ENTITY {
         /// An earlier request had this Idempotency-Key, and another body. Nothing was published.
         KeyReused = "key_reused",

@@ -75,6 +75,8 @@ pub struct ConnectorRow {
     pub dead_letters_to_resend: u64,
     /// The messages that ever became dead letters.
     pub dead_letters_total: u64,
+    /// The number that the next dead letter gets.
+    pub next_dead_letter: u64,
     /// The latest error on any node. It stays after a recovery, until that node restarts.
     pub last_error: Option<String>,
     /// RFC 3339.

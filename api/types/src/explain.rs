@@ -145,6 +145,8 @@ pub struct SubscriberFate<'a> {
     pub inflight_max: Option<u64>,
     pub queue: Option<u64>,
     pub queue_max: Option<u64>,
+    /// true: `queue_max` is no limit.
+    pub queue_grows: Option<bool>,
     /// Whether it might subscribe now; that it has subscribed counts.
     #[serde(flatten)]
     pub acl: Acl<'a>,

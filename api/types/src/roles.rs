@@ -21,7 +21,7 @@ pub struct RoleRow {
     pub narrow_subscriptions: Option<bool>,
     pub text_name: String,
     pub text_description: String,
-    /// Only in the answer to a change, and if the role has denials that can never apply.
+    /// Only in the answer to a change, and if the role has rules that cannot work as they seem to be meant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warnings: Option<Vec<String>>,
 }

@@ -36,6 +36,8 @@ impl NodeConnectorsView {
             .unwrap_or_default();
         KnownConnector {
             id: connector.id,
+            version: known.version,
+            dead_letters_end: known.dead_letters_end,
             definition: connector.definition,
             defined_by: connector.defined_by,
             created_at_ms: connector.created_at_ms,

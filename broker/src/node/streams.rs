@@ -11,6 +11,7 @@ use raftmq_api::{
 };
 use raftmq_api_types::{ReaderKind, StreamGroup, StreamRefusedJobs};
 use raftmq_engine::{Engine, HttpLogin, streams::StreamError};
+use raftmq_mqtt::consent::Consent;
 use raftmq_mqtt::stream_filter::{PREFIX, Start, StreamFilter};
 use raftmq_plugin_api::LoginError;
 use raftmq_proto::v1;
@@ -21,6 +22,7 @@ use raftmq_store::{
     table::{Direction, Table},
 };
 use raftmq_telemetry::clock::wall_clock_ms;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 /// A list of readers ends once its names and filters have this size.
@@ -49,10 +51,7 @@ impl NodeStreams {
         let streams = self.0.streams();
         match change {
             StreamChange::Add(stream) => streams.add(stream).await.map(drop),
-            StreamChange::Edit(edit, consent) => streams
-                .change(name, consent, |stream| edit.apply_to(stream))
-                .await
-                .map(drop),
+            StreamChange::Edit(edit, consent) => self.edit(name, &edit, consent).await,
             StreamChange::Empty => streams.empty(name).await,
             StreamChange::RepairTimes => streams.repair_times().await,
             StreamChange::Delete => streams.delete(name).await,
@@ -92,6 +91,27 @@ impl NodeStreams {
                 streams.forget(name, key(&choice, session, &filter)).await
             }
         }
+    }
+
+    async fn edit(
+        &self,
+        name: &str,
+        edit: &StreamEdit,
+        consent: Consent,
+    ) -> Result<(), StreamError> {
+        let is_overtaken = AtomicBool::new(false);
+        let apply = |stream: &mut v1::Stream| {
+            if edit.replaces.as_ref().is_some_and(|old| old != stream) {
+                is_overtaken.store(true, Relaxed);
+            } else {
+                edit.apply_to(stream);
+            }
+        };
+        self.0.streams().change(name, consent, apply).await?;
+        if is_overtaken.load(Relaxed) {
+            return Err(StreamError::Overtaken);
+        }
+        Ok(())
     }
 
     async fn configure(

@@ -14,8 +14,10 @@ use crate::api::Api;
 use crate::time;
 use crate::{error::ApiError, http::caller::Caller};
 
+/// The table cuts an entry at 2,048 bytes, so a longer description goes on in further entries.
+const ENTRY_BYTES_MAX: usize = 2_000;
 /// The audit log has a fixed size, so one large change must not displace many others.
-pub(super) const ACTION_BYTES_MAX: usize = 500;
+const ENTRIES_MAX: usize = 16;
 
 /// A caller that may change accounts. Any other is refused before its body is read.
 pub(super) struct Manager {
@@ -42,15 +44,37 @@ impl Manager {
         mut edit: impl FnMut(&Accounts) -> Result<(Vec<AccountChange>, String), ApiError> + Send,
     ) -> Result<(), ApiError> {
         let directory = self.api.replicated().directory();
+        let mut rest = Vec::new();
         update(directory, &self.caller.author, |accounts: &Accounts| {
             self.caller.confirm(&self.api)?;
             let (changes, action) = edit(accounts)?;
-            Ok((
-                changes,
-                shortened(&action, Keep::Bytes(ACTION_BYTES_MAX), "..."),
-            ))
+            rest = entries_of(&action);
+            Ok::<_, ApiError>((changes, rest.remove(0)))
         })
-        .await
+        .await?;
+        for action in rest {
+            audit(&self.api, &self.caller, action).await;
+        }
+        Ok(())
+    }
+}
+
+/// The texts of the entries for one description; at least one.
+fn entries_of(action: &str) -> Vec<String> {
+    let most = Keep::Bytes(ENTRIES_MAX * ENTRY_BYTES_MAX);
+    let kept = shortened(action, most, "");
+    let mut rest = kept.as_str();
+    let mut entries = Vec::new();
+    loop {
+        let lead = if entries.is_empty() { "" } else { "... " };
+        let (part, further) = rest.split_at(rest.floor_char_boundary(ENTRY_BYTES_MAX));
+        let is_whole = further.is_empty() && kept.len() == action.len();
+        let end = if is_whole { "" } else { " ..." };
+        entries.push(format!("{lead}{part}{end}"));
+        if further.is_empty() {
+            return entries;
+        }
+        rest = further;
     }
 }
 
@@ -66,17 +90,19 @@ pub(in crate::resources) async fn note_change(
 
 /// The same for any `deed`, which completes "an administrator".
 pub(in crate::resources) async fn note(api: &Api, caller: Caller, deed: &str, action: String) {
-    let (by, from, action) = (
-        caller.author.by,
-        caller.author.from,
-        shortened(&action, Keep::Bytes(ACTION_BYTES_MAX), "..."),
-    );
-    tracing::info!(by, from, action, "an administrator {deed}");
+    for action in entries_of(&action) {
+        let (by, from) = (&caller.author.by, &caller.author.from);
+        tracing::info!(by, from, action, "an administrator {deed}");
+        audit(api, &caller, action).await;
+    }
+}
+
+async fn audit(api: &Api, caller: &Caller, action: String) {
     let entry = AuditEntry {
         number: 0,
         at_ms: time::now_ms(),
-        by,
-        from,
+        by: caller.author.by.clone(),
+        from: caller.author.from.clone(),
         action,
     };
     let only_entry = ChangeAccounts {
@@ -84,7 +110,7 @@ pub(in crate::resources) async fn note(api: &Api, caller: Caller, deed: &str, ac
         audit: Some(entry),
     };
     if let Err(error) = api.replicated().directory().change(only_entry).await {
-        tracing::warn!(%error, "the audit log may lack that an administrator {deed}");
+        tracing::warn!(%error, "the audit log may lack an entry about an administrator");
     }
 }
 
@@ -147,5 +173,22 @@ impl From<ChangeError> for ApiError {
             }
         };
         refusal(code, &error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_description_goes_on_in_further_entries() {
+        assert_eq!(entries_of("short"), ["short"]);
+        let long = "ä".repeat(2_500) + "#";
+        let entries = entries_of(&long);
+        assert!(entries.iter().all(|entry| entry.len() <= 2_048));
+        assert_eq!(entries.concat().replace(" ...... ", ""), long);
+        let cut = entries_of(&"x".repeat(1 << 20));
+        assert_eq!(cut.len(), ENTRIES_MAX);
+        assert!(cut[ENTRIES_MAX - 1].ends_with("..."));
     }
 }

@@ -10,6 +10,7 @@ use super::fields::{GivenLink, LinkEdits, assign, bodies, clearable, shown};
 use super::object::{self, Edit, Name, Object, Writing};
 use crate::api::Api;
 use crate::endpoints::Endpoints;
+use crate::http::version::IfMatch;
 use crate::openapi::{Operation, Text};
 use crate::{error::ApiError, http::body::JsonBody, reply};
 
@@ -43,17 +44,17 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .get(
             "/accounts/groups/{name}",
             object::show::<Group>,
-            named(showing).reads_accounts(),
+            named(showing).reads_accounts().versioned(),
         )
         .patch(
             "/accounts/groups/{name}",
             change,
-            named(changing).changes_accounts(),
+            named(changing).changes_accounts().conditional(),
         )
         .delete(
             "/accounts/groups/{name}",
             object::remove::<Group>,
-            named(removing).changes_accounts(),
+            named(removing).changes_accounts().conditional(),
         )
 }
 
@@ -152,8 +153,9 @@ async fn create(
 async fn change(
     manager: Manager,
     Name(name): Name,
+    condition: IfMatch,
     JsonBody(edit): JsonBody<GroupChange>,
 ) -> Result<Response, ApiError> {
-    let (row, _) = object::write(&manager, Writing::Change, &name, &edit).await?;
+    let (row, _) = object::write(&manager, Writing::Change(condition), &name, &edit).await?;
     Ok(reply::json(&row))
 }

@@ -12,6 +12,7 @@ use super::change::{Manager, checked, described, invalid};
 use crate::api::Api;
 use crate::http::page::encode_cursor;
 use crate::http::rows::rows;
+use crate::http::version::{IfMatch, with_version};
 use crate::reply::{self, Qualifiers};
 use crate::{
     error::ApiError,
@@ -100,8 +101,10 @@ pub(super) async fn show<T: Object>(
     query: Parameters,
 ) -> Result<Response, ApiError> {
     let (accounts, qualifiers) = read(&api, &query).await?;
-    let row = existing::<T>(&accounts, &name)?.row(&api);
-    Ok(qualifiers.attach(reply::json(&row)))
+    let object = existing::<T>(&accounts, &name)?;
+    let version = object.version();
+    let answer = with_version(reply::json(&object.row(&api)), version);
+    Ok(qualifiers.attach(answer))
 }
 
 pub(super) async fn list<T: Object>(
@@ -166,10 +169,9 @@ fn with_prefix<'a, T: Object>(
 }
 
 /// Whether a request makes a new object, or needs an existing one.
-#[derive(Clone, Copy)]
 pub(super) enum Writing {
     Create,
-    Change,
+    Change(IfMatch),
 }
 
 /// Returns the object as the table has it afterwards, and the generated password.
@@ -181,8 +183,12 @@ pub(super) async fn write<E: Edit>(
 ) -> Result<(<E::Object as Object>::Row, Option<String>), ApiError> {
     let (mut written, mut password) = (E::Object::default(), None);
     let changing = manager.change(|accounts| {
-        let (mut object, verb) = match writing {
-            Writing::Change => (existing::<E::Object>(accounts, name)?, "changed"),
+        let (mut object, verb) = match &writing {
+            Writing::Change(condition) => {
+                let object = existing::<E::Object>(accounts, name)?;
+                condition.check(object.version())?;
+                (object, "changed")
+            }
             Writing::Create => {
                 absent::<E::Object>(accounts, name)?;
                 (E::blank(name.to_owned(), None), "created")
@@ -204,9 +210,11 @@ pub(super) async fn write<E: Edit>(
 pub(super) async fn remove<T: Object>(
     manager: Manager,
     Name(name): Name,
+    condition: IfMatch,
 ) -> Result<Response, ApiError> {
     let removing = manager.change(|accounts| {
         let version = existing::<T>(accounts, &name)?.version();
+        condition.check(version)?;
         let change = checked(T::remove(name.clone()), version).map_err(invalid)?;
         Ok((vec![change], format!("removed {} {name:?}", T::KIND)))
     });

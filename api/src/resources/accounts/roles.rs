@@ -15,6 +15,7 @@ use super::fields::{assign, bodies, clearable, if_set, only_object};
 use super::object::{self, Edit, Name, Object, Writing};
 use crate::api::Api;
 use crate::endpoints::Endpoints;
+use crate::http::version::IfMatch;
 use crate::openapi::{Operation, Text};
 use crate::{error::ApiError, http::body::JsonBody, reply};
 
@@ -51,17 +52,17 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .get(
             "/accounts/roles/{name}",
             object::show::<Role>,
-            named(showing).reads_accounts(),
+            named(showing).reads_accounts().versioned(),
         )
         .patch(
             "/accounts/roles/{name}",
             change,
-            named(changing).changes_accounts(),
+            named(changing).changes_accounts().conditional(),
         )
         .delete(
             "/accounts/roles/{name}",
             object::remove::<Role>,
-            named(removing).changes_accounts(),
+            named(removing).changes_accounts().conditional(),
         )
 }
 
@@ -364,20 +365,39 @@ async fn create(manager: Manager, JsonBody(role): JsonBody<NewRole>) -> Result<R
 async fn change(
     manager: Manager,
     Name(name): Name,
+    condition: IfMatch,
     JsonBody(edit): JsonBody<RoleChange>,
 ) -> Result<Response, ApiError> {
-    let (row, _) = object::write(&manager, Writing::Change, &name, &edit).await?;
+    let (row, _) = object::write(&manager, Writing::Change(condition), &name, &edit).await?;
     Ok(reply::json(&with_warnings(row)))
 }
 
 fn with_warnings(row: RoleRow) -> RoleRow {
-    let warnings = shadowed_denials(&Role {
+    let mut warnings = shadowed_denials(&Role {
         name: row.name.clone(),
         rules: row.rules.iter().map(stored_rule).collect(),
         ..Role::default()
     });
+    warnings.extend(row.rules.iter().find_map(idle_placeholder));
     RoleRow {
         warnings: (!warnings.is_empty()).then_some(warnings),
         ..row
     }
+}
+
+/// The warning for a rule with `%u` or `%c` beside other characters of a level.
+fn idle_placeholder(rule: &Rule) -> Option<String> {
+    if matches!(
+        rule.action,
+        Action::SubscribeLiteral | Action::UnsubscribeLiteral
+    ) {
+        return None;
+    }
+    let mut levels = rule.topic.split('/');
+    let level =
+        levels.find(|level| level.len() > 2 && (level.contains("%u") || level.contains("%c")))?;
+    Some(format!(
+        "{:?} matches only the very text {level:?}, because %u and %c stand for a name only as a whole level",
+        rule.topic
+    ))
 }

@@ -14,6 +14,7 @@ use super::object::{self, Edit, Filter, Name, Object, Writing};
 use super::old_password;
 use crate::api::Api;
 use crate::endpoints::Endpoints;
+use crate::http::version::IfMatch;
 use crate::openapi::{Operation, Text, query};
 use crate::{
     error::ApiError,
@@ -67,17 +68,17 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .get(
             "/accounts/users/{name}",
             object::show::<User>,
-            named(showing).reads_accounts(),
+            named(showing).reads_accounts().versioned(),
         )
         .patch(
             "/accounts/users/{name}",
             change,
-            named(changing).changes_accounts(),
+            named(changing).changes_accounts().conditional(),
         )
         .delete(
             "/accounts/users/{name}",
             object::remove::<User>,
-            named(removing).changes_accounts(),
+            named(removing).changes_accounts().conditional(),
         )
 }
 
@@ -299,9 +300,10 @@ async fn create(manager: Manager, JsonBody(user): JsonBody<NewUser>) -> Result<R
 async fn change(
     manager: Manager,
     Name(name): Name,
+    condition: IfMatch,
     JsonBody(edit): JsonBody<UserChange>,
 ) -> Result<Response, ApiError> {
-    write(manager, Writing::Change, name, edit).await
+    write(manager, Writing::Change(condition), name, edit).await
 }
 
 async fn write(

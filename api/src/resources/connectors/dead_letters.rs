@@ -62,6 +62,11 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         "discard_dead_letters",
         "Delete all dead letters of a connector",
     )
+    .query([query::number(
+        "before",
+        u64::MAX,
+        "Keeps the dead letters from this number on, such as the connector's `next_dead_letter`. Not in a dry run.",
+    )])
     .bulk_deletion();
     let of_some = |id, summary| {
         Operation::json::<DeadLetterCount>(id, summary)
@@ -184,21 +189,22 @@ async fn discard(
     Segment(name): Segment,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
+    let before = parameters.number("before")?;
     if parameters.dry_run()? {
+        if before.is_some() {
+            let message = "A dry run counts all dead letters, and takes no 'before'.";
+            return Err(ApiError::new(Code::InvalidParameter, message));
+        }
         let count = find(&operator.api, &name)?.dead_letters;
         return Ok(reply::json(&DeadLetterCount {
             count,
             dry_run: true,
         }));
     }
-    let action = format!("discarded the dead letters of connector {name:?}");
-    order(
-        &operator,
-        &name,
-        ConnectorChange::Discard(Vec::new()),
-        action,
-    )
-    .await
+    let mut action = format!("discarded the dead letters of connector {name:?}");
+    action.extend(before.map(|end| format!(" before number {end}")));
+    let change = ConnectorChange::DiscardBefore(before.unwrap_or(u64::MAX));
+    order(&operator, &name, change, action).await
 }
 
 async fn resend_chosen(

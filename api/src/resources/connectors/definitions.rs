@@ -16,6 +16,7 @@ use crate::api::Api;
 use crate::api::Consistency;
 use crate::cluster::connectors::collect;
 use crate::endpoints::Endpoints;
+use crate::http::version::IfMatch;
 use crate::openapi::{Header, Operation, Text, query};
 use crate::reply::{self, Qualifiers};
 use crate::resources::connectors::row::connector_row;
@@ -49,6 +50,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             .header(Header::UnreachableNodes)
             .fails(FAILURES)
             .fails([Code::TargetFailed])
+            .versioned()
     };
     let listing = reading(Operation::json::<ConnectorList>(
         "get_connectors",
@@ -71,7 +73,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .get(
             "/connectors/{name}",
             show,
-            showing.fails([Code::UnknownConnector]),
+            showing.fails([Code::UnknownConnector]).versioned(),
         )
         .put(
             "/connectors/{name}",
@@ -81,14 +83,17 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                 "Replace the definition of a connector",
                 REPLACING,
             )
-            .with_consent(),
+            .with_consent()
+            .conditional(),
         )
         .patch(
             "/connectors/{name}",
             amend,
-            defining("change_connector", "Change parts of a connector", CHANGING).with_consent(),
+            defining("change_connector", "Change parts of a connector", CHANGING)
+                .with_consent()
+                .conditional(),
         )
-        .delete("/connectors/{name}", remove, removing)
+        .delete("/connectors/{name}", remove, removing.conditional())
 }
 
 async fn list(
@@ -167,9 +172,10 @@ async fn replace(
     operator: Operator,
     Segment(name): Segment,
     parameters: Parameters,
+    condition: IfMatch,
     JsonTree(body): JsonTree<Value>,
 ) -> Result<Response, ApiError> {
-    let old = current(&operator.api, &name).await?;
+    let old = current(&operator.api, &name, &condition).await?;
     let new = Edit::parse(body)?.replace(&operator.api, &old)?;
     change(&operator, &parameters, old, new).await
 }
@@ -178,17 +184,24 @@ async fn amend(
     operator: Operator,
     Segment(name): Segment,
     parameters: Parameters,
+    condition: IfMatch,
     JsonTree(body): JsonTree<Value>,
 ) -> Result<Response, ApiError> {
-    let old = current(&operator.api, &name).await?;
+    let old = current(&operator.api, &name, &condition).await?;
     let new = Edit::parse(body)?.amend(&operator.api, &old)?;
     change(&operator, &parameters, old, new).await
 }
 
 /// The definition, with every change that was answered before.
-pub(super) async fn current(api: &Api, name: &str) -> Result<Definition, ApiError> {
+pub(super) async fn current(
+    api: &Api,
+    name: &str,
+    condition: &IfMatch,
+) -> Result<Definition, ApiError> {
     api.freshen(Consistency::Leader).await?;
-    Ok(find(api, name)?.definition)
+    let known = find(api, name)?;
+    condition.check(known.version)?;
+    Ok(known.definition)
 }
 
 async fn change(
@@ -252,7 +265,11 @@ async fn remove(
     operator: Operator,
     Segment(name): Segment,
     parameters: Parameters,
+    condition: IfMatch,
 ) -> Result<Response, ApiError> {
+    if condition.is_given() {
+        current(&operator.api, &name, &condition).await?;
+    }
     if parameters.dry_run()? {
         let known = find(&operator.api, &name)?;
         let amounts = format!(

@@ -7,6 +7,7 @@ use super::{find, secrets};
 use crate::api::Api;
 use crate::cluster::connectors::{Report, collect};
 use crate::error::ApiError;
+use crate::http::version::with_version;
 use crate::reply::{self, Qualifiers};
 use crate::resources::streams::precise_time;
 
@@ -31,6 +32,7 @@ pub(super) fn connector_row(report: &Report) -> ConnectorRow {
         dead_letters: known.dead_letters,
         dead_letters_to_resend: known.dead_letters_to_resend,
         dead_letters_total: known.dead_letters_total,
+        next_dead_letter: known.dead_letters_end,
         last_error: error.map(|(text, _)| text.to_owned()),
         last_error_at: error.map(|(_, at_ms)| precise_time(at_ms)),
         created_at: precise_time(known.created_at_ms),
@@ -54,8 +56,9 @@ pub(super) async fn shown(
         unreachable,
         ..Qualifiers::default()
     };
-    Ok(qualifiers.attach(reply::json(&ConnectorRow {
+    let answer = reply::json(&ConnectorRow {
         remarks,
         ..connector_row(report)
-    })))
+    });
+    Ok(qualifiers.attach(with_version(answer, report.known.version)))
 }

@@ -19,6 +19,7 @@ use super::{invalid, secrets};
 use crate::api::Api;
 use crate::cluster::reach;
 use crate::endpoints::Endpoints;
+use crate::http::version::IfMatch;
 use crate::node::ConnectorTestReply;
 use crate::openapi::Operation;
 use crate::time;
@@ -217,7 +218,11 @@ fn sentence(remark: &str) -> String {
 }
 
 async fn test(operator: Operator, Segment(name): Segment) -> Result<Response, ApiError> {
-    let remarks = probe(&operator, &current(&operator.api, &name).await?).await?;
+    let remarks = probe(
+        &operator,
+        &current(&operator.api, &name, &IfMatch::Any).await?,
+    )
+    .await?;
     Ok(reply::json(&ConnectorTestResult {
         connected: true,
         remarks,
@@ -234,7 +239,7 @@ async fn try_out(
     let mut unread_lost = None;
     let definition = match &trial.name {
         Some(name) => {
-            let new = edit.amend(&api, &current(&api, name).await?)?;
+            let new = edit.amend(&api, &current(&api, name, &IfMatch::Any).await?)?;
             unread_lost = Some(api.replicated().connectors().forecast(&new).await?);
             new
         }

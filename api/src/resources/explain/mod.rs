@@ -350,6 +350,7 @@ impl<'a> Scene<'a> {
             inflight_max: live.map(|live| live.inflight_max),
             queue: live.map(|live| live.queue),
             queue_max: live.map(|live| live.queue_max),
+            queue_grows: live.map(|live| verdict::queue_grows(live)),
             acl: acl(live.and_then(|live| live.subscribe.as_ref())),
             outcome,
             reason,

@@ -201,13 +201,16 @@ fn dropped_by_queue(live: &LiveSubscriber) -> Option<Reason> {
     })
 }
 
-/// A queue can grow beyond `queue_max`, which is then no limit.
+/// Whether a queue can grow beyond `queue_max`, which is then no limit.
+pub(super) fn queue_grows(live: &LiveSubscriber) -> bool {
+    live.queue_grows || (live.queue_is_full == Some(false) && live.queue >= live.queue_max)
+}
+
 fn queued(live: &LiveSubscriber) -> String {
-    let (queue, most) = (live.queue, live.queue_max);
-    match live.queue_grows || (live.queue_is_full == Some(false) && queue >= most) {
-        true => format!("{queue} are queued"),
-        false => format!("{queue} of {most} are queued"),
+    if queue_grows(live) {
+        return format!("{} are queued", live.queue);
     }
+    format!("{} of {} are queued", live.queue, live.queue_max)
 }
 
 /// How the session handles the message.

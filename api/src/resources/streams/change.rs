@@ -4,6 +4,7 @@ use raftmq_api_types::Code;
 use raftmq_store::StreamError;
 
 use crate::api::Api;
+use crate::http::version::version_changed;
 use crate::replicated::streams::StreamChange;
 use crate::resources::accounts::note_change;
 use crate::{error::ApiError, http::caller::Caller};
@@ -52,6 +53,7 @@ impl From<StreamError> for ApiError {
             StreamError::NoReader => Code::UnknownReader,
             StreamError::Full(_) | StreamError::NotUpgraded(_) => Code::ChangeRefused,
             StreamError::LosesUnread(loss) => return loss.into(),
+            StreamError::Overtaken => return version_changed(),
             StreamError::Unavailable(_) => {
                 let message = format!(
                     "The change is not confirmed: {why}. Look whether it took effect, and try again."

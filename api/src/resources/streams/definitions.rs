@@ -3,6 +3,7 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use prost::Message;
 use raftmq_api_types::{Code, StreamCopy, StreamForecast, StreamList, StreamRow, WhenFull, Word};
 use raftmq_mqtt::consent::Consent;
 use raftmq_proto::v1;
@@ -13,8 +14,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{change, find, freshen, message::precise_time, warnings::Surroundings};
-use crate::api::Api;
+use crate::api::{Api, Consistency};
 use crate::endpoints::Endpoints;
+use crate::http::version::{IfMatch, version_of, with_version};
 use crate::openapi::{Operation, Text, query};
 use crate::replicated::streams::{KnownStream, StreamChange, StreamEdit};
 use crate::resources::accounts::described;
@@ -88,11 +90,11 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints
         .put("/stream_times/repair", repair_times, repairing)
         .get("/streams", list, listing)
-        .post("/streams", add, adding)
-        .get("/streams/{name}", show, showing)
-        .put("/streams/{name}", edit, changing)
+        .post("/streams", add, adding.versioned())
+        .get("/streams/{name}", show, showing.versioned())
+        .put("/streams/{name}", edit, changing.versioned().conditional())
         .get("/streams/{name}/forecast", forecast, forecasting)
-        .delete("/streams/{name}", delete, deleting)
+        .delete("/streams/{name}", delete, deleting.conditional())
         .delete("/streams/{name}/messages", empty, emptying)
 }
 
@@ -214,7 +216,28 @@ async fn show(
 fn shown(api: &Api, name: &str) -> Result<Response, ApiError> {
     let stream = find(api, name)?;
     let surroundings = Surroundings::new(api, &api.replicated().streams().all());
-    Ok(reply::json(&stream_row(stream, &surroundings)))
+    let version = version(&stream.definition);
+    let answer = reply::json(&stream_row(stream, &surroundings));
+    Ok(with_version(answer, version))
+}
+
+fn version(definition: &v1::Stream) -> u64 {
+    version_of(&definition.encode_to_vec())
+}
+
+/// The present definition, if the request has a condition and that holds.
+async fn matched(
+    api: &Api,
+    name: &str,
+    condition: &IfMatch,
+) -> Result<Option<v1::Stream>, ApiError> {
+    if !condition.is_given() {
+        return Ok(None);
+    }
+    api.freshen(Consistency::Leader).await?;
+    let definition = find(api, name)?.definition;
+    condition.check(version(&definition))?;
+    Ok(Some(definition))
 }
 
 async fn add(
@@ -233,6 +256,7 @@ async fn edit(
     Extension(caller): Extension<Caller>,
     Segment(name): Segment,
     parameters: Parameters,
+    condition: IfMatch,
     JsonBody(settings): JsonBody<Settings>,
 ) -> Result<Response, ApiError> {
     let consent = parameters.consent()?;
@@ -245,6 +269,7 @@ async fn edit(
         max_age_seconds: settings.max_age_seconds,
         max_bytes: settings.max_bytes,
         refuses: settings.when_full.map(|policy| policy == WhenFull::Refuse),
+        replaces: matched(&api, &name, &condition).await?,
     };
     change::make(
         &api,
@@ -272,6 +297,7 @@ async fn forecast(
         max_age_seconds: parameters.number("max_age_seconds")?,
         max_bytes: parameters.number("max_bytes")?,
         refuses: parameters.read("when_full", parse_refuses, "drop_oldest or refuse")?,
+        replaces: None,
     };
     api.require_quorum()?;
     let unread_lost = api.replicated().streams().forecast(&name, edit).await?;
@@ -283,7 +309,9 @@ async fn delete(
     Extension(caller): Extension<Caller>,
     Segment(name): Segment,
     parameters: Parameters,
+    condition: IfMatch,
 ) -> Result<Response, ApiError> {
+    matched(&api, &name, &condition).await?;
     if parameters.dry_run()? {
         let stream = find(&api, &name)?;
         let messages = stream.next - stream.first;

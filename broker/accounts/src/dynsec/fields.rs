@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 
 /// The longest description of a command in the audit trail.
-const ACTION_BYTES_MAX: usize = 500;
+const ACTION_BYTES_MAX: usize = 2_000;
 /// The fields that the audit trail shows. Any other could hold a secret.
 const AUDITED: [&str; 10] = [
     "username",

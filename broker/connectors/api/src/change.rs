@@ -29,4 +29,6 @@ pub enum ConnectorChange {
     Resend(Vec<u64>),
     /// Deletes the dead letters with these numbers; without numbers, all.
     Discard(Vec<u64>),
+    /// Deletes the dead letters with a lower number.
+    DiscardBefore(u64),
 }

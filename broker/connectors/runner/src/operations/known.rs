@@ -17,6 +17,8 @@ use raftmq_store::{
 pub struct Known {
     /// The connector. If this version cannot read the definition, that has only the name.
     pub connector: Connector,
+    /// Changes with each order of an operator, but not with a claim.
+    pub version: u64,
     /// Its position, and its counts since it was added.
     pub progress: Progress,
     /// The messages of its stream from its position on, whether they match its topics or not.
@@ -27,6 +29,8 @@ pub struct Known {
     pub dead_letters_waiting: u64,
     /// Those of them that are to be sent again.
     pub dead_letters_to_resend: u64,
+    /// The number that the next dead letter gets.
+    pub dead_letters_end: u64,
     /// The size of its stream, with the messages that were sent.
     pub stream_bytes: u64,
     /// The limit of its stream; 0: it has no stream.
@@ -84,6 +88,8 @@ impl Known {
         // The runner reports bookmarks that it cannot read.
         let source = queues.connector(stored.id).map(SourceState::of);
         Known {
+            version: stored.version,
+            dead_letters_end: letters.map_or(first, Stream::next),
             last_break: source.and_then(|source| source.ok()?.last_break),
             lag: stream.map_or(0, |it| unread(it, progress.next)),
             lag_bytes: stream.map_or(0, |it| it.bytes_from(progress.next)),

@@ -4,7 +4,7 @@
 use super::{ConnectorError, Connectors, Known};
 use crate::Fate;
 use raftmq_proto::v1;
-use raftmq_store::{Batch, ReadLimits, streams::Stream};
+use raftmq_store::{Batch, ReadLimits};
 use std::ops::Range;
 
 /// The most numbers in each of the table's two lists.
@@ -50,12 +50,12 @@ impl Connectors {
         let verb = "is to send dead letters again";
         self.edit(name, verb, |stored, connector| {
             let known = self.known(stored);
-            let chosen = self.waiting_among(&known, numbers)?;
+            let chosen = waiting_among(&known, numbers)?;
             if !chosen.is_empty() && known.dead_letters_to_resend > 0 {
                 let why = "earlier dead letters are still being sent again; wait for them";
                 return Err(ConnectorError::Conflict(why.to_owned()));
             }
-            let all = (self.places(&known).end, known.dead_letters_waiting);
+            let all = (places_of(&known).end, known.dead_letters_waiting);
             let (end, count) = chosen
                 .last()
                 .map_or(all, |last| (last + 1, chosen.len() as u64));
@@ -70,13 +70,12 @@ impl Connectors {
     /// # Errors
     /// [`ConnectorError`].
     pub async fn discard(&self, name: &str, numbers: &[u64]) -> Result<u64, ConnectorError> {
+        if numbers.is_empty() {
+            return self.discard_before(name, u64::MAX).await;
+        }
         self.edit(name, "has discarded dead letters", |stored, connector| {
             let known = self.known(stored);
-            let (chosen, places) = (self.waiting_among(&known, numbers)?, self.places(&known));
-            if chosen.is_empty() {
-                (connector.discard_before, connector.discarded_letters) = (places.end, Vec::new());
-                return Ok(known.dead_letters_waiting);
-            }
+            let (chosen, places) = (waiting_among(&known, numbers)?, places_of(&known));
             list_as_discarded(connector, &chosen, places.start);
             match connector.discarded_letters.len() <= LISTED_MAX {
                 true => Ok(chosen.len() as u64),
@@ -90,33 +89,42 @@ impl Connectors {
         .await
     }
 
-    /// The numbers from the oldest waiting letter to the end.
-    fn places(&self, known: &Known) -> Range<u64> {
-        let (queues, first) = (
-            self.engine.store.queues().read(),
-            known.progress.next_dead_letter,
-        );
-        let stream = known
-            .connector
-            .dead_letters
-            .and_then(|id| queues.stream(id));
-        first..stream.map_or(first, Stream::next)
+    /// Gives up the dead letters with a number below `end`. Returns how many.
+    ///
+    /// # Errors
+    /// [`ConnectorError`].
+    pub async fn discard_before(&self, name: &str, end: u64) -> Result<u64, ConnectorError> {
+        self.edit(name, "has discarded dead letters", |stored, connector| {
+            let known = self.known(stored);
+            let end = end.min(known.dead_letters_end);
+            let later = known.dead_letters_end - end;
+            connector.discard_before = connector.discard_before.max(end);
+            connector.discarded_letters.retain(|number| *number >= end);
+            let staying = later.saturating_sub(connector.discarded_letters.len() as u64);
+            Ok(known.dead_letters_waiting.saturating_sub(staying))
+        })
+        .await
     }
+}
 
-    /// The numbers in ascending order, if each is that of a waiting letter.
-    fn waiting_among(&self, known: &Known, numbers: &[u64]) -> Result<Vec<u64>, ConnectorError> {
-        let (mut chosen, places) = (numbers.to_vec(), self.places(known));
-        chosen.sort_unstable();
-        chosen.dedup();
-        let is_gone =
-            |it: &&u64| !places.contains(*it) || known.connector.fate_of(**it) == Fate::Discarded;
-        let why = match chosen.iter().find(is_gone) {
-            Some(number) => format!("no dead letter with the number {number} waits"),
-            None if chosen.len() > LISTED_MAX => format!("name at most {LISTED_MAX} dead letters"),
-            None => return Ok(chosen),
-        };
-        Err(ConnectorError::Invalid(why))
-    }
+/// The numbers in ascending order, if each is that of a waiting letter.
+fn waiting_among(known: &Known, numbers: &[u64]) -> Result<Vec<u64>, ConnectorError> {
+    let (mut chosen, places) = (numbers.to_vec(), places_of(known));
+    chosen.sort_unstable();
+    chosen.dedup();
+    let is_gone =
+        |it: &&u64| !places.contains(*it) || known.connector.fate_of(**it) == Fate::Discarded;
+    let why = match chosen.iter().find(is_gone) {
+        Some(number) => format!("no dead letter with the number {number} waits"),
+        None if chosen.len() > LISTED_MAX => format!("name at most {LISTED_MAX} dead letters"),
+        None => return Ok(chosen),
+    };
+    Err(ConnectorError::Invalid(why))
+}
+
+/// The numbers from the oldest waiting letter to the end.
+fn places_of(known: &Known) -> Range<u64> {
+    known.progress.next_dead_letter..known.dead_letters_end
 }
 
 /// Those at the front need no place in the list, and free their room at once. `first` is the oldest waiting letter.

@@ -28,6 +28,7 @@ impl Connectors {
             ConnectorChange::Rewind(start) => return self.rewind(name, start).await,
             ConnectorChange::Resend(numbers) => return self.resend(name, &numbers).await,
             ConnectorChange::Discard(numbers) => return self.discard(name, &numbers).await,
+            ConnectorChange::DiscardBefore(end) => return self.discard_before(name, end).await,
         }
         Ok(0)
     }
