@@ -4,6 +4,7 @@
 import { adminButton, button, facts, failure, h, heading, notice, show } from "./dom.js";
 import { ask, query } from "./api.js";
 import { confirm, dialog } from "./dialog.js";
+import { exact } from "./format.js";
 import { byCursor, List } from "./list.js";
 import { field, input, nothingMatches, searchForm, valuesOf } from "./search.js";
 import { table } from "./table.js";
@@ -27,16 +28,10 @@ const LINKS_SHOWN = 3;
 export const pathOf = (noun, name) => `/accounts/${noun}s/-${query({ _name: name })}`;
 
 /**
- * Spells out invisible characters and those that reverse the text, with which one name could pass for another.
- * @param {string} name
- */
-const visible = (name) => name.replace(/[\u200b\u200e\u200f\u202a-\u202e\u2066-\u2069\ufeff]/g, (mark) => `\\u{${mark.charCodeAt(0).toString(16)}}`);
-
-/**
  * A name with its spaces, whose writing direction cannot change the text around it.
  * @param {string} name
  */
-export const named = (name) => h("bdi", { class: "account" }, visible(name));
+export const named = (name) => h("bdi", { class: "account" }, name);
 
 /**
  * Roles or groups, in the order of the API.
@@ -72,14 +67,14 @@ export function openList(view, parameters, { noun, sentence, filters = [], colum
     try {
       details((await ask(pathOf(noun, row.name))).body, (text) => list.say(at, text));
     } catch (error) {
-      dialog(`${title} ${row.name}`, failure(error));
+      dialog(`${title} ${exact(row.name)}`, failure(error));
     }
   };
   /** @type {import("./table.js").Column<Row>} */
   const lead = {
     title,
     phone: "lead",
-    cell: (row, at) => [button(visible(row.name), () => openRow(row, at), { class: "link account" }), row.text_name && h("span", { class: "about" }, row.text_name)],
+    cell: (row, at) => [button(row.name, () => openRow(row, at), { class: "link account" }), row.text_name && h("span", { class: "about" }, row.text_name)],
   };
   const list = new List({
     label: `${title}s`,
@@ -109,7 +104,7 @@ export function showDetails(title, object, { pairs, more, actions }) {
     ...pairs,
   ]);
   const buttons = actions.map(([id, text, act]) => adminButton(text, () => { box.close(); act(); }, { "data-action": id, class: id === "remove" && "danger" }));
-  const box = dialog(`${title} ${visible(object.name)}`, [texts, more], { actions: buttons });
+  const box = dialog(`${title} ${exact(object.name)}`, [texts, more], { actions: buttons });
   for (const link of box.querySelectorAll("a")) link.addEventListener("click", () => box.close());
 }
 
@@ -125,7 +120,7 @@ export function askToRemove(noun, name, effect, say) {
     content: [h("p", {}, h("strong", {}, named(name))), notice("warn", `${effect} This cannot be undone.`)],
     verb: `Remove the ${noun}`,
     act: () => ask(pathOf(noun, name), { method: "DELETE" }),
-    done: () => say(`The ${noun} ${name} was removed.`),
+    done: () => say(`The ${noun} ${exact(name)} was removed.`),
   });
 }
 
@@ -149,7 +144,7 @@ export function showSecret(title, secret, more) {
     }
   };
   const copying = button("Copy", copy, { class: "primary", "data-action": "copy" });
-  dialog(title, [h("p", {}, text), notice("warn", "Copy it now. The cluster keeps only a hash, and cannot show it again."), more], { actions: [copying] });
+  dialog(title, [h("p", {}, text), notice("warn", "Copy it now. The cluster keeps only a hash, and cannot show it again."), more], { actions: [copying], isOnlyChance: true });
   // Otherwise a second Enter would close the dialog, and lose the secret.
   copying.focus();
 }

@@ -21,8 +21,13 @@ export class ApiError extends Error {
     this.status = status;
     this.code = code;
     this.unreadLost = unreadLost;
+    /** The request was a change, and may have taken effect. */
+    this.isUnknown = false;
   }
 }
+
+/** The codes that leave open whether a change has happened. The empty one is the error of a proxy. */
+const UNCONFIRMED = new Set(["", "internal_error", "no_leader", "node_unreachable", "not_kept", "answer_timeout", "stopping"]);
 
 /**
  * @typedef {object} Answer
@@ -31,9 +36,10 @@ export class ApiError extends Error {
  * @property {number[]} unreachable Nodes that are missing in the answer.
  * @property {string | null} next The cursor of the next page.
  * @property {number | null} total Rows on all pages.
+ * @property {string | null} version Of the object, for `If-Match`.
  */
 
-/** @typedef {{ method?: string, body?: object, patience?: number }} Options */
+/** @typedef {{ method?: string, body?: object, patience?: number, headers?: Record<string, string> }} Options */
 
 /** @type {(refused: boolean) => Promise<void>} */
 let login = async () => { throw new ApiError(401, "unauthorized", "A token is needed."); };
@@ -76,9 +82,29 @@ export const token = {
  * @returns {Promise<Answer>}
  */
 export async function ask(path, options = {}) {
-  const { method = "GET", body, patience = PATIENCE_MS } = options;
-  const response = await authorized(path, { method, body: body && JSON.stringify(body) }, patience);
-  return read(response);
+  const { method = "GET", body, patience = PATIENCE_MS, headers } = options;
+  const asking = authorized(path, { method, headers, body: body && JSON.stringify(body) }, patience).then(read);
+  return method === "GET" || /[?&]dry_run=true/.test(path) ? asking : asking.catch(ofChange);
+}
+
+/**
+ * Notes in the error of a change whether its result is unknown.
+ * @param {ApiError} error
+ * @returns {never}
+ */
+function ofChange(error) {
+  const isLost = error.status === 0 || error.code === "no_json";
+  error.isUnknown = isLost || (error.status >= 500 && UNCONFIRMED.has(error.code) && !/Nothing was \w+/.test(error.message));
+  throw error;
+}
+
+/**
+ * Keeps a token if the API accepts it. Each request with a wrong one counts as a guess, so no poll may have it.
+ * @param {string} typed
+ */
+export async function tryToken(typed) {
+  await read(await send("", {}, typed, PATIENCE_MS));
+  token.set(typed);
 }
 
 /**
@@ -108,7 +134,7 @@ export async function authorized(path, request, patience = PATIENCE_MS) {
 export function createToken(body) {
   const create = async () => {
     const sent = token.get();
-    const { body: created } = await read(await send("/accounts/tokens", { method: "POST", body: JSON.stringify(body) }, sent, PATIENCE_MS));
+    const { body: created } = await send("/accounts/tokens", { method: "POST", body: JSON.stringify(body) }, sent, PATIENCE_MS).then(read).catch(ofChange);
     // An open API ignores a token that the tab has from earlier.
     const isLockedOut = sent === null || (await send("", {}, sent, PATIENCE_MS).catch(() => null))?.status === 401;
     if (isLockedOut) token.set(created.token);
@@ -136,9 +162,9 @@ function logIn(refused) {
  * @param {number} patience
  */
 async function send(path, request, sent, patience) {
-  /** @type {Record<string, string>} */
-  const headers = request.body ? { "Content-Type": "application/json" } : {};
-  if (sent !== null) headers.Authorization = `Bearer ${octets(sent)}`;
+  const headers = new Headers(request.headers);
+  if (request.body) headers.set("Content-Type", "application/json");
+  if (sent !== null) headers.set("Authorization", `Bearer ${octets(sent)}`);
   const signal = request.signal ?? AbortSignal.timeout(patience);
   try {
     return await fetch(path.startsWith(OWN) ? path : BASE + path, { ...request, headers, signal, cache: "no-store" });
@@ -172,6 +198,7 @@ async function read(response) {
     unreachable: (headers.get("x-unreachable-nodes") ?? "").split(",").filter(Boolean).map(Number),
     next: headers.get("x-next-cursor"),
     total: total === null ? null : Number(total),
+    version: headers.get("etag"),
   };
 }
 

@@ -58,7 +58,7 @@ export class Chart {
     this.now = h("output", { class: "now" });
     this.plot = h("div", { class: "plot", tabindex: "0", role: "slider", "aria-label": `${series.title} over time` });
     this.tip = h("div", { class: "tip", hidden: true });
-    this.tint = h("p", { class: "caption tint", hidden: true }, "A node is missing in the sum.");
+    this.tint = h("p", { class: "caption tint", hidden: true }, "A node is missing in the sum, or all are.");
     this.element = h("figure", { class: "chart", "data-series": series.key },
       h("figcaption", {}, h("span", {}, series.title), this.now), h("div", { class: "frame" }, this.plot, this.tip), this.tint);
     this.plot.addEventListener("pointermove", (event) => this.point(event));
@@ -77,7 +77,7 @@ export class Chart {
   update(drawn, now) {
     this.drawn = { ...drawn, samples: [...drawn.samples] };
     this.now.textContent = `${this.format(now[this.series.key])}${this.series.unit}`;
-    this.tint.hidden = !drawn.samples.some((sample) => this.lacksNode(sample));
+    this.tint.hidden = !drawn.samples.some((sample, index) => this.lacksNode(sample) || this.followsGap(index));
     this.draw();
   }
 
@@ -132,14 +132,23 @@ export class Chart {
   }
 
   /**
+   * Whether no node has values for the time before a sample.
+   * @param {number} index
+   */
+  followsGap(index) {
+    const { samples, gapMs } = this.drawn;
+    return index > 0 && samples[index].at - samples[index - 1].at > gapMs;
+  }
+
+  /**
    * Marks the times at which not all nodes are in the sum.
    * @param {Scale} scale
    */
   lacking({ x }) {
-    const { samples, gapMs } = this.drawn;
+    const { samples } = this.drawn;
     const bands = samples.map((sample, index) => {
-      if (!this.lacksNode(sample)) return null;
-      const from = Math.max(samples[index - 1]?.at ?? sample.at, sample.at - gapMs);
+      if (!this.lacksNode(sample) && !this.followsGap(index)) return null;
+      const from = samples[index - 1]?.at ?? sample.at;
       return s("rect", { class: "lacking", x: x(from), width: Math.max(1, x(sample.at) - x(from)), y: EDGE.top, height: this.height - EDGE.top - EDGE.bottom });
     });
     return s("g", { "shape-rendering": "crispEdges" }, bands);

@@ -3,11 +3,11 @@
 
 import { adminButton, badge, facts, failure, h, heading, missing, notice, show, update } from "./dom.js";
 import { ask, query } from "./api.js";
-import { askToBan } from "./bans.js";
+import { askToBan, banNotice, banOf } from "./bans.js";
 import { drawHistory } from "./client_history.js";
-import { confirm } from "./dialog.js";
+import { confirm, unlessMore } from "./dialog.js";
 import { examine } from "./findings.js";
-import { count, plural, shortened } from "./format.js";
+import { count, exact, plural, shortened } from "./format.js";
 import { byCursor, List } from "./list.js";
 import { causeOf, LOST, lostRecently } from "./losses.js";
 import { askToEmpty, queueList, suspendedParts } from "./queue.js";
@@ -32,7 +32,7 @@ export const versionOf = (row) => VERSIONS[row.proto_ver] ?? String(row.proto_ve
  * The API writes `undefined` for a client without a user name.
  * @param {any} row
  */
-export const userOf = (row) => (row.username === "undefined" ? "–" : row.username);
+export const userOf = (row) => (row.username === "undefined" ? "–" : exact(row.username));
 
 /** @param {any} row */
 export const unknownAt = (row) => `unknown (node ${row.node_id} does not answer)`;
@@ -58,6 +58,7 @@ class ClientPage {
     /** @type {import("./findings.js").Finding[] | null} The doctor's findings about its losses; `null`: not asked yet. */
     this.findings = null;
     this.said = h("div", {});
+    this.ban = h("div", {});
     this.actions = h("div", { class: "heading-actions" });
     this.lists = h("div", { hidden: true });
     this.state = h("section", { "aria-label": "State", "aria-busy": "true" }, "Asking its node…");
@@ -76,7 +77,7 @@ class ClientPage {
     const links = [h("a", { href: `#/events${query({ clientid: id })}` }, "Its live events"), " · ", h("a", { href: "#/clients" }, "All clients")];
     this.history = h("section", { "aria-label": "History" });
     this.trace = new Trace(id);
-    show(view, heading(shortened(id), links, this.actions), this.said, this.state, this.lists, this.history, this.trace.element);
+    show(view, heading(shortened(id), links, this.actions), this.said, this.ban, this.state, this.lists, this.history, this.trace.element);
     this.timer = 0;
     this.isClosed = false;
     /** @type {Promise<void> | null} The history asks all nodes, so the rest of the page does not wait for it. */
@@ -95,6 +96,7 @@ class ClientPage {
     // A dialog is about to change the client.
     if (!document.querySelector("dialog[open]") && !(document.hidden && this.row)) {
       this.askingHistory ??= drawHistory(this.history, this.id).finally(() => { this.askingHistory = null; });
+      this.drawBan();
       await ask(`/client${query({ clientid: this.id })}`).then((answer) => this.draw(answer), (error) => this.drawWithout(error));
     }
     clearTimeout(this.timer);
@@ -107,15 +109,15 @@ class ClientPage {
     this.row = row;
     const end = async () => {
       await this.refreshing;
-      if (this.row) askToEnd(this.row, (text) => this.ended(text));
+      if (this.row) askToEnd(this.row, (text) => this.say(text));
     };
     update(this.actions,
       row.connected ? adminButton("Disconnect…", () => askToDisconnect(this.row, (text) => this.say(text)), { "data-action": "disconnect" }) : null,
-      adminButton("Ban…", () => askToBan({ as: "clientid", who: this.id }, (text) => this.say(text)), { class: "danger" }),
+      this.banButton(),
       adminButton("End session…", end, { class: "danger", "data-action": "kick" }));
     const list = facts(factsOf(row));
     list.classList.add("paired");
-    const whole = shortened(this.id) === this.id ? null : facts([["Identifier", this.id]]);
+    const whole = shortened(this.id) === exact(this.id) ? null : facts([["Identifier", exact(this.id)]]);
     update(this.state, h("div", {}, missing(unreachable, "The state of this client is unknown."), lossOf(row, this.findings), (row.denied ?? []).map(denialOf)), h("div", { class: "panel" }, list, whole));
     this.state.removeAttribute("aria-busy");
     this.lists.hidden = false;
@@ -143,12 +145,22 @@ class ClientPage {
     this.findings = findings.filter(({ code, evidence }) => code === LOST && evidence?.client_id === this.id);
   }
 
-  /** @param {import("./api.js").ApiError | null} error `null`: the session has ended. */
+  banButton() {
+    return adminButton("Ban…", () => askToBan(this.id, (text) => this.say(text)), { class: "danger", "data-action": "ban" });
+  }
+
+  /** The state shows the error of a request, so this one shows none. */
+  async drawBan() {
+    const ban = await banOf({ as: "clientid", who: this.id }).catch(() => null);
+    update(this.ban, ban && banNotice(ban, (text) => this.say(text)));
+  }
+
+  /** @param {import("./api.js").ApiError} error */
   drawWithout(error) {
     this.row = null;
     this.lists.hidden = true;
-    show(this.actions);
-    update(this.state, error && error.status !== 404 ? failure(error) : h("p", { class: "panel empty" }, "This client has no session."));
+    update(this.actions, error.status === 404 && this.banButton());
+    update(this.state, error.status !== 404 ? failure(error) : h("p", { class: "panel empty" }, "This client has no session."));
     this.state.removeAttribute("aria-busy");
   }
 
@@ -156,14 +168,6 @@ class ClientPage {
   say(text) {
     show(this.said, h("p", { class: "said notice idle", role: "status" }, text));
     this.refreshing = this.refresh();
-  }
-
-  /** @param {string} text */
-  ended(text) {
-    this.close();
-    show(this.said, h("p", { class: "said notice idle", role: "status" }, text));
-    drawHistory(this.history, this.id);
-    this.drawWithout(null);
   }
 }
 
@@ -211,7 +215,7 @@ function factsOf(row) {
     ["In flight", known(`${count(row.inflight)} of ${count(row.max_inflight)}`)],
     ["Lost recently", lostRecently(row) ? badge("bad", plural(lostRecently(row), "message")) : row.node_answers ? "none reported" : unknownAt(row)],
     row.discarded_recently ? ["Discarded recently", `${plural(row.discarded_recently, "message")}, as intended`] : null,
-    ["Will", will ? `${will.topic}, QoS ${will.qos}${will.retain ? ", retained" : ""}` : "none"],
+    ["Will", will ? `${exact(will.topic)}, QoS ${will.qos}${will.retain ? ", retained" : ""}` : "none"],
   ];
 }
 
@@ -260,7 +264,8 @@ function askToDisconnect({ clientid, expiry_interval: expiry, last_will: will },
  */
 function askToEnd(row, done) {
   const { clientid, connected, mqueue_known: isKnown, node_id: node } = row;
-  const queue = row.mqueue_len + (row.suspended?.withheld_messages ?? 0);
+  const queueOf = (/** @type {any} */ one) => one.mqueue_len + (one.suspended?.withheld_messages ?? 0);
+  const queue = queueOf(row);
   const id = shortened(clientid);
   const lost = isKnown ? `${plural(queue, "message")} ${queue === 1 ? "is" : "are"} lost` : "an unknown number of messages is lost";
   const first = connected ? `${id} is disconnected, and its session with all subscriptions ends.` : `${id} is offline. This ends its session with all subscriptions.`;
@@ -270,6 +275,7 @@ function askToEnd(row, done) {
     title: "End this session?",
     content: [h("p", {}, first), queue || !isKnown ? notice("warn", queued) : h("p", {}, "No messages are queued."), h("p", {}, "The client can connect again.")],
     verb: queue || !isKnown ? `End session (${lost})` : "End session",
+    check: isKnown ? unlessMore(queue, "queued message", async () => queueOf((await ask(`/client${query({ clientid })}`)).body)) : undefined,
     act: () => ask(`/client${query({ clientid })}`, { method: "DELETE" }),
     done: () => done(connected ? `${id} was disconnected, and its session ended.` : `The session of ${id} was ended.`),
   });

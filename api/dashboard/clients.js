@@ -35,8 +35,8 @@ export function open(view, parameters) {
   const form = searchForm({
     view: "clients",
     fields: [
-      field("Client contains", input("_like_clientid", parameters.get("_like_clientid"), { placeholder: "sensor-" })),
-      field("User contains", input("_like_username", parameters.get("_like_username"))),
+      field("Client contains (case counts)", input("_like_clientid", parameters.get("_like_clientid"), { placeholder: "sensor-" })),
+      field("User contains (case counts)", input("_like_username", parameters.get("_like_username"))),
       field("Address is", input("ip_address", parameters.get("ip_address"), { placeholder: "10.0.0.9" })),
       field("State", select("connected", parameters.get("connected"), STATES)),
       field("Order", select("_sort", parameters.get("_sort"), ORDERS)),

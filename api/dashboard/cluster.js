@@ -14,7 +14,7 @@ import { showNextSteps } from "./next_steps.js";
 import { addressOf, nodeLink, roleOf, stateOf, whenKnown } from "./nodes.js";
 import { newest, SERIES } from "./samples.js";
 import { table } from "./table.js";
-import { span, time } from "./time.js";
+import { span, time, timeOfDay } from "./time.js";
 import { followIncidents } from "./timeline.js";
 
 /** @typedef {import("./live.js").Live} Live */
@@ -33,7 +33,7 @@ export function open(view) {
   const tiles = h("dl", { class: "tiles", "aria-label": "Sums" });
   const lost = h("div", {});
   const said = h("div", { class: "said", "aria-live": "polite" });
-  const say = (/** @type {string} */ text) => show(said, notice("idle", text));
+  const say = (/** @type {string} */ text) => show(said, notice("idle", `${timeOfDay(Date.now())}: ${text}`));
   const [past, flows, nodes] = ["History", "Flows", "Nodes"].map((label) => h("section", { "aria-label": label }));
   const charts = SERIES.filter(({ key }) => CHARTED.includes(key)).map((series) => new Chart(series, CHART_HEIGHT));
   const join = adminButton("Add a node…", () => askToJoin(say), { "data-action": "join" });

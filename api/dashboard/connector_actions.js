@@ -3,14 +3,14 @@
 
 import { button, failure, h, notice, show } from "./dom.js";
 import { ask, query, segment } from "./api.js";
-import { confirm, dialog } from "./dialog.js";
+import { confirm, dialog, unlessMore } from "./dialog.js";
 import { text } from "./editor.js";
 import { decode, listed, plural } from "./format.js";
 import { List } from "./list.js";
 import { preview, showPayload } from "./payload.js";
 import { field } from "./search.js";
 import { table } from "./table.js";
-import { time } from "./time.js";
+import { time, withZone } from "./time.js";
 
 /** @typedef {{ value?: string, file?: string, variable?: string }} Source The place of a secret. */
 /**
@@ -21,7 +21,7 @@ import { time } from "./time.js";
 /**
  * @typedef {{ name: string, state: string, state_since: string | null, node: number | null, lag: number, lag_seconds: number,
  *   lag_bytes: number, max_bytes: number, is_full: boolean, sent: number, skipped: number, last_sent_at: string | null, missed: number,
- *   dead_letters: number, dead_letters_to_resend: number, dead_letters_total: number, last_error: string | null,
+ *   dead_letters: number, dead_letters_to_resend: number, dead_letters_total: number, next_dead_letter: number, last_error: string | null,
  *   last_error_at: string | null, defined_by: string | null, definition: Definition }} Connector
  */
 /** @typedef {{ number: number, failed_at: string, reason: string, topic: string, payload: string, encoding: string }} Letter */
@@ -92,14 +92,14 @@ export function openTest({ name, definition }) {
  * @param {Say} say
  */
 export function askToRewind({ name }, say) {
-  const place = text("to", "", { required: true, placeholder: "-2h, 2026-12-24T18:00:00Z, earliest" });
+  const place = text("to", "", { required: true, placeholder: "-2h, 2026-12-24 18:00:00, earliest" });
   const form = h("form", { class: "stack" }, field("The next message to send: a time, a time ago, or a number", place));
   confirm({
     title: `Rewind the connector ${name}?`,
     content: [form, notice("warn", "The target gets all messages from there on, also those that it has already. Earlier unsent ones are skipped.")],
     verb: "Rewind",
     form,
-    act: () => ask(`${pathOf(name)}/rewind`, { method: "POST", body: { to: place.value.trim() } }),
+    act: () => ask(`${pathOf(name)}/rewind`, { method: "POST", body: { to: withZone(place.value) } }),
     done: ({ body }) => say(`The connector was rewound. ${body.remarks.join(" ")}`),
   });
 }
@@ -109,12 +109,18 @@ export function askToRewind({ name }, say) {
  * @param {() => void} done
  */
 export function askToRemove({ name, lag, dead_letters: letters, definition }, done) {
-  const unsent = definition.direction === "out" && !definition.stream ? lag : 0;
+  const hasOwnStream = definition.direction === "out" && !definition.stream;
+  const unsent = hasOwnStream ? lag : 0;
+  const recount = async () => {
+    const { body } = await ask(pathOf(name));
+    return (hasOwnStream ? body.lag : 0) + body.dead_letters;
+  };
   const losses = [unsent ? plural(unsent, "unsent message") : "", letters ? plural(letters, "dead letter") : ""].filter(Boolean);
   confirm({
     title: `Remove the connector ${name}?`,
     content: [losses.length > 0 && notice("warn", `All nodes delete ${listed(losses)}. This cannot be undone.`), h("p", {}, "The target keeps its data.")],
     verb: "Remove the connector",
+    check: unlessMore(unsent + letters, "message", recount),
     act: () => ask(pathOf(name), { method: "DELETE" }),
     done,
   });
@@ -139,13 +145,16 @@ const COLUMNS = [
  */
 export function deadLetterSection(name, say) {
   const path = `${pathOf(name)}/dead-letters`;
-  let [waiting, seen] = [0, ""];
+  let [waiting, end, seen] = [0, 0, ""];
   /** @type {(verb: string, content: import("./dom.js").Child, act: () => Promise<import("./api.js").Answer>, done: string, isHarmless: boolean) => void} */
   const askFor = (verb, content, act, done, isHarmless) => confirm({
     title: `${verb} ${plural(waiting, "dead letter")}?`, content, verb, act, isHarmless, done: ({ body }) => say(`${done} ${plural(body.count, "dead letter")}.`),
   });
-  const resend = () => askFor("Resend", "One that fails again becomes a new dead letter.", () => ask(`${path}/resend`, { method: "POST" }), "The connector resends", true);
-  const discard = () => askFor("Discard", notice("warn", "This cannot be undone."), () => ask(path, { method: "DELETE" }), "All nodes have deleted", false);
+  const resend = () => askFor("Resend", "This includes those that have come since. One that fails again becomes a new dead letter.", () => ask(`${path}/resend`, { method: "POST" }), "The connector resends", true);
+  const discard = () => {
+    const shown = path + query({ before: end });
+    askFor("Discard", notice("warn", "This cannot be undone. Later dead letters stay."), () => ask(shown, { method: "DELETE" }), "All nodes have deleted", false);
+  };
   const list = new List({
     label: "Dead letters",
     read: async (_, from) => {
@@ -162,7 +171,7 @@ export function deadLetterSection(name, say) {
     // New letters come behind a full first page, so they need not disturb its reader.
     const page = `${connector.dead_letters_total - connector.dead_letters}+${Math.min(connector.dead_letters, PAGE_ROWS + 1)}`;
     if (page !== seen) list.search({});
-    [waiting, seen] = [connector.dead_letters, page];
+    [waiting, end, seen] = [connector.dead_letters, connector.next_dead_letter, page];
   };
   return { element: list.element, notice: noticeFigures };
 }

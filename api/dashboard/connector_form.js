@@ -4,9 +4,10 @@
 import { h, show } from "./dom.js";
 import { ask, query } from "./api.js";
 import { pathOf, trial } from "./connector_actions.js";
-import { confirm } from "./dialog.js";
 import { checkbox, folded, number, text } from "./editor.js";
+import { openForm, resultOf } from "./saving.js";
 import { field, select, valuesOf } from "./search.js";
+import { linesField, linesOf } from "./typed.js";
 
 /** @typedef {import("./connector_actions.js").Definition} Definition */
 /** @typedef {import("./connector_actions.js").Source} Source */
@@ -24,9 +25,6 @@ const BLANK = {
   direction: "out", url: "", topics: [], stream: null, max_bytes: null, when_full: "refuse", batch_messages: null, timeout_seconds: null, settings: {}, secrets: {}, mapping: null,
 };
 
-/** @param {string} value */
-const linesOf = (value) => value.split(/\r?\n/).filter((line) => line.trim());
-
 /** @type {(name: string, value: string, attributes?: import("./dom.js").Attributes) => HTMLTextAreaElement} */
 const area = (name, value, attributes = {}) => h("textarea", { name, rows: 2, spellcheck: "false", ...attributes }, value);
 
@@ -43,7 +41,7 @@ function secretFields({ name, help }, source) {
   /** @type {[string, string][]} */
   const places = [["value", "The cluster"], ["file", "A file"], ["variable", "A variable"], ["", "Nowhere"]];
   const place = select(`place_${name}`, Object.keys(source ?? { value: "" })[0], places);
-  const value = text(`secret_${name}`, source?.file ?? source?.variable ?? "", { autocomplete: "new-password" });
+  const value = text(`secret_${name}`, source?.file ?? source?.variable ?? (isStored ? "" : source?.value ?? ""), { autocomplete: "new-password" });
   const adapt = () => {
     value.type = place.value === "value" ? "password" : "text";
     value.placeholder = place.value === "value" && isStored ? "unchanged" : "";
@@ -80,7 +78,7 @@ function settingFields(known, before) {
     ...families.length ? [explained(field("NAME=VALUE, one on each line", others), families.map(({ name, help }) => `${name}NAME: ${help}`).join(" "))] : [],
   ];
   const read = () => {
-    const typed = linesOf(others.value).map((line) => line.split("=")).map(([name, ...rest]) => [name.trim(), rest.join("=").trim()]);
+    const typed = linesOf(others).map((line) => line.split("=")).map(([name, ...rest]) => [name.trim(), rest.join("=").trim()]);
     const valuesOfKind = (/** @type {boolean} */ isSecret) => all.filter((one) => one.is_secret === isSecret).map((one) => [one.name, one.read()]);
     return { settings: Object.fromEntries([...valuesOfKind(false).filter(([, value]) => value), ...typed]), secrets: Object.fromEntries(valuesOfKind(true)) };
   };
@@ -99,36 +97,26 @@ function mappingOf(typed) {
 /**
  * @param {HTMLFormElement} form
  * @param {Settings} settings
+ * @param {HTMLTextAreaElement} topics
  * @returns {Record<string, any>}
  */
-function read(form, settings) {
+function read(form, settings, topics) {
   const values = valuesOf(form);
   const numberOf = (/** @type {string} */ name, factor = 1) => (values[name] ? Math.round(Number(values[name]) * factor) : null);
   return {
-    direction: values.direction, url: values.url.trim(), topics: linesOf(values.topics ?? ""), stream: values.stream?.trim() || null,
+    direction: values.direction, url: values.url.trim(), topics: "topics" in values ? linesOf(topics) : [], stream: values.stream?.trim() || null,
     mapping: mappingOf(values.mapping ?? ""), max_bytes: numberOf("size", MIB), when_full: values.when_full ?? "refuse",
     batch_messages: numberOf("batch"), timeout_seconds: numberOf("timeout"), ...settings.read(),
   };
 }
 
 /**
- * The body of a PATCH. It has only edited fields and settings, so it keeps another operator's changes.
- * @param {Record<string, any>} before
- * @param {Record<string, any>} after
- * @returns {Record<string, any>}
- */
-function edits(before, after) {
-  const names = Object.keys({ ...before, ...after }).filter((name) => JSON.stringify(before[name]) !== JSON.stringify(after[name]));
-  return Object.fromEntries(names.map((name) => [name, name === "settings" ? edits(before[name], after[name]) : after[name] ?? null]));
-}
-
-/**
  * The fields of an outbound connector. A disabled group adds nothing to the form's values.
  * @param {Definition} before
+ * @param {HTMLTextAreaElement} topics
  */
-const outboundFields = (before) => ({
-  source: h("fieldset", { class: "stack" },
-    field("Topic filters, one on each line", area("topics", before.topics.join("\n"), { placeholder: "sensors/#" }))),
+const outboundFields = (before, topics) => ({
+  source: h("fieldset", { class: "stack" }, field("Topic filters, one on each line", topics)),
   mapping: h("fieldset", {}, field("Mapping, as JSON. Without it, each message is one row", area("mapping", before.mapping ? JSON.stringify(before.mapping, null, 2) : "", { rows: before.mapping ? 8 : 4 }))),
   stream: h("fieldset", { class: "stack" },
     field("An existing stream to read, instead of its own", text("stream", before.stream, { readonly: before !== BLANK })),
@@ -138,32 +126,29 @@ const outboundFields = (before) => ({
 });
 
 /**
- * Opens the form that adds a connector, or changes this one.
- * @param {import("./connector_actions.js").Connector | null} connector
- * @param {import("./accounts.js").Say} say
+ * The fields of a definition.
+ * @param {Definition} shown
+ * @param {HTMLFormElement} form
+ * @param {Target[]} targets
+ * @param {{ naming: HTMLElement, setOutbound: (isOutbound: boolean) => void }} around The field for the name, and the tests.
+ * @returns {import("./saving.js").Drawn}
  */
-export async function editConnector(connector, say) {
-  /** @type {Target[]} */
-  const targets = (await ask("/connector-targets")).body;
-  const before = connector?.definition ?? BLANK;
-  const naming = text("name", "", { required: true, maxlength: 64, placeholder: "readings" });
+function draw(shown, form, targets, { naming, setOutbound }) {
+  const isNew = shown === BLANK;
   /** @type {[string, string][]} */
   const ways = [["out", "To the target"], ["in", "From the target"]];
-  const direction = select("direction", before.direction, ways.filter(([way]) => !connector || way === before.direction));
-  const url = text("url", before.url, { required: true, placeholder: "postgres://user@db/plant" });
-  const [outbound, place] = [outboundFields(before), h("div", { class: "stack" })];
-  const definition = () => (connector ? edits(unedited, read(form, settings)) : { name: naming.value.trim(), ...read(form, settings) });
-  const tests = trial(() => ({ name: connector?.name, definition: definition() }));
-  const form = h("form", { class: "stack" },
-    h("div", { class: "columns pairs" }, !connector && field("Name", naming), field("Messages go", direction)),
+  const direction = select("direction", shown.direction, ways.filter(([way]) => isNew || way === shown.direction));
+  const url = text("url", shown.url, { required: true, placeholder: "postgres://user@db/plant" });
+  const topics = linesField("topics", shown.topics, { rows: 2, placeholder: "sensors/#" });
+  const [outbound, place] = [outboundFields(shown, topics), h("div", { class: "stack" })];
+  const content = [
+    h("div", { class: "columns pairs" }, isNew && field("Name", naming), field("Messages go", direction)),
     explained(field("URL of the target", url), targets.map(({ schemes }) => `${schemes[0]}://`).join(", ")),
     outbound.source, place, outbound.mapping,
     folded("Stream and limits", outbound.stream, h("div", { class: "columns pairs" },
-      field("Messages in a batch", number("batch", before.batch_messages, { min: 1, placeholder: "10000" })),
-      field("Time limit (seconds)", number("timeout", before.timeout_seconds, { min: 1, placeholder: "30" })))),
-    folded("Test and dry run", tests.element),
-    checkbox("test", true, "Test the connection first"),
-    h("button", { type: "submit", hidden: true }));
+      field("Messages in a batch", number("batch", shown.batch_messages, { min: 1, placeholder: "10000" })),
+      field("Time limit (seconds)", number("timeout", shown.timeout_seconds, { min: 1, placeholder: "30" })))),
+  ];
   let settings = settingFields([], BLANK);
   /** @type {Setting[] | null | undefined} */
   let offered;
@@ -172,26 +157,42 @@ export async function editConnector(connector, say) {
     const known = targets.find(({ schemes }) => schemes.includes(scheme))?.[isOutbound ? "outbound" : "inbound"];
     const hasTables = known?.some(({ name }) => name === "table");
     for (const group of Object.values(outbound)) group.hidden = group.disabled = !isOutbound || (group === outbound.mapping && !hasTables);
-    tests.setOutbound(isOutbound);
+    setOutbound(isOutbound);
     // A URL that is being typed must not take away the values of the settings.
     if (!known || known === offered) return;
-    [offered, settings] = [known, settingFields(known, before)];
+    [offered, settings] = [known, settingFields(known, shown)];
     show(place, settings.element);
   };
   for (const control of [direction, url]) control.addEventListener("input", adapt);
   adapt();
-  const unedited = read(form, settings);
-  const act = async (/** @type {{ allow_loss?: true }} */ consent) => {
-    const parameters = query({ test: "test" in valuesOf(form) ? null : false, ...consent });
-    return ask((connector ? pathOf(connector.name) : "/connectors") + parameters, { method: connector ? "PATCH" : "POST", body: definition() });
-  };
-  confirm({
+  return { content, read: () => read(form, settings, topics) };
+}
+
+/**
+ * Opens the form that adds a connector, or changes this one.
+ * @param {import("./connector_actions.js").Connector | null} connector
+ * @param {import("./accounts.js").Say} say
+ */
+export async function editConnector(connector, say) {
+  /** @type {Target[]} */
+  const targets = (await ask("/connector-targets")).body;
+  const naming = text("name", "", { required: true, maxlength: 64, placeholder: "readings" });
+  /** @type {(state: import("./saving.js").State) => object} */
+  const definitionOf = ({ edits, after }) => (connector ? edits : { name: naming.value.trim(), ...after });
+  const tests = trial(() => ({ name: connector?.name, definition: definitionOf(stateOfForm()) }));
+  const testing = checkbox("test", true, "Test the connection first");
+  const stateOfForm = openForm({
     title: connector ? `Change the connector ${connector.name}` : "Add a connector",
-    content: form,
     verb: connector ? "Save" : "Add the connector",
-    form,
-    act,
-    done: ({ body }) => say([`The connector ${body.name} was ${connector ? "changed" : "added"}.`, ...body.remarks ?? []].join(" ")),
-    isHarmless: true,
+    object: connector?.definition ?? BLANK,
+    path: connector && pathOf(connector.name),
+    objectOf: (body) => body.definition,
+    draw: (shown, form) => draw(/** @type {Definition} */ (shown), form, targets, { naming, setOutbound: tests.setOutbound }),
+    further: [folded("Test and dry run", tests.element), testing],
+    send: (save) => {
+      const parameters = query({ test: testing.querySelector(":checked") ? null : false, ...save.consent });
+      return ask((connector ? pathOf(connector.name) : "/connectors") + parameters, { method: connector ? "PATCH" : "POST", body: definitionOf(save), headers: save.headers });
+    },
+    done: (answer) => say(answer ? resultOf("connector", answer.body.name, connector ? "changed" : "added", answer.body) : "Nothing was changed."),
   });
 }

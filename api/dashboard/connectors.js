@@ -5,7 +5,7 @@ import { badge, button, facts, failure, h, heading, missing, notice, show, updat
 import { ask, query } from "./api.js";
 import { askToRemove, askToRewind, deadLetterSection, openTest, pathOf } from "./connector_actions.js";
 import { editConnector } from "./connector_form.js";
-import { bytes, count, plural } from "./format.js";
+import { bytes, count, exact, plural } from "./format.js";
 import { table } from "./table.js";
 import { span, time } from "./time.js";
 import { ofConnector, TrendCharts } from "./trend.js";
@@ -144,7 +144,7 @@ function definitionOf(connector) {
   const [given, hidden] = [Object.entries(settings), Object.entries(secrets)];
   return facts([
     [isInbound(connector) ? "From" : "To", url],
-    topics.length ? ["Topics", lines(topics)] : null,
+    topics.length ? ["Topics", lines(topics.map(exact))] : null,
     stream ? ["Stream", h("a", { href: `#/streams${query({ name: stream })}` }, stream)] : null,
     stream || isInbound(connector) ? null : ["When full", whenFull === "drop" ? "Drop the oldest messages" : "Refuse new messages"],
     given.length ? ["Settings", lines(given.map(([name, value]) => `${name} = ${value}`))] : null,

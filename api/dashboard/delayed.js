@@ -4,7 +4,7 @@
 import { button, failure, h, heading, show } from "./dom.js";
 import { ask, query } from "./api.js";
 import { dialog } from "./dialog.js";
-import { bytes, decode } from "./format.js";
+import { bytes, decode, exact } from "./format.js";
 import { byOffset, List } from "./list.js";
 import { showPayload } from "./payload.js";
 import { purgeButton } from "./purge.js";
@@ -28,7 +28,7 @@ export function open(view, parameters) {
     draw: ({ rows }, remark) => delayedTable(rows, remark),
     empty: (isFiltered) => (isFiltered ? nothingMatches("No delayed message matches this filter.", () => form) : nothingWaits()),
   });
-  const purge = purgeButton("/delayed_publishs", "delayed message", form, (said) => list.say(0, said));
+  const purge = purgeButton("/delayed_publishs", "delayed message", list, (said) => list.say(0, said));
   show(view, heading("Delayed", "Messages that the cluster publishes later, the next one first.", purge), form, list.element);
   list.search({ topic_filter: parameters.get("topic_filter") ?? "" });
   return list.follow();
@@ -58,11 +58,11 @@ function delayedTable(rows, remark) {
 }
 
 /** @param {any} row */
-async function look({ topic, expired_time: due, client_id: client }) {
+async function look({ topic, expired_time: due, client_id: client, id }) {
   try {
-    const { body } = await ask(`/delayed_publishs/detail${query({ topic, expired_time: due, client_id: client })}`);
+    const { body } = await ask(`/delayed_publishs/detail${query({ topic, expired_time: due, client_id: client, id })}`);
     showPayload(topic, decode(body.payload));
   } catch (error) {
-    dialog(topic, failure(error));
+    dialog(exact(topic), failure(error));
   }
 }

@@ -2,17 +2,19 @@
 // Problems of the cluster with evidence and remedy, the worst first.
 
 import { badge, button, facts, failure, h, heading, missing, show } from "./dom.js";
-import { examine, SEVERITIES } from "./findings.js";
+import { examine, followFindings, SEVERITIES } from "./findings.js";
 import { live } from "./live.js";
 import { clientLink } from "./losses.js";
 import { nodeLink } from "./nodes.js";
 import { span, time, timeOfDay, zone } from "./time.js";
 
 const ORDER = Object.keys(SEVERITIES);
+const EVERY_MS = 10_000;
 
 /** @param {Element} view */
 export function open(view) {
   const list = h("section", { "aria-label": "Findings", "aria-live": "polite" });
+  let last = "";
   const load = async () => {
     again.disabled = true;
     const began = Date.now();
@@ -22,21 +24,31 @@ export function open(view) {
     };
     work();
     const timer = setInterval(work, 1_000);
-    try {
-      const diagnosis = await examine();
-      show(list, draw(diagnosis));
-      show(status, `As of ${timeOfDay(diagnosis.at)} (${zone()}).`);
-    } catch (error) {
-      show(list, failure(error));
-      show(status);
-    }
+    await examine().catch(showFailure);
     clearInterval(timer);
     again.disabled = false;
+  };
+  const showDiagnosis = (/** @type {import("./findings.js").Diagnosis} */ diagnosis) => {
+    const drawn = JSON.stringify([diagnosis.findings, diagnosis.unreachable, live.service?.text]);
+    // The evidence that the reader has opened stays open.
+    const opened = new Set([...list.querySelectorAll("details[open]")].map((details) => details.getAttribute("data-of")));
+    if (drawn !== last) show(list, draw(diagnosis));
+    for (const details of list.querySelectorAll("details")) details.open = opened.has(details.getAttribute("data-of"));
+    last = drawn;
+    show(status, `As of ${timeOfDay(diagnosis.at)} (${zone()}).`);
+  };
+  const showFailure = (/** @type {Error} */ error) => {
+    last = "";
+    show(list, failure(error));
+    show(status);
   };
   const again = button("Examine again", load);
   const status = h("p", { class: "foot", role: "status" });
   show(view, heading("Doctor", ["What is wrong with the cluster, or soon will be. Past findings are in the ", h("a", { href: "#/history" }, "history"), "."], again), status, list);
+  const leave = followFindings(showDiagnosis);
+  const rounds = setInterval(() => document.hidden || examine().catch(showFailure), EVERY_MS);
   load();
+  return () => { leave(); clearInterval(rounds); };
 }
 
 /** @param {import("./findings.js").Diagnosis} diagnosis */
@@ -56,7 +68,7 @@ function finding({ severity, code, node_id: node, message, evidence, fix, since_
     h("p", { class: "message" }, message),
     fix ? h("p", { class: "fix" }, h("strong", {}, "What to do: "), fix) : null,
     evidence?.client_id ? h("p", {}, clientLink(evidence.client_id)) : null,
-    shown.length ? h("details", {}, h("summary", {}, "Evidence"), facts(shown.map(([name, value]) => [name.replaceAll("_", " "), text(value)]))) : null);
+    shown.length ? h("details", { "data-of": `${code} ${node}` }, h("summary", {}, "Evidence"), facts(shown.map(([name, value]) => [name.replaceAll("_", " "), text(value)]))) : null);
 }
 
 /**

@@ -2,7 +2,7 @@
 // Builds elements from data. Text becomes a text node or an attribute, never markup, so client identifiers, topics and
 // payloads cannot inject HTML. Invisible characters become escapes.
 
-import { listed, visible } from "./format.js";
+import { exact, listed, visible } from "./format.js";
 
 const SVG = "http://www.w3.org/2000/svg";
 
@@ -47,9 +47,15 @@ function fill(element, attributes, children) {
     if (name.startsWith("on")) element.addEventListener(name.slice(2), value);
     else element.setAttribute(name, value === true ? "" : value);
   }
-  // The content of a text area is a value that the user saves again.
-  element.append(...present(children, element instanceof HTMLTextAreaElement ? String : visible));
+  element.append(...present(children, writerOf(element)));
   return element;
+}
+
+/** @param {Element} element */
+function writerOf(element) {
+  // The content of a text area is a value that the user saves again.
+  if (element instanceof HTMLTextAreaElement) return String;
+  return element.matches("a, bdi, button, code:not(.preview), .name") ? exact : visible;
 }
 
 /**
@@ -142,13 +148,23 @@ export function notice(kind, ...content) {
   return h("p", { class: `notice ${kind}`, role: kind === "bad" ? "alert" : "status" }, ...content);
 }
 
+/** @type {[RegExp, string][]} The parts of API messages that are meant for `ctl` and for programs, and our words for them. */
+const REWORDINGS = [
+  [/ ?\[MQTT-[\d.-]+\]/g, ""],
+  [/[;,:.]? *(?:see +)?(?:GET|POST|PUT|DELETE) \/api\/v1\S*[^.]*\.?$/, "."],
+  [/ 'raftmq ctl connector list' lists them\./, ""],
+  [/The test can be left out \(--no-test[^)]*\)/, "To save without a test, clear “Test the connection first”"],
+  [/give it with --password-stdin or --secret-file[^.;]*/, "fill in the field “password”"],
+  [/ ?\([^()]*--(?:unset|keep-old|secret|allow-loss)[^()]*\)/g, ""],
+];
+
 /**
- * An error notice. Strips the parts of an API message that a dashboard user does not need: MQTT statement ids, and a
- * trailing hint such as "; GET /api/v1/clients lists them".
- * @param {Error} error
+ * An error notice.
+ * @param {Error & { isUnknown?: boolean }} error
  */
 export function failure(error) {
-  const text = error.message.replace(/ ?\[MQTT-[\d.-]+\]/g, "").replace(/[;,:.]? *(?:see +)?(?:GET|POST|PUT|DELETE) \/api\/v1\S*[^.]*\.?$/, ".");
+  const text = REWORDINGS.reduce((message, [part, words]) => message.replace(part, words), error.message);
+  if (error.isUnknown) return notice("bad", h("strong", {}, "The result is unknown. "), text, " It may have taken effect.");
   return notice("bad", h("strong", {}, "This did not work. "), text);
 }
 

@@ -44,13 +44,13 @@ export function askToDrain(id, done) {
       show(forecast, failure(error));
     }
   };
-  pace.addEventListener("change", foretell);
+  pace.addEventListener("input", foretell);
   confirm({
     title: `Drain node ${id}?`,
     content: [h("p", {}, `Node ${id} takes no new clients, and sends its clients to the other nodes.`), field("Clients per second (0: they stay until they leave by themselves)", pace), forecast],
     verb: "Drain",
     act: () => order(false),
-    done: () => done(`Node ${id} drains. Its row shows how far it is.`),
+    done: () => done(`The drain of node ${id} was ordered. Its row shows the present state.`),
     isHarmless: true,
   });
   foretell();
@@ -63,12 +63,13 @@ export function askToDrain(id, done) {
 function meaning({ possible, clients, seconds, taken_by: takers, stay_behind: stay, leads, quorum }) {
   if (!possible) return [notice("bad", "No other node can take the clients. Start another node first.")];
   const nodes = takers.map((/** @type {any} */ taker) => taker.node_id);
+  const ending = clients === 1 ? "s" : "";
   const stop = quorum.safe_to_stop
     ? notice("idle", "After that, the node can be stopped: the others keep a majority.")
     : notice("warn", `Do not stop the node after that: ${quorum.up_without} of ${quorum.voters} nodes would run, and ${quorum.needed} are needed.`);
   return [
     facts([
-      ["Clients", `${count(clients)} move${clients === 1 ? "s" : ""} to node ${listed(nodes)}${seconds === null ? "" : ` in about ${span(seconds * 1_000)}`}`],
+      ["Clients", seconds === null ? `${count(clients)} stay${ending} until they leave by themselves` : `${count(clients)} move${ending} to node ${listed(nodes)} in about ${span(seconds * 1_000)}`],
       ["Offline sessions", stay.sessions ? `${count(stay.sessions)} with ${plural(stay.messages, "queued message")}; every node can serve them` : "none"],
       leads ? ["Leadership", "is handed to another node first"] : null,
     ]),
@@ -86,7 +87,7 @@ export function askToUndrain(id, done) {
     content: `Node ${id} takes clients again. Clients that have moved stay where they are.`,
     verb: "Stop draining",
     act: () => ask(`/nodes/${id}/drain`, { method: "DELETE" }),
-    done: () => done(`Node ${id} takes clients again.`),
+    done: () => done(`The drain of node ${id} was ended.`),
     isHarmless: true,
   });
 }

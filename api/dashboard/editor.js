@@ -1,12 +1,13 @@
 // @ts-check
-// The forms that add and change users, groups and roles. A change sends only the edited fields and rows, so it keeps the
-// changes that another operator has made meanwhile.
+// The fields of forms, and the form that adds or changes a user, a group or a role.
 
 import { button, h } from "./dom.js";
 import { ask, query } from "./api.js";
 import { LINK_PRIORITY, pathOf } from "./accounts.js";
-import { confirm } from "./dialog.js";
+import { exact } from "./format.js";
+import { openForm, resultOf } from "./saving.js";
 import { field, input } from "./search.js";
+import { textOf } from "./typed.js";
 
 /** @typedef {import("./dom.js").Child} Child */
 /** @typedef {import("./accounts.js").Link} Link */
@@ -25,6 +26,12 @@ const SUGGESTIONS_MAX = 50;
  * @type {typeof input}
  */
 export const text = (name, value, attributes = {}) => input(name, value, { type: "text", ...attributes });
+
+/**
+ * A field for a name or a topic. A dialog asks whether a blank in it is meant.
+ * @type {typeof input}
+ */
+export const exactText = (name, value, attributes = {}) => text(name, value, { "data-exact": true, ...attributes });
 
 /**
  * A field for a whole number.
@@ -53,10 +60,10 @@ export function folded(title, ...content) {
   return details;
 }
 
-/** @param {import("./accounts.js").Named | null} object */
+/** @param {Partial<import("./accounts.js").Named>} object */
 export const textFields = (object) => [
-  field("Display name", text("text_name", object?.text_name ?? "")),
-  field("Description", h("textarea", { name: "text_description", rows: 2 }, object?.text_description)),
+  field("Display name", text("text_name", object.text_name ?? "")),
+  field("Description", h("textarea", { name: "text_description", rows: 2 }, object.text_description)),
 ];
 
 /**
@@ -66,11 +73,11 @@ export const textFields = (object) => [
  * @param {string} rows.noun
  * @param {Item[]} rows.items
  * @param {Item} rows.blank
- * @param {(item: Item) => { cells: HTMLElement[], read: () => Item | null }} rows.draw `null`: the row is empty.
+ * @param {(item: Item) => { cells: HTMLElement[], read: () => Item }} rows.draw
  * @returns {Rows<Item>}
  */
 export function rowsOf({ noun, items, blank, draw }) {
-  /** @type {Set<() => Item | null>} */
+  /** @type {Set<() => Item>} */
   const readers = new Set();
   const place = h("div", { class: "rows" });
   const append = (/** @type {Item} */ item) => {
@@ -84,7 +91,7 @@ export function rowsOf({ noun, items, blank, draw }) {
   const adding = button(`Add a ${noun}`, () => append(blank).querySelector("input")?.focus(), { "data-action": `add-${noun}` });
   items.forEach(append);
   const element = h("fieldset", { class: `${noun}s` }, h("legend", {}, `${noun}s`), place, adding);
-  return { element, read: () => [...readers].map((read) => read()).filter((item) => item !== null) };
+  return { element, read: () => [...readers].map((read) => read()) };
 }
 
 /**
@@ -95,7 +102,7 @@ export function rowsOf({ noun, items, blank, draw }) {
  */
 export function nameField(noun, name, value) {
   const suggestions = h("datalist", { id: `names-${Math.random()}` });
-  const control = text(name, value, { list: suggestions.id });
+  const control = exactText(name, value, { list: suggestions.id });
   const suggest = async () => {
     const prefix = control.value;
     // The field works without suggestions, and saving reports a failure.
@@ -116,59 +123,42 @@ export function nameField(noun, name, value) {
 export function linkRows(noun, items) {
   const draw = (/** @type {Link} */ link) => {
     const [name, priority] = [nameField(noun, noun, link.name), number("priority", link.priority, { required: true })];
-    const read = () => (name.control.value ? { name: name.control.value, priority: Number(priority.value) } : null);
+    name.control.required = true;
+    const read = () => ({ name: textOf(name.control), priority: Number(priority.value) });
     return { cells: [field("Name", name.element), field("Priority", priority)], read };
   };
   return rowsOf({ noun, items, blank: { name: "", priority: LINK_PRIORITY }, draw });
 }
 
-/** @type {(a: unknown, b: unknown) => boolean} */
-const isSame = (a, b) => JSON.stringify(a) === JSON.stringify(b);
-
-/** @type {(item: Fields) => string | Fields} The API's name of a link or rule. */
-const keyOf = ({ name, action, topic }) => name ?? { action, topic };
-
 /**
- * The body of a PATCH that makes `after` of `before`.
- * @param {Fields} before
- * @param {Fields} after
- * @returns {Fields}
- */
-export function changes(before, after) {
-  /** @type {(items: Fields[], others: Fields[], by: (item: Fields) => unknown) => Fields[]} */
-  const without = (items, others, by) => {
-    const known = new Set(others.map((item) => JSON.stringify(by(item))));
-    return items.filter((item) => !known.has(JSON.stringify(by(item))));
-  };
-  const edited = Object.entries(after).filter(([name, value]) => !isSame(value, before[name]));
-  return Object.fromEntries(edited.flatMap(([name, value]) => {
-    if (!Array.isArray(value)) return [[name, value && typeof value === "object" ? changes(before[name], value) : value]];
-    return [[`add_${name}`, without(value, before[name], (item) => item)], [`remove_${name}`, without(before[name], value, keyOf).map(keyOf)]];
-  }));
-}
-
-/**
- * Opens the form that adds an object, or changes the one with this name.
+ * Opens the form that adds an object, or changes this one.
  * @param {import("./accounts.js").Noun} noun
- * @param {string | undefined} name
+ * @param {Fields} object A new one has no name.
  * @param {object} editor
- * @param {Child[]} editor.content
- * @param {(form: HTMLFormElement) => Fields} editor.read
+ * @param {(object: any, form: HTMLFormElement) => import("./saving.js").Drawn} editor.draw
  * @param {import("./accounts.js").Say} editor.say
+ * @param {(save: import("./saving.js").Save) => Fields} [editor.bodyOf]
  * @param {(answer: any) => void} [editor.added]
  */
-export function edit(noun, name, { content, read, say, added }) {
-  const naming = name === undefined ? text("name", "", { required: true }) : null;
-  const form = h("form", { class: "stack" }, naming && field("Name", naming), content, h("button", { type: "submit", hidden: true }));
-  const before = read(form);
-  const act = async () => {
-    if (naming) return ask(`/accounts/${noun}s`, { method: "POST", body: { name: naming.value, ...read(form) } });
-    const body = changes(before, read(form));
-    return Object.keys(body).length ? ask(pathOf(noun, name ?? ""), { method: "PATCH", body }) : null;
-  };
-  const done = (/** @type {import("./api.js").Answer | null} */ answer) => {
-    say(answer ? `The ${noun} ${answer.body.name} was ${naming ? "added" : "changed"}.` : "Nothing was changed.");
-    if (naming) added?.(answer?.body);
-  };
-  confirm({ title: naming ? `Add a ${noun}` : `Edit the ${noun} ${name}`, content: form, verb: naming ? `Add the ${noun}` : "Save", form, act, done, isHarmless: true });
+export function edit(noun, object, { draw, say, bodyOf = (save) => save.edits, added }) {
+  const isNew = object.name === undefined;
+  const naming = exactText("name", "", { required: true });
+  const path = isNew ? null : pathOf(noun, object.name);
+  openForm({
+    title: isNew ? `Add a ${noun}` : `Edit the ${noun} ${exact(object.name)}`,
+    verb: isNew ? `Add the ${noun}` : "Save",
+    object,
+    path,
+    draw: (values, form) => {
+      const { content, read } = draw(values, form);
+      return { content: [isNew && field("Name", naming), content], read };
+    },
+    send: (save) => (path
+      ? ask(path, { method: "PATCH", body: bodyOf(save), headers: save.headers })
+      : ask(`/accounts/${noun}s`, { method: "POST", body: { name: naming.value, ...bodyOf(save) } })),
+    done: (answer) => {
+      say(answer ? resultOf(noun, exact(answer.body.name), isNew ? "added" : "changed", answer.body) : "Nothing was changed.");
+      if (isNew) added?.(answer?.body);
+    },
+  });
 }

@@ -3,7 +3,7 @@
 
 import { badge, button, failure, h, heading, show } from "./dom.js";
 import { query } from "./api.js";
-import { plural, shortened } from "./format.js";
+import { exact, plural, shortened } from "./format.js";
 import { causeOf, clientLink, showLosses } from "./losses.js";
 import { INTENDED } from "./samples.js";
 import { field, input, searchForm, select, valuesOf } from "./search.js";
@@ -53,7 +53,7 @@ const CHOICES = [
 const cut = (event) => ({ ...event, topic: event.topic && shortened(event.topic) });
 
 /** @param {any} event */
-const filterOf = ({ share, topic }) => (share ? `$share/${share}/${topic}` : topic);
+const filterOf = ({ share, topic }) => exact(share ? `$share/${share}/${topic}` : topic);
 
 /**
  * @param {Element} view

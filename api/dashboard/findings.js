@@ -33,11 +33,20 @@ export function examine() {
 }
 
 /**
+ * Calls `listener` after each examination, until the returned function is called.
+ * @param {(diagnosis: Diagnosis) => void} listener
+ */
+export function followFindings(listener) {
+  listeners.add(listener);
+  return () => { listeners.delete(listener); };
+}
+
+/**
  * Examines the cluster every minute while the page is visible, and at once when a node fails or returns.
  * @param {(diagnosis: Diagnosis) => void} listener
  */
 export function watch(listener) {
-  listeners.add(listener);
+  followFindings(listener);
   let [last, state] = [0, ""];
   follow((live) => {
     if (live.isLost || !live.service) return;

@@ -85,8 +85,21 @@ export function listed(names) {
 /** @param {number[]} ids */
 export const nodeNames = (ids) => `${ids.length === 1 ? "node" : "nodes"} ${listed(ids)}`;
 
-/** @param {string} name */
-export const inOneLine = (name) => name.replace(/[\t\n\r]/g, (character) => JSON.stringify(character).slice(1, -1));
+/** @param {string} text */
+const spelled = (text) => [...text].map((character) => `\\u{${character.codePointAt(0)?.toString(16)}}`).join("");
+
+/** Blanks at an end or beside another one, other kinds of space, and the characters that are not drawn. */
+const UNSEEN = /^ +| +$| {2,}|(?! )\p{Z}|[\p{Cc}\p{Cf}\p{Default_Ignorable_Code_Point}]/gu;
+
+/**
+ * A name in one line, written so that it looks like no other name. The result passes through unchanged.
+ * @param {string} name
+ */
+export function exact(name) {
+  const line = name.replace(/[\t\n\r]/g, (character) => JSON.stringify(character).slice(1, -1)).replace(UNSEEN, spelled);
+  // A letter with a combining accent looks like the composed one.
+  return line === line.normalize() ? line : line.replace(/\p{M}/gu, spelled);
+}
 
 /** Characters of a name that are shown outside of its own page. */
 const NAME_MAX = 80;
@@ -96,7 +109,7 @@ const NAME_MAX = 80;
  * @param {string} name
  */
 export function shortened(name) {
-  const line = inOneLine(name);
+  const line = exact(name);
   const characters = [...line];
   return characters.length <= NAME_MAX ? line : `${characters.slice(0, NAME_MAX - 24).join("")}…${characters.slice(-16).join("")}`;
 }
@@ -108,7 +121,7 @@ const INVISIBLE = /[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f-\u009f\u061c\u2
  * Writes such characters as `raftmq ctl` does, so that no name can pass for another or reverse the text behind it.
  * @param {string} text
  */
-export const visible = (text) => text.replace(INVISIBLE, (character) => `\\u{${character.charCodeAt(0).toString(16)}}`);
+export const visible = (text) => text.replace(INVISIBLE, spelled);
 
 /**
  * The octets of a base64 text.

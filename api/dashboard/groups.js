@@ -25,7 +25,7 @@ const COLUMNS = [
  */
 export function open(view, parameters) {
   const sentence = "A member has the roles of its groups, after its own. To add a member, edit the user.";
-  return openList(view, parameters, { noun: "group", sentence, columns: COLUMNS, add: (say) => editGroup(null, say), details });
+  return openList(view, parameters, { noun: "group", sentence, columns: COLUMNS, add: (say) => edit("group", {}, { draw, say }), details });
 }
 
 /**
@@ -36,21 +36,21 @@ function details(group, say) {
   showDetails("Group", group, {
     pairs: [["Roles", chips(group.roles, Infinity)], ["Members", members(group)]],
     actions: [
-      ["edit", "Edit…", () => editGroup(group, say)],
+      ["edit", "Edit…", () => edit("group", group, { draw, say })],
       ["remove", "Remove…", () => askToRemove("group", group.name, "Its members stay, but lose its roles at once.", say)],
     ],
   });
 }
 
 /**
- * @param {Group | null} group
- * @param {Say} say
+ * @param {Partial<Group>} group
+ * @param {HTMLFormElement} form
  */
-function editGroup(group, say) {
-  const roles = linkRows("role", group?.roles ?? []);
-  const read = (/** @type {HTMLFormElement} */ form) => {
+function draw(group, form) {
+  const roles = linkRows("role", group.roles ?? []);
+  const read = () => {
     const values = valuesOf(form);
     return { roles: roles.read(), text_name: values.text_name, text_description: values.text_description };
   };
-  edit("group", group?.name, { content: [roles.element, folded("More settings", textFields(group))], read, say });
+  return { content: [roles.element, folded("More settings", textFields(group))], read };
 }

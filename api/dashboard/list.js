@@ -3,6 +3,7 @@
 
 import { button, failure, h, missing, show } from "./dom.js";
 import { ask, query } from "./api.js";
+import { isSame } from "./changes.js";
 import { count, plural } from "./format.js";
 import { follow } from "./live.js";
 import { silentNodes } from "./nodes.js";
@@ -51,6 +52,7 @@ export class List {
    */
   constructor({ label, read, draw, empty, lost = "Some rows can be missing." }) {
     this.element = h("section", { "aria-label": label });
+    this.label = label;
     this.read = read;
     this.draw = draw;
     this.empty = empty;
@@ -83,7 +85,9 @@ export class List {
    */
   search(values) {
     this.values = values;
-    this.places = [null];
+    // After Back, the list is on the page on which it was left.
+    const left = this.asked === 0 ? history.state?.[this.label] : null;
+    this.places = left && isSame(left.values, values) ? left.places : [null];
     this.remark = null;
     return this.reload();
   }
@@ -142,7 +146,12 @@ export class List {
   pager({ next }) {
     const number = this.places.length;
     if (number === 1 && next === null) return null;
-    const move = (/** @type {() => void} */ change) => () => { change(); this.remark = null; this.reload(); };
+    const move = (/** @type {() => void} */ change) => () => {
+      change();
+      history.replaceState({ ...history.state, [this.label]: { values: this.values, places: this.places } }, "");
+      this.remark = null;
+      this.reload();
+    };
     return h("div", { class: "pager" },
       button("Previous", move(() => this.places.pop()), { disabled: number === 1 }),
       h("span", {}, `Page ${number}`),

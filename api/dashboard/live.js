@@ -6,6 +6,8 @@ import { measure } from "./samples.js";
 import { past } from "./history.js";
 
 const POLL_MS = 2_000;
+/** A refused request can count as a guess of the token, so the page then asks less. */
+const REFUSED_POLL_MS = 5_000;
 export const KEPT_MS = 5 * 60_000;
 /** Longer than a node waits for its peers (5 s by default). */
 const PATIENCE_MS = 15_000;
@@ -39,13 +41,15 @@ const PATIENCE_MS = 15_000;
  * @property {number | null} leader
  * @property {number | null} term
  * @property {number | null} answeredAt When this page's node last answered. Everything here is as old as that.
- * @property {boolean} isLost This page's node does not answer any more.
+ * @property {number | null} protocol The version that the nodes use.
+ * @property {boolean} isLost The page gets no state any more.
+ * @property {string | null} refusal The node's own reason for that. `null`: it does not answer.
  * @property {string | null} problem Why a part of the state is old although the node answers.
  * @property {import("./samples.js").Sample[]} samples The last five minutes.
  */
 
 /** @type {Live} */
-export const live = { nodes: [], service: null, stalls: [], queued: null, totals: null, leader: null, term: null, answeredAt: null, isLost: false, problem: null, samples: [] };
+export const live = { nodes: [], service: null, stalls: [], queued: null, totals: null, leader: null, term: null, answeredAt: null, protocol: null, isLost: false, refusal: null, problem: null, samples: [] };
 
 /** Whether the replicated state stands still, so that its figures are those from before the outage. */
 export const lacksQuorum = () => (live.service?.has_quorum ?? live.service?.available) === false;
@@ -78,7 +82,7 @@ export async function start() {
   for (;;) {
     await poll();
     tell();
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+    await new Promise((resolve) => setTimeout(resolve, live.refusal ? REFUSED_POLL_MS : POLL_MS));
   }
 }
 
@@ -96,14 +100,35 @@ async function recall() {
 /** @type {any[]} The last response to each request. */
 const known = [];
 
+/** @param {import("./api.js").ApiError[]} errors Of all requests of a poll. */
+function lose(errors) {
+  live.isLost = true;
+  // A load balancer without a node answers itself, but with no code of the API.
+  live.refusal = errors.find((error) => error.status > 0 && error.code)?.message ?? null;
+}
+
+async function isStillRefused() {
+  if (!live.refusal) return false;
+  try {
+    await ask("/cluster", { patience: PATIENCE_MS });
+    return false;
+  } catch (error) {
+    lose([error]);
+    return true;
+  }
+}
+
 async function poll() {
+  if (await isStillRefused()) return;
   const questions = ["/cluster", "/nodes", "/stats", "/metrics", "/stats/sum"];
   const answers = await Promise.allSettled(questions.map((path) => ask(path, { patience: PATIENCE_MS })));
   const errors = answers.flatMap((answer) => (answer.status === "rejected" ? [answer.reason] : []));
-  // HTTP errors count too: a load balancer without a serving node responds itself.
-  live.isLost = errors.length === answers.length;
   live.problem = errors[0]?.message ?? null;
-  if (errors.length === answers.length) return;
+  if (errors.length === answers.length) {
+    lose(errors);
+    return;
+  }
+  [live.isLost, live.refusal] = [false, null];
   answers.forEach((answer, index) => { known[index] = answer.status === "fulfilled" ? answer.value.body : undefined; });
   live.answeredAt = Date.now();
   live.nodes = merge(known[0]?.nodes, known[1], known[2], known[3]);
@@ -114,6 +139,7 @@ async function poll() {
   // Without a majority, the last leader still believes that it leads.
   live.leader = live.service && !lacksQuorum() ? known[0].leader_id : null;
   live.term = known[0]?.term ?? null;
+  live.protocol = live.nodes.find((node) => node.member?.protocol_in_use)?.member.protocol_in_use ?? null;
   remember();
 }
 

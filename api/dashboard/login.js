@@ -1,8 +1,8 @@
 // @ts-check
 // Asks for the token of the HTTP API. Without it there is nothing to show.
 
-import { facts, h, notice } from "./dom.js";
-import { token } from "./api.js";
+import { facts, failure, h, notice, show } from "./dom.js";
+import { token, tryToken } from "./api.js";
 import { field } from "./search.js";
 
 /** The page cannot ask how the cluster was set up before it has the token, so it names all places. */
@@ -16,28 +16,36 @@ function places() {
 }
 
 /**
- * Resolves when a token was typed. The next request tells whether it is right.
+ * Resolves when the API has accepted a typed token.
  * @param {boolean} refused
  * @returns {Promise<void>}
  */
 export function askForToken(refused) {
   return new Promise((resolve) => {
     const input = h("input", { type: "password", name: "token", required: true, autocomplete: "current-password", autofocus: true });
-    const submit = (/** @type {Event} */ event) => {
+    const said = h("div", {}, refused && notice("bad", "That token was refused."));
+    const logIn = h("button", { type: "submit", class: "primary" }, "Log in");
+    const submit = async (/** @type {Event} */ event) => {
       event.preventDefault();
-      token.set(input.value);
-      box.close();
-      box.remove();
-      resolve();
+      logIn.disabled = true;
+      try {
+        await tryToken(input.value.trim());
+        box.close();
+        box.remove();
+        resolve();
+      } catch (error) {
+        show(said, error.status === 401 ? notice("bad", "That token was refused.") : failure(error));
+        logIn.disabled = false;
+      }
     };
     const form = h("form", { onsubmit: submit },
       h("p", {}, "This cluster's API needs a bearer token. Only this tab keeps it."),
-      refused ? notice("bad", "That token was refused.") : null,
+      said,
       field("Token", input),
       h("h3", {}, "Where the token is"),
       places(),
       h("p", { class: "caption" }, "Named tokens and ", h("code", {}, "http.read_only_token"), " work, too."),
-      h("div", { class: "actions" }, h("button", { type: "submit", class: "primary" }, "Log in")));
+      h("div", { class: "actions" }, logIn));
     const box = h("dialog", { id: "login", "aria-label": "Log in" }, h("h2", {}, "Log in"), form);
     box.addEventListener("cancel", (event) => event.preventDefault());
     // A second Escape closes a dialog even though its cancel event is prevented.

@@ -95,7 +95,7 @@ function route() {
     if (link.dataset.view === (id === "node" ? "nodes" : id)) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
-  menu.textContent = title;
+  show(menu, h("span", {}, title));
   showName(clusterName);
   toggleMenu(false);
   // Each view gets a new container, so a late response for an earlier view renders into a detached element.
@@ -165,9 +165,10 @@ function begin() {
   show(nav, offered.map(([id, { title }]) => [HEADINGS.has(id) && h("h2", {}, HEADINGS.get(id)), h("a",
     { href: `#/${id}`, "data-view": id, "data-needs-full-token": id === "tokens" },
     title, id === "doctor" ? h("span", { class: "findings-count" }) : null)]), h("p", { class: "zone" }, `Times: ${zone()}`));
-  addEventListener("hashchange", () => {
-    // The target of the skip link is not a view.
-    if (location.hash !== "#view") route();
+  addEventListener("hashchange", route);
+  // A link to the present page changes no address, and reads the page again.
+  addEventListener("click", ({ target }) => {
+    if (target instanceof Element && target.closest("a")?.href === location.href) route();
   });
   route();
   if (access === "accounts") {
@@ -183,6 +184,7 @@ function begin() {
 
 menu.addEventListener("click", () => toggleMenu(menu.getAttribute("aria-expanded") !== "true"));
 logout.addEventListener("click", logOut);
+byId("skip").addEventListener("click", (event) => { event.preventDefault(); main.focus(); });
 whenUnauthorized(askForToken);
 whenAccessKnown(learnAccess);
 addEventListener("unhandledrejection", (event) => main.prepend(failure(event.reason)));

@@ -34,7 +34,7 @@ export function askToJoin(done, known) {
     verb: "Join",
     form,
     act,
-    done: (id) => done(`Node ${id} joins. It serves clients when it has caught up.`),
+    done: (id) => done(`Node ${id} was admitted. Its row shows when it has caught up.`),
     isHarmless: true,
   });
 }

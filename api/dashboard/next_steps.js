@@ -4,6 +4,7 @@
 import { adminButton, failure, h, show } from "./dom.js";
 import { dialog } from "./dialog.js";
 import { examine } from "./findings.js";
+import { follow, lacksQuorum } from "./live.js";
 import { askToJoin, askToRemove } from "./members.js";
 
 /** @typedef {(text: string) => void} Say Shows the result of an action. */
@@ -13,14 +14,35 @@ import { askToJoin, askToRemove } from "./members.js";
  * @param {Say} say
  */
 export function showNextSteps(id, say) {
-  const box = dialog(`Bring node ${id} back`, nextSteps(id, (text) => { box.close(); say(text); }));
+  const place = h("div", {});
+  const box = dialog(`Bring node ${id} back`, place);
+  const leave = followSteps(id, (text) => { box.close(); say(text); }, (steps) => show(place, steps ?? h("p", {}, `Node ${id} answers again, or is no member any more.`)));
+  box.addEventListener("close", leave);
+}
+
+/**
+ * Calls `draw` with the steps, or with `null` if the node needs none, until the returned function is called.
+ * @param {number} id
+ * @param {Say} say
+ * @param {(steps: HTMLElement | null) => void} draw
+ */
+export function followSteps(id, say, draw) {
+  /** @type {string | null} */
+  let drawnFor = null;
+  return follow((live) => {
+    const node = live.nodes.find((one) => one.id === id);
+    // The steps ask the doctor, so they are drawn only when the situation changes.
+    const situation = node?.error ? `${node.state} ${lacksQuorum()}` : "";
+    if (situation !== drawnFor) draw(situation ? nextSteps(id, say) : null);
+    drawnFor = situation;
+  });
 }
 
 /**
  * @param {number} id
  * @param {Say} say
  */
-export function nextSteps(id, say) {
+function nextSteps(id, say) {
   const advice = h("div", { "aria-live": "polite" }, h("p", { class: "muted" }, "Asking the doctor…"));
   examine().then(({ findings }) => show(advice, adviceOf(id, findings)), (error) => show(advice, failure(error)));
   const step = (/** @type {string} */ title, /** @type {import("./dom.js").Child[]} */ ...content) => h("li", {}, h("strong", {}, title), ...content);

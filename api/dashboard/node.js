@@ -4,9 +4,9 @@
 import { badge, facts, h, heading, notice, show, update } from "./dom.js";
 import { bytes, count, uptime } from "./format.js";
 import { followLatencies } from "./latencies.js";
-import { follow, lacksQuorum } from "./live.js";
+import { follow } from "./live.js";
 import { linkTable, machineTable } from "./machines.js";
-import { nextSteps } from "./next_steps.js";
+import { followSteps } from "./next_steps.js";
 import { addressOf, roleOf, stateOf } from "./nodes.js";
 import { keepFresh } from "./polled.js";
 import { table } from "./table.js";
@@ -54,10 +54,13 @@ const SETTINGS = [
  */
 export function open(view, parameters) {
   const id = Number(parameters.get("id"));
+  if (!Number.isSafeInteger(id) || id < 1) {
+    show(view, heading("Node", h("a", { href: "#/nodes" }, "All nodes")), notice("warn", "The cluster has no such node."));
+    return null;
+  }
   const [state, past, latency, memory, certificates, settings] = ["State", "History", "Latency", "Memory", "Certificates", "Listeners and settings"].map((label) => h("section", { "aria-label": label }));
   const [steps, machine] = ["Next steps", "Machine and links"].map((label) => h("section", { "aria-label": label }));
   const said = h("div", { class: "said", "aria-live": "polite" });
-  let stepsAreFor = "";
   const defaults = h("div", {});
   const folded = h("details", { class: "folded", hidden: true }, h("summary", {}, "Settings with their default values"), defaults);
   show(view, heading(`Node ${id}`, h("a", { href: "#/nodes" }, "All nodes")), state, steps, said, past, h("div", { class: "halves" }, latency, memory), machine, certificates, settings, folded);
@@ -69,18 +72,17 @@ export function open(view, parameters) {
     update(defaults, table({ label: "Defaults", columns: SETTINGS.slice(0, -1), rows: all.filter((row) => !row.origin) }));
     return [titled("Listeners", LISTENERS, body.listeners), titled("Settings at the start", SETTINGS, all.filter((row) => row.origin))];
   });
-  return follow((live) => {
+  const say = (/** @type {string} */ text) => show(said, notice("idle", text));
+  const leaveSteps = followSteps(id, say, (list) => show(steps, list && [h("h2", {}, "Next steps"), h("div", { class: "panel" }, list)]));
+  const leave = follow((live) => {
     if (!live.nodes.length) return;
     const node = live.nodes.find((one) => one.id === id);
     update(state, node ? summary(node, live) : notice("warn", "The cluster has no such node."));
-    // The steps ask the doctor, so they are drawn only when the situation changes.
-    const situation = node?.error ? `${node.state} ${lacksQuorum()}` : "";
-    if (situation !== stepsAreFor) show(steps, situation && [h("h2", {}, "Next steps"), h("div", { class: "panel" }, nextSteps(id, (text) => show(said, notice("idle", text))))]);
-    stepsAreFor = situation;
     update(machine, node && [machineTable([node]), linkTable([node], live)]);
     update(memory, titled("Memory budget", MEMORY, node?.member?.memory?.parts));
     update(certificates, titled("Certificates", CERTIFICATES, node?.member?.certificates));
   });
+  return () => { leave(); leaveSteps(); };
 }
 
 /**

@@ -3,7 +3,7 @@
 
 import { button, h, notice, show } from "./dom.js";
 import { dialog } from "./dialog.js";
-import { bytes, hex, readable } from "./format.js";
+import { bytes, exact, hex, readable } from "./format.js";
 
 /** Characters of a text that are shown, and octets in hexadecimal. */
 const [TEXT_MAX, HEX_MAX] = [262_144, 16_384];
@@ -106,5 +106,5 @@ export class PayloadBox {
 export function showPayload(title, octets, actions = () => []) {
   const box = new PayloadBox();
   box.set(octets, octets.length);
-  const window = dialog(title, box.element, { actions: actions(() => window.close()) });
+  const window = dialog(exact(title), box.element, { actions: actions(() => window.close()) });
 }

@@ -1,10 +1,10 @@
 // @ts-check
 // Plugins: one row for each, one column for each node.
 
-import { adminButton, badge, failure, h, heading, show } from "./dom.js";
+import { adminButton, badge, failure, h, heading, notice, show } from "./dom.js";
 import { ask, query, segment } from "./api.js";
 import { confirm, dialog } from "./dialog.js";
-import { listed } from "./format.js";
+import { listed, nodeNames } from "./format.js";
 import { List } from "./list.js";
 import { table } from "./table.js";
 
@@ -19,6 +19,17 @@ const ACTIONS = {
   unload: { title: "Unload", path: "unload", done: "was unloaded", means: "It stays unloaded after a restart." },
   reload: { title: "Reload", path: "config/reload", done: "was read again", means: "The node reads the plugin's file again. A file with a mistake changes nothing." },
 };
+
+/** @type {[RegExp, string][]} The effect of an unload, by the plugin's name. */
+const CONSEQUENCES = [
+  [/-auth-/, "The logins of this plugin are no longer checked. Its users are then refused, or admitted without a check where anonymous clients are allowed."],
+  [/-acl$/, "Its rules no longer apply, also those that deny."],
+  [/-bridge-/, "Its bridges stop, and pass on no further messages."],
+  [/-retainer$/, "Clients can no longer store or get retained messages."],
+  [/-message-storage$/, "New messages are no longer stored for later subscribers."],
+  [/-web-hook$/, "Its servers get no further events."],
+  [/-topic-rewrite$/, "Topics are no longer rewritten, so messages can reach other subscribers."],
+];
 
 /** @param {Element} view */
 export function open(view) {
@@ -130,19 +141,36 @@ function onAll({ name, places }, isPartial, say) {
  * @param {boolean} [isPartial]
  */
 function askTo(action, name, nodes, say, isPartial = false) {
-  const { title, means, done } = ACTIONS[action];
-  const where = nodes.length === 1 ? `node ${nodes[0]}` : `nodes ${listed(nodes)}`;
+  const { title, means } = ACTIONS[action];
+  const consequence = action === "unload" && CONSEQUENCES.find(([names]) => names.test(name))?.[1];
   confirm({
     title: `${title} ${name}?`,
     content: [
-      h("p", {}, `On ${where}${nodes.length === 1 ? " only" : ""}. ${means}`),
+      h("p", {}, `On ${nodeNames(nodes)}${nodes.length === 1 ? " only" : ""}. ${means}`),
+      consequence && notice("warn", consequence),
       isPartial ? h("p", {}, "Nodes that do not answer stay as they are.") : null,
     ],
     verb: title,
     act: (consent) => onEach(action, name, nodes, query(consent)),
-    done: () => say(action === "reload" ? `The file of ${name} on ${where} ${done}.` : `${name} on ${where} ${done}.`),
+    done: (answers) => say(resultOf(action, name, answers)),
     isHarmless: action !== "unload",
   });
+}
+
+/**
+ * One sentence for each kind of answer.
+ * @param {Action} action
+ * @param {string} name
+ * @param {[number, string | boolean][]} answers The node and its answer.
+ */
+function resultOf(action, name, answers) {
+  const sentences = [...Map.groupBy(answers, ([, answer]) => answer)].map(([answer, same]) => {
+    const plugin = `${name} on ${nodeNames(same.map(([node]) => node))}`;
+    if (answer === false) return `${plugin} was not loaded.`;
+    if (answer !== true && answer !== "ok") return `${plugin} is ${answer}.`;
+    return `${action === "reload" ? "The file of " : ""}${plugin} ${ACTIONS[action].done}.`;
+  });
+  return sentences.join(" ");
 }
 
 /**
@@ -153,15 +181,19 @@ function askTo(action, name, nodes, say, isPartial = false) {
  * @param {string} parameters
  */
 async function onEach(action, name, nodes, parameters) {
+  /** @type {[number, string | boolean][]} */
+  const answers = [];
   for (const [index, node] of nodes.entries()) {
     try {
-      await ask(`/plugins/${node}/${segment(name)}/${ACTIONS[action].path}${parameters}`, { method: "PUT" });
+      const { body } = await ask(`/plugins/${node}/${segment(name)}/${ACTIONS[action].path}${parameters}`, { method: "PUT" });
+      answers.push([node, body]);
     } catch (error) {
       const before = index ? ` Done before that on node ${listed(nodes.slice(0, index))}.` : "";
       if (nodes.length > 1) error.message = `Node ${node}: ${error.message}${before}`;
       throw error;
     }
   }
+  return answers;
 }
 
 /**

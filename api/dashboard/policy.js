@@ -1,13 +1,14 @@
 // @ts-check
 // The policy of logins: whether every client needs one, the clients that this would refuse, and the defaults of access.
 
-import { adminButton, badge, facts, failure, h, heading, missing, notice, show } from "./dom.js";
+import { adminButton, badge, facts, failure, h, heading, missing, notice, show, update } from "./dom.js";
 import { ask, query } from "./api.js";
 import { named } from "./accounts.js";
 import { confirm, dialog } from "./dialog.js";
-import { changes, nameField } from "./editor.js";
+import { nameField } from "./editor.js";
 import { count, plural } from "./format.js";
 import { List } from "./list.js";
+import { openForm } from "./saving.js";
 import { field, select, valuesOf } from "./search.js";
 import { table } from "./table.js";
 
@@ -17,6 +18,7 @@ import { table } from "./table.js";
 
 /** Clients that the forecast names. */
 const CLIENTS_MAX = 200;
+const REFRESH_MS = 5_000;
 const UNCOUNTED = "The forecast lacks the clients there.";
 
 /** @type {[string, string][]} */
@@ -44,6 +46,7 @@ async function forecast() {
 /** @param {Element} view */
 export function open(view) {
   const place = h("div", { "aria-busy": "true" });
+  const [said, state, rules] = [h("div", {}), h("div", {}), h("div", {})];
   const list = new List({
     label: "Forecast",
     read: forecast,
@@ -54,20 +57,28 @@ export function open(view) {
     empty: () => h("p", {}, "No connected client would be refused."),
     lost: UNCOUNTED,
   });
-  /** @param {string} [said] */
-  const load = async (said) => {
-    const result = said && h("p", { class: "said notice idle", role: "status" }, said);
-    try {
-      const policy = /** @type {Policy} */ ((await ask("/accounts")).body);
-      const outlook = [h("h2", {}, "If authentication were required now"), list.element];
-      const isOpen = !policy.require_login && !policy.require_login_by_setting;
-      show(place, result, requirement(policy, load), isOpen && outlook, defaults(policy, load));
-      if (isOpen) list.search({});
-    } catch (error) {
-      show(place, result, failure(error));
-    }
+  const outlook = h("div", { hidden: true }, h("h2", {}, "If authentication were required now"), list.element);
+  let turns = 0;
+  const load = async () => {
+    const turn = ++turns;
+    const answer = await ask("/accounts").catch((error) => { update(state, failure(error)); });
+    if (turn !== turns || !view.isConnected) return;
     place.removeAttribute("aria-busy");
+    setTimeout(() => turn === turns && load(), REFRESH_MS);
+    rules.classList.toggle("old", !answer);
+    if (!answer) return;
+    const policy = /** @type {Policy} */ (answer.body);
+    const isOpen = !policy.require_login && !policy.require_login_by_setting;
+    update(state, requirement(policy, say));
+    update(rules, defaults(policy, say));
+    if (isOpen && outlook.hidden) list.search({});
+    outlook.hidden = !isOpen;
   };
+  const say = (/** @type {string} */ text) => {
+    show(said, h("p", { class: "said notice idle", role: "status" }, text));
+    load();
+  };
+  show(place, said, state, outlook, rules);
   show(view, heading("Authentication", "These settings hold for every node and listener that authenticates clients."), place);
   load();
 }
@@ -132,30 +143,42 @@ function defaults(policy, say) {
   const pairs = ACTIONS.map(([id, title]) => [title, policy.defaults[id] === "allow" ? badge("ok", "Allow") : badge("bad", "Deny")]);
   pairs.push(["Anonymous group", policy.anonymous_group ? named(policy.anonymous_group) : "None"]);
   const meaning = "For the cluster's users, and for clients without a user name if there is an anonymous group. After “Allow”, rmqtt-acl can still deny.";
-  const editing = adminButton("Edit…", () => editDefaults(policy, say), { "data-action": "edit" });
+  const editing = adminButton("Edit…", () => editDefaults(say), { "data-action": "edit" });
   return [h("h2", {}, "If no rule of a role matches"), h("div", { class: "panel setting" }, h("div", {}, h("p", { class: "muted" }, meaning), facts(pairs)), editing)];
 }
 
 /**
- * @param {Policy} policy
- * @param {Say} say
+ * @param {import("./changes.js").Fields} policy
+ * @param {HTMLFormElement} form
  */
-function editDefaults(policy, say) {
+function drawDefaults(policy, form) {
   const choices = ACTIONS.map(([id, title]) => field(title, select(id, policy.defaults[id], [["allow", "Allow"], ["deny", "Deny"]])));
-  const form = h("form", { class: "stack" }, h("div", { class: "columns pairs" }, choices),
-    field("Anonymous group, whose roles apply to clients without a user name", nameField("group", "group", policy.anonymous_group).element));
+  const content = [
+    h("div", { class: "columns pairs" }, choices),
+    field("Anonymous group, whose roles apply to clients without a user name", nameField("group", "group", policy.anonymous_group).element),
+    notice("warn", "A change applies to connected clients at once."),
+  ];
   const read = () => {
     const { group, ...chosen } = valuesOf(form);
     return { defaults: chosen, anonymous_group: group };
   };
-  const before = read();
-  confirm({
-    title: "If no rule of a role matches",
-    content: [form, notice("warn", "A change applies to connected clients at once.")],
-    verb: "Save",
-    form,
-    act: () => change(changes(before, read())),
-    done: () => say("The defaults were saved."),
-    isHarmless: true,
-  });
+  return { content, read };
+}
+
+/** @param {Say} say */
+async function editDefaults(say) {
+  const title = "If no rule of a role matches";
+  try {
+    openForm({
+      title,
+      verb: "Save",
+      object: (await ask("/accounts")).body,
+      path: "/accounts",
+      draw: drawDefaults,
+      send: ({ edits }) => change(edits),
+      done: (answer) => say(answer ? "The defaults were saved." : "Nothing was changed."),
+    });
+  } catch (error) {
+    dialog(title, failure(error));
+  }
 }

@@ -1,11 +1,15 @@
 // @ts-check
 // Publishes a message through the node that served this page.
 
-import { failure, h, heading, notice, show } from "./dom.js";
+import { button, failure, h, heading, notice, show } from "./dom.js";
 import { ask, query } from "./api.js";
-import { bytes } from "./format.js";
+import { bytes, exact } from "./format.js";
+import { live } from "./live.js";
 import { field, input, select, valuesOf } from "./search.js";
 import { timeOfDay } from "./time.js";
+
+/** The protocol from which the nodes honour an idempotency key. */
+const WITH_KEYS = 19;
 
 /**
  * @param {Element} view
@@ -16,15 +20,23 @@ export function open(view, parameters) {
   const send = h("button", { type: "submit", class: "primary" }, "Publish");
   const payload = h("textarea", { name: "payload", rows: 6, spellcheck: "false", autocomplete: "off" });
   const retain = h("input", { type: "checkbox", name: "retain", value: "true" });
-  const publish = async (/** @type {Event} */ event) => {
-    event.preventDefault();
+  /** @type {(values: Record<string, string>, key: string | null) => Promise<void>} */
+  const attempt = async (values, key) => {
     send.disabled = true;
+    show(said);
     try {
-      show(said, await published(valuesOf(form)));
+      show(said, await published(values, key));
     } catch (error) {
-      show(said, failure(error));
+      const retry = error.isUnknown && key && h("p", {}, button("Try again", () => attempt(values, key), { "data-action": "retry" }), " The message is then published only once.");
+      show(said, failure(error), retry);
     }
     send.disabled = false;
+  };
+  const publish = (/** @type {Event} */ event) => {
+    event.preventDefault();
+    const values = valuesOf(form);
+    const takesKey = (live.protocol ?? 0) >= WITH_KEYS && !values.topic.startsWith("$delayed/");
+    attempt(values, takesKey ? crypto.getRandomValues(new BigUint64Array(2)).join("-") : null);
   };
   const form = h("form", { class: "stack panel", "data-needs-full-token": "true", onsubmit: publish },
     field("Topic", input("topic", parameters.get("topic"), { required: true, placeholder: "house/kitchen/light" })),
@@ -39,11 +51,14 @@ export function open(view, parameters) {
     h("p", { class: "if-read-only" }, "This token may only read. To publish, log in with http.bearer_token."));
 }
 
-/** @param {Record<string, string>} values */
-async function published({ topic, payload, encoding, qos, retain, expiry }) {
+/**
+ * @param {Record<string, string>} values
+ * @param {string | null} key
+ */
+async function published({ topic, payload, encoding, qos, retain, expiry }, key) {
   const properties = expiry ? { message_expiry_interval: Number(expiry) } : undefined;
   const body = { topic, payload, encoding, qos: Number(qos), retain: retain === "true", clientid: "dashboard", properties };
-  await ask("/mqtt/publish", { method: "POST", body });
+  await ask("/mqtt/publish", { method: "POST", body, headers: key ? { "Idempotency-Key": key } : {} });
   const size = encoding === "base64" ? "" : ` (${bytes(new TextEncoder().encode(payload).length)})`;
-  return notice("idle", `Published to ${topic}${size} at ${timeOfDay(Date.now())}. `, h("a", { href: `#/routes${query({ topic, qos })}` }, "Explain who gets it"));
+  return notice("idle", `Published to ${exact(topic)}${size} at ${timeOfDay(Date.now())}. `, h("a", { href: `#/routes${query({ topic, qos })}` }, "Explain who gets it"));
 }

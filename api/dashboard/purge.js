@@ -3,21 +3,20 @@
 
 import { adminButton, failure, h, notice } from "./dom.js";
 import { ask, query } from "./api.js";
-import { confirm, dialog } from "./dialog.js";
+import { confirm, dialog, unlessMore } from "./dialog.js";
 import { bytes, plural } from "./format.js";
-import { valuesOf } from "./search.js";
 
 /** @typedef {{ count: number, payload_bytes: number, has_more: boolean }} Deleted */
 
 /**
- * The button that deletes the messages of the filter in `form`.
+ * The button that deletes the messages of the filter that the list shows.
  * @param {string} path The path of the list.
  * @param {string} noun The name of one message.
- * @param {HTMLFormElement} form
+ * @param {import("./list.js").List} list
  * @param {(text: string) => void} done
  */
-export function purgeButton(path, noun, form, done) {
-  const act = () => askToPurge(path, noun, valuesOf(form).topic_filter || "#", done);
+export function purgeButton(path, noun, list, done) {
+  const act = () => askToPurge(path, noun, list.values.topic_filter || "#", done);
   return adminButton("Delete matching…", act, { class: "danger", "data-action": "purge" });
 }
 
@@ -54,6 +53,7 @@ async function askToPurge(path, noun, filter, done) {
     title,
     content: [matches, notice("warn", "This cannot be undone. Subscribers are not told.")],
     verb: `Delete ${plural(found.count, "message")}`,
+    check: unlessMore(found.count, noun, async () => (await request(true)).count),
     act,
     done: (deleted) => done(`Deleted ${plural(deleted, noun)}.`),
   });

@@ -3,8 +3,8 @@
 
 import { button, failure, h, notice } from "./dom.js";
 import { ask, query } from "./api.js";
-import { confirm, dialog } from "./dialog.js";
-import { bytes, decode, plural } from "./format.js";
+import { confirm, dialog, unlessMore } from "./dialog.js";
+import { bytes, decode, exact, plural } from "./format.js";
 import { List } from "./list.js";
 import { preview, showPayload } from "./payload.js";
 import { table } from "./table.js";
@@ -58,15 +58,19 @@ function queueTable(rows) {
  */
 export async function askToEmpty(id, done) {
   const title = "Empty this queue?";
-  try {
+  const measure = async () => {
     const { body } = await ask(`/client/queue${query({ clientid: id, limit: 1 })}`);
-    const all = body.count + (body.withheld ?? 0);
+    return { all: body.count + (body.withheld ?? 0), size: body.bytes };
+  };
+  try {
+    const { all, size } = await measure();
     confirm({
       title,
-      content: [notice("warn", `${id} loses ${plural(all, "queued message")} (${bytes(body.bytes)}).`), h("p", {}, "Its session and subscriptions stay.")],
+      content: [notice("warn", `${exact(id)} loses ${plural(all, "queued message")} (${bytes(size)}).`), h("p", {}, "Its session and subscriptions stay.")],
       verb: `Delete ${plural(all, "message")}`,
+      check: unlessMore(all, "queued message", async () => (await measure()).all),
       act: () => ask(`/client/queue${query({ clientid: id })}`, { method: "DELETE" }),
-      done: (answer) => done(`Deleted ${plural(answer.body.count, "queued message")} of ${id}.`),
+      done: (answer) => done(`Deleted ${plural(answer.body.count, "queued message")} of ${exact(id)}.`),
     });
   } catch (error) {
     dialog(title, failure(error));

@@ -4,7 +4,7 @@
 import { adminButton, button, h, heading, show } from "./dom.js";
 import { ask, query } from "./api.js";
 import { confirm } from "./dialog.js";
-import { bytes, decode } from "./format.js";
+import { bytes, decode, exact } from "./format.js";
 import { byOffset, List } from "./list.js";
 import { preview, showPayload } from "./payload.js";
 import { purgeButton } from "./purge.js";
@@ -28,7 +28,7 @@ export function open(view, parameters) {
     draw: ({ rows }, remark) => retainedTable(rows, remark, list),
     empty: (isFiltered) => (isFiltered ? nothingMatches("No retained message matches this filter.", () => form) : h("p", {}, "No message is retained.")),
   });
-  const purge = purgeButton("/retains", "retained message", form, (said) => list.say(0, said));
+  const purge = purgeButton("/retains", "retained message", list, (said) => list.say(0, said));
   show(view, heading("Retained", "The last message of each topic that is kept for new subscribers.", purge), form, list.element);
   list.search({ topic_filter: parameters.get("topic_filter") ?? "" });
   return list.follow();
@@ -69,9 +69,9 @@ function look({ topic, octets }, done) {
 function askToDelete(topic, done) {
   confirm({
     title: "Delete this retained message?",
-    content: `New subscribers to ${topic} then get no message until one is published again.`,
+    content: `New subscribers to ${exact(topic)} then get no message until one is published again.`,
     verb: "Delete",
     act: () => ask(`/retains${query({ topic })}`, { method: "DELETE" }),
-    done: () => done(`The retained message of ${topic} was deleted.`),
+    done: () => done(`The retained message of ${exact(topic)} was deleted.`),
   });
 }

@@ -4,10 +4,11 @@
 import { badge, h } from "./dom.js";
 import { query } from "./api.js";
 import { askToRemove, named, openList, showDetails } from "./accounts.js";
-import { checkbox, edit, folded, number, rowsOf, text, textFields } from "./editor.js";
-import { bytes, count, plural } from "./format.js";
+import { checkbox, edit, exactText, folded, number, rowsOf, text, textFields } from "./editor.js";
+import { bytes, count, exact, plural } from "./format.js";
 import { field, select, valuesOf } from "./search.js";
 import { table } from "./table.js";
+import { textOf } from "./typed.js";
 
 /** @typedef {{ action: string, topic: string, allow: boolean, priority: number }} Rule */
 /** @typedef {Record<"connections" | "messages_per_second" | "queue_bytes" | "retained_bytes" | "subscriptions" | "offline_sessions" | "delayed_messages" | "stream_groups", number | null> & { topic_prefix: string | null, client_id_prefix?: string | null, adds_no_groups: boolean | null, publishes_over_http?: boolean | null }} Limits */
@@ -23,6 +24,9 @@ const ACTIONS = [
   ["subscribe_literal", "Subscribe, literal"],
   ["unsubscribe_literal", "Unsubscribe, literal"],
 ];
+
+/** @type {Rule} */
+const BLANK_RULE = { action: "publish", topic: "", allow: true, priority: 0 };
 
 /** Each is 1,024 times the one before. */
 const UNITS = ["B", "KiB", "MiB", "GiB"];
@@ -48,7 +52,7 @@ const RULE_COLUMNS = [
  */
 export function open(view, parameters) {
   const sentence = "Access rules and limits. The first matching rule of a user's roles decides, and a change needs no reconnect.";
-  return openList(view, parameters, { noun: "role", sentence, columns: COLUMNS, add: (say) => editRole(null, say), details });
+  return openList(view, parameters, { noun: "role", sentence, columns: COLUMNS, add: (say) => editRole({ rules: [BLANK_RULE] }, say), details });
 }
 
 /** @param {Role} role */
@@ -58,8 +62,8 @@ function limitsOf({ limits }) {
     limits.messages_per_second && `${plural(limits.messages_per_second, "message")}/s`,
     limits.queue_bytes && `${bytes(limits.queue_bytes)} queued`,
     limits.retained_bytes && `${bytes(limits.retained_bytes)} retained`,
-    limits.topic_prefix && `prefix ${limits.topic_prefix}`,
-    limits.client_id_prefix && `client IDs ${limits.client_id_prefix}…`,
+    limits.topic_prefix && `prefix ${exact(limits.topic_prefix)}`,
+    limits.client_id_prefix && `client IDs ${exact(limits.client_id_prefix)}…`,
     limits.subscriptions && `${plural(limits.subscriptions, "subscription")} a session`,
     limits.offline_sessions && plural(limits.offline_sessions, "offline session"),
     limits.delayed_messages && plural(limits.delayed_messages, "delayed message"),
@@ -94,10 +98,10 @@ function details(role, say) {
 function ruleRow(rule) {
   const effect = select("effect", String(rule.allow), [["true", "Allow"], ["false", "Deny"]]);
   const action = select("action", rule.action, ACTIONS);
-  const [topic, priority] = [text("topic", rule.topic, { placeholder: "dev/%u/#" }), number("priority", rule.priority, { required: true })];
+  const [topic, priority] = [exactText("topic", rule.topic, { required: true, placeholder: "dev/%u/#" }), number("priority", rule.priority, { required: true })];
   return {
     cells: [field("Effect", effect), field("Action", action), field("Topic filter", topic), field("Priority", priority)],
-    read: () => (topic.value ? { action: action.value, topic: topic.value, allow: effect.value === "true", priority: Number(priority.value) } : null),
+    read: () => ({ action: action.value, topic: textOf(topic), allow: effect.value === "true", priority: Number(priority.value) }),
   };
 }
 
@@ -123,38 +127,36 @@ function limitFields(limits) {
   const unlimited = { min: 0, max: 2 ** 32 - 1, placeholder: "No limit" };
   return [
     h("div", { class: "columns pairs" },
-      field("Connections", number("connections", limits?.connections, unlimited)),
-      field("Messages a second", number("messages_per_second", limits?.messages_per_second, unlimited)),
+      field("Connections", number("connections", limits?.connections || null, unlimited)),
+      field("Messages a second", number("messages_per_second", limits?.messages_per_second || null, unlimited)),
       field("Queued, as in 64 MiB", sizeField("queue_bytes", limits?.queue_bytes)),
       field("Retained, as in 1 MiB", sizeField("retained_bytes", limits?.retained_bytes)),
-      field("Subscriptions a session", number("subscriptions", limits?.subscriptions, unlimited)),
-      field("Offline sessions", number("offline_sessions", limits?.offline_sessions, unlimited)),
-      field("Delayed messages", number("delayed_messages", limits?.delayed_messages, unlimited)),
-      field("Groups of streams", number("stream_groups", limits?.stream_groups, unlimited))),
+      field("Subscriptions a session", number("subscriptions", limits?.subscriptions || null, unlimited)),
+      field("Offline sessions", number("offline_sessions", limits?.offline_sessions || null, unlimited)),
+      field("Delayed messages", number("delayed_messages", limits?.delayed_messages || null, unlimited)),
+      field("Groups of streams", number("stream_groups", limits?.stream_groups || null, unlimited))),
     checkbox("adds_no_groups", limits?.adds_no_groups ?? false, "Users only join the groups that a stream has"),
-    field("Topic prefix, as in tenants/%u/. A change disconnects the role's clients.", text("topic_prefix", limits?.topic_prefix ?? "", { placeholder: "None" })),
-    field("Required prefix of client IDs, as in %u-", text("client_id_prefix", limits?.client_id_prefix ?? "", { placeholder: "None" })),
+    field("Topic prefix, as in tenants/%u/. A change disconnects the role's clients.", exactText("topic_prefix", limits?.topic_prefix ?? "", { placeholder: "None" })),
+    field("Required prefix of client IDs, as in %u-", exactText("client_id_prefix", limits?.client_id_prefix ?? "", { placeholder: "None" })),
   ];
 }
 
 /**
- * @param {Role | null} role
- * @param {Say} say
+ * @param {Partial<Role>} role
+ * @param {HTMLFormElement} form
  */
-function editRole(role, say) {
-  const blank = { action: "publish", topic: "", allow: true, priority: 0 };
-  const rules = rowsOf({ noun: "rule", items: role?.rules ?? [blank], blank, draw: ruleRow });
-  const narrows = role?.narrow_subscriptions ?? true;
-  const publishes = role?.limits.publishes_over_http ?? false;
+function draw(role, form) {
+  const rules = rowsOf({ noun: "rule", items: role.rules ?? [], blank: BLANK_RULE, draw: ruleRow });
   const content = [
     rules.element,
-    h("p", { class: "caption" }, "The levels %u and %c stand for user name and client identifier, except in literal rules. A higher priority comes first; among equal ones, a new or edited rule comes last."),
-    folded("Limits for each user", limitFields(role?.limits)),
-    checkbox("publishes_over_http", publishes, "Users may also publish over HTTP, with their login"),
-    folded("More settings", checkbox("allow_wildcards", role?.allow_wildcards ?? true, "Subscriptions may have wildcards"),
-      checkbox("narrow_subscriptions", narrows, "A grant to receive narrows the grants to subscribe that it overlaps"), textFields(role)),
+    h("p", { class: "caption" }, "The levels %u and %c stand for user name and client identifier, except in literal rules. A higher priority comes first, and then the upper rule. ",
+      "A new Deny for Subscribe also denies Receive."),
+    folded("Limits for each user", limitFields(role.limits)),
+    checkbox("publishes_over_http", role.limits?.publishes_over_http ?? false, "Users may also publish over HTTP, with their login"),
+    folded("More settings", checkbox("allow_wildcards", role.allow_wildcards ?? true, "Subscriptions may have wildcards"),
+      checkbox("narrow_subscriptions", role.narrow_subscriptions ?? true, "A grant to receive narrows the grants to subscribe that it overlaps"), textFields(role)),
   ];
-  const read = (/** @type {HTMLFormElement} */ form) => {
+  const read = () => {
     const values = valuesOf(form);
     const limits = {
       connections: Number(values.connections),
@@ -162,17 +164,48 @@ function editRole(role, say) {
       queue_bytes: sizeOf(values.queue_bytes),
       retained_bytes: sizeOf(values.retained_bytes),
       topic_prefix: values.topic_prefix,
-      // A node of 0.6.0 refuses the fields that it does not know, so these two go only if they have changed.
-      ...("publishes_over_http" in values === publishes ? {} : { publishes_over_http: !publishes }),
-      ...(values.client_id_prefix === (role?.limits.client_id_prefix ?? "") ? {} : { client_id_prefix: values.client_id_prefix }),
+      publishes_over_http: "publishes_over_http" in values,
+      client_id_prefix: values.client_id_prefix,
       subscriptions: Number(values.subscriptions),
       offline_sessions: Number(values.offline_sessions),
       delayed_messages: Number(values.delayed_messages),
       stream_groups: Number(values.stream_groups),
       adds_no_groups: "adds_no_groups" in values,
     };
-    const narrowing = "narrow_subscriptions" in values === narrows ? {} : { narrow_subscriptions: !narrows };
-    return { rules: rules.read(), limits, ...narrowing, allow_wildcards: "allow_wildcards" in values, text_name: values.text_name, text_description: values.text_description };
+    return {
+      rules: rules.read(),
+      limits,
+      narrow_subscriptions: "narrow_subscriptions" in values,
+      allow_wildcards: "allow_wildcards" in values,
+      text_name: values.text_name,
+      text_description: values.text_description,
+    };
   };
-  edit("role", role?.name, { content, read, say });
+  return { content, read };
+}
+
+/**
+ * Adds a denial to receive behind each new denial to subscribe. A wider subscription would otherwise get those messages.
+ * @param {Rule[]} rules
+ * @param {Rule[]} before
+ */
+function withDenialsToReceive(rules, before) {
+  /** @type {(all: Rule[], action: string) => Set<string>} */
+  const denied = (all, action) => new Set(all.filter((rule) => rule.action === action && !rule.allow).map((rule) => rule.topic));
+  const lacking = denied(rules, "subscribe").difference(denied(before, "subscribe")).difference(denied(rules, "receive"));
+  return rules.flatMap((rule) => {
+    if (!lacking.has(rule.topic)) return [rule];
+    if (rule.action === "subscribe") return [rule, { ...rule, action: "receive" }];
+    return rule.action === "receive" ? [] : [rule];
+  });
+}
+
+/**
+ * @param {Partial<Role>} role
+ * @param {Say} say
+ */
+function editRole(role, say) {
+  /** @param {import("./saving.js").Save} save */
+  const bodyOf = ({ edits, before }) => (edits.rules ? { ...edits, rules: withDenialsToReceive(edits.rules, before.rules) } : edits);
+  edit("role", role, { draw, say, bodyOf });
 }

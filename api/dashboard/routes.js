@@ -4,7 +4,7 @@
 import { badge, failure, h, heading, missing, notice, show } from "./dom.js";
 import { ask, query } from "./api.js";
 import { formerSubscribers } from "./client_history.js";
-import { count, plural } from "./format.js";
+import { count, exact, plural } from "./format.js";
 import { byCursor, List } from "./list.js";
 import { clientLink } from "./losses.js";
 import { nodeLink } from "./nodes.js";
@@ -127,7 +127,7 @@ function suspendedSubscriptions(rows) {
 /** @param {any} group */
 function shareGroup(group) {
   return [
-    h("h2", {}, `Share group ${group.share} on `, h("code", {}, group.filter)),
+    h("h2", {}, `Share group ${exact(group.share)} on `, h("code", {}, group.filter)),
     h("p", { class: "caption" }, group.why),
     outcomeTable(`Share group ${group.share}`, group.members, true),
   ];
@@ -148,13 +148,16 @@ function outcomeTable(label, rows, isShared) {
     { title: "Client", phone: "lead", cell: (row) => clientLink(row.clientid) },
     { title: "Outcome", kind: "fixed", phone: "side", cell: outcome },
     { title: "Why", phone: "bare", isProse: true, cell: (row) => row.why },
-    { title: "Filters", phone: "hidden", cell: (row) => h("code", {}, row.filters.join(", ")) },
+    { title: "Filters", phone: "hidden", cell: (row) => h("code", {}, row.filters.map(exact).join(", ")) },
     { title: "Node", kind: "number", cell: (row) => String(row.node_id) },
     { title: "QoS", kind: "number", phone: "hidden", only: "wide", cell: (row) => String(row.qos) },
-    { title: "Queue", kind: "fixed", phone: "hidden", only: "wide", cell: (row) => (row.queue === null ? "–" : `${count(row.queue)} of ${count(row.queue_max)}`) },
+    { title: "Queue", kind: "fixed", phone: "hidden", only: "wide", cell: (row) => (row.queue === null ? "–" : queueOf(row)) },
   ];
   return table({ label, columns, rows, attributes: (row) => ({ "data-client": row.clientid }) });
 }
+
+/** @param {any} row */
+const queueOf = (row) => `${count(row.queue)}${row.queue_grows ? ", no fixed limit" : ` of ${count(row.queue_max)}`}`;
 
 /**
  * One line for each node that the message reaches, with the subscribers that get it there.
@@ -169,7 +172,7 @@ function ways(topic, from, rows) {
   const line = (/** @type {[number, any[]]} */ [id, reached]) => h("li", {},
     h("code", {}, topic), h("span", { class: "arrow", role: "img", "aria-label": "goes to" }, "→"),
     h("strong", {}, `Node ${id}`), h("span", {}, id === from ? "(where it is published)" : ""),
-    h("span", {}, `${plural(reached.length, "subscriber")} by `), h("code", {}, [...new Set(reached.flatMap((row) => row.filters))].join(", ")));
+    h("span", {}, `${plural(reached.length, "subscriber")} by `), h("code", {}, [...new Set(reached.flatMap((row) => row.filters))].map(exact).join(", ")));
   return nodes.size ? h("ul", { class: "ways" }, [...nodes].sort(([a], [b]) => a - b).map(line)) : null;
 }
 

@@ -3,6 +3,7 @@
 
 import { button, h } from "./dom.js";
 import { query } from "./api.js";
+import { holding, textOf } from "./typed.js";
 
 /**
  * A labelled control.
@@ -21,8 +22,15 @@ export function field(label, control, attributes = {}) {
  * @param {import("./dom.js").Attributes} [attributes]
  */
 export function input(name, value, attributes = {}) {
-  return h("input", { type: "search", name, value: value ?? "", autocomplete: "off", autocapitalize: "off", spellcheck: "false", ...attributes });
+  return holding(h("input", { type: "search", name, autocomplete: "off", autocapitalize: "off", spellcheck: "false", ...attributes }), [value ?? ""]);
 }
+
+/**
+ * A name that was chosen from a list, in the place of its field.
+ * @param {string} label
+ * @param {string} name
+ */
+export const fixed = (label, name) => h("p", { class: "field" }, h("span", {}, label), h("strong", {}, h("bdi", {}, name)));
 
 /**
  * A drop-down list.
@@ -40,7 +48,11 @@ export function select(name, value, options) {
  * @returns {Record<string, string>}
  */
 export function valuesOf(form) {
-  return Object.fromEntries([...new FormData(form)].map(([name, value]) => [name, String(value)]));
+  const values = Object.fromEntries([...new FormData(form)].map(([name, value]) => [name, String(value)]));
+  for (const control of form.querySelectorAll("input")) {
+    if (control.name in values) values[control.name] = textOf(control);
+  }
+  return values;
 }
 
 /**

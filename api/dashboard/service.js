@@ -56,7 +56,11 @@ function stalled({ stalls }) {
 const hasSpare = ({ service }) => !service || service.members === 1 || service.survives_failure !== false;
 
 /** @param {Live} live */
-function lost({ answeredAt }) {
+function lost({ answeredAt, refusal }) {
+  if (refusal) {
+    const age = answeredAt && `Everything on this page is from ${timeOfDay(answeredAt)} or earlier.`;
+    return { kind: /** @type {const} */ ("bad"), title: `${location.host} runs, and answers: ${refusal}`, advice: [age] };
+  }
   const since = answeredAt ? ` since ${timeOfDay(answeredAt)}. Everything on this page is from that time or earlier.` : ".";
   const others = [...pages.urls].filter(([id]) => id !== pages.own);
   const links = others.map(([id, url]) => [" ", h("a", { href: url }, `Node ${id}`)]);
@@ -89,7 +93,8 @@ const LOSING_MS = 60_000;
  * @param {Live} live
  */
 export function pulse(live) {
-  const { answeredAt, isLost, problem, service, stalls } = live;
+  const { answeredAt, isLost, refusal, problem, service, stalls } = live;
+  if (refusal) return badge("bad", "The node refuses this page");
   if (isLost) return badge("bad", `No connection${answeredAt ? ` for ${span(Date.now() - answeredAt)}` : ""}`);
   if (!service) return problem ? badge("warn", problem) : "Connecting…";
   if (!service.available) return badge("bad", "Out of service");

@@ -3,10 +3,12 @@
 
 import { h, notice, show } from "./dom.js";
 import { ask, query, segment } from "./api.js";
-import { confirm } from "./dialog.js";
+import { confirm, unlessMore } from "./dialog.js";
 import { number, text } from "./editor.js";
 import { bytes, plural } from "./format.js";
+import { openForm, resultOf } from "./saving.js";
 import { field, select, valuesOf } from "./search.js";
+import { linesField, linesOf } from "./typed.js";
 
 /** @typedef {{ topics: string[], max_age_seconds: number, max_bytes: number, when_full: string }} Definition */
 /**
@@ -44,14 +46,14 @@ function measure(label, name, value, units) {
 
 /**
  * @param {HTMLFormElement} form
+ * @param {HTMLTextAreaElement} topics
  * @returns {Definition}
  */
-function read(form) {
+function read(form, topics) {
   const values = valuesOf(form);
   // Rounding down could turn a short age into 0, which is no limit.
   const measured = (/** @type {string} */ name) => Math.ceil(Number(values[name]) * Number(values[`${name}_unit`]));
-  const topics = values.topics.split(/\r?\n/).filter((line) => line.trim());
-  return { topics, max_age_seconds: measured("age"), max_bytes: measured("size"), when_full: values.when_full };
+  return { topics: linesOf(topics), max_age_seconds: measured("age"), max_bytes: measured("size"), when_full: values.when_full };
 }
 
 /**
@@ -69,33 +71,37 @@ function dropsMessages(stream, wish) {
  * @param {Say} say
  */
 export function editStream(stream, say) {
-  const before = stream ?? BLANK;
   const naming = text("name", "", { required: true, maxlength: 64, placeholder: "telemetry" });
-  const form = h("form", { class: "stack" },
-    !stream && field("Name", naming),
-    field("Topic filters, one on each line", h("textarea", { name: "topics", rows: 3, required: true, placeholder: "sensors/#", spellcheck: "false" }, before.topics.join("\n"))),
-    measure("Maximum age (0: none)", "age", before.max_age_seconds, AGES),
-    measure("Maximum size", "size", before.max_bytes, SIZES),
-    field("When it is full", select("when_full", before.when_full, WHEN_FULL)),
-    h("button", { type: "submit", hidden: true }));
-  const loss = h("div", {});
-  form.addEventListener("input", () => show(loss, stream && dropsMessages(stream, read(form)) && notice("warn", "These limits drop the oldest messages. This cannot be undone.")));
-  const unedited = new Map(Object.entries(read(form)).map(([name, value]) => [name, JSON.stringify(value)]));
-  const act = async (/** @type {{ allow_loss?: true }} */ consent) => {
-    if (!stream) return ask("/streams", { method: "POST", body: { name: naming.value.trim(), ...read(form) } });
-    const edited = Object.entries(read(form)).filter(([name, value]) => JSON.stringify(value) !== unedited.get(name));
-    return edited.length ? ask(pathOf(stream.name) + query(consent), { method: "PUT", body: Object.fromEntries(edited) }) : null;
+  /** @type {(shown: import("./changes.js").Fields, form: HTMLFormElement) => import("./saving.js").Drawn} */
+  const draw = (shown, form) => {
+    const topics = linesField("topics", shown.topics, { rows: 3, required: true, placeholder: "sensors/#" });
+    const loss = h("div", {});
+    form.oninput = () => show(loss, stream && dropsMessages(stream, read(form, topics)) && notice("warn", "These limits drop the oldest messages. This cannot be undone."));
+    const content = [
+      !stream && field("Name", naming),
+      field("Topic filters, one on each line", topics),
+      measure("Maximum age (0: none)", "age", shown.max_age_seconds, AGES),
+      measure("Maximum size", "size", shown.max_bytes, SIZES),
+      field("When it is full", select("when_full", shown.when_full, WHEN_FULL)),
+      loss,
+    ];
+    return { content, read: () => read(form, topics) };
   };
-  confirm({
+  openForm({
     title: stream ? `Change the stream ${stream.name}` : "Add a stream",
-    content: [form, loss],
     verb: stream ? "Save" : "Add the stream",
-    form,
-    act,
-    done: (answer) => say(answer ? `The stream ${answer.body.name} was ${stream ? "changed" : "added"}.` : "Nothing was changed."),
-    isHarmless: true,
+    object: stream ?? BLANK,
+    path: stream && pathOf(stream.name),
+    draw,
+    send: ({ edits, after, headers, consent }) => (stream
+      ? ask(pathOf(stream.name) + query(consent), { method: "PUT", body: edits, headers })
+      : ask("/streams", { method: "POST", body: { name: naming.value.trim(), ...after } })),
+    done: (answer) => say(answer ? resultOf("stream", answer.body.name, stream ? "changed" : "added", answer.body) : "Nothing was changed."),
   });
 }
+
+/** @param {Stream} stream */
+const unlessGrown = (stream) => unlessMore(stream.messages, "message", async () => (await ask(pathOf(stream.name))).body.messages);
 
 /** @param {Stream} stream */
 const lossOf = (stream) => notice("warn", `All nodes delete ${plural(stream.messages, "message")} (${bytes(stream.bytes)}). This cannot be undone.`);
@@ -109,6 +115,7 @@ export function askToEmpty(stream, say) {
     title: `Empty the stream ${stream.name}?`,
     content: [lossOf(stream), h("p", {}, "The stream and its readers stay. Sequence numbers go on.")],
     verb: "Empty the stream",
+    check: unlessGrown(stream),
     act: () => ask(`${pathOf(stream.name)}/messages`, { method: "DELETE" }),
     done: () => say(`The stream ${stream.name} was emptied.`),
   });
@@ -123,6 +130,7 @@ export function askToDelete(stream, done) {
     title: `Delete the stream ${stream.name}?`,
     content: [lossOf(stream), stream.readers > 0 && h("p", {}, `It has ${plural(stream.readers, "reader")}. Readers lose their positions.`)],
     verb: "Delete the stream",
+    check: unlessGrown(stream),
     act: () => ask(pathOf(stream.name), { method: "DELETE" }),
     done,
   });

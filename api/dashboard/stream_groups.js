@@ -3,9 +3,10 @@
 
 import { failure, h } from "./dom.js";
 import { ask, query } from "./api.js";
+import { changes } from "./changes.js";
 import { confirm, dialog } from "./dialog.js";
 import { number, text } from "./editor.js";
-import { inOneLine, plural } from "./format.js";
+import { exact, plural } from "./format.js";
 import { field, valuesOf } from "./search.js";
 import { pathOf } from "./stream_forms.js";
 import { table } from "./table.js";
@@ -29,12 +30,13 @@ export function editGroup(stream, group, done) {
     h("p", { class: "caption" }, "A member loses its jobs when it has acknowledged none for this time. 0: never."),
     field("Most deliveries of a job", number("max_deliveries", group.max_deliveries, { required: true, min: 0 })),
     h("p", { class: "caption" }, "After that, the job becomes a dead letter. 0: no limit."));
-  const save = () => {
+  const read = () => {
     const values = valuesOf(form);
-    const body = { group: group.name, filter: group.filter, order: values.order, deadline_seconds: Number(values.deadline_seconds), max_deliveries: Number(values.max_deliveries) };
-    return ask(`${pathOf(stream)}/groups`, { method: "PUT", body });
+    return { order: values.order.trim(), deadline_seconds: Number(values.deadline_seconds), max_deliveries: Number(values.max_deliveries) };
   };
-  confirm({ title: `Group ${inOneLine(group.name)}`, content: form, form, verb: "Save", isHarmless: true, act: save, done: () => done("The group is changed.") });
+  const before = read();
+  const save = () => ask(`${pathOf(stream)}/groups`, { method: "PUT", body: { group: group.name, filter: group.filter, ...changes(before, read()) } });
+  confirm({ title: `Group ${exact(group.name)}`, content: form, form, verb: "Save", isHarmless: true, act: save, done: () => done("The group is changed.") });
 }
 
 /**
@@ -42,7 +44,7 @@ export function editGroup(stream, group, done) {
  * @param {Group} group
  */
 export async function showRefused(stream, group) {
-  const title = `Jobs that ${inOneLine(group.name)} has refused`;
+  const title = `Jobs that ${exact(group.name)} has refused`;
   /** @type {import("./table.js").Column<RefusedJob>[]} */
   const columns = [
     { title: "Sequence number", phone: "lead", cell: (job) => String(job.sequence) },

@@ -9,7 +9,7 @@ import { preview, showPayload } from "./payload.js";
 import { field, input, searchForm, valuesOf } from "./search.js";
 import { pathOf } from "./stream_forms.js";
 import { table } from "./table.js";
-import { time } from "./time.js";
+import { time, withZone } from "./time.js";
 
 /** @typedef {{ sequence: number, time: string, topic: string, qos: number, clientid: string, payload: string, encoding: string }} Message */
 
@@ -58,18 +58,25 @@ export function messageSection(name, parameters) {
   if (document.body.classList.contains("read-only")) return { element: notice("idle", "Reading messages needs a full token."), search: async () => {} };
   const list = new List({
     label: "Messages",
-    read: (values, place) => readPage(name, values.topic, place ?? values.from.trim()),
+    read: (values, place) => readPage(name, values.topic, place ?? withZone(values.from)),
     draw: ({ rows, gap }) => [
       gap > 0 && notice("warn", `The stream has dropped ${plural(gap, "message")} since this start.`),
       table({ label: "Messages", columns: COLUMNS, rows, attributes: (row) => ({ "data-sequence": String(row.sequence) }) }),
     ],
     empty: (_, { next }) => h("p", {}, next === null ? "No message was found." : `No message was found before number ${next}. The next page searches on.`),
   });
+  const from = input("from", parameters.get("from"), { placeholder: "earliest, 1000, -2h, 2026-12-24 18:00:00" });
+  const showNewest = async () => {
+    const { body } = await ask(pathOf(name));
+    from.value = String(Math.max(body.first_sequence, body.last_sequence + 1 - PAGE_ROWS));
+    form.requestSubmit();
+  };
   const fields = [
     h("input", { type: "hidden", name: "name", value: name }),
-    field("From: a number, a time, or a time ago", input("from", parameters.get("from"), { placeholder: "earliest, 1000, -2h, 2026-12-24T18:00:00Z" }), { class: "field long" }),
+    field("From: a number, a time, or a time ago", from, { class: "field long" }),
     field("Topic filter", input("topic", parameters.get("topic"), { placeholder: "sensors/+/temperature" }), { class: "field long" }),
   ];
   const form = searchForm({ view: "streams", fields, run: (values) => list.search(values), verb: "Show" });
+  form.append(button("Newest", showNewest, { "data-action": "newest" }));
   return { element: h("div", {}, form, list.element), search: () => list.search(valuesOf(form)) };
 }

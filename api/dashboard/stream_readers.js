@@ -4,7 +4,7 @@
 import { adminButton, badge, button, h } from "./dom.js";
 import { ask } from "./api.js";
 import { named } from "./accounts.js";
-import { count, inOneLine } from "./format.js";
+import { count, exact } from "./format.js";
 import { List } from "./list.js";
 import { live, streamOf } from "./live.js";
 import { pathOf } from "./stream_forms.js";
@@ -40,7 +40,7 @@ function kindOf({ kind, order }) {
 
 /** @type {(stream: string, list: List) => import("./table.js").Column<Reader>[]} */
 const columnsOf = (stream, list) => [
-  { title: "Reader", phone: "lead", cell: (row) => [h("strong", {}, named(inOneLine(row.name))), h("span", { class: "about" }, inOneLine(row.filter))] },
+  { title: "Reader", phone: "lead", cell: (row) => [h("strong", {}, named(row.name)), h("span", { class: "about" }, exact(row.filter))] },
   { title: "Kind", kind: "fixed", phone: "bare", cell: kindOf },
   { title: "State", kind: "fixed", phone: "side", cell: (row) => stateOf(row, stream) },
   { title: "Position", kind: "number", phone: "hidden", cell: (row) => String(row.position) },

@@ -2,6 +2,7 @@
 // Tables. A long name takes at most two lines. On a narrow screen each row becomes two short lines.
 
 import { button, h } from "./dom.js";
+import { exact } from "./format.js";
 
 /** @typedef {import("./dom.js").Child} Child */
 
@@ -50,7 +51,8 @@ const NAME_MAX = 32;
  * @param {Child} content
  */
 function cell(column, content) {
-  const inner = h("span", {}, content);
+  const isName = typeof content === "string" && !column.kind && !column.isProse;
+  const inner = h("span", {}, isName ? exact(content) : content);
   const text = inner.textContent ?? "";
   if (!column.kind && !column.isProse && text.length > NAME_MAX) inner.title = text;
   return h("td", { role: "cell", "data-label": column.title, class: classes(column), "data-empty": text === "–" }, inner);

@@ -25,6 +25,16 @@ export function time(moment) {
 }
 
 /**
+ * A time as the page shows it, in RFC 3339. Any other text stays.
+ * @param {string} typed
+ */
+export function withZone(typed) {
+  const text = typed.trim();
+  const at = new Date(text.replace(" ", "T"));
+  return /^\d{4}-\d\d-\d\d[ T]\d\d:\d\d(:\d\d)?$/.test(text) && !Number.isNaN(at.getTime()) ? at.toISOString() : text;
+}
+
+/**
  * `14:03:12`, for moments of today.
  * @param {number} moment Unix milliseconds.
  */

@@ -43,6 +43,7 @@ const SELECTIONS = new Map([
 
 /** @param {Episode} episode */
 function kindOf({ kind, severity, code }) {
+  if (code === "planned_outage") return badge("idle", "Planned outage");
   if (kind === "outage") return badge("bad", "Outage");
   if (code === "planned_stop") return badge("idle", "Planned");
   if (!severity) return badge("idle", kind === "leader" ? "Leader" : "State");

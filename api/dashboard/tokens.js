@@ -5,7 +5,8 @@ import { adminButton, h, heading, notice, show } from "./dom.js";
 import { createToken, token } from "./api.js";
 import { askToRemove, named, showSecret } from "./accounts.js";
 import { confirm } from "./dialog.js";
-import { text } from "./editor.js";
+import { exactText } from "./editor.js";
+import { exact } from "./format.js";
 import { byCursor, List } from "./list.js";
 import { field, select, valuesOf } from "./search.js";
 import { table } from "./table.js";
@@ -48,7 +49,7 @@ export function open(view) {
 /** @param {import("./accounts.js").Say} say */
 function askToAdd(say) {
   const form = h("form", { class: "stack" },
-    field("Name, for the audit log", text("name", "", { required: true, placeholder: "provisioning" })),
+    field("Name, for the audit log", exactText("name", "", { required: true, placeholder: "provisioning" })),
     field("Scope", select("scope", "full", SCOPES)));
   const closing = token.get() === null && notice("warn", "The API allows anonymous access now. ",
     "With the first token, every request needs one, also those of Prometheus and ",
@@ -60,8 +61,8 @@ function askToAdd(say) {
     form,
     act: () => createToken(valuesOf(form)),
     done: (created) => {
-      say(`The token ${created.name} was added.`);
-      showSecret(`The token ${created.name}`, created.token, token.get() === created.token && h("p", {}, "This tab now uses it, until you close the tab."));
+      say(`The token ${exact(created.name)} was added.`);
+      showSecret(`The token ${exact(created.name)}`, created.token, token.get() === created.token && h("p", {}, "This tab now uses it, until you close the tab."));
     },
     isHarmless: true,
   });

@@ -14,14 +14,14 @@ const WHOLE = "(payload)";
 /** Fields that make a dull chart, so another one is chosen first. */
 const DULL = /(^|[._])(id|seq|sequence|ts|time|timestamp)$/i;
 const DECIMAL = /^\s*[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?\s*$/i;
-const PRECISE = new Intl.NumberFormat("en", { maximumSignificantDigits: 7 });
+const PRECISE = new Intl.NumberFormat("en", { maximumSignificantDigits: 15 });
 
 /** @typedef {import("./topic_store.js").Message} Message */
 
 /** @param {number | null | undefined} value */
 function precise(value) {
   if (!Number.isFinite(value)) return "–";
-  return Math.abs(value) >= 1e9 || (value !== 0 && Math.abs(value) < 1e-4) ? value.toExponential(3) : PRECISE.format(value);
+  return Math.abs(value) >= 1e15 || (value !== 0 && Math.abs(value) < 1e-6) ? Number(value.toPrecision(15)).toExponential() : PRECISE.format(value);
 }
 
 /**
@@ -68,10 +68,13 @@ export class FieldChart {
   /** @param {Message[]} messages Of one topic, the oldest first. */
   draw(messages) {
     const found = new Set(messages.slice(-10).flatMap((message) => [...numbersOf(message).keys()]));
+    const wanted = this.name ?? this.drawnName;
+    // A field stays while the chart has a value of it.
+    if (wanted !== null && !found.has(wanted) && messages.some((message) => numbersOf(message).has(wanted))) found.add(wanted);
     const names = [...found];
     this.element.hidden = !names.length;
     if (!names.length) return;
-    const name = this.name !== null && found.has(this.name) ? this.name : names.find((one) => !DULL.test(one)) ?? names[0];
+    const name = wanted !== null && found.has(wanted) ? wanted : names.find((one) => !DULL.test(one)) ?? names[0];
     if (name !== this.drawnName) [this.values, this.drawnName] = [new WeakMap(), name];
     if ([...this.choice.options].map((option) => option.value).join("\n") !== names.join("\n")) show(this.choice, names.map((one) => h("option", { value: one }, one.slice(0, 80))));
     if (this.choice.value !== name) this.choice.value = name;

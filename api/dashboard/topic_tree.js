@@ -2,7 +2,7 @@
 // Topics as a tree, with the last value, rate and retained state of each.
 
 import { h, update } from "./dom.js";
-import { count, inOneLine, plural } from "./format.js";
+import { count, exact, plural } from "./format.js";
 import { preview } from "./payload.js";
 
 /** The most rows below one branch, and in all. */
@@ -112,7 +112,7 @@ export class Tree {
     const { children, topic, topics, rate } = branch;
     const leadsToChosen = this.chosen?.startsWith(`${path}/`);
     const isOpen = children.size > 0 && (this.toggled.get(path) ?? ((above === null && this.root.children.size === 1) || leadsToChosen || children.size <= OPEN_CHILDREN_MAX));
-    const shown = inOneLine(name.length > NAME_MAX ? `${name.slice(0, NAME_MAX)}…` : name || "(empty)");
+    const shown = exact(name.length > NAME_MAX ? `${name.slice(0, NAME_MAX)}…` : name || "(empty)");
     const twist = children.size ? h("button", { type: "button", class: "twist", "aria-expanded": String(isOpen), "aria-label": `Topics below ${shown}` }) : h("span", { class: "twist" });
     return h("li", { "data-path": path },
       h("div", { class: "twig" }, twist,

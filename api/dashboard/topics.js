@@ -3,7 +3,7 @@
 
 import { button, failure, h, heading, notice, show, update } from "./dom.js";
 import { ask, query } from "./api.js";
-import { plural } from "./format.js";
+import { exact, plural } from "./format.js";
 import { PayloadBox } from "./payload.js";
 import { field, input, keepInAddress, searchForm, valuesOf } from "./search.js";
 import { FieldChart } from "./topic_chart.js";
@@ -148,7 +148,7 @@ class TopicsPage {
     const topic = chosen === null ? undefined : topics.all.get(chosen);
     const messages = shown.sorted();
     const name = chosen === null ? filter : topic ? chosen : `${chosen}/#`;
-    update(this.title, h("h2", {}, name), h("div", { class: "row-actions" },
+    update(this.title, h("h2", {}, exact(name)), h("div", { class: "row-actions" },
       topic && h("a", { href: `#/publish${query({ topic: chosen })}` }, "Publish"),
       topic && h("a", { href: `#/routes${query({ topic: chosen })}` }, "Who gets it?"),
       chosen !== null && button("All topics", () => this.choose(null))));

@@ -5,10 +5,11 @@ import { badge, h, notice } from "./dom.js";
 import { ask } from "./api.js";
 import { askToRemove, chips, named, openList, pathOf, showDetails, showSecret } from "./accounts.js";
 import { confirm } from "./dialog.js";
-import { checkbox, edit, folded, linkRows, text, textFields } from "./editor.js";
-import { count } from "./format.js";
+import { checkbox, edit, exactText, folded, linkRows, text, textFields } from "./editor.js";
+import { count, exact } from "./format.js";
 import { lacksQuorum } from "./live.js";
 import { field, valuesOf } from "./search.js";
+import { time } from "./time.js";
 
 /** @typedef {import("./accounts.js").Link} Link */
 /** @typedef {import("./accounts.js").Say} Say */
@@ -20,6 +21,7 @@ import { field, valuesOf } from "./search.js";
  * @property {boolean} by_certificate
  * @property {boolean} superuser
  * @property {boolean} has_password
+ * @property {{ valid_until: string }} [old_password]
  * @property {Link[]} roles
  * @property {Link[]} groups
  * @property {number} connections
@@ -46,7 +48,7 @@ export function open(view, parameters) {
     sentence: "The credentials of MQTT clients. A change holds on every node at once.",
     filters: [["role", "Role is"], ["group", "Group is"]],
     columns: COLUMNS,
-    add: (say) => editUser(null, say),
+    add: (say) => edit("user", {}, { draw, say, added: showPassword }),
     details,
   });
 }
@@ -58,8 +60,9 @@ function state({ disabled, superuser }) {
 }
 
 /** @param {User} user */
-function login({ has_password: hasPassword, by_certificate: byCertificate }) {
-  if (byCertificate) return hasPassword ? "Certificate or password" : "Certificate";
+function login({ has_password: hasPassword, by_certificate: byCertificate, old_password: old }) {
+  if (byCertificate) return hasPassword ? `Certificate or ${old ? "two passwords" : "password"}` : "Certificate";
+  if (old) return "Two passwords";
   return hasPassword ? "Password" : "None";
 }
 
@@ -72,13 +75,14 @@ function details(user, say) {
     pairs: [
       ["State", state(user)],
       ["Authentication", login(user)],
+      user.old_password ? ["Second password", badge("warn", `The former one is valid until ${time(user.old_password.valid_until)}`)] : null,
       ["Client identifier", user.client_id ? named(user.client_id) : "Any"],
       ["Roles", chips(user.roles, Infinity)],
       ["Groups", chips(user.groups, Infinity)],
       ["Connections", lacksQuorum() ? "Unknown" : count(user.connections)],
     ],
     actions: [
-      ["edit", "Edit…", () => editUser(user, say)],
+      ["edit", "Edit…", () => edit("user", user, { draw, say })],
       ["password", "New password…", () => askForPassword(user, say)],
       ["switch", user.disabled ? "Enable…" : "Disable…", () => askToSwitch(user, say)],
       ["remove", "Remove…", () => askToRemove("user", user.name, "Its clients are disconnected, and its sessions end with their queued messages.", say)],
@@ -90,27 +94,28 @@ const passwordField = () => field("Password", text("password", "", { type: "pass
 
 /** @param {{ name: string, password?: string }} answer */
 function showPassword({ name, password }) {
-  if (password) showSecret(`The password of ${name}`, password);
+  if (password) showSecret(`The password of ${exact(name)}`, password);
 }
 
 /**
- * @param {User | null} user
- * @param {Say} say
+ * @param {Partial<User>} user
+ * @param {HTMLFormElement} form
  */
-function editUser(user, say) {
-  const [roles, groups] = [linkRows("role", user?.roles ?? []), linkRows("group", user?.groups ?? [])];
+function draw(user, form) {
+  const isNew = user.name === undefined;
+  const [roles, groups] = [linkRows("role", user.roles ?? []), linkRows("group", user.groups ?? [])];
   const content = [
-    !user && passwordField(),
+    isNew && passwordField(),
     roles.element,
     groups.element,
     folded("More settings",
-      field("The only client identifier", text("client_id", user?.client_id ?? "", { placeholder: "Any" })),
-      checkbox("by_certificate", user?.by_certificate, "A client certificate that names the user needs no password"),
-      checkbox("superuser", user?.superuser, "Superuser: access rules do not apply"),
-      user && h("p", { class: "caption" }, "A change of these three disconnects the user's clients."),
+      field("The only client identifier", exactText("client_id", user.client_id ?? "", { placeholder: "Any" })),
+      checkbox("by_certificate", user.by_certificate, "A client certificate that names the user needs no password"),
+      checkbox("superuser", user.superuser, "Superuser: access rules do not apply"),
+      !isNew && h("p", { class: "caption" }, "A change of these three disconnects the user's clients."),
       textFields(user)),
   ];
-  const read = (/** @type {HTMLFormElement} */ form) => {
+  const read = () => {
     const values = valuesOf(form);
     return {
       password: values.password || undefined,
@@ -123,7 +128,7 @@ function editUser(user, say) {
       text_description: values.text_description,
     };
   };
-  edit("user", user?.name, { content, read, say, added: showPassword });
+  return { content, read };
 }
 
 /**
@@ -137,12 +142,12 @@ function askForPassword({ name }, say) {
     return ask(pathOf("user", name), { method: "PATCH", body: password ? { password } : { generate_password: true } });
   };
   confirm({
-    title: `A new password for ${name}`,
+    title: `A new password for ${exact(name)}`,
     content: [form, notice("warn", "The old password ends at once, and the user's clients are disconnected.")],
     verb: "Set the password",
     form,
     act,
-    done: ({ body }) => { say(`The user ${name} has a new password.`); showPassword(body); },
+    done: ({ body }) => { say(`The user ${exact(name)} has a new password.`); showPassword(body); },
   });
 }
 
@@ -157,7 +162,7 @@ function askToSwitch({ name, disabled }, say) {
     content: h("p", {}, h("strong", {}, named(name)), disabled ? " can log in again at once." : " is disconnected and cannot log in. Its sessions stay until they expire."),
     verb: `${verb} the user`,
     act: () => ask(pathOf("user", name), { method: "PATCH", body: { disabled: !disabled } }),
-    done: () => say(`The user ${name} was ${verb.toLowerCase()}d.`),
+    done: () => say(`The user ${exact(name)} was ${verb.toLowerCase()}d.`),
     isHarmless: disabled,
   });
 }

@@ -23,6 +23,7 @@ pub struct Http {
     token: Option<String>,
     login: Option<(String, String)>,
     key: Option<String>,
+    version: Option<String>,
     is_from_afar: bool,
 }
 
@@ -87,6 +88,7 @@ impl Http {
             token: None,
             login: None,
             key: None,
+            version: None,
             is_from_afar: false,
         }
     }
@@ -116,6 +118,15 @@ impl Http {
         }
     }
 
+    /// Sends this `If-Match` with every request.
+    #[must_use]
+    pub fn if_match(&self, version: &str) -> Self {
+        Self {
+            version: Some(version.into()),
+            ..self.clone()
+        }
+    }
+
     /// Names a client on another machine in every request, as a proxy does.
     #[must_use]
     pub fn as_other_machine(&self) -> Self {
@@ -128,6 +139,9 @@ impl Http {
     fn authorized(&self, mut request: RequestBuilder) -> RequestBuilder {
         if self.is_from_afar {
             request = request.header("x-forwarded-for", "192.0.2.1");
+        }
+        if let Some(version) = &self.version {
+            request = request.header("if-match", version);
         }
         if let Some(key) = &self.key {
             request = request.header("idempotency-key", key);

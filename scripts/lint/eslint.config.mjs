@@ -3,9 +3,9 @@
 
 /** The names of the browser that the dashboard uses. Add a name when `no-undef` reports it. */
 const BROWSER_GLOBALS = [
-  "AbortController", "AbortSignal", "Element", "FormData", "HTMLInputElement", "HTMLSelectElement", "HTMLTextAreaElement", "Node",
-  "ResizeObserver", "TextDecoder", "TextDecoderStream", "TextEncoder", "URLSearchParams", "addEventListener", "atob",
-  "clearInterval", "clearTimeout", "document", "fetch", "getSelection", "history", "localStorage", "location", "matchMedia",
+  "AbortController", "AbortSignal", "Element", "FormData", "HTMLInputElement", "HTMLSelectElement", "HTMLTextAreaElement",
+  "Headers", "Node", "ResizeObserver", "TextDecoder", "TextDecoderStream", "TextEncoder", "URLSearchParams", "addEventListener", "atob",
+  "clearInterval", "clearTimeout", "crypto", "document", "fetch", "getSelection", "history", "localStorage", "location", "matchMedia",
   "navigator", "scrollTo", "sessionStorage", "setInterval", "setTimeout",
 ];
 

@@ -23,7 +23,7 @@ javascript() {
     mapfile -t files < <(sources js)
     node "$(linter_script eslint)" --max-warnings 0 --config "$here/eslint.config.mjs" "${files[@]}"
     # Without --checkJs, only files with @ts-check are checked.
-    node "$(linter_script tsc)" --noEmit --allowJs --target es2022 --module es2022 --lib es2022,dom,dom.iterable "${files[@]}"
+    node "$(linter_script tsc)" --noEmit --allowJs --target es2022 --module es2022 --lib esnext,dom,dom.iterable "${files[@]}"
 }
 
 python() {

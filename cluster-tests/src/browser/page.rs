@@ -129,6 +129,33 @@ impl Page {
         self.try_value(&click).await.expect("a click");
     }
 
+    /// Presses `Enter` or `Escape`, as a keyboard does.
+    pub async fn press(&self, key: &str) {
+        let (code, text) = if key == "Enter" { (13, "\r") } else { (27, "") };
+        for kind in ["keyDown", "keyUp"] {
+            let event =
+                json!({"type": kind, "key": key, "windowsVirtualKeyCode": code, "text": text});
+            self.ask("Input.dispatchKeyEvent", event).await;
+        }
+    }
+
+    /// Clicks an element with the mouse. A `count` of 2 is the second half of a double click.
+    ///
+    /// # Panics
+    /// When there is no such element.
+    pub async fn click_by_mouse(&self, selector: &str, count: u32) {
+        let selector = json!(selector);
+        let place = format!("document.querySelector({selector}).getBoundingClientRect().toJSON()");
+        let place = self.try_value(&place).await.expect("an element");
+        let inside = |edge: &str| place[edge].as_f64().expect("a number") + 5.0;
+        for kind in ["mousePressed", "mouseReleased"] {
+            let event = json!({
+                "type": kind, "x": inside("left"), "y": inside("top"), "button": "left", "clickCount": count,
+            });
+            self.ask("Input.dispatchMouseEvent", event).await;
+        }
+    }
+
     /// Types into a field in place of the text there.
     ///
     /// # Panics
@@ -183,6 +210,7 @@ impl Page {
     /// # Panics
     /// When it cannot be written.
     pub async fn picture(&self, file: &Path) {
+        self.ask("Page.bringToFront", json!({})).await;
         let question = json!({"format": "png", "captureBeyondViewport": true});
         let answer = self.ask("Page.captureScreenshot", question).await;
         let bytes = STANDARD.decode(answer["data"].as_str().unwrap_or_default());

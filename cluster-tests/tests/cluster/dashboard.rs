@@ -7,7 +7,10 @@ mod actions;
 mod buttons;
 mod cleanup;
 mod clients;
+mod conflicts;
 mod connectors;
+mod dialogs;
+mod names;
 mod node;
 mod non_member;
 mod outage;
@@ -16,6 +19,7 @@ mod stalls;
 mod streams;
 mod topics;
 mod traffic;
+mod truth;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -96,7 +100,10 @@ fn traffic(publisher: Client, topic: &'static str) -> JoinHandle<()> {
 
 /// Checks that no script failed, nothing was blocked, and all requests went to the node.
 pub(crate) fn assert_quiet(page: &Page, base: &str) {
-    assert_eq!(page.errors(), Vec::<String>::new());
+    let mut errors = page.errors();
+    // The page of a client keeps asking after the end of its session.
+    errors.retain(|error| !(error.contains("status of 404") && error.contains("/api/v1/client?")));
+    assert_eq!(errors, Vec::<String>::new());
     let requests = page.requests();
     assert!(requests.len() > 20, "{requests:?}");
     let foreign: Vec<_> = requests

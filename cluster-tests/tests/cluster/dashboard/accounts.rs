@@ -9,32 +9,32 @@ use crate::accounts::create;
 const ACCOUNTS: &str = "/api/v1/accounts";
 
 /// Clicks a button of the open dialog.
-async fn act(page: &Page, action: &str) {
+pub(super) async fn act(page: &Page, action: &str) {
     let button = format!("dialog[open] [data-action={action}]");
     page.click(&button, SOON).await;
 }
 
 /// Types into the last field of this name in the open dialog.
-async fn fill(page: &Page, name: &str, text: &str) {
+pub(super) async fn fill(page: &Page, name: &str, text: &str) {
     let fields = format!("[...document.querySelectorAll('dialog[open] [name={name}]')]");
     page.wait_for(&format!("{fields}.length > 0"), SOON).await;
     let typed = format!("{fields}.at(-1).value = {}", json!(text));
     page.try_value(&typed).await.expect("a field");
 }
 
-async fn add(page: &Page, to: &str, name: &str) {
+pub(super) async fn add(page: &Page, to: &str, name: &str) {
     view(page, to).await;
     page.click(".heading [data-action=add]", SOON).await;
     fill(page, "name", name).await;
 }
 
-async fn confirm(page: &Page, result: &str) {
+pub(super) async fn confirm(page: &Page, result: &str) {
     act(page, "confirm").await;
     page.wait_for_text(".said", result, SOON).await;
 }
 
 /// Opens the dialog of a row, and clicks one of its buttons.
-async fn choose(page: &Page, row: &str, action: &str) {
+pub(super) async fn choose(page: &Page, row: &str, action: &str) {
     page.click(&format!("[{row}] button"), SOON).await;
     act(page, action).await;
 }
@@ -82,6 +82,9 @@ async fn a_device_gets_a_role_a_group_and_a_password_and_loses_them() {
     let path = format!("{ACCOUNTS}/roles/device");
     let rule = json!({"add_rules": [{"action": "subscribe", "topic": "down/%u", "priority": 1}]});
     assert_eq!(http.patch(&path, &rule).await.status, 200);
+    act(&page, "confirm").await;
+    page.wait_for_text("dialog .notice", "now Allow subscribe down/%u", SOON)
+        .await;
     confirm(&page, "The role device was changed").await;
     page.wait_for_text("[data-role]", "3 connections, 2 MiB queued", SOON)
         .await;
