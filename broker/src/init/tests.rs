@@ -265,3 +265,18 @@ fn a_load_balancer_under_systemd_gets_more_ports_but_not_those_of_its_node() {
     let out = folder("a --load-balancer 10.0.0.9");
     assert!(!text(&out, "60-haproxy.conf").contains("reserved"));
 }
+
+#[test]
+fn an_update_keeps_the_session_expiry_that_0_6_0_wrote() {
+    let out = folder("a");
+    let former = text(&out, "a/raftmq.toml").replace(
+        "\nlisten = false\n",
+        "\nlisten = false\n# Offline clients of MQTT 3.1 and 3.1.1 keep their sessions for as long as those of MQTT 5 can.\n\
+         session_expiry_default = \"7d\"\n",
+    );
+    for path in ["a/raftmq.toml", ".init/originals/a/raftmq.toml"] {
+        fs::write(out.path().join(path), &former).unwrap();
+    }
+    init(out.path(), "--update").unwrap();
+    assert!(config(&out, "a").mqtt.session_expiry_default.is_some());
+}

@@ -32,13 +32,32 @@ pub(super) fn run(out: &Path) -> Outcome<String> {
     };
     let plan =
         serde_json::from_str(&plan).map_err(|error| format!("{}: {error}", file.display()))?;
-    let changes = apply(&files::of(&plan), out)?;
+    let mut release = files::of(&plan);
+    keep_session_expiry(&mut release, out)?;
+    let changes = apply(&release, out)?;
     Ok(changes
         + concat!(
             "The files are those of RaftMQ ",
             env!("CARGO_PKG_VERSION"),
             ", with your changes.\n"
         ))
+}
+
+/// Without this setting, sessions last only 2 hours until protocol 19 is in use, and after a way back to 0.6.0. So an
+/// update takes it from no folder.
+fn keep_session_expiry(release: &mut Files, out: &Path) -> Outcome<()> {
+    const BEFORE: &str = "\nlisten = false\n";
+    const LINES: &str = "\
+# Offline clients of MQTT 3.1 and 3.1.1 keep their sessions for as long as those of MQTT 5 can.
+session_expiry_default = \"7d\"
+";
+    for (path, new) in release {
+        let original = read(&out.join(ORIGINALS).join(path))?;
+        if original.is_some_and(|text| text.contains(LINES)) {
+            *new = new.replacen(BEFORE, &format!("{BEFORE}{LINES}"), 1);
+        }
+    }
+    Ok(())
 }
 
 /// A file with a conflict stays as it is, because a container may restart with it at any time.
