@@ -11,12 +11,12 @@ use raftmq_engine::{NODE_NAME, NodeVerifier};
 use raftmq_tls::{TlsError, is_issued_by};
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, SanType,
 };
 use std::{
     fs::{self, OpenOptions},
     io::{self, Write},
-    net::IpAddr,
+    net::Ipv4Addr,
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
@@ -167,8 +167,8 @@ impl Authority {
     ) -> Result<(Certificate, Signed), rcgen::Error> {
         let common_name = names.first().cloned().unwrap_or_default();
         let mut params = valid_for(CertificateParams::new(names.clone())?, days);
-        // mbedTLS 2 and BearSSL compare an address only with the DNS names.
-        for address in names.iter().filter(|name| name.parse::<IpAddr>().is_ok()) {
+        // mbedTLS 2 and BearSSL compare an address only with the DNS names. One of IPv6 would be a malformed name.
+        for address in names.iter().filter(|name| name.parse::<Ipv4Addr>().is_ok()) {
             let as_name = SanType::DnsName(address.as_str().try_into()?);
             params.subject_alt_names.push(as_name);
         }
@@ -178,7 +178,12 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = usages;
         params.use_authority_key_identifier_extension = true;
-        let key = new_key()?;
+        // The clients of a CA of 0.6.0 may know only its curve.
+        let key = if self.issuer.key().algorithm() == &PKCS_ECDSA_P384_SHA384 {
+            KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384)?
+        } else {
+            new_key()?
+        };
         let certificate = params.signed_by(&key, &self.issuer)?;
         let signed = Signed {
             certificate: certificate.pem(),

@@ -254,6 +254,8 @@ fn a_renewal_keeps_a_ca_of_p384_and_says_so() {
     let server = out.path().join("a/server.crt");
     let is_signed = raftmq_tls::is_issued_by(&server, &out.path().join("ca.crt"));
     assert_eq!(is_signed, Some(true));
+    let renewed = rcgen::KeyPair::from_pem(&text(&out, "a/server.key")).unwrap();
+    assert_eq!(renewed.algorithm(), key.algorithm());
 }
 
 #[test]
