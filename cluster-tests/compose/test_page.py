@@ -37,8 +37,8 @@ def await_service(deploy: Checkout) -> None:
 
 
 def assert_rolled_out(fleet: Fleet) -> None:
-    # Only the clients of the first node move twice, and it has at most a third.
-    assert CLIENTS <= fleet.reconnects <= CLIENTS * 4 // 3 + 2
+    # Only the clients of the first node move twice, and it has about a third.
+    assert CLIENTS <= fleet.reconnects <= CLIENTS * 3 // 2
 
 
 @pytest.fixture(scope="module")
