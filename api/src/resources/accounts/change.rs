@@ -15,7 +15,9 @@ use crate::time;
 use crate::{error::ApiError, http::caller::Caller};
 
 /// The table cuts an entry at 2,048 bytes, so a longer description goes on in further entries.
-const ENTRY_BYTES_MAX: usize = 2_000;
+const ENTRY_BYTES_MAX: usize = 1_900;
+/// Each further entry repeats this much of the verb and the name, so that a search for the name finds it.
+const SUBJECT_BYTES_MAX: usize = 120;
 /// The audit log has a fixed size, so one large change must not displace many others.
 const ENTRIES_MAX: usize = 16;
 
@@ -64,9 +66,11 @@ fn entries_of(action: &str) -> Vec<String> {
     let most = Keep::Bytes(ENTRIES_MAX * ENTRY_BYTES_MAX);
     let kept = shortened(action, most, "");
     let mut rest = kept.as_str();
+    let subject = action.split(": ").next().unwrap_or_default();
+    let again = shortened(subject, Keep::Bytes(SUBJECT_BYTES_MAX), "") + ": ... ";
     let mut entries = Vec::new();
     loop {
-        let lead = if entries.is_empty() { "" } else { "... " };
+        let lead = if entries.is_empty() { "" } else { &again };
         let (part, further) = rest.split_at(rest.floor_char_boundary(ENTRY_BYTES_MAX));
         let is_whole = further.is_empty() && kept.len() == action.len();
         let end = if is_whole { "" } else { " ..." };
@@ -183,10 +187,10 @@ mod tests {
     #[test]
     fn a_long_description_goes_on_in_further_entries() {
         assert_eq!(entries_of("short"), ["short"]);
-        let long = "ä".repeat(2_500) + "#";
+        let long = format!("changed role: {}#", "ä".repeat(2_500));
         let entries = entries_of(&long);
         assert!(entries.iter().all(|entry| entry.len() <= 2_048));
-        assert_eq!(entries.concat().replace(" ...... ", ""), long);
+        assert_eq!(entries.concat().replace(" ...changed role: ... ", ""), long);
         let cut = entries_of(&"x".repeat(1 << 20));
         assert_eq!(cut.len(), ENTRIES_MAX);
         assert!(cut[ENTRIES_MAX - 1].ends_with("..."));

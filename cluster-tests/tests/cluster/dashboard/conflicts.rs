@@ -13,7 +13,8 @@ const ROLE: &str = "/api/v1/accounts/roles/device";
 
 async fn conflict(page: &Page, difference: &str) {
     act(page, "confirm").await;
-    page.wait_for_text("dialog .notice", difference, SOON).await;
+    page.wait_for_text("dialog[open] .notice", difference, SOON)
+        .await;
 }
 
 async fn rules(http: &Http) -> Vec<String> {
@@ -53,7 +54,8 @@ async fn a_role_keeps_the_deny_of_a_colleague_and_the_order_of_its_rules() {
     fill(&bob, "effect", "false").await;
     confirm(&bob, "was changed").await;
     fill(&ann, "priority", "5").await;
-    ann.fill("dialog [name=topic]", "dev/+/keys", SOON).await;
+    ann.fill("dialog[open] [name=topic]", "dev/+/keys", SOON)
+        .await;
     conflict(&ann, "now Deny subscribe k/#").await;
     fits_phone_and_desktop(&ann, "conflict").await;
     confirm(&ann, "was changed").await;
@@ -69,7 +71,7 @@ async fn a_role_keeps_the_deny_of_a_colleague_and_the_order_of_its_rules() {
     for (topic, effect) in [("dev/late", "false"), ("s-%u/#", "true")] {
         act(&ann, "add-rule").await;
         ann.wait_for(
-            "!document.querySelector('dialog form').checkValidity()",
+            "!document.querySelector('dialog[open] form').checkValidity()",
             SOON,
         )
         .await;

@@ -28,7 +28,10 @@ async fn a_lost_answer_is_unknown_and_a_repeated_publish_arrives_once() {
     let Some(browser) = Browser::start() else {
         return;
     };
-    let cluster = Setup::nodes(1).allow_anonymous().start().await;
+    let folder = tempfile::tempdir().expect("a folder");
+    let rules = "rules = [[\"allow\", \"all\"]]\n";
+    let setup = Setup::nodes(1).plugins(folder.path(), "", &[("rmqtt-acl", rules)]);
+    let cluster = setup.allow_anonymous().start().await;
     let mut lock = cluster.connect(1, "lock").open().await;
     lock.subscribed("open", 1).await;
     let page = dashboard(&browser, &cluster, 1).await;
