@@ -1,7 +1,7 @@
 // @ts-check
 // The audit trail: the changes of users, groups, roles and tokens, with their authors.
 
-import { h, heading, show } from "./dom.js";
+import { h, heading, show, written } from "./dom.js";
 import { named } from "./accounts.js";
 import { byCursor, List } from "./list.js";
 import { table } from "./table.js";
@@ -11,7 +11,7 @@ import { time } from "./time.js";
 const COLUMNS = [
   { title: "No.", kind: "number", phone: "hidden", only: "wide", cell: (row) => String(row.number) },
   { title: "Time", kind: "fixed", phone: "bare", cell: (row) => time(row.at_ms) },
-  { title: "Change", phone: "lead", isProse: true, cell: (row) => named(row.action) },
+  { title: "Change", phone: "lead", isProse: true, cell: (row) => h("bdi", { class: "account" }, written(row.action)) },
   { title: "By", cell: (row) => named(row.by || "–") },
   { title: "From", kind: "fixed", cell: (row) => row.from || "–" },
 ];

@@ -95,3 +95,18 @@ export function differences(before, after) {
     return lines.length ? lines : [`${label}: another order`];
   });
 }
+
+/**
+ * One line for each item that I have edited and they have removed. A merge keeps it.
+ * @param {Fields} before
+ * @param {Fields} mine
+ * @param {Fields} theirs
+ */
+export function revived(before, mine, theirs) {
+  return Object.keys(mine).filter((name) => Array.isArray(mine[name]) && name !== "mapping").flatMap((name) => {
+    const old = new Map(before[name].map((/** @type {any} */ item) => [keyOf(item), item]));
+    const kept = new Set(theirs[name].map(keyOf));
+    const isRevived = (/** @type {any} */ item) => old.has(keyOf(item)) && !kept.has(keyOf(item)) && !isSame(item, old.get(keyOf(item)));
+    return mine[name].filter(isRevived).map(inWords);
+  });
+}

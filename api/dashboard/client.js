@@ -5,7 +5,7 @@ import { adminButton, badge, facts, failure, h, heading, missing, notice, show, 
 import { ask, query } from "./api.js";
 import { askToBan, banNotice, banOf } from "./bans.js";
 import { drawHistory } from "./client_history.js";
-import { confirm, unlessMore } from "./dialog.js";
+import { changedMeanwhile, confirm, unlessMore } from "./dialog.js";
 import { examine } from "./findings.js";
 import { count, exact, plural, shortened } from "./format.js";
 import { byCursor, List } from "./list.js";
@@ -268,14 +268,19 @@ function askToEnd(row, done) {
   const queue = queueOf(row);
   const id = shortened(clientid);
   const lost = isKnown ? `${plural(queue, "message")} ${queue === 1 ? "is" : "are"} lost` : "an unknown number of messages is lost";
-  const first = connected ? `${id} is disconnected, and its session with all subscriptions ends.` : `${id} is offline. This ends its session with all subscriptions.`;
+  const first = connected ? `${id} is disconnected, and its session with all subscriptions ends.` : `${id} ${row.node_answers ? "is offline" : "has a node that does not answer"}. This ends its session with all subscriptions.`;
   const queued = isKnown ? `${plural(queue, "queued message")} ${queue === 1 ? "is" : "are"} lost.`
     : `Its queued messages are lost. Their number is unknown, because node ${node} does not answer.`;
+  const check = async () => {
+    const { body: present } = await ask(`/client${query({ clientid })}`);
+    if (present.connected && !connected) return changedMeanwhile("the client has connected");
+    return isKnown ? unlessMore(queue, "queued message", async () => queueOf(present))() : null;
+  };
   confirm({
     title: "End this session?",
     content: [h("p", {}, first), queue || !isKnown ? notice("warn", queued) : h("p", {}, "No messages are queued."), h("p", {}, "The client can connect again.")],
     verb: queue || !isKnown ? `End session (${lost})` : "End session",
-    check: isKnown ? unlessMore(queue, "queued message", async () => queueOf((await ask(`/client${query({ clientid })}`)).body)) : undefined,
+    check,
     act: () => ask(`/client${query({ clientid })}`, { method: "DELETE" }),
     done: () => done(connected ? `${id} was disconnected, and its session ended.` : `The session of ${id} was ended.`),
   });

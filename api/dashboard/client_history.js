@@ -2,7 +2,7 @@
 // Past events of clients: the history on a client's page, and the former subscribers of a topic.
 
 import { ask, query } from "./api.js";
-import { badge, failure, h, missing, update } from "./dom.js";
+import { badge, failure, h, missing, update, written } from "./dom.js";
 import { count, shortened, visible } from "./format.js";
 import { clientLink } from "./losses.js";
 import { table } from "./table.js";
@@ -19,9 +19,9 @@ const MARKS = { connected: "ok", refused: "warn", subscription_refused: "warn", 
 /** @type {import("./table.js").Column<PastEvent>[]} */
 const COLUMNS = [
   { title: "Event", kind: "fixed", phone: "side", cell: ({ event }) => badge(MARKS[event] ?? "idle", event[0].toUpperCase() + event.slice(1).replace("_", " ")) },
-  { title: "Details", phone: "bare", isProse: true, cell: (row) => [visible(row.reason), ...row.topics.flatMap((topic) => [" · ", h("code", {}, shortened(topic))])] },
+  { title: "Details", phone: "bare", isProse: true, cell: (row) => [visible(row.reason), ...row.topics.flatMap((topic) => [" · ", h("code", {}, written(shortened(topic)))])] },
   { title: "Repeats", isProse: true, cell: (row) => (row.count > 1 ? `${count(row.count)} times since ${time(row.first_at_ms)}` : "–") },
-  { title: "From", cell: (row) => [shortened(row.username), row.ip_address].filter(Boolean).join(", ") || "–" },
+  { title: "From", cell: (row) => written([shortened(row.username), row.ip_address].filter(Boolean).join(", ") || "–") },
   { title: "Node", kind: "number", cell: (row) => String(row.node_id) },
 ];
 

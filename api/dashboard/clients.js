@@ -1,7 +1,7 @@
 // @ts-check
 // The list of connected clients and offline sessions. `#/clients?id=…` opens the page of one.
 
-import { badge, h, heading, show } from "./dom.js";
+import { badge, h, heading, show, written } from "./dom.js";
 import { openClient, userOf, versionOf } from "./client.js";
 import { count } from "./format.js";
 import { byCursor, List } from "./list.js";
@@ -82,7 +82,7 @@ function clientTable(rows, form) {
     { title: "Client", phone: "lead", cell: (row) => clientLink(row.clientid) },
     { title: "State", kind: "fixed", phone: "side", cell: stateBadge },
     { title: "Node", kind: "number", cell: (row) => String(row.node_id) },
-    { title: "User", phone: "hidden", cell: userOf },
+    { title: "User", phone: "hidden", cell: (row) => written(userOf(row)) },
     { title: "Address", kind: "fixed", phone: "hidden", only: "wide", cell: (row) => `${row.ip_address}:${row.port}` },
     { title: "MQTT", kind: "number", phone: "hidden", only: "widest", cell: versionOf },
     { title: "Subscriptions", kind: "number", phone: "hidden", sort: "-subscriptions_cnt", cell: (row) => count(row.subscriptions_cnt) },

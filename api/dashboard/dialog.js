@@ -12,10 +12,14 @@ import { doubtAboutBlanks } from "./typed.js";
 
 /** Thrown by an action that has changed nothing, because the operator must see something first. */
 export class Objection extends Error {
-  /** @param {Child} content */
-  constructor(content) {
+  /**
+   * @param {Child} content
+   * @param {string} [verb] If going on needs a consent: the text of its button.
+   */
+  constructor(content, verb) {
     super("The operator has to decide.");
     this.content = content;
+    this.verb = verb;
   }
 }
 
@@ -147,8 +151,10 @@ export function confirm({ title, content, verb, act, done, check, isHarmless = f
   const explain = (error) => {
     if (error instanceof ApiError && error.unreadLost) {
       offer("loss", `${verb} and lose them`, notice("warn", `This change drops or skips up to ${plural(error.unreadLost, "unread message")}. That cannot be undone.`));
+    } else if (error instanceof Objection) {
+      offer(error.verb ? "doubts" : "nothing", error.verb ?? verb, error.content);
     } else {
-      offer("nothing", verb, error instanceof Objection ? error.content : failure(error));
+      offer("nothing", verb, failure(error));
     }
   };
   const run = async () => {
@@ -166,7 +172,9 @@ export function confirm({ title, content, verb, act, done, check, isHarmless = f
     event.preventDefault();
     if (consent === "nothing") yes.click();
   };
-  form?.addEventListener("input", () => { if (consent !== "nothing") offer("nothing", verb); });
+  const withdraw = () => { if (consent !== "nothing") offer("nothing", verb); };
+  form?.addEventListener("input", withdraw);
+  form?.addEventListener("click", ({ target }) => { if (target instanceof Element && target.matches("[data-action=drop]")) withdraw(); });
   form?.addEventListener("submit", enter);
   offer("nothing", verb);
   const box = dialog(title, typeof content === "string" ? h("p", {}, content) : content, { actions: [yes], dismiss: "Cancel", said });
@@ -189,3 +197,10 @@ export const unlessMore = (shown, noun, recount) => async () => {
   if (present <= shown) return null;
   return { content: notice("warn", `Nothing was deleted, because there are ${plural(present, noun)} now.`), verb: "Delete all, also those that still come" };
 };
+
+/**
+ * The doubt about a deletion whose object is no longer as the dialog has shown it.
+ * @param {string} change Completes "because".
+ * @returns {Doubt}
+ */
+export const changedMeanwhile = (change) => ({ content: notice("warn", `Nothing was deleted, because ${change} meanwhile.`) });

@@ -70,6 +70,12 @@ function present(children, write = visible) {
 }
 
 /**
+ * Text whose names are escaped already. A link, a button, code or a cell would escape them again.
+ * @param {string} text
+ */
+export const written = (text) => document.createTextNode(visible(text));
+
+/**
  * Replaces the content of an element.
  * @param {Element} element
  * @param {...Child} children
@@ -152,6 +158,7 @@ export function notice(kind, ...content) {
 const REWORDINGS = [
   [/ ?\[MQTT-[\d.-]+\]/g, ""],
   [/[;,:.]? *(?:see +)?(?:GET|POST|PUT|DELETE) \/api\/v1\S*[^.]*\.?$/, "."],
+  [/DELETE the drain of one/, "stop draining one"],
   [/ 'raftmq ctl connector list' lists them\./, ""],
   [/The test can be left out \(--no-test[^)]*\)/, "To save without a test, clear “Test the connection first”"],
   [/give it with --password-stdin or --secret-file[^.;]*/, "fill in the field “password”"],

@@ -1,7 +1,7 @@
 // @ts-check
 // The part of the first view that shows whether messages leave the cluster: stuck consumers, streams and connectors.
 
-import { badge, h, notice, update } from "./dom.js";
+import { badge, h, notice, update, written } from "./dom.js";
 import { ask, query } from "./api.js";
 import { stateOf } from "./connectors.js";
 import { count, plural, shortened } from "./format.js";
@@ -51,7 +51,7 @@ async function read() {
 function draw(flows) {
   const troubled = flows.filter((flow) => flow.trouble);
   const named = troubled.slice(0, NAMED_MAX).map(({ kind, name, trouble }) =>
-    h("span", { [`data-${kind}`]: name }, h("a", { href: `#/${kind}s${query({ name })}` }, shortened(name)), " ", trouble));
+    h("span", { [`data-${kind}`]: name }, h("a", { href: `#/${kind}s${query({ name })}` }, written(shortened(name))), " ", trouble));
   const running = ["stream", "connector"].map((kind) => {
     const number = flows.filter((flow) => flow.kind === kind && !flow.trouble).length;
     return number > 0 && h("span", { "data-running": kind }, h("a", { href: `#/${kind}s` }, plural(number, kind)), " ", lacksQuorum() ? badge("idle", "No quorum") : badge("ok", "Running"));

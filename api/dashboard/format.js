@@ -90,13 +90,24 @@ const spelled = (text) => [...text].map((character) => `\\u{${character.codePoin
 
 /** Blanks at an end or beside another one, other kinds of space, and the characters that are not drawn. */
 const UNSEEN = /^ +| +$| {2,}|(?! )\p{Z}|[\p{Cc}\p{Cf}\p{Default_Ignorable_Code_Point}]/gu;
+/** A joiner or a selector changes how the Arabic and Indic scripts and emoji are drawn, so there it is visible. */
+const SHAPING = /(?:[\u0620-\u0dff]|\p{Extended_Pictographic}|\p{Emoji_Modifier}|\ufe0f)(?:\u200c|\u200d|\ufe0f)$/u;
+/** A backslash that would pass for the start of an escape. */
+const LIKE_AN_ESCAPE = /\\(?:[tnr\\]|u\{)/;
 
 /**
- * A name in one line, written so that it looks like no other name. The result passes through unchanged.
+ * A name in one line, written so that it looks like no other name.
  * @param {string} name
  */
 export function exact(name) {
-  const line = name.replace(/[\t\n\r]/g, (character) => JSON.stringify(character).slice(1, -1)).replace(UNSEEN, spelled);
+  const isPlain = escaped(name) === name && !LIKE_AN_ESCAPE.test(name);
+  return isPlain ? name : escaped(name.replaceAll("\\", "\\\\"));
+}
+
+/** @param {string} name */
+function escaped(name) {
+  const unbroken = name.replace(/[\t\n\r]/g, (character) => JSON.stringify(character).slice(1, -1));
+  const line = unbroken.replace(UNSEEN, (found, at) => (SHAPING.test(unbroken.slice(Math.max(0, at - 2), at + 1)) ? found : spelled(found)));
   // A letter with a combining accent looks like the composed one.
   return line === line.normalize() ? line : line.replace(/\p{M}/gu, spelled);
 }

@@ -1,7 +1,7 @@
 // @ts-check
 // Lost messages: their causes, their sums, and the clients that lost most in the last minutes.
 
-import { failure, h, missing, notice, show } from "./dom.js";
+import { failure, h, missing, notice, show, written } from "./dom.js";
 import { query } from "./api.js";
 import { examine } from "./findings.js";
 import { count, plural, shortened } from "./format.js";
@@ -102,4 +102,4 @@ function lossTable(findings) {
 }
 
 /** @param {string} id */
-export const clientLink = (id) => h("a", { class: "client", href: `#/clients${query({ id })}` }, shortened(id));
+export const clientLink = (id) => h("a", { class: "client", href: `#/clients${query({ id })}` }, written(shortened(id)));

@@ -1,7 +1,7 @@
 // @ts-check
 // The page of one node. All of it comes through the API of any node, so it works behind a load balancer.
 
-import { badge, facts, h, heading, notice, show, update } from "./dom.js";
+import { badge, facts, h, heading, notice, show, update, written } from "./dom.js";
 import { bytes, count, uptime } from "./format.js";
 import { followLatencies } from "./latencies.js";
 import { follow } from "./live.js";
@@ -44,7 +44,7 @@ const LISTENERS = [
 /** @type {Columns} */
 const SETTINGS = [
   { title: "Setting", phone: "lead", cell: (row) => h("code", {}, row.key) },
-  { title: "Value", phone: "bare", isProse: true, cell: (row) => h("code", {}, row.value) },
+  { title: "Value", phone: "bare", isProse: true, cell: (row) => h("code", {}, written(row.value)) },
   { title: "Set by", cell: (row) => row.origin ?? "–" },
 ];
 

@@ -7,6 +7,7 @@ import { bytes, exact } from "./format.js";
 import { live } from "./live.js";
 import { field, input, select, valuesOf } from "./search.js";
 import { timeOfDay } from "./time.js";
+import { doubtAboutBlanks } from "./typed.js";
 
 /** The protocol from which the nodes honour an idempotency key. */
 const WITH_KEYS = 19;
@@ -23,7 +24,7 @@ export function open(view, parameters) {
   /** @type {(values: Record<string, string>, key: string | null) => Promise<void>} */
   const attempt = async (values, key) => {
     send.disabled = true;
-    show(said);
+    show(said, notice("idle", "Publishing…"));
     try {
       show(said, await published(values, key));
     } catch (error) {
@@ -36,10 +37,13 @@ export function open(view, parameters) {
     event.preventDefault();
     const values = valuesOf(form);
     const takesKey = (live.protocol ?? 0) >= WITH_KEYS && !values.topic.startsWith("$delayed/");
-    attempt(values, takesKey ? crypto.getRandomValues(new BigUint64Array(2)).join("-") : null);
+    const go = () => attempt(values, takesKey ? crypto.getRandomValues(new BigUint64Array(2)).join("-") : null);
+    const doubt = doubtAboutBlanks(form);
+    if (doubt) show(said, doubt, button("Publish anyway", go, { "data-action": "anyway" }));
+    else go();
   };
   const form = h("form", { class: "stack panel", "data-needs-full-token": "true", onsubmit: publish },
-    field("Topic", input("topic", parameters.get("topic"), { required: true, placeholder: "house/kitchen/light" })),
+    field("Topic", input("topic", parameters.get("topic"), { required: true, "data-exact": true, placeholder: "house/kitchen/light" })),
     field("Payload", payload),
     h("div", { class: "columns" },
       field("Payload is", select("encoding", "plain", [["plain", "Text"], ["base64", "Base64"]])),
@@ -47,6 +51,8 @@ export function open(view, parameters) {
       field("Expires after (seconds, MQTT 5)", h("input", { type: "number", name: "expiry", min: "1", max: "4294967295", placeholder: "never" }))),
     h("label", { class: "check" }, retain, " Retain: keep it for new subscribers. An empty payload deletes the retained message."),
     h("div", {}, send), said);
+  // The button of a doubt would send the former values.
+  form.addEventListener("input", () => said.querySelector("[data-action=anyway]") && show(said));
   show(view, heading("Publish", "Sends a message to all subscribers of a topic, as a client would."), form,
     h("p", { class: "if-read-only" }, "This token may only read. To publish, log in with http.bearer_token."));
 }

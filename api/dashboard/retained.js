@@ -3,7 +3,7 @@
 
 import { adminButton, button, h, heading, show } from "./dom.js";
 import { ask, query } from "./api.js";
-import { confirm } from "./dialog.js";
+import { changedMeanwhile, confirm } from "./dialog.js";
 import { bytes, decode, exact } from "./format.js";
 import { byOffset, List } from "./list.js";
 import { preview, showPayload } from "./payload.js";
@@ -58,19 +58,25 @@ function retainedTable(items, remark, list) {
  * @param {any} row
  * @param {(text: string) => void} done
  */
-function look({ topic, octets }, done) {
-  showPayload(topic, octets, (close) => [adminButton("Delete…", () => { close(); askToDelete(topic, done); }, { class: "danger", "data-action": "delete" })]);
+function look({ topic, octets, publish }, done) {
+  showPayload(topic, octets, (close) => [adminButton("Delete…", () => { close(); askToDelete(topic, publish.payload, done); }, { class: "danger", "data-action": "delete" })]);
 }
 
 /**
  * @param {string} topic
+ * @param {string} payload As the operator has seen it.
  * @param {(text: string) => void} done
  */
-function askToDelete(topic, done) {
+function askToDelete(topic, payload, done) {
+  const check = async () => {
+    const [present] = (await ask(`/retains${query({ topic_filter: topic })}`)).body.items;
+    return present && present.publish.payload !== payload ? changedMeanwhile("the topic has got another payload") : null;
+  };
   confirm({
     title: "Delete this retained message?",
     content: `New subscribers to ${exact(topic)} then get no message until one is published again.`,
     verb: "Delete",
+    check,
     act: () => ask(`/retains${query({ topic })}`, { method: "DELETE" }),
     done: () => done(`The retained message of ${exact(topic)} was deleted.`),
   });

@@ -1,7 +1,7 @@
 // @ts-check
 // Routes: the subscribers that get a message on a topic, and the reason why others do not.
 
-import { badge, failure, h, heading, missing, notice, show } from "./dom.js";
+import { badge, failure, h, heading, missing, notice, show, written } from "./dom.js";
 import { ask, query } from "./api.js";
 import { formerSubscribers } from "./client_history.js";
 import { count, exact, plural } from "./format.js";
@@ -148,7 +148,7 @@ function outcomeTable(label, rows, isShared) {
     { title: "Client", phone: "lead", cell: (row) => clientLink(row.clientid) },
     { title: "Outcome", kind: "fixed", phone: "side", cell: outcome },
     { title: "Why", phone: "bare", isProse: true, cell: (row) => row.why },
-    { title: "Filters", phone: "hidden", cell: (row) => h("code", {}, row.filters.map(exact).join(", ")) },
+    { title: "Filters", phone: "hidden", cell: (row) => h("code", {}, written(row.filters.map(exact).join(", "))) },
     { title: "Node", kind: "number", cell: (row) => String(row.node_id) },
     { title: "QoS", kind: "number", phone: "hidden", only: "wide", cell: (row) => String(row.qos) },
     { title: "Queue", kind: "fixed", phone: "hidden", only: "wide", cell: (row) => (row.queue === null ? "–" : queueOf(row)) },
@@ -172,7 +172,7 @@ function ways(topic, from, rows) {
   const line = (/** @type {[number, any[]]} */ [id, reached]) => h("li", {},
     h("code", {}, topic), h("span", { class: "arrow", role: "img", "aria-label": "goes to" }, "→"),
     h("strong", {}, `Node ${id}`), h("span", {}, id === from ? "(where it is published)" : ""),
-    h("span", {}, `${plural(reached.length, "subscriber")} by `), h("code", {}, [...new Set(reached.flatMap((row) => row.filters))].map(exact).join(", ")));
+    h("span", {}, `${plural(reached.length, "subscriber")} by `), h("code", {}, written([...new Set(reached.flatMap((row) => row.filters))].map(exact).join(", "))));
   return nodes.size ? h("ul", { class: "ways" }, [...nodes].sort(([a], [b]) => a - b).map(line)) : null;
 }
 

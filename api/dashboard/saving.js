@@ -4,7 +4,7 @@
 
 import { h, notice, show } from "./dom.js";
 import { ask } from "./api.js";
-import { changes, differences, merged } from "./changes.js";
+import { changes, differences, merged, revived } from "./changes.js";
 import { confirm, Objection } from "./dialog.js";
 
 /** @typedef {import("./api.js").Answer} Answer */
@@ -47,9 +47,10 @@ export function openForm({ title, verb, object, path, objectOf = (body) => body,
     const theirs = fill(h("form"), objectOf(body))();
     const lines = differences(before, theirs);
     if (!lines.length) return version;
+    const clashes = revived(before, read(), theirs);
     read = fill(form, { ...objectOf(body), ...merged(before, read(), theirs) });
     before = theirs;
-    throw new Objection(conflict(lines));
+    throw new Objection(conflict(lines, clashes), clashes.length ? "Save, and bring that back" : undefined);
   };
   const stateOf = () => ({ edits: changes(before, read()), before, after: read() });
   const act = async (/** @type {Save["consent"]} */ consent) => {
@@ -69,10 +70,14 @@ export function openForm({ title, verb, object, path, objectOf = (body) => body,
   return stateOf;
 }
 
-/** @param {string[]} lines */
-function conflict(lines) {
+/**
+ * @param {string[]} lines
+ * @param {string[]} clashes
+ */
+function conflict(lines, clashes) {
+  const clash = (/** @type {string} */ item) => h("strong", { class: "cause" }, `You have edited “${item}”, which that change has removed or replaced. Delete its row, or it comes back.`);
   const more = lines.length > LINES_MAX && `And ${lines.length - LINES_MAX} more. `;
-  return notice("warn", h("strong", {}, "Not saved: another change has come first."), lines.slice(0, LINES_MAX).map((line) => h("span", { class: "cause" }, line)),
+  return notice("warn", h("strong", {}, "Not saved: another change has come first."), clashes.map(clash), lines.slice(0, LINES_MAX).map((line) => h("span", { class: "cause" }, line)),
     h("span", { class: "cause" }, more, "The form now has that change and your input. Check it, and save again."));
 }
 

@@ -3,7 +3,8 @@
 
 import { h, notice, show } from "./dom.js";
 import { ask, query, segment } from "./api.js";
-import { confirm, unlessMore } from "./dialog.js";
+import { isSame } from "./changes.js";
+import { changedMeanwhile, confirm, unlessMore } from "./dialog.js";
 import { number, text } from "./editor.js";
 import { bytes, plural } from "./format.js";
 import { openForm, resultOf } from "./saving.js";
@@ -101,7 +102,12 @@ export function editStream(stream, say) {
 }
 
 /** @param {Stream} stream */
-const unlessGrown = (stream) => unlessMore(stream.messages, "message", async () => (await ask(pathOf(stream.name))).body.messages);
+const unlessGrown = (stream) => async () => {
+  const { body: present } = await ask(pathOf(stream.name));
+  if (present.readers > stream.readers) return changedMeanwhile("the stream has got further readers");
+  if (!isSame(present.topics, stream.topics)) return changedMeanwhile("the stream has got other topics");
+  return unlessMore(stream.messages, "message", async () => present.messages)();
+};
 
 /** @param {Stream} stream */
 const lossOf = (stream) => notice("warn", `All nodes delete ${plural(stream.messages, "message")} (${bytes(stream.bytes)}). This cannot be undone.`);

@@ -5,6 +5,11 @@
   const NEXT = { system: "light", light: "dark", dark: "system" };
   const root = document.documentElement;
 
+  // This is the only script that runs when a module does not load.
+  addEventListener("error", ({ target }) => {
+    if (target instanceof Element && target.matches("script")) document.getElementById("pulse").textContent = "A file of this page did not load. Reload the page.";
+  }, true);
+
   // Storage may be forbidden; then the choice lasts as long as the page.
   const read = () => {
     try { return localStorage.getItem(KEY); } catch { return null; }

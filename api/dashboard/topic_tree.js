@@ -1,7 +1,7 @@
 // @ts-check
 // Topics as a tree, with the last value, rate and retained state of each.
 
-import { h, update } from "./dom.js";
+import { h, update, written } from "./dom.js";
 import { count, exact, plural } from "./format.js";
 import { preview } from "./payload.js";
 
@@ -117,7 +117,7 @@ export class Tree {
     return h("li", { "data-path": path },
       h("div", { class: "twig" }, twist,
         h("button", { type: "button", class: "pick", "aria-current": path === this.chosen && "true" },
-          h("span", { class: "name", title: shown }, shown),
+          h("span", { class: "name", title: shown }, written(shown)),
           h("span", { class: "value" }, topic ? preview(topic.last.octets) : h("span", { class: "muted" }, plural(topics, "topic"))),
           h("span", { class: "kept" }, topic?.isRetained && h("span", { class: "chip" }, "retained")),
           h("span", { class: "rate" }, rate < 0.01 ? "" : `${RATE.format(rate)}/s`))),

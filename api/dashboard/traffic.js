@@ -1,7 +1,7 @@
 // @ts-check
 // The largest publishers and backlogs, and their sums for each role.
 
-import { h, heading, missing, show } from "./dom.js";
+import { h, heading, missing, show, written } from "./dom.js";
 import { bytes, count, shortened } from "./format.js";
 import { clientLink } from "./losses.js";
 import { keepFresh } from "./polled.js";
@@ -42,7 +42,7 @@ function publishers(label, period) {
   /** @type {import("./table.js").Column<Publisher>[]} */
   const columns = [
     { title: "Client", phone: "lead", cell: (row) => clientLink(row.clientid) },
-    { title: "User", cell: (row) => shortened(row.username) || "–" },
+    { title: "User", cell: (row) => written(shortened(row.username) || "–") },
     { title: "Share", kind: "number", cell: (row) => `${Math.floor((100 * row.messages) / period.messages)} %` },
     ...SIZES,
     { title: "Peak a second", kind: "number", cell: (row) => count(row.peak_per_second) },
@@ -75,6 +75,6 @@ function backlogs(rows, ofRoles) {
  */
 function roles(label, rows) {
   /** @type {import("./table.js").Column<RoleLoad>[]} */
-  const columns = [{ title: "Role", phone: "lead", cell: (row) => shortened(row.role) }, ...SIZES];
+  const columns = [{ title: "Role", phone: "lead", cell: (row) => written(shortened(row.role)) }, ...SIZES];
   return rows.length > 0 && [h("h3", { class: "subheading" }, "By role"), table({ label, columns, rows })];
 }

@@ -54,7 +54,8 @@ export function doubtAboutBlanks(form) {
     const known = new Set(given.get(field)?.values());
     return texts.filter((text) => !known.has(text));
   });
-  const odd = typed.filter((text) => exact(text) !== text).map((text) => `“${exact(text)}”`);
+  const odd = typed.filter((text) => exact(text) !== text);
   if (!odd.length) return null;
-  return notice("warn", h("strong", {}, "Is the blank or invisible character meant? "), `${listed(odd)} matches only a name that has it, too.`);
+  const escapes = odd.some((text) => text.includes("\\")) && " A typed backslash is a backslash, and no escape. To name a client with such a character, use its own page.";
+  return notice("warn", h("strong", {}, "Is the blank or special character meant? "), `${listed(odd.map((text) => `“${exact(text)}”`))} matches only a name that has it, too.`, escapes);
 }

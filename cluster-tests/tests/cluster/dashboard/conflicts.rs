@@ -81,6 +81,12 @@ async fn a_role_keeps_the_deny_of_a_colleague_and_the_order_of_its_rules() {
     confirm(&ann, "never applies").await;
     ann.wait_for_text(".said", "only as a whole level", SOON)
         .await;
+
+    choose(&ann, "data-role=device", "edit").await;
+    fill(&ann, "priority", "7").await;
+    let removal = json!({"remove_rules": [{"action": "publish", "topic": "s-%u/#"}]});
+    assert_eq!(http.patch(ROLE, &removal).await.status, 200);
+    conflict(&ann, "Delete its row, or it comes back").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

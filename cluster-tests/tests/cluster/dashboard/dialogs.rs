@@ -106,6 +106,15 @@ async fn a_deletion_takes_no_more_than_its_dialog_has_shown() {
     page.wait_for_text("dialog", "there are 2 retained messages now", SOON)
         .await;
     confirm(&page, "Deleted 2 retained messages").await;
+    page.submit("[name=topic_filter]", "south/#", SOON).await;
+    page.click("[data-topic='south/1'] button", SOON).await;
+    act(&page, "delete").await;
+    let newer = publisher.publish_retained("south/1", 1, "newer").await;
+    newer.expect("a PUBACK");
+    act(&page, "confirm").await;
+    page.wait_for_text("dialog[open]", "another payload meanwhile", SOON)
+        .await;
+    act(&page, "dismiss").await;
 
     let (server, url) = http_target(&cluster).await;
     let settings = json!({"retry_dead_letters": "false"});

@@ -19,18 +19,28 @@ async fn blanks_are_marked_and_an_action_hits_the_chosen_name() {
     let cluster = Cluster::start(1).await;
     let http = cluster.node(1).http();
     let mut clients = Vec::new();
-    for id in ["dev 1", "dev  1", " dev 1", " ", "dev\u{a0}1"] {
+    for id in [
+        "dev 1",
+        "dev  1",
+        " dev 1",
+        " ",
+        "dev\u{a0}1",
+        r"dev\u{a0}1",
+        "❤️",
+    ] {
         clients.push(cluster.connect(1, id).open().await);
     }
     let page = dashboard(&browser, &cluster, 1).await;
     view(&page, "clients").await;
-    page.wait_for_text(".foot", "5 rows", SOON).await;
+    page.wait_for_text(".foot", "7 rows", SOON).await;
     let shown = [
         r"\u{20}",
         r"\u{20}dev 1",
         r"dev\u{20}\u{20}1",
         "dev 1",
+        r"dev\\u{a0}1",
         r"dev\u{a0}1",
+        "❤️",
     ];
     assert_eq!(texts(&page, "td a.client").await, json!(shown));
     pictures(&page, "blanks").await;
@@ -51,6 +61,7 @@ async fn blanks_are_marked_and_an_action_hits_the_chosen_name() {
     view(&page, "publish").await;
     page.click("[name=retain]", SOON).await;
     page.submit("[name=topic]", "t/lamp ", SOON).await;
+    page.click("[data-action=anyway]", SOON).await;
     page.wait_for_text(".said", r"Published to t/lamp\u{20}", SOON)
         .await;
     let retained = http.json("/api/v1/retains").await;
