@@ -5,6 +5,10 @@ readonly sysctl_file=60-raftmq-haproxy.conf
 # As `default-server maxconn` in haproxy.cfg.
 readonly ports_needed=55000
 
+# Docker, AppArmor and SELinux each keep a container from writing to /proc/sys.
+readonly widening_rights=(--user root --cap-drop ALL --cap-add NET_ADMIN
+    --security-opt systempaths=unconfined --security-opt apparmor=unconfined --security-opt label=disable)
+
 # Runs on the machine. A range that differs from Linux's default is the operator's, and so is an existing file. Each port
 # that a program listens on now is reserved, so that no connection takes it while that program restarts.
 # shellcheck disable=SC2016 # The shell of the image expands this.
@@ -32,7 +36,7 @@ widen_ports() { # <machine>
     if is_one_machine; then return; fi
     # A node that has just started may not listen yet.
     own=$(sed -n 's/^addr *= *"[^"]*:\([0-9]*\)".*/\1/p' site/config/raftmq.toml | paste -s -d , -)
-    result=$(on "$1" docker run --rm --privileged --network host --user root -v /etc/sysctl.d:/sysctl.d --entrypoint sh "$image" \
+    result=$(on "$1" docker run --rm "${widening_rights[@]}" --network host -v /etc/sysctl.d:/sysctl.d --entrypoint sh "$image" \
         -ec "$widening" sh "$sysctl_file" "${own:-16060}" </dev/null 2>&1) || result=0
     if [ "$result" = widened ]; then
         say "Node $1: its machine now has the local ports from 10000 on, by /etc/sysctl.d/$sysctl_file."
