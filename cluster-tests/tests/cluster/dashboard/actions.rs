@@ -21,6 +21,14 @@ async fn a_node_is_drained_after_a_preview_and_accepts_clients_again() {
         .await;
     page.wait_for_text("dialog", "the node can be stopped", SOON)
         .await;
+    for (pace, forecast) in [(0, "1 stays until"), (100, "1 moves")] {
+        let typed = format!(
+            "{{ const pace = document.querySelector('[name=clients_per_second]');
+                pace.value = {pace}; pace.dispatchEvent(new Event('input')); }}"
+        );
+        page.try_value(&typed).await.expect("a field");
+        page.wait_for_text("dialog .facts", forecast, SOON).await;
+    }
     pictures(&page, "drain").await;
     page.click(CONFIRM, SOON).await;
     // DISCONNECT 0x9C (Use another server).

@@ -148,6 +148,9 @@ async fn retained_messages_are_paged_and_deleted() {
     )
     .await;
     pictures(&page, "retained-last-page").await;
+    view(&page, "bans").await;
+    page.try_value("history.back()").await.expect("a step");
+    shows(&page, 3, 1).await;
     page.click(previous, SOON).await;
     shows(&page, 2, 50).await;
 

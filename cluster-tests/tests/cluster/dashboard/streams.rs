@@ -74,6 +74,11 @@ async fn a_stream_is_added_read_changed_emptied_and_deleted() {
     shows_messages(&page, 1, 50).await;
     page.click(".pager button:last-child", SOON).await;
     shows_messages(&page, 51, 10).await;
+    page.click("[data-action=newest]", SOON).await;
+    shows_messages(&page, 11, 50).await;
+    page.submit("[name=from]", "2020-01-02 03:04:05", SOON)
+        .await;
+    shows_messages(&page, 1, 50).await;
     page.fill("[name=from]", "21", SOON).await;
     page.submit("[name=topic]", "garden/+", SOON).await;
     shows_messages(&page, 40, 2).await;

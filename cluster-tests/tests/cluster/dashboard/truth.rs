@@ -122,6 +122,11 @@ async fn pages_follow_a_client_and_show_exact_figures() {
     page.wait_for_text("[data-user=ann]", "Two passwords", SOON)
         .await;
 
+    view(&page, "policy").await;
+    page.wait_for_text(".setting", "1 user,", SOON).await;
+    create(&cluster, "users", json!({"name": "bob"})).await;
+    page.wait_for_text(".setting", "2 users,", START).await;
+
     open(&page, &cluster, "node?id=abc").await;
     page.wait_for_text(".view", "no such node", SOON).await;
 }
