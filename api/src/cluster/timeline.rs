@@ -282,7 +282,9 @@ mod tests {
                 let span = (downtime.0 - 1, downtime.0);
                 episodes.push(episode(condition_of(&request), span));
             }
-            if let Some(span) = observed.filter(|_| id == 3) {
+            if id == 3
+                && let Some(span) = observed
+            {
                 let outage = finding(Severity::Critical, "no_quorum");
                 episodes.push(episode(condition_of(&outage), span));
             }

@@ -95,7 +95,8 @@ pub(in crate::resources) async fn note_change(
 /// The same for any `deed`, which completes "an administrator".
 pub(in crate::resources) async fn note(api: &Api, caller: Caller, deed: &str, action: String) {
     for action in entries_of(&action) {
-        let (by, from) = (&caller.author.by, &caller.author.from);
+        let by = &caller.author.by;
+        let from = &caller.author.from;
         tracing::info!(by, from, action, "an administrator {deed}");
         audit(api, &caller, action).await;
     }

@@ -75,7 +75,8 @@ impl Connectors {
         }
         self.edit(name, "has discarded dead letters", |stored, connector| {
             let known = self.known(stored);
-            let (chosen, places) = (waiting_among(&known, numbers)?, places_of(&known));
+            let chosen = waiting_among(&known, numbers)?;
+            let places = places_of(&known);
             list_as_discarded(connector, &chosen, places.start);
             match connector.discarded_letters.len() <= LISTED_MAX {
                 true => Ok(chosen.len() as u64),
@@ -109,7 +110,8 @@ impl Connectors {
 
 /// The numbers in ascending order, if each is that of a waiting letter.
 fn waiting_among(known: &Known, numbers: &[u64]) -> Result<Vec<u64>, ConnectorError> {
-    let (mut chosen, places) = (numbers.to_vec(), places_of(known));
+    let places = places_of(known);
+    let mut chosen = numbers.to_vec();
     chosen.sort_unstable();
     chosen.dedup();
     let is_gone =
